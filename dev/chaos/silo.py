@@ -137,12 +137,16 @@ async def start(role: str, silo_id: str, url: str, cluster: str, host: str, **se
 
 
 def queues(storage: str, cluster: str) -> List[Tuple[str, str, int]]:
-    """Returns the actor's id, the name and the length of each queue in a store, without what is remembered of jobs that have ended."""
+    """Returns the actor's id, the name and the length of each queue in a store, and the same for each job that has not ended."""
     rows, found = _quark.Rows(_quark.Store(storage, cluster)), []
     while page := rows.queues(found[-1][:2] if found else None):
         found += page
-    ended = {f"{kind}-{queue[6:]}" for _, queue, _ in found if queue.startswith("ended-") for kind in ("ended", "journal")}
-    return [(actor[1], queue, length) for actor, queue, length in found if queue not in ended]
+    left = [(actor[1], queue, length) for actor, queue, length in found]
+    jobs, place = rows.jobs("", None)
+    while place is not None:
+        more, place = rows.jobs("", place)
+        jobs += more
+    return left + [(actor[1], f"{status}-{id}", 1) for actor, id, _, status, _ in jobs if status in ("queued", "running", "waiting")]
 
 
 async def follow_commands(node: Any, load: Load, rate: str, read: Optional[Callable[[], Awaitable[None]]] = None) -> None:

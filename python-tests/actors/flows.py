@@ -88,10 +88,14 @@ async def start(silo: Any, script: Callable[[Flow], Any], actor_id: str = "a", k
     return flow
 
 
-def queues(options: Dict[str, Any]) -> List[str]:
-    """Returns the names of all queues in the store of a silo with these options."""
-    store = _quark.Store(options["storage"], options.get("cluster", "quark"))
-    return [name for _, name, _ in _quark.Rows(store).queues(None)]
+def stored_work(options: Dict[str, Any]) -> List[str]:
+    """Returns the names of all queues in the store of a silo with these options, and the actor and status of each job."""
+    rows = _quark.Rows(_quark.Store(options["storage"], options.get("cluster", "quark")))
+    jobs, place = rows.jobs("", None)
+    while place is not None:
+        more, place = rows.jobs("", place)
+        jobs += more
+    return [name for _, name, _ in rows.queues(None)] + [f"{actor[1]}: {status}" for actor, _, _, status, _ in jobs]
 
 
 def moving_to_b() -> str:

@@ -11,7 +11,7 @@ import quark
 from boxes import Closed, gate, runs, time_for_a_mistake
 from boxes import each_store, fresh  # noqa: F401
 from command_for_tests import CLUSTER, printed, run
-from flows import DAY, Receipt, queues, work
+from flows import DAY, Receipt, stored_work, work
 from quark import blocking
 from quark.testing import Cluster
 from shops import Order, Stock, scripts, started
@@ -54,7 +54,7 @@ async def test_a_result_is_read_in_any_process_until_its_job_is_forgotten(quark_
         with pytest.raises(quark.InvalidArgumentError, match="no such job is known: it has ended more than keep_jobs ago"):
             await silo.job(job.id).result()
         await quark_cluster.settle()
-        assert await asyncio.to_thread(queues, each_store) == []
+        assert await asyncio.to_thread(stored_work, each_store) == []
 
 
 async def test_a_call_of_a_job_gets_its_result_or_refusal_with_or_without_the_class(shop):

@@ -2,10 +2,15 @@
 
 import asyncio
 import codecs
+import contextlib
 import json
+import os
 import re
 import shutil
+import sqlite3
 import subprocess
+import sys
+import tarfile
 import time
 from datetime import datetime, timedelta
 
@@ -14,17 +19,23 @@ import redis
 
 import jobs_of_0_2
 import quark
-from command_for_tests import printed
+import sagas_of_0_2
+from boxes import Bystander
+from command_for_tests import printed, wrong
 from jobs_of_0_2 import CLUSTER, KEPT, LONG, STARTED, Declined, Order, Part
+from quark import _quark
+from quark._actors.jobs import step_infos
 from quark.testing import Cluster
+from sagas_of_0_2 import Saga
 from support import LIMIT, OwnRedis, own_postgres, postgres_program
 
 pytestmark = pytest.mark.one_python
 
+CHANGED = {"cancelled": "cancelled", "retry in inbox": "queued"}
 #: The statuses as they are stored. Jobs that have not reached their actor are not listed.
 STORED = sorted(
     [
-        *((name, "cancelled" if name == "cancelled" else status) for name, (status, *_) in STARTED.items()),
+        *((name, CHANGED.get(name, status)) for name, (status, *_) in STARTED.items()),
         ("before another", "queued"),
         ("plain running", "running"),
         ("cron", "waiting"),
@@ -176,6 +187,11 @@ async def check_comes_to(silo, expected, runs):
     return jobs
 
 
+async def convert(cluster, storage, name="converter"):
+    async with cluster.silo(name, actors=[Bystander], storage=storage, cluster=CLUSTER):
+        pass
+
+
 async def advance_to(cluster, moment):
     await cluster.advance(max(moment - quark.now(), timedelta()))
 
@@ -191,6 +207,11 @@ async def test_jobs_in_every_state_are_as_they_were_left_and_go_on_without_repea
     async def command(*arguments):
         return await asyncio.to_thread(printed, *arguments, "--storage", storage, "--cluster", CLUSTER)
 
+    if kept != "export":
+        error = await asyncio.to_thread(wrong, "jobs", "list", "--storage", storage, "--cluster", CLUSTER)
+        assert "the jobs have the format of Quark 0.2.0 or earlier; stop the silos of that release" in error
+    async with Cluster() as cluster:
+        await asyncio.gather(*(convert(cluster, storage, name) for name in ("one", "another")))
     stored = [json.loads(line) for line in (await command("jobs", "list", "--json")).splitlines()]
     assert sorted((job["id"].split(":")[1], job["status"]) for job in stored) == STORED
     written = max(datetime.fromisoformat(job["sent"]) for job in stored)
@@ -229,3 +250,115 @@ async def test_jobs_in_every_state_are_as_they_were_left_and_go_on_without_repea
             await cluster.advance(60)
             await cluster.settle()
             assert (await silo.actor(Order, "cron").notes())[nights:] == ["night"], "the reminder starts another job"
+
+
+def at_each_commit(database, log, folder):
+    """Yields the URLs of copies of an SQLite store, as a kill after each commit in its log would have left it."""
+    size = 24 + int.from_bytes(log[8:12], "big")
+    for start in range(32, len(log) - size + 1, size):
+        is_commit, is_current = any(log[start + 4 : start + 8]), log[start + 8 : start + 16] == log[16:24]
+        if is_commit and is_current:
+            (folder / f"{start}.db").write_bytes(database)
+            (folder / f"{start}.db-wal").write_bytes(log[: start + size])
+            yield f"sqlite:{folder}/{start}.db"
+
+
+def jobs_and_steps(storage):
+    jobs = _quark.Store(storage, CLUSTER).jobs()
+    listed = [
+        json.loads(line)
+        for line in printed("jobs", "list", "--json", "--storage", storage, "--cluster", CLUSTER).splitlines()
+    ]
+    return {job["id"]: (job, [step[:2] for step in step_infos(jobs.job(job["id"]).steps(None))]) for job in listed}
+
+
+async def test_a_conversion_that_is_killed_after_any_commit_is_finished_by_the_next_silo(
+    quark_cluster, sqlite, tmp_path
+):
+    async with quark_cluster.silo("converter", actors=[Bystander], storage=sqlite, cluster=CLUSTER):
+        # This process must not close these files, or it would lose their locks.
+        database, log = (subprocess.check_output(["cat", tmp_path / name]) for name in ("jobs.db", "jobs.db-wal"))
+    whole, stores = await asyncio.to_thread(jobs_and_steps, sqlite), list(at_each_commit(database, log, tmp_path))
+    assert len(whole) == len(STORED) and len(stores) > 3
+    for storage in stores:
+        await convert(quark_cluster, storage)
+        assert await asyncio.to_thread(jobs_and_steps, storage) == whole, storage
+
+
+async def test_sagas_go_on_whose_silo_was_killed_after_any_commit(tmp_path):
+    with tarfile.open(KEPT / "sagas.tar.xz") as files:
+        database, log = (files.extractfile(name).read() for name in ("sagas.db", "sagas.db-wal"))
+    stored_steps = set()
+    for storage in at_each_commit(database, log, tmp_path):
+        options = {"storage": storage, "cluster": CLUSTER}
+        async with Cluster() as cluster:
+            await convert(cluster, storage)
+            jobs = await asyncio.to_thread(jobs_and_steps, storage)
+            done = {
+                (job.split(":")[1], name)
+                for job, (_, steps) in jobs.items()
+                for name, status in steps
+                if status == "done"
+            }
+            stored_steps.add(len(done))
+            jobs_of_0_2.runs.clear()
+            async with cluster.silo("today", actors=[Saga, Part], **options) as silo:
+                await sagas_of_0_2.run_both(silo)
+                await cluster.settle()
+                assert await silo.actor(Part, "stock of shipped").notes() == ["take"], storage
+                assert await silo.actor(Part, "stock of undone").notes() == ["take", "give back"], storage
+                assert await silo.actor(Saga, "undone").notes() == ["pay of undone"], storage
+                assert len(set(jobs_of_0_2.runs)) == len(jobs_of_0_2.runs) and not done & set(jobs_of_0_2.runs), storage
+    assert len(stored_steps) >= 10
+
+
+HOLD = """import sqlite3, sys
+file = sqlite3.connect(sys.argv[1])
+print(file.execute("PRAGMA journal_mode = WAL").fetchall(), file.execute("SELECT * FROM quark_store").fetchall())
+sys.stdout.flush()
+sys.stdin.read()"""
+
+
+async def test_no_file_is_converted_that_another_process_has_open(quark_cluster, sqlite):
+    path = sqlite.removeprefix("sqlite:")
+    with subprocess.Popen([sys.executable, "-c", HOLD, path], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as earlier:
+        earlier.stdout.readline()
+        with pytest.raises(quark.QuarkError, match="stop"):
+            await convert(quark_cluster, sqlite)
+    await convert(quark_cluster, sqlite)
+
+
+#: Gives the actors of the table `copy` the job of the actor `sleeping`.
+COPY = {
+    "sqlite": """
+        INSERT INTO queue SELECT 1000 * n + number, cluster, copy.part, type, n, name, length, 1000 * n + first,
+            sent_ms, due_ms, rank FROM queue, copy WHERE id = 'sleeping';
+        INSERT INTO message SELECT 1000 * n + position, 1000 * n + queue, id, sender, sent_ms, version, due_ms,
+            note, body FROM message, copy WHERE queue IN (SELECT number FROM queue WHERE id = 'sleeping')""",
+    "postgres_dump": """
+        INSERT INTO quark.queue SELECT number - 1000 * n, length, front, sent, due, rank, copy.part, cluster, type,
+            n, key, name FROM quark.queue, copy WHERE id = 'sleeping';
+        INSERT INTO quark.message SELECT queue - 1000 * n, place, sent, version, due, id, sender, note, body
+        FROM quark.message, copy WHERE queue IN (SELECT number FROM quark.queue WHERE id = 'sleeping');
+        ANALYZE""",
+}
+
+
+@pytest.mark.parametrize("kept", COPY)
+async def test_many_waiting_jobs_are_converted(request, kept):
+    """Prints how long that takes."""
+    storage, count = request.getfixturevalue(kept), 100_000 if os.environ.get("QUARK_TEST_DEEP") else 600
+    copies = ", ".join(f"({n}, {quark.hash(f'Order:{n}') >> 22})" for n in range(1, count + 1))
+    script = f"CREATE TEMP TABLE copy (n int8, part int4); INSERT INTO copy VALUES {copies}; {COPY[kept]}"
+    if kept == "sqlite":
+        with contextlib.closing(sqlite3.connect(storage.removeprefix("sqlite:"))) as file:
+            file.executescript(script)
+    else:
+        psql = [postgres_program("psql"), "--no-psqlrc", "-q1", "--set=ON_ERROR_STOP=1", storage]
+        subprocess.run(psql, input=script, text=True, check=True)
+    began = time.monotonic()
+    async with quark.Silo(membership="memory://many", storage=storage, cluster=CLUSTER, actors=[Bystander]) as silo:
+        print(f"\n{count:,} jobs in {kept}: the silo has started after {time.monotonic() - began:.1f} s")
+        jobs = [job async for job in silo.jobs(Order) if job.id.split(":")[1].isdigit()]
+        assert len(jobs) == count
+        assert await described(silo, jobs[-1]) == OPEN["sleeping", "sleep"]

@@ -10,7 +10,7 @@ import pytest
 import quark
 from boxes import gate, runs, time_for_a_mistake
 from boxes import each_store, fresh  # noqa: F401
-from flows import queues, work
+from flows import stored_work, work
 from shops import Order, scripts, started
 from shops import shop  # noqa: F401
 from support import LIMIT, until
@@ -43,7 +43,7 @@ async def test_steps_on_all_silos_wait_for_the_places_of_their_key_in_order(quar
         await quark_cluster.settle()
         await quark_cluster.advance(hours=73)
         await quark_cluster.settle()
-        assert await asyncio.to_thread(queues, each_store) == []
+        assert await asyncio.to_thread(stored_work, each_store) == []
 
 
 async def test_the_places_of_a_killed_silo_return(quark_cluster):

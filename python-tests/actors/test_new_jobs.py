@@ -33,7 +33,7 @@ def commits(silo: quark.Silo) -> int:
     return sum(sum(value.counts) for names, value in points if names["db.operation.name"] == "update_messages")
 
 
-async def test_a_job_with_one_step_takes_four_commits(quark_cluster, each_store):
+async def test_a_job_with_one_step_takes_three_commits(quark_cluster, each_store):
     async with quark_cluster.silo("a", actors=[Errands], **each_store) as silo:
         await silo.actor(Errands, "first").run("first")
         await quark_cluster.settle()
@@ -42,7 +42,7 @@ async def test_a_job_with_one_step_takes_four_commits(quark_cluster, each_store)
         assert await job.result() == "second"
         await quark_cluster.settle()
         info = await job.info()
-        assert (commits(silo) - before, runs, info.attempts) == (4, ["first", "second"], 0)
+        assert (commits(silo) - before, runs, info.attempts) == (3, ["first", "second"], 0)
         assert info.sent <= info.began <= info.ended
 
 

@@ -16,7 +16,7 @@ import quark
 from boxes import Closed, gate, runs, time_for_a_mistake
 from boxes import each_store, fresh  # noqa: F401
 from command_for_tests import CLUSTER, printed, run
-from flows import DAY, Flow, Receipt, beginnings, moving_to_b, queues, results, start, work
+from flows import DAY, Flow, Receipt, beginnings, moving_to_b, stored_work, results, start, work
 from flows import no_results, silo  # noqa: F401
 from quark import blocking
 from quark.testing import Cluster
@@ -52,7 +52,7 @@ async def test_each_kind_of_step_runs_once_however_often_its_job_begins(each_sto
         assert (await flow.notes(), await silo.actor(Flow, "other").notes()) == (["turn", "def turn"], ["call", "untyped"])
         await cluster.advance(hours=73)
         await cluster.settle()
-        assert await asyncio.to_thread(queues, each_store) == []
+        assert await asyncio.to_thread(stored_work, each_store) == []
 
 
 async def test_steps_run_side_by_side_and_within_each_other():
@@ -249,13 +249,13 @@ async def test_a_journal_ends_with_the_job_that_its_actor_drops(quark_cluster, e
         Flow.script, flow = script, silo.actor(Flow, "a")
         await flow.begin()
         await quark_cluster.advance(60)
-        assert len(await asyncio.to_thread(queues, each_store)) == 2
+        assert await asyncio.to_thread(stored_work, each_store) == ["a: waiting"]
         await getattr(flow, method)()
         await quark_cluster.settle()
         assert await (await quark.last_job(flow.run)).status() == "cancelled"
         await quark_cluster.advance(hours=73)
         await quark_cluster.settle()
-        assert await asyncio.to_thread(queues, each_store) == []
+        assert await asyncio.to_thread(stored_work, each_store) == []
 
 
 async def test_a_journal_is_exported_and_imported(quark_cluster, tmp_path):

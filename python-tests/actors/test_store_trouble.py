@@ -128,7 +128,7 @@ async def test_a_method_does_not_run_again_until_the_store_has_taken_its_end(
     async with new_silo() as silo:
         await quark.enqueue(getattr(silo.actor(Mailer, "a"), method), fails)
         await until("it runs", lambda: bool(runs))
-        with database.refusing("queue", "message"):
+        with database.refusing("queue", "message", "job"):
             gate("open").set()
             await until("the silo has tried again", lambda: database.refusals() >= 2)
             assert runs == [1]
@@ -185,7 +185,7 @@ async def test_a_step_that_has_ended_is_stored_although_its_job_fails_while_the_
     async with quark_cluster.silo("a", actors=[Order], storage=database.url, cluster=cluster_name) as silo:
         job = await quark.start(silo.actor(Order, "a").fulfil)
         await until("it runs", lambda: bool(runs))
-        with database.refusing("message"):
+        with database.refusing("entry"):
             gate("open").set()
             await until("the job has failed", gate("failed").is_set)
             await time_for_a_mistake()

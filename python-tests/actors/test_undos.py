@@ -466,7 +466,9 @@ async def test_a_retried_parent_is_told_that_its_child_is_forgotten(quark_cluste
     scripts["b"] = lambda self: quark.step("divide", lambda: 1 / 0).retry(quark.Retry(attempts=1))
     job = await started(shop, parent)
     await quark_cluster.advance(days=4)
-    await asyncio.to_thread(job._native.retry, None, False)
+    with pytest.raises(quark.InvalidArgumentError, match="would fail again for its child .* more than keep_jobs ago"):
+        await asyncio.to_thread(job._native.retry, None, False)
+    await asyncio.to_thread(job._native.retry, None, True)
     await quark_cluster.advance(60)
     with pytest.raises(quark.JobFailed, match="more than keep_jobs ago"):
         await job.result(timeout=30)

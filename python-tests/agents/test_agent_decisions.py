@@ -241,6 +241,24 @@ async def test_a_validator_that_rejects_an_output_which_the_job_has_used_fails_i
     assert shop.requests == 1
 
 
+async def test_an_agent_whose_branch_outlives_an_interrupted_run_asks_no_model(shop):
+    agent, is_over, branches = shop.agent("toolset", []), asyncio.Event(), []
+
+    async def later(desk):
+        await is_over.wait()
+        await agent.run("go", deps=desk)
+
+    async def work(desk):
+        branches.append(asyncio.ensure_future(later(desk)))
+        await quark.until("never", lambda: False)
+
+    await shop.deploy(work)
+    await shop.cluster.advance(60)
+    is_over.set()
+    await asyncio.gather(*branches, return_exceptions=True)
+    assert (len(branches), shop.requests, shop.paid) == (1, 0, [])
+
+
 @each_rule
 @pytest.mark.parametrize("shop", [True], indirect=True, ids=["restart_jobs"])
 async def test_an_unchanged_agent_comes_to_all_its_steps_and_a_call_without_approval_has_only_one(shop, rule):

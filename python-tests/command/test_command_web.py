@@ -506,7 +506,7 @@ async def test_in_a_browser_a_hanging_job_shows_its_line_and_a_failed_one_is_dis
 
 
 def copy_order(source: Any, path: Any, name: str, names: List[str]) -> None:
-    """Gives other orders the record and the journal of one that has ended. Their names have the same length.
+    """Gives other orders the job of one that has ended.
 
     It writes a new file, because the two copies of SQLite in this process do not see each other's locks.
     """
@@ -515,14 +515,13 @@ def copy_order(source: Any, path: Any, name: str, names: List[str]) -> None:
         file.executescript("PRAGMA cache_size = -500000; PRAGMA synchronous = OFF; BEGIN; CREATE TEMP TABLE copy (n INTEGER PRIMARY KEY, part, id, job)")
         copies = sorted((quark.hash(f"Order:{other}") >> 22, other, os.urandom(16).hex()) for other in names)
         file.executemany("INSERT INTO copy VALUES (NULL, ?, ?, ?)", copies)
-        for number, queue in file.execute("SELECT number, name FROM queue WHERE type = 'Order' AND id = ?", [name]).fetchall():
-            (kind, job), [last] = queue.split("-"), file.execute("SELECT max(number) FROM queue").fetchone()
-            values = {"last": last, "kind": kind, "number": number, "old": f"Order:{name}:{job}"}
-            file.execute("""INSERT INTO queue SELECT :last + n, cluster, copy.part, type, copy.id, :kind || '-' || job, length, 0,
-                sent_ms - abs(random() % 3600000), due_ms, rank FROM queue, copy WHERE number = :number""", values)
-            # A list reads no entries of journals.
-            file.execute("""INSERT INTO message SELECT NULL, :last + n, job, sender, sent_ms, version, due_ms, note,
-                CAST(replace(body, :old, 'Order:' || copy.id || ':' || job) AS BLOB) FROM message, copy WHERE queue = :number AND :kind = 'ended'""", values)
+        [(first, last)] = file.execute("SELECT journal, (SELECT max(journal) FROM job) FROM job WHERE type = 'Order' AND id = ?", [name])
+        own = {"journal": ":last + n", "part": "copy.part", "id": "copy.id", "job": "copy.job"}
+        own.update({time: f"{time} - n * 7919 % 3600000" for time in ("sent_ms", "began_ms", "ended_ms", "since_ms")})
+        # A list reads no entries.
+        for table in ("job", "job_value"):
+            columns = ", ".join(own.get(column, f"old.{column}") for _, column, *_ in file.execute(f"PRAGMA table_info({table})"))
+            file.execute(f"INSERT INTO {table} SELECT {columns} FROM {table} old, copy WHERE journal = :first", {"first": first, "last": last})
         file.execute("COMMIT")
 
 
@@ -537,7 +536,6 @@ def test_a_failed_job_in_a_large_store_stays_named_when_its_silo_is_replaced(tmp
 
     with silo("a", "first.db") as first:
         quark.start(first.actor(Order, "100000").fulfil, "tea").result(LIMIT)
-    # The count of the store would come to the last of these only after minutes.
     *others, last = sorted(map(str, range(100_001, 130_000)), key=lambda name: quark.hash(f"Order:{name}"))
     copy_order(tmp_path / "first.db", tmp_path / "shop.db", "100000", others)
     broken.add(last)
@@ -566,9 +564,10 @@ async def test_in_a_browser_one_failed_order_among_many_is_continued(tmp_path, c
     async with Browser(tmp_path / "browser") as browser:
         began = time.monotonic()
         with shop_on(storage) as shop:
+            ready = time.monotonic()
+            assert [found["id"] for found in shop.get("jobs", status="failed")["jobs"]] == [job.id]
+            print(f"\nthe failed jobs and the counts come {time.monotonic() - ready:.2f} s after quark web listens")
             tab = await browser.open(shop.link)
-            if count > 100_000:  # The first screen has it only once the first pass has come to it.
-                await tab.enter(name)
             await click(tab, "main td a", f"Order/{name}")
             await tab.until("document.querySelector('#timeline')?.innerText.includes('no price for tea')")
             await click(tab, "main button", "Retry")
@@ -577,10 +576,6 @@ async def test_in_a_browser_one_failed_order_among_many_is_continued(tmp_path, c
             print(f"\n{count:,} jobs: the order is done {time.monotonic() - began:.1f} s after the start of quark web")
             assert shop.get("job", id=job.id)["status"] == "done"
             await tab.command("Page.navigate", url="about:blank")
-            while shop.get("totals")["survey"]["share"] < 1:
-                await asyncio.sleep(0.2)
-            print(f"all are read after {time.monotonic() - began:.1f} s")
-            shop.get("jobs", type="Order", id=name, whole=1)  # The counts would have its end only after the next pass.
             first = shop.get("jobs", type="Order")
             assert (first["counts"]["done"], len(first["jobs"])) == (count, 50)
             for search in ({}, {"before": first["next"]}, {"status": "failed"}, {"id": "10123"}, {"type": "Order", "id": name, "whole": 1}):

@@ -166,17 +166,6 @@ async def test_more_failed_jobs_than_a_silo_knows_by_name_are_all_counted(silo: 
     await named(silo, r"the job Order:\S+ has failed \(one of 30 such jobs of Order\): .*no bank")
 
 
-async def test_a_failed_job_is_named_before_the_count_of_the_store_has_come_to_it(silo: quark.Silo) -> None:
-    # The store is counted every 10 s, so in one of the rounds no count comes in between.
-    for number in range(1, 20):
-        job = await quark.start(silo.actor(Order, str(number)).pay, 1)
-        await named(silo, f"the job {job.id} has failed.*")
-        counted = json.loads(await silo._native.look(bridge())[0])["messages"]
-        if counted.get("Order", {}).get("failed_jobs", 0) < number:
-            return
-    pytest.fail("each was named only after a count")
-
-
 @pytest.mark.parametrize("has_waited", [False, pytest.param(True, marks=only_deep)])
 async def test_jobs_that_wait_behind_hanging_ones_are_named(silo: quark.Silo, has_waited: bool) -> None:
     for number in range(8):

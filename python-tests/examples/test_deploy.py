@@ -47,7 +47,7 @@ def known_metrics() -> str:
     with quark.blocking.Silo("a", **options) as a:
         for number in range(40):  # Each silo reads a part of them, first when it starts.
             quark.enqueue(a.actor("Absent", str(number)).add, "apple")
-    with quark.blocking.Silo("a", **options) as a, quark.blocking.Silo("b", **options):
+    with quark.blocking.Silo("a", **options) as a, quark.blocking.Silo("b", **options) as b:
         end = time.monotonic() + LIMIT
         while "quark_messages" not in a.metrics_text():
             keep_waiting(end, "the metrics appear")
@@ -59,10 +59,10 @@ def known_metrics() -> str:
         a.actor(Cart, next(key for key in map(str, range(99)) if a.owns("Cart", key)), one_way=True).add("none")
         for number in range(20):
             quark.start(a.actor(Cart, str(number)).order)
-        while not all(name in a.metrics_text() for name in ("quark_unawaited", "quark_jobs_troubled")):
+        while not all(name in a.metrics_text() + b.metrics_text() for name in ("quark_unawaited", "quark_jobs_troubled")):
             keep_waiting(end, "the metrics appear")
             time.sleep(0.01)
-        return a.metrics_text()
+        return a.metrics_text() + b.metrics_text()
 
 
 def test_dashboard_and_alerts_name_metrics_and_labels_that_exist() -> None:

@@ -185,7 +185,7 @@ def test_a_role_needs_only_the_function_and_has_nothing_without_it(database):
     database.rows("CREATE ROLE web; GRANT USAGE ON SCHEMA quark TO web")
     with psycopg.connect(database.url, autocommit=True) as web:
         web.execute("SET ROLE web")
-        for refused in ("quark.enqueue('Inbox', 'ann', 'put')", "quark.hand_in_6(false, 'c', 'T', 'i', 'm', '[]', NULL, NULL, 'json', NULL)"):
+        for refused in ("quark.enqueue('Inbox', 'ann', 'put')", "quark.hand_in_10(false, 'c', 'T', 'i', 'm', '[]', NULL, NULL, 'json', NULL)"):
             with pytest.raises(psycopg.errors.InsufficientPrivilege):
                 web.execute(f"SELECT {refused}")
         database.rows("GRANT EXECUTE ON FUNCTION quark.enqueue TO web")
@@ -283,7 +283,7 @@ async def test_the_view_shows_what_handles_do(database):
     found = database.rows("SELECT job, method, status, ended IS NOT NULL, error FROM quark.jobs WHERE cluster = %s", database.cluster)
     assert {job: rest[:3] for job, *rest in found} == {
         **{jobs[status].id: ["double", status, True] for status in ("done", "refused", "cancelled")},
-        jobs["running"].id: ["double", "waiting", False],
+        jobs["running"].id: ["double", "queued", False],  # The stop has interrupted its sleep.
         queued.id: ["double", "queued", False],
     }
     assert "negative \ufffd ü" in next(row[4] for row in found if row[2] == "refused")

@@ -90,3 +90,15 @@ async def a_move_lets_a_job_without_steps_end_if_it_cannot_be_interrupted(stage)
     await stage.run("job:ann turn refuse")
     await stage.reaches(101)
     assert stage.runs.take() == ("11" if stage.host.name in ("async", "rust") else "1")
+
+
+@scenario(attempts=1)
+async def a_retry_runs_the_step_again_that_has_ended_the_job_and_not_one_that_it_has_gone_on_from(stage):
+    script = f"@step=a={stage.runs},fail @turn=b=add @step=c={stage.runs},fail fail"
+    job = await quark.start(stage.client.actor("Probe", "ann", timeout=LIMIT).work, script)
+    for runs in ("1212", "12"):
+        with pytest.raises(quark.JobFailed):
+            await job.result(LIMIT)
+        assert (stage.runs.take(), stage.stored()["count"]) == (runs, 1)
+        if runs == "1212":
+            await asyncio.to_thread(job._native.retry, None, False)

@@ -255,13 +255,10 @@ async fn take_in<H: Host>(directory: Arc<Directory<Hosted<H>>>, mut request: Req
             &request,
             context.link()?,
             context.operations(),
-            |body| context.queue_for(body),
+            |body| context.check_message(body).map(Some),
             |to, job| dispatcher.offer(&to.actor_id, job),
             |name| _ = hosted.key_reader().take(request.actor_id(), name),
-            |to, wakeup| match wakeup {
-                Wakeup::OnlyJob(_) => dispatcher.wake(to.actor_id, wakeup),
-                _ => wakeup.send(caller, to, dispatcher.work()),
-            },
+            |to, wakeup| wakeup.send(caller, to, dispatcher.work()),
         )
         .await
     };

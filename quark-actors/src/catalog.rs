@@ -1,37 +1,54 @@
 //! Finds jobs and messages among millions, for the page of `quark web`. Not a stable interface.
 //!
-//! A store keeps queues by partition, with no order of time. So a [`Catalog`] holds a line for each job and queue in memory, and its
-//! owner has it read the partitions again and again. A search looks at these lines, and reads from the store only what it shows.
+//! The store has indexes for jobs. Its queues have no order of time, so a [`Catalog`] holds a line for each in memory, and its owner has
+//! it read the partitions again and again.
 
-mod partition;
+mod job_search;
+mod least;
 mod story;
+mod totals;
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
-use futures_util::future::try_join_all;
-use quark_core::{Caller, Result};
+use quark_core::{Caller, Error, Result};
+use tokio::time::Instant;
 
-use self::partition::Partition;
-pub use self::partition::{JobLine, Totals};
+pub use self::job_search::{FoundJobs, JobSearch};
+use self::least::Least;
 pub use self::story::Story;
-use crate::jobs::{JobId, JobInfo, JobStatus};
+pub use self::totals::Totals;
+use crate::jobs::JobId;
 use crate::messages::ListedMessage;
+use crate::operation::QueuedMessage;
 use crate::persist::StoreLink;
-use crate::schedule::{Wakeup, failed_jobs};
-use crate::storage::queues::{MessageId, Queue, QueueSummary};
+use crate::schedule::{Wakeup, conversion, job_census, job_reads};
+use crate::storage::jobs::JobCount;
+use crate::storage::queues::{Queue, QueueSummary};
 use crate::storage::{ActorKey, PARTITIONS, Store, to_millis};
 
-/// A partition with more lines takes too long to be read for one actor.
+/// A partition with more queues takes too long to be read for one actor.
 const LARGE: usize = 10_000;
+/// The number of queues that are read at a time.
+const PAGE: usize = 1_000;
+/// The counts of jobs are used for this many times as long as they have taken, and at least for [`FRESH`].
+const REUSE: u32 = 5;
+const FRESH: Duration = Duration::from_secs(1);
 
-/// The jobs and queues of a store, as they were when each partition was last read.
+/// The jobs of a store, and its queues as they were when each partition was last read.
 #[derive(Clone)]
 pub struct Catalog {
     link: StoreLink,
-    partitions: Arc<Mutex<Vec<Arc<Partition>>>>,
+    /// The queues with messages, by partition.
+    partitions: Arc<Mutex<Vec<Arc<Vec<QueueSummary>>>>>,
+    counts: Arc<tokio::sync::Mutex<Option<Counts>>>,
+}
+
+struct Counts {
+    jobs: Vec<JobCount>,
+    until: Instant,
 }
 
 /// The actors that a search is about.
@@ -46,98 +63,102 @@ pub struct Actors {
 }
 
 impl Actors {
+    fn have_type(&self, actor_type: &str) -> bool {
+        self.actor_type.is_empty() || actor_type == self.actor_type
+    }
+
     fn have(&self, actor: &ActorKey) -> bool {
-        (self.actor_type.is_empty() || actor.actor_type == self.actor_type)
+        self.have_type(&actor.actor_type)
             && if self.is_whole { actor.actor_id == self.id } else { actor.actor_id.starts_with(&self.id) }
     }
-}
-
-/// A search for jobs.
-#[derive(Clone, Debug)]
-pub struct JobSearch {
-    /// Their actors.
-    pub actors: Actors,
-    /// Their [times](JobLine::key), in Unix milliseconds.
-    pub times: Range<i64>,
-    /// Their status.
-    pub status: Option<JobStatus>,
-    /// Only those that have failed, or have left an undo in doubt.
-    pub only_problems: bool,
-    /// The [key](JobLine::key) of the last job on the page before.
-    pub before: Option<(i64, MessageId)>,
 }
 
 /// The place of a queue in their order: the time of its first message in Unix milliseconds, its receiver, and its name.
 pub type QueueKey = (i64, ActorKey, Queue);
 
 impl Catalog {
-    /// Uses a store. It is empty until it has [read](Self::read) partitions.
+    /// Uses a store. It has no queues until it has [read](Self::read) partitions.
     #[must_use]
     pub fn of(store: &Arc<dyn Store>) -> Self {
-        let partitions = vec![Arc::<Partition>::default(); PARTITIONS.into()];
-        Self { link: StoreLink::for_tool(store), partitions: Arc::new(Mutex::new(partitions)) }
+        let partitions = Arc::new(Mutex::new(vec![Arc::default(); PARTITIONS.into()]));
+        Self { link: StoreLink::for_tool(store), partitions, counts: Arc::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Arc<Partition>>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<Arc<Vec<QueueSummary>>>> {
         self.partitions.lock().expect("no panic while locked")
     }
 
-    /// Reads these partitions anew, and returns the number of their lines.
+    /// Reads the queues of these partitions anew, and returns their number.
     pub async fn read(&self, numbers: Range<u16>) -> Result<usize> {
-        let numbers = numbers.start..numbers.end.min(PARTITIONS);
-        let read = Partition::read_all(&self.link, numbers.clone()).await?;
-        let (lines, mut partitions) = (read.iter().map(Partition::lines).sum(), self.lock());
-        for (number, partition) in numbers.zip(read) {
-            partitions[usize::from(number)] = Arc::new(partition);
+        let (numbers, mut all) = (numbers.start..numbers.end.min(PARTITIONS), Vec::<QueueSummary>::new());
+        loop {
+            let after = all.last().map(|last| (last.actor.clone(), last.queue.clone()));
+            let page = self.link.list_queues(numbers.clone().collect(), after, PAGE).await?;
+            let is_last = page.len() < PAGE;
+            all.extend(page);
+            if is_last {
+                break;
+            }
         }
-        Ok(lines)
+        let (count, mut read) = (all.len(), BTreeMap::<_, Vec<_>>::new());
+        for listed in all.into_iter().filter(|listed| listed.queue.has_messages()) {
+            read.entry(listed.actor.partition()).or_default().push(listed);
+        }
+        let mut partitions = self.lock();
+        numbers.for_each(|number| {
+            partitions[usize::from(number)] = Arc::new(read.remove(&number).unwrap_or_default())
+        });
+        Ok(count)
     }
 
     /// Reads the partition of an actor anew, unless it is large.
     pub async fn refresh(&self, actor: &ActorKey) -> Result<()> {
         let number = actor.partition();
-        let lines = self.lock()[usize::from(number)].lines();
-        if lines < LARGE {
+        let queues = self.lock()[usize::from(number)].len();
+        if queues < LARGE {
             self.read(number..number + 1).await?;
         }
         Ok(())
     }
 
     /// Counts by actor type.
-    #[must_use]
-    pub fn totals(&self) -> BTreeMap<String, Totals> {
-        let (partitions, mut all) = (self.lock().clone(), BTreeMap::<_, Totals>::new());
-        for (actor_type, totals) in partitions.iter().flat_map(|partition| partition.totals()) {
-            all.entry(actor_type.to_string()).or_default().add(totals);
+    pub async fn totals(&self) -> Result<BTreeMap<String, Totals>> {
+        let (jobs, mut all) = (self.job_counts().await?, BTreeMap::<_, Totals>::new());
+        for count in jobs {
+            all.entry(count.actor_type.to_string()).or_default().add_jobs(count.class, count.count);
         }
-        all
+        let partitions = self.lock().clone();
+        for listed in partitions.iter().flat_map(|partition| partition.iter()) {
+            all.entry(listed.actor.actor_type.to_string()).or_default().add_queue(listed);
+        }
+        Ok(all)
     }
 
-    /// Returns the newest jobs that fit, and the counts of those that have the right actors and times.
-    #[must_use]
-    pub fn find_jobs(&self, search: &JobSearch, most: usize) -> (Vec<JobLine>, Totals) {
-        let (partitions, mut totals) = (self.lock().clone(), Totals::default());
-        let mut newest = Least::new(most);
-        for job in partitions.iter().flat_map(|partition| partition.jobs()) {
-            let key = job.key();
-            if !search.times.contains(&key.0) || !search.actors.have(job.actor()) {
-                continue;
-            }
-            totals.count(job);
-            if search.status.is_none_or(|status| status == job.status())
-                && (!search.only_problems || job.is_problem())
-                && search.before.is_none_or(|before| key < before)
-            {
-                newest.offer(Reverse(key), job);
-            }
-        }
-        (newest.sorted(), totals)
+    /// Returns the newest jobs that fit.
+    pub async fn find_jobs(&self, search: &JobSearch, most: usize) -> Result<FoundJobs> {
+        search.run(&self.link, &self.job_counts().await?, most).await
     }
 
-    /// Reads jobs as they are now. Those that are no longer known are left out.
-    pub async fn read_jobs(&self, jobs: &[JobLine]) -> Result<Vec<JobInfo>> {
-        let read = try_join_all(jobs.iter().map(|job| job.read(&self.link)).collect::<Vec<_>>()).await?;
-        Ok(read.iter().flatten().map(JobInfo::of).collect())
+    /// It fails for a store whose jobs are not converted, so that the page shows no empty list.
+    async fn job_counts(&self) -> Result<Vec<JobCount>> {
+        let (mut counts, began) = (self.counts.lock().await, Instant::now());
+        if let Some(counts) = counts.as_ref().filter(|counts| began < counts.until) {
+            return Ok(counts.jobs.clone());
+        }
+        if counts.is_none() {
+            conversion::check_is_done(&self.link).await?;
+        }
+        let jobs = self.link.count_jobs(true).await?;
+        *counts =
+            Some(Counts { jobs: jobs.clone(), until: Instant::now() + FRESH.max(REUSE * began.elapsed()) });
+        Ok(jobs)
+    }
+
+    /// Has the jobs counted anew when somebody asks next.
+    pub async fn outdate_counts(&self) {
+        if let Some(counts) = &mut *self.counts.lock().await {
+            counts.until = Instant::now();
+        }
     }
 
     /// Returns the queues of messages that have waited longest. `is_aside` selects those that were set aside, or the others.
@@ -152,7 +173,7 @@ impl Catalog {
         let (partitions, after) =
             (self.lock().clone(), after.map(|(sent, actor, queue)| (*sent, actor, queue)));
         let mut oldest = Least::new(most);
-        for listed in partitions.iter().flat_map(|partition| partition.queues()) {
+        for listed in partitions.iter().flat_map(|partition| partition.iter()) {
             let key = (to_millis(listed.sent), &listed.actor, &listed.queue);
             if actors.have(&listed.actor)
                 && is_aside.is_none_or(|is_aside| is_aside == (listed.queue == Queue::ASIDE))
@@ -161,7 +182,7 @@ impl Catalog {
                 oldest.offer(key, listed);
             }
         }
-        oldest.sorted()
+        oldest.sorted().into_iter().cloned().collect()
     }
 
     /// Reads messages of a queue, each with a position from which `after` goes on.
@@ -177,8 +198,8 @@ impl Catalog {
         }
         let page = self.link.read_queue(actor.clone(), queue.clone(), after, most).await?;
         let listed =
-            |(position, message)| (position, ListedMessage::new(actor.clone(), queue.clone(), message));
-        Ok(page.into_iter().map(listed).collect())
+            |message| ListedMessage::new(QueuedMessage::new(actor.clone(), queue.clone(), message).into());
+        Ok(page.into_iter().map(|(position, message)| (position, listed(message))).collect())
     }
 
     /// Reads all that is known of a job.
@@ -188,44 +209,25 @@ impl Catalog {
 
     /// Ends the alarm about a job that has failed or left an undo in doubt.
     pub async fn dismiss(&self, id: &JobId) -> Result<()> {
-        failed_jobs::dismiss(&self.link, id).await
+        conversion::check_is_done(&self.link).await?;
+        let job = job_reads::load_known(&self.link, id).await?.filter(|job| job.row().state.is_problem);
+        if let Some(job) = job
+            && self.link.commit_rows(id.actor().clone(), job.dismissed()).await?
+        {
+            return Ok(());
+        }
+        Err(Error::invalid(
+            "id",
+            id.to_string(),
+            "has neither failed nor left an undo in doubt, or is dismissed already",
+        ))
     }
 
     /// Has the silos notice the change of a job now. Otherwise they do within 10 s.
     pub async fn wake(caller: &Caller, job: &JobId) {
-        failed_jobs::announce(caller, job);
-        if let Some(call) = Wakeup::Events.call(caller, job.actor().clone()) {
+        job_census::announce(caller);
+        if let Some(call) = Wakeup::Verdicts.call(caller, job.actor().clone()) {
             let _ = call.await;
         }
-    }
-}
-
-/// Keeps the values with the least keys.
-struct Least<'a, Key, Value> {
-    most: usize,
-    /// With the places of their values.
-    keys: BinaryHeap<(Key, usize)>,
-    values: Vec<&'a Value>,
-}
-
-impl<'a, Key: Ord, Value: Clone> Least<'a, Key, Value> {
-    fn new(most: usize) -> Self {
-        Self { most, keys: BinaryHeap::new(), values: Vec::new() }
-    }
-
-    fn offer(&mut self, key: Key, value: &'a Value) {
-        if self.values.len() < self.most {
-            self.keys.push((key, self.values.len()));
-            self.values.push(value);
-        } else if let Some(mut greatest) = self.keys.peek_mut()
-            && key < greatest.0
-        {
-            self.values[greatest.1] = value;
-            greatest.0 = key;
-        }
-    }
-
-    fn sorted(self) -> Vec<Value> {
-        self.keys.into_sorted_vec().iter().map(|(_, place)| self.values[*place].clone()).collect()
     }
 }

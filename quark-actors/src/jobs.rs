@@ -22,6 +22,8 @@
 //! ```
 
 mod info;
+#[doc(hidden)]
+pub mod stored;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +48,7 @@ use crate::storage::{ActorKey, Store};
 /// For this long after its start, a job cannot have expired, so a wait for its result need not look for it.
 const JUST_STARTED: Duration = Duration::from_secs(1);
 
-/// Deletes the actor after this turn, with the outcomes of its jobs, its keys, and the messages that were set aside.
+/// Deletes the actor after this turn, with all its jobs and their children, its keys, and the messages that were set aside.
 pub fn forget<S>(turn: &mut Turn<S>) {
     turn.door.tell(Command::Forget);
 }
@@ -122,7 +124,7 @@ impl Jobs {
     }
 
     pub(crate) fn through(link: StoreLink) -> Self {
-        Self { client: JobClient::Store(link), timeout: None }
+        Self { client: JobClient::Store(link, Arc::default()), timeout: None }
     }
 
     /// Sets the time limit of each question, except for that about a result. Default 30 s, configurable.
@@ -267,8 +269,8 @@ impl JobHandle {
         self.jobs.client.about(&self.id, Topic::Cancel, self.jobs.timeout).await.map(drop)
     }
 
-    /// Lets a job that has failed go on, at the step that has failed. It cannot if it is a child, has sent undos, or is older than
-    /// the keys that it has used outside of steps; `force` overrides the last.
+    /// Lets a job that has failed resume, at the steps that have failed. It cannot if it is a child or has sent undos. It needs `force` if
+    /// it would repeat a call whose key has ended, or has a child that cannot be retried. A job that waits looks again at once.
     pub async fn retry(&self, force: bool) -> Result<()> {
         let question = Question { is_forced: force, ..self.question(Topic::Retry) };
         self.jobs.client.ask(self.id.actor(), &question, self.jobs.timeout).await.map(drop)

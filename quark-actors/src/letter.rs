@@ -1,5 +1,7 @@
 //! A message as its sender writes it, and the form in which it is stored.
 
+use std::time::{Duration, SystemTime};
+
 use bytes::Bytes;
 use prost::Message;
 use quark_core::host::{self, RequestScope};
@@ -7,7 +9,8 @@ use quark_core::{Actor, Call, Caller, Delivered, Error, ErrorKind, Result, Text}
 use serde::Serialize;
 
 use crate::reminder::DueCall;
-use crate::storage::{ActorKey, from_millis, to_millis};
+use crate::storage::queues::StoredKey;
+use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
 use crate::typed_calls::{JSON, encode_stored_arguments};
 
 /// A message that is yet to be enqueued: the receiver, a method and its arguments.
@@ -183,6 +186,38 @@ pub(crate) struct Body {
     /// The reminder that has started this job.
     #[prost(message, optional, boxed, tag = "12")]
     pub(crate) due_call: Option<Box<StoredDueCall>>,
+    /// The key with which it was sent from outside, if it may be a job.
+    #[prost(message, optional, boxed, tag = "13")]
+    pub(crate) key: Option<Box<StartKey>>,
+}
+
+/// The key of a job's start. It holds while the job has not ended, and for some time after that.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct StartKey {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(bytes = "bytes", tag = "2")]
+    body: Bytes,
+    #[prost(uint64, tag = "3")]
+    kept_ms: u64,
+}
+
+impl StartKey {
+    /// Takes the row as it is stored at this time.
+    pub(crate) fn new(key: &StoredKey, now: SystemTime) -> Self {
+        let kept_ms = (to_millis(key.until) - to_millis(now)).unsigned_abs();
+        Self { name: key.name.to_string(), body: key.body.clone(), kept_ms }
+    }
+
+    /// Returns the row for a job that has not ended.
+    pub(crate) fn held(&self) -> StoredKey {
+        StoredKey { name: (&self.name).into(), until: *NEVER, body: self.body.clone() }
+    }
+
+    /// Returns the row for a job that has ended at this time.
+    pub(crate) fn released(&self, now: SystemTime) -> StoredKey {
+        StoredKey { until: now + Duration::from_millis(self.kept_ms), ..self.held() }
+    }
 }
 
 impl Body {

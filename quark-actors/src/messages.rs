@@ -23,28 +23,23 @@
 //!
 //! The methods are those of traits, so that they hide no method of a state or an actor unless these are imported.
 
+mod settling;
 mod stored;
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use prost::Message as _;
 use quark_core::host::{CallKey, RequestScope};
 use quark_core::{BoxFuture, Caller, Error, ErrorKind, Result, Text};
 
+pub use self::settling::settle;
 pub use self::stored::{ListedMessage, Listing, Retried, Selection, StoredMessages};
-use crate::clock::Clock;
 pub use crate::letter::Letter;
-use crate::operation::QueuedMessage;
-use crate::operation::job::JobRecord;
 pub use crate::operation::{Operation, OperationKind};
-use crate::rehearsal::Rehearsal;
 pub use crate::retry::{Retry, RetryLater};
 pub use crate::rust_actors::operations::{Addressee, Enqueue, InOperation};
 use crate::schedule::intake;
 pub use crate::settings::{OperationOptions, Parameter};
 pub use crate::storage::queues::MessageId;
-use crate::storage::queues::{Queue, QueueStore, QueueSummary};
-use crate::storage::{PARTITIONS, Store, no_queues};
 
 /// Enqueues a message from outside of actors, when awaited. It completes once the message is stored, once, also through crashes.
 pub fn enqueue(caller: &Caller, letter: Letter) -> Enqueuing {
@@ -92,122 +87,4 @@ impl IntoFuture for Enqueuing {
             intake::hand_in(&caller, letter, key.unwrap_or_else(CallKey::made), timeout).await
         })
     }
-}
-
-/// For tests: waits until no message or job is due or running. Those that have failed, and jobs that wait, wait for the clock.
-///
-/// # Errors
-/// `HANDLER_FAILED` if one was set aside, has failed without a handle, a parent, an `on_error` or a hook to tell, or has [taken another way](Clock::restarting_jobs); `NO_SILO` if no silo runs the type of one; `TIMEOUT`; those of the store.
-pub async fn settle(caller: &Caller, store: &dyn Store, clock: &Clock, timeout: Duration) -> Result<()> {
-    let Some((commits, reminders)) = store.commits().zip(store.reminders()) else { return Err(no_queues()) };
-    let (queues, began) = (commits.queues().ok_or_else(no_queues)?, tokio::time::Instant::now());
-    let mut quiet_looks = 0;
-    // A message may pass from a partition that is read later to one that was read before.
-    while quiet_looks < 2 {
-        let (left, rehearsal) = (timeout.saturating_sub(began.elapsed()), clock.rehearsal());
-        let deviation = async {
-            loop {
-                match rehearsal.map(Rehearsal::take_deviation) {
-                    Some(Some(deviation)) => return deviation,
-                    Some(None) => tokio::time::sleep(Duration::from_millis(10)).await,
-                    None => std::future::pending().await,
-                }
-            }
-        };
-        let is_at_rest = tokio::select! {
-            biased;
-            deviation = deviation => return Err(Error::new(ErrorKind::HandlerFailed, deviation)),
-            rested = tokio::time::timeout(left, clock.advance(Duration::ZERO)) => rested.is_ok() && clock.is_test_clock(),
-        };
-        let now = reminders.now().await? + clock.ahead();
-        let all = queues.list_queues((0..PARTITIONS).collect(), None, i32::MAX as usize).await?;
-        let mut due = None;
-        for queue in all.iter().filter(|queue| {
-            queue.queue != Queue::ASIDE && queue.due <= now && queue.queue.ended_job().is_none()
-        }) {
-            // A job with a journal that a living silo holds, while the clock is free, only waits.
-            let job =
-                if is_at_rest && queue.queue.job().is_some() { first_of(queues, queue).await? } else { None };
-            let holder = job.as_ref().and_then(|job| job.history().claim.as_ref());
-            if holder.is_none_or(|holder| caller.view().silo(&holder.silo).is_none()) {
-                due = Some(queue);
-                break;
-            }
-        }
-        if due.is_none() {
-            check_no_job_has_failed(queues, &all, now).await?;
-        }
-        let Some(queue) = due.or_else(|| all.iter().find(|queue| queue.queue == Queue::ASIDE)) else {
-            quiet_looks += 1;
-            continue;
-        };
-        let (kind, problem) = match due {
-            None => (ErrorKind::HandlerFailed, "was set aside"),
-            Some(_) if !caller.view().has_actors(&queue.actor.actor_type) => {
-                (ErrorKind::NoSilo, "waits, because no silo runs its type")
-            }
-            Some(_) if began.elapsed() >= timeout => (ErrorKind::Timeout, "has not ended in time"),
-            Some(_) => {
-                quiet_looks = 0;
-                tokio::time::sleep(Duration::from_millis(2).max(began.elapsed() / 10)).await;
-                continue;
-            }
-        };
-        let Some(first) = first_of(queues, queue).await? else {
-            if kind == ErrorKind::Timeout {
-                return Err(Error::new(
-                    kind,
-                    format!("the queue {} of {:?} {problem}", queue.queue.name(), queue.actor),
-                ));
-            }
-            tokio::time::sleep(Duration::from_millis(2)).await;
-            continue;
-        };
-        let (actor, method) = (first.actor(), first.method());
-        let last =
-            Some(&first.history().problem).filter(|last| !last.is_empty()).map(|last| format!(": {last}"));
-        let message = format!(
-            "the message {method} to {}/{} {problem}{}",
-            actor.actor_type,
-            actor.actor_id,
-            last.unwrap_or_default()
-        );
-        return Err(Error::new(kind, message));
-    }
-    Ok(())
-}
-
-/// # Errors
-/// `HANDLER_FAILED` for a job that has failed and has nobody to tell.
-async fn check_no_job_has_failed(
-    store: &dyn QueueStore,
-    all: &[QueueSummary],
-    now: SystemTime,
-) -> Result<()> {
-    for listed in all.iter().filter(|listed| {
-        listed.queue.ended_job().is_some() && listed.due > now && JobRecord::status_at(listed.due).1
-    }) {
-        let row = store.read_queue(listed.actor.clone(), listed.queue.clone(), None, 1).await?.pop();
-        if let Some(job) =
-            row.and_then(|(_, row)| JobRecord::decode(row.body).ok()).filter(|job| !job.is_told)
-        {
-            let doubts = job
-                .doubts
-                .first()
-                .map(|step| format!("; nobody knows whether its step {step:?} has taken effect"));
-            let error = job.outcome().err().map(|error| error.message().to_owned());
-            return Err(Error::new(
-                ErrorKind::HandlerFailed,
-                error.unwrap_or_default() + &doubts.unwrap_or_default(),
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Returns the first message of a queue; for a journal, the first job.
-async fn first_of(store: &dyn QueueStore, listed: &QueueSummary) -> Result<Option<QueuedMessage>> {
-    let queue = if !listed.queue.has_messages() { Queue::JOBS } else { listed.queue.clone() };
-    let first = store.read_queue(listed.actor.clone(), queue.clone(), None, 1).await?.pop();
-    Ok(first.map(|(_, first)| QueuedMessage::new(listed.actor.clone(), queue, first)))
 }

@@ -1,4 +1,4 @@
-//! The messages, keys and items of one commit, and the conditions under which it may be stored.
+//! The messages, jobs, keys and items of one commit, and the conditions under which it may be stored.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -29,11 +29,16 @@ struct Lists {
     items: Option<Arc<ItemChanges>>,
     /// The size of the messages that were [enqueued](Rows::enqueue).
     bytes: usize,
-    /// For each cancellation of jobs that a message has made: its queue, and when it was sent.
-    cancelling_messages: Vec<(Queue, SystemTime)>,
+    /// For each cancellation of the actor's jobs: the number of changes before it, and the message whose turn has made it.
+    cancellations: Vec<(usize, Option<Origin>)>,
+    /// The message whose turn is the last of these rows.
+    last_message: Option<Origin>,
     /// The application's own rows, which the commit joins.
     transaction: Option<Transaction>,
 }
+
+/// The queue of a message, and when it was sent.
+type Origin = (Queue, SystemTime);
 
 impl Rows {
     pub(crate) fn new(conditions: Vec<Condition>, changes: Vec<RowChange>) -> Self {
@@ -42,7 +47,10 @@ impl Rows {
 
     /// Returns true if nothing changes. Conditions alone need no commit.
     pub(crate) fn is_empty(&self) -> bool {
-        self.changes().is_empty() && self.items().is_none() && self.transaction().is_none()
+        self.changes().is_empty()
+            && !self.cancels_jobs()
+            && self.items().is_none()
+            && self.transaction().is_none()
     }
 
     pub(crate) fn transaction(&self) -> Option<&Transaction> {
@@ -57,19 +65,15 @@ impl Rows {
         !self.conditions().is_empty()
     }
 
-    fn conditions(&self) -> &[Condition] {
+    pub(crate) fn conditions(&self) -> &[Condition] {
         self.0.as_ref().map_or(&[], |lists| &lists.conditions)
     }
 
-    /// Returns the job whose claim they require, with its version.
-    pub(crate) fn claim(&self) -> Option<(MessageId, u64)> {
-        self.conditions().iter().find_map(|condition| match condition {
-            Condition::Message { queue, id, version, .. } if *queue == Queue::JOBS => Some((*id, *version)),
-            _ => None,
-        })
+    pub(crate) fn require(&mut self, condition: Condition) {
+        self.0.get_or_insert_default().conditions.push(condition);
     }
 
-    /// Returns true if both depend on one key, or on the front of a queue that these rows leave as it is. A store checks all
+    /// Returns true if both depend on jobs, on one key, or on the front of a queue that these rows leave as it is. A store checks all
     /// conditions of a commit before its changes, so such rows cannot share one.
     pub(crate) fn shares_condition_with(&self, later: &Self) -> bool {
         let is_shared = |pair: (&Condition, &Condition)| match pair {
@@ -78,6 +82,7 @@ impl Rows {
                 Condition::Message { queue, id, .. },
                 Condition::Message { queue: of, id: other, is_first, .. },
             ) => id == other || *is_first && queue == of && !self.removes_from(queue),
+            (Condition::Job(_), Condition::Job(_)) => true,
             _ => false,
         };
         later.conditions().iter().any(|later| self.conditions().iter().any(|own| is_shared((own, later))))
@@ -117,8 +122,9 @@ impl Rows {
         self.0.as_ref().map_or(&[], |lists| &lists.changes)
     }
 
-    pub(crate) fn changes_mut(&mut self) -> &mut [RowChange] {
-        self.0.as_mut().map_or(&mut [], |lists| &mut lists.changes)
+    /// Takes the changes out, to be [added](Extend) again.
+    pub(crate) fn take_changes(&mut self) -> Vec<RowChange> {
+        self.0.as_mut().map(|lists| std::mem::take(&mut lists.changes)).unwrap_or_default()
     }
 
     pub(crate) fn push(&mut self, change: RowChange) {
@@ -145,38 +151,29 @@ impl Rows {
     pub(crate) fn append(&mut self, later: Self) {
         if let Some(mut later) = later.0 {
             let lists = self.0.get_or_insert_default();
+            let before = lists.changes.len();
+            lists
+                .cancellations
+                .extend(later.cancellations.drain(..).map(|(place, origin)| (before + place, origin)));
+            lists.last_message = later.last_message.take();
             lists.conditions.append(&mut later.conditions);
             lists.changes.append(&mut later.changes);
             lists.bytes += later.bytes;
             lists.transaction = later.transaction.take().or(lists.transaction.take());
-            lists.cancelling_messages.append(&mut later.cancelling_messages);
             later.items.into_iter().for_each(|items| self.add_items(Arc::unwrap_or_clone(items)));
         }
     }
 
-    /// Adds a new message.
+    /// Adds a new message to the queue of its sender.
     ///
     /// # Errors
     /// `PAYLOAD_TOO_LARGE` if one commit cannot hold it too.
-    pub(crate) fn enqueue(
-        &mut self,
-        letter: &OutgoingMessage,
-        sender: Queue,
-        queue: Queue,
-    ) -> Result<MessageId> {
-        let message = StoredMessage::new(sender, letter.body.encode_to_vec().into());
+    pub(crate) fn enqueue(&mut self, letter: &OutgoingMessage, sender: Queue) -> Result<MessageId> {
+        let message = StoredMessage::new(sender.clone(), letter.body.encode_to_vec().into());
         self.make_room(1, message.body.len())?;
         let id = message.id;
-        self.push(RowChange::Append { to: letter.to(), queue, message });
+        self.push(RowChange::Append { to: letter.to(), queue: sender, message });
         Ok(id)
-    }
-
-    /// Returns the first row that is appended to such a queue.
-    pub(crate) fn appended(&self, is_wanted: impl Fn(&Queue) -> bool) -> Option<StoredMessage> {
-        self.changes().iter().find_map(|change| match change {
-            RowChange::Append { queue, message, .. } if is_wanted(queue) => Some(message.clone()),
-            _ => None,
-        })
     }
 
     /// Gives a new message the one to send in its place.
@@ -220,24 +217,24 @@ impl Rows {
     pub(crate) fn keep_messages_to_others(&mut self, actor_type: &str, actor_id: &str) {
         let is_other = |to: &ActorKey| &*to.actor_type != actor_type || &*to.actor_id != actor_id;
         if let Some(lists) = &mut self.0 {
-            lists.items = None;
+            (lists.items, lists.cancellations) = Default::default();
             lists.changes.retain(|change| matches!(change, RowChange::Append { to, .. } if is_other(to)));
         }
     }
 
-    pub(crate) fn cancels_jobs(&self) -> bool {
-        self.changes().iter().any(is_cancellation)
+    /// Has the commit cancel the actor's jobs, also those that these rows have started so far.
+    pub(crate) fn cancel_jobs(&mut self) {
+        let lists = self.0.get_or_insert_default();
+        lists.cancellations.push((lists.changes.len(), None));
     }
 
-    /// Takes the cancellations out, with the actor's new jobs that precede them.
-    pub(crate) fn take_cancellations(&mut self, actor: &ActorKey) {
-        let Some(lists) = &mut self.0 else { return };
-        let Some(last) = lists.changes.iter().rposition(is_cancellation) else { return };
-        let is_gone = |change: &mut RowChange| match &*change {
-            RowChange::Append { to, queue, .. } => to == actor && *queue == Queue::JOBS,
-            change => is_cancellation(change),
-        };
-        lists.changes.extract_if(..=last, is_gone).for_each(drop);
+    pub(crate) fn cancels_jobs(&self) -> bool {
+        self.last_cancellation().is_some()
+    }
+
+    /// Returns the number of changes before the last cancellation.
+    pub(crate) fn last_cancellation(&self) -> Option<usize> {
+        Some(self.0.as_ref()?.cancellations.last()?.0)
     }
 
     /// Has a deletion also remove what is remembered of the actor.
@@ -249,34 +246,41 @@ impl Rows {
         self.changes().contains(&FORGET)
     }
 
-    pub(crate) fn removes_job(&self, id: MessageId) -> bool {
-        self.changes().contains(&RowChange::Remove { queue: Queue::JOBS, id })
+    pub(crate) fn ends_job(&self, id: MessageId) -> bool {
+        let mut changes = self.changes().iter().filter_map(RowChange::as_job);
+        changes.any(|(job, change)| job.message() == id && change.ends_job())
     }
 
-    /// Records that the cancellations of jobs in these rows are those of a message.
-    pub(crate) fn limit_cancellations(&mut self, queue: &Queue, sent: SystemTime) {
-        if let Some(lists) = &mut self.0 {
-            let cancellations = lists.changes.iter().filter(|change| is_cancellation(change));
-            lists.cancelling_messages = cancellations.map(|_| (queue.clone(), sent)).collect();
-        }
+    /// Records that these rows are those of a message's turn.
+    pub(crate) fn set_message(&mut self, queue: &Queue, sent: SystemTime) {
+        let lists = self.0.get_or_insert_default();
+        lists.last_message = Some((queue.clone(), sent));
+        lists.cancellations.iter_mut().for_each(|(_, origin)| origin.clone_from(&lists.last_message));
     }
 
-    /// Returns true if these rows cancel a job that was sent at this time, and still waits in the queue of its sender. A message
-    /// cancels only what was sent before it.
+    /// Returns true if these rows cancel a job that was sent at this time, and still waits in the queue of its sender.
     pub(crate) fn cancels(&self, queue: &Queue, sent: SystemTime) -> bool {
-        let messages = self.0.as_ref().map_or(&[][..], |lists| &lists.cancelling_messages);
-        self.changes().iter().filter(|change| is_cancellation(change)).count() > messages.len()
-            || messages.iter().any(|(own, time)| own != queue && sent < *time)
+        let mut cancellations = self.0.iter().flat_map(|lists| &lists.cancellations);
+        cancellations.any(|(_, origin)| reaches(origin.as_ref(), queue, sent))
+    }
+
+    /// The same for the deletion that [forgets](Self::forgets).
+    pub(crate) fn erases(&self, queue: &Queue, sent: SystemTime) -> bool {
+        self.forgets()
+            && self.0.as_ref().is_some_and(|lists| reaches(lists.last_message.as_ref(), queue, sent))
     }
 
     /// Returns the parts of a commit that is sent at this time.
     pub(crate) fn into_commit(self, now: SystemTime) -> (Vec<Condition>, Vec<RowChange>) {
         let Lists { conditions, mut changes, items, .. } = self.0.map(|lists| *lists).unwrap_or_default();
         for change in &mut changes {
-            if let RowChange::Append { message, .. } = change
-                && message.sent == SystemTime::UNIX_EPOCH
-            {
-                message.sent = now;
+            let sent = match change {
+                RowChange::Append { message, .. } => Some(&mut message.sent),
+                RowChange::Job(_, change) => change.sent_mut(),
+                _ => None,
+            };
+            if let Some(sent) = sent.filter(|sent| **sent == SystemTime::UNIX_EPOCH) {
+                *sent = now;
             }
         }
         changes.extend(items.map(|items| RowChange::Items(Arc::unwrap_or_clone(items).into_write())));
@@ -284,6 +288,19 @@ impl Rows {
     }
 }
 
-pub(crate) fn is_cancellation(change: &RowChange) -> bool {
-    matches!(change, RowChange::Clear { queue, sender: None } if *queue == Queue::JOBS)
+impl Extend<RowChange> for Rows {
+    fn extend<T: IntoIterator<Item = RowChange>>(&mut self, changes: T) {
+        changes.into_iter().for_each(|change| self.push(change));
+    }
+}
+
+impl From<Vec<RowChange>> for Rows {
+    fn from(changes: Vec<RowChange>) -> Self {
+        Self::new(Vec::new(), changes)
+    }
+}
+
+/// The turn of a message reaches only the jobs that were sent before that.
+fn reaches(message: Option<&Origin>, queue: &Queue, sent: SystemTime) -> bool {
+    message.is_none_or(|(own, time)| own != queue && sent < *time)
 }

@@ -147,6 +147,10 @@ impl TurnChanges {
         self.forgets = true;
     }
 
+    pub(crate) fn forgets(&self) -> bool {
+        self.forgets
+    }
+
     pub(crate) fn end_job(&mut self) {
         self.ends_job = true;
     }

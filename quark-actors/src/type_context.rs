@@ -16,7 +16,6 @@ use crate::letter::Body;
 use crate::options::Options;
 use crate::persist::{Policy, Signature, StoreLink};
 use crate::settings::OperationOptions;
-use crate::storage::queues::Queue;
 use crate::storage::{ActorKey, Committer, no_items, no_queues};
 use crate::typed_calls::{JSON, check_arguments};
 
@@ -157,11 +156,11 @@ impl TypeContext {
         }
     }
 
-    /// Returns the queue in which a message from outside would wait.
+    /// Checks a message for this type. Returns true if it is a job.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` if the type cannot take it.
-    pub(crate) fn queue_for(&self, body: &Body) -> Result<Queue> {
+    pub(crate) fn check_message(&self, body: &Body) -> Result<bool> {
         self.check_encoding(&body.encoding)?;
         let method = &*body.method;
         // A host that describes no parameters may read its arguments in any way.
@@ -169,13 +168,13 @@ impl TypeContext {
             check_arguments(&body.arguments)?;
         }
         if self.operations.is_job(method) {
-            return Ok(Queue::JOBS);
+            return Ok(true);
         }
         if method.starts_with(SYSTEM) || self.runs_beside(method) {
             let problem = "takes no turn, so it cannot take a message; make it a turn or a job";
             return Err(Error::invalid("method", method, problem));
         }
-        Ok(Queue::OUTSIDE)
+        Ok(false)
     }
 
     // ---- The store -----------------------------------------------------------------------------------------------

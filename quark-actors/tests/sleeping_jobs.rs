@@ -11,12 +11,14 @@ use quark_actors::host::Options;
 use quark_actors::messages::{self, Addressee as _};
 use quark_actors::steps::{sleep, step};
 use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome, RowChange};
+use quark_actors::storage::jobs::{
+    JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, NewJob, StoredEntry, WholeJob,
+};
 use quark_actors::storage::queues::{
-    DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
+    DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
 };
 use quark_actors::storage::{
-    ActorKey, DueReminder, PARTITIONS, Record, Reminder, ReminderChange, ReminderStore, Store, Tag,
-    commit_all, open,
+    ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, Tag, commit_all, open,
 };
 use quark_actors::{Beside, Clock, LoopbackNetwork, Result, Silo, WithActors as _, actor};
 use quark_core::{BoxFuture, Text};
@@ -97,6 +99,11 @@ macro_rules! queues {
         $store.commits().unwrap().queues().unwrap()
     };
 }
+macro_rules! jobs {
+    ($store:expr) => {
+        $store.commits().unwrap().jobs().unwrap()
+    };
+}
 macro_rules! reminders {
     ($store:expr) => {
         $store.reminders().unwrap()
@@ -132,6 +139,10 @@ impl CommitStore for Watched {
         Some(self)
     }
 
+    fn jobs(&self) -> Option<&dyn JobStore> {
+        Some(self)
+    }
+
     fn maintain(&self, partitions: Vec<u16>) -> BoxFuture<'static, ()> {
         self.looks.lock().unwrap().push((self.rows.load(Relaxed), HEAP.load(Relaxed)));
         commits!(self.store).maintain(partitions)
@@ -146,6 +157,15 @@ impl QueueStore for Watched {
         read_queue(actor: ActorKey, queue: Queue, after: Option<u64>, most: usize) -> Vec<(u64, StoredMessage)>, Vec::len;
         due_queues(parts: Vec<u16>, until: SystemTime, after: Option<QueueSummary>, most: usize) -> Vec<QueueSummary>, Vec::len;
         list_queues(parts: Vec<u16>, after: Option<(ActorKey, Queue)>, most: usize) -> Vec<QueueSummary>, Vec::len;
+    }
+}
+
+impl JobStore for Watched {
+    pass_on! { jobs:
+        load_job(actor: ActorKey, id: Option<MessageId>) -> Option<WholeJob>, |_| 1;
+        find_jobs(query: JobQuery, after: Option<JobCursor>, most: usize) -> Vec<JobRow>, Vec::len;
+        read_entries(job: JobId, after: u64, most: usize) -> Vec<(u64, StoredEntry)>, Vec::len;
+        count_jobs(with_ended: bool) -> Vec<JobCount>, Vec::len;
     }
 }
 
@@ -179,31 +199,28 @@ impl World {
         (builder.actor_with(options, |_| Sleeper).start().await.unwrap(), watched)
     }
 
-    async fn queues(&self) -> Vec<QueueSummary> {
-        queues!(self.store).list_queues((0..PARTITIONS).collect(), None, 10).await.unwrap()
-    }
-
-    /// Has the job of the actor `0` suspended, and returns its rows.
-    async fn first_sleeper(&self) -> Vec<(Queue, StoredMessage)> {
+    /// Has the job of the actor `0` suspended, and returns the changes that make such a job.
+    async fn first_sleeper(&self) -> Vec<JobChange> {
         let clock = Clock::for_tests();
         let (silo, _) = self.silo("first", clock.clone(), Duration::ZERO).await;
         messages::enqueue(&silo, Sleeper::to("0").rest()).await.unwrap();
         clock.advance(Duration::from_secs(60)).await;
         silo.stop(Duration::from_secs(30)).await;
-        let mut rows = Vec::new();
-        for QueueSummary { actor, queue, due, .. } in self.queues().await {
-            assert!(due > SystemTime::now() + DAY / 2, "{queue:?} is not suspended");
-            let messages = queues!(self.store).read_queue(actor, queue.clone(), None, 100).await.unwrap();
-            rows.extend(messages.into_iter().map(|(_, message)| (queue.clone(), message)));
-        }
-        rows
+        let job = jobs!(self.store).load_job(ActorKey::new("Sleeper", "0"), None).await.unwrap();
+        let WholeJob { row, arguments, body, .. } = job.unwrap();
+        assert!(row.due() > Some(SystemTime::now() + DAY / 2), "{row:?} is not suspended");
+        let entries = jobs!(self.store).read_entries(row.id, 0, 100).await.unwrap();
+        let start = JobChange::Start(NewJob { start: row.start, arguments, body, delayed_until: None });
+        let entries = entries.into_iter().map(|(_, entry)| JobChange::Add { entry, news_read: 0 });
+        [start, JobChange::Update { state: row.state, result: None }].into_iter().chain(entries).collect()
     }
 
-    async fn copy(&self, rows: &[(Queue, StoredMessage)], numbers: std::ops::Range<usize>) {
+    async fn copy(&self, changes: &[JobChange], numbers: std::ops::Range<usize>) {
         let copy = |number: usize| {
             let actor = ActorKey::new("Sleeper", number.to_string());
-            let append = |(queue, message)| RowChange::Append { to: actor.clone(), queue, message };
-            let rows = rows.iter().cloned().map(append).collect();
+            let job = JobId::new(actor.clone(), MessageId::random());
+            let rows =
+                changes.iter().map(|change| RowChange::Job(job.clone(), Box::new(change.clone()))).collect();
             Commit { actor, record: None, conditions: Vec::new(), rows }
         };
         for first in numbers.clone().step_by(1_000) {

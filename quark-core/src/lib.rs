@@ -70,6 +70,8 @@ pub use ring::{HashRange, HashRanges, HashRing, hash, hash_actor};
 pub use routing::explanation::Explanation;
 pub use routing::ownership::{OwnershipChange, OwnershipWatch};
 pub use routing::placement::{Placement, PlacementPolicy};
+#[doc(hidden)]
+pub use silo::Lookout;
 pub use silo::{Client, ClientBuilder, Silo, SiloBuilder};
 #[doc(hidden)]
 pub use silo_config::variable_text;

@@ -3,6 +3,7 @@
 mod builder;
 mod client;
 mod graceful_stop;
+mod lookout;
 mod readiness;
 mod same_storage;
 mod startup;
@@ -14,6 +15,7 @@ use std::time::Duration;
 pub use self::builder::SiloBuilder;
 pub use self::client::{Client, ClientBuilder};
 use self::graceful_stop::stop;
+pub use self::lookout::Lookout;
 use crate::caller::Caller;
 use crate::membership::Membership;
 use crate::silo_config::SiloConfig;

@@ -35,6 +35,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<commands::state_command::Store>()?;
     module.add_class::<commands::state_import::RecordImport>()?;
     module.add_class::<commands::stored_rows::Collection>()?;
+    module.add_class::<commands::stored_rows::JobPlace>()?;
     module.add_class::<commands::stored_rows::Rows>()?;
     module.add_class::<silos::ownership::OwnershipWatch>()?;
     module.add_class::<values::ranges::HashRanges>()?;

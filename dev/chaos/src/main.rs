@@ -106,10 +106,11 @@ fn main() -> ExitCode {
                 };
                 until_interrupted(restarts::run(&config)).await
             }
-            ["mixed", folder, earlier, seconds, membership, transport, loads, ref in_python @ ..] => {
+            ["mixed", folder, earlier, update, seconds, membership, transport, loads, ref in_python @ ..] => {
                 let config = mixed::MixedConfig {
                     in_python: mixed::python_programs(in_python),
                     earlier: earlier.to_owned(),
+ needs_stop: update == "stop",
                     folder: folder.into(),
                     lasting: Duration::from_secs(seconds.parse()?),
                     loads: loads.split('+').map(mixed::Load::named).collect::<Result<_>>()?,
@@ -135,7 +136,7 @@ fn main() -> ExitCode {
                       plain|http2|http3|http2+http3 [sqlite|redis|postgres|pgbouncer|none | bank STORAGE | jobs STORAGE] | \
                       bank STORAGE PADDING silo|client … | \
                       restarts C PYTHON SCRIPT FOLDER SILOS ROUNDS LONGEST_PAUSE_MS none+sqlite | \
-                      mixed FOLDER EARLIER SECONDS redis|gossip|both|postgres plain|http2|http3|http2+http3 handlers+sqlite \
+                      mixed FOLDER EARLIER roll|stop SECONDS redis|gossip|both|postgres plain|http2|http3|http2+http3 handlers+sqlite \
                       [EARLIER_PYTHON PYTHON SCRIPT] | \
                       steady MINUTES RATE | observed silo|client … | hog | \
                       detect FOLDER MINUTES redis|gossip|both FIGURE|all"

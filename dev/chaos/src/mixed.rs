@@ -2,7 +2,7 @@
 //! all processes make calls. Silos only leave as planned, so no call may fail. With actors, both versions share
 //! a store and hand actors to each other; no answered change of a state may be lost or made twice.
 //! With messages, the silos of both versions also enqueue messages and make keyed calls. With jobs, they are the
-//! Python silos of `orders.py`, whose jobs go on in the other version.
+//! Python silos of `orders.py`, whose jobs go on in the other version. If the store needs that, all silos stop for the update.
 
 use std::collections::HashMap;
 use std::net::UdpSocket;
@@ -52,6 +52,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct MixedConfig {
     /// The path of the earlier version of this program.
     pub(crate) earlier: String,
+    /// Its silos cannot share a store with current ones.
+    pub(crate) needs_stop: bool,
     /// The program of jobs on the wheel of each version. Empty if no load has jobs.
     pub(crate) in_python: Vec<Vec<String>>,
     pub(crate) folder: PathBuf,
@@ -178,7 +180,11 @@ pub(crate) async fn run(config: &MixedConfig) -> Result<()> {
         let servers = Servers::start(membership, load)?;
         let mut cluster = MixedCluster::start(config, membership, load, &servers, folder).await?;
         let began = Instant::now();
-        while cluster.steps.is_empty() || began.elapsed() < config.lasting {
+        let stops = config.needs_stop && matches!(load, Load::Jobs(_));
+        if stops && let Err(error) = cluster.upgrade_with_a_stop().await {
+            cluster.problems.push(error.to_string());
+        }
+        while !stops && (cluster.steps.is_empty() || began.elapsed() < config.lasting) {
             if let Err(error) = cluster.upgrade_and_roll_back().await {
                 cluster.problems.push(error.to_string());
                 break;
@@ -279,6 +285,30 @@ impl<'a> MixedCluster<'a> {
     async fn upgrade_and_roll_back(&mut self) -> Result<()> {
         self.roll_out(Version::Today).await?;
         self.roll_out(Version::Earlier).await
+    }
+
+    /// An update for which all silos stop. A current silo that comes too early must fail, and so must an earlier one that comes late.
+    async fn upgrade_with_a_stop(&mut self) -> Result<()> {
+        tokio::time::sleep(self.config.lasting).await;
+        self.check_is_refused(Version::Today).await;
+        for silo in 0..STEADY {
+            self.step(format!("{} leaves", SILOS[silo]));
+            self.processes.leave(silo).await?;
+        }
+        for silo in 0..STEADY {
+            self.join(silo, Version::Today).await?;
+        }
+        self.check_is_refused(Version::Earlier).await;
+        tokio::time::sleep(self.config.lasting).await;
+        Ok(())
+    }
+
+    async fn check_is_refused(&mut self, version: Version) {
+        self.step(format!("{} tries to join, {}", SILOS[STEADY], version.name()));
+        match self.processes.join(STEADY, self.config.program(version, self.load, &self.arguments)).await {
+            Err(error) if error.to_string().contains(" release") => println!("            {error}"),
+            other => self.problems.push(format!("a silo that must be refused for its release: {other:?}")),
+        }
     }
 
     /// Replaces the silos one after another. Halfway through, a silo of each version joins and leaves.

@@ -32,6 +32,11 @@ impl Earlier {
         Ok(earlier)
     }
 
+    /// Returns true if it is Quark 0.2.0 or earlier, whose silos must all stop before a later one uses their store.
+    pub(crate) fn keeps_jobs_in_queues(&self) -> bool {
+        !self.tree.join("quark-actors/src/storage/jobs").exists()
+    }
+
     /// Unpacks the commit without a git worktree, which would stay registered after `target/` is deleted.
     fn unpack(&self) -> Result<()> {
         let unfinished = self.tree.with_extension("unfinished");
@@ -61,7 +66,7 @@ impl Earlier {
     /// The same with a debug build, which takes a fraction of the time.
     pub(crate) fn install_debug_wheel(&self) -> Result<Venv> {
         let options = ["--compression-method", "stored", "--features", &features_of_the_tests()];
-        self.install("debug-", Needs::Build, &options)
+        self.install("debug-", Needs::Tests, &options)
     }
 
     fn install(&self, prefix: &str, needs: Needs, options: &[&str]) -> Result<Venv> {

@@ -21,8 +21,13 @@ const JOB_LOADS: [&str; 3] = ["jobs-sqlite", "jobs-redis", "jobs-postgres"];
 pub(crate) fn run(mut args: Args) -> Result<()> {
     let commit = args.value("--with")?;
     let known = [&LOADS[..], &LATER_LOADS, &JOB_LOADS].concat();
-    let usual = if commit.is_some() { LOADS.join("+") } else { known.join("+") };
-    let commit = commit.map_or_else(release, Ok)?;
+    let usual = if commit.is_some() { &LOADS[..] } else { &known };
+    let earlier = Earlier::of(&commit.map_or_else(release, Ok)?)?;
+    let needs_stop = earlier.keeps_jobs_in_queues();
+    // Only the callers of jobs outlast a stop of all silos.
+    let can_run =
+        |load: &&str| !needs_stop || ["handlers", "none"].contains(load) || JOB_LOADS.contains(load);
+    let usual = usual.iter().copied().filter(can_run).collect::<Vec<_>>().join("+");
     let seconds = args.number("--seconds")?.unwrap_or(10).to_string();
     let membership = args.value("--membership")?;
     let transport = args.value("--transport")?.unwrap_or_else(|| "plain".to_owned());
@@ -33,11 +38,16 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     if let Some(load) = loads.split('+').find(|load| !known.contains(load)) {
         return Err(Failure::new(format!("--load is one of {}, not {load:?}", known.join(", "))));
     }
+    if let Some(load) = loads.split('+').find(|load| !can_run(load)) {
+        return Err(Failure::new(format!(
+            "--load {load}: silos of that commit cannot share a store with today's"
+        ))
+        .hint("the loads jobs-… update such a store with a stop"));
+    }
     if loads.contains("postgres") {
         postgres::install()?;
     }
     redis::install()?;
-    let earlier = Earlier::of(&commit)?;
     let in_python = if loads.contains("jobs") { python_programs(&earlier)? } else { Vec::new() };
     let (in_postgres, others): (Vec<_>, Vec<_>) =
         loads.split('+').partition(|load| load.ends_with("postgres"));
@@ -51,6 +61,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
             let mut mixed = process::command(target().join("debug/quark-chaos"));
             mixed.arg("mixed").arg(target().join("mixed")).arg(earlier.build.join("debug/quark-chaos"));
             let membership = membership.as_deref().unwrap_or(usual);
+            mixed.arg(if needs_stop { "stop" } else { "roll" });
             process::run(mixed.args([&seconds, membership, &transport, &loads.join("+")]).args(&in_python))?;
         }
     }
@@ -59,7 +70,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
 
 /// Returns the interpreters with the earlier wheel and with today's, and the program of jobs that runs on both.
 fn python_programs(earlier: &Earlier) -> Result<Vec<PathBuf>> {
-    let (earlier, current) = (earlier.install_debug_wheel()?, Venv::ready(Needs::Build)?);
+    let (earlier, current) = (earlier.install_debug_wheel()?, Venv::ready(Needs::Tests)?);
     current.install_wheel(Profile::Debug)?;
     Ok(vec![earlier.python(), current.python(), root().join(ORDERS)])
 }

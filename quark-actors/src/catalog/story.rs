@@ -1,13 +1,11 @@
 //! All that the store knows of one job.
 
 use bytes::Bytes;
-use quark_core::Result;
+use quark_core::{ErrorKind, Result};
 
 use crate::jobs::{JobId, JobInfo, Jobs, StepInfo};
-use crate::operation::QueuedMessage;
 use crate::persist::StoreLink;
-use crate::schedule::{failed_jobs, job_book};
-use crate::storage::queues::Queue;
+use crate::schedule::{job_book, job_retries};
 
 /// A job with its values and steps.
 #[derive(Clone, Debug)]
@@ -18,13 +16,13 @@ pub struct Story {
     pub steps: Vec<StepInfo>,
     /// The encoding of its arguments and its result.
     pub encoding: String,
-    /// Empty if they are no longer kept.
+    /// Empty if Quark 0.2.0 has not kept them.
     pub arguments: Bytes,
     /// Empty if there is none.
     pub result: Bytes,
     /// The reason why it cannot be retried.
     pub obstacle: Option<String>,
-    /// It is older than its keys, so a retry needs force.
+    /// A retry needs force: it is older than its keys, or has a child that cannot be retried.
     pub is_too_old: bool,
     /// It has failed or left an undo in doubt, and is not dismissed.
     pub is_problem: bool,
@@ -32,25 +30,23 @@ pub struct Story {
 
 impl Story {
     pub(super) async fn read(link: &StoreLink, id: JobId) -> Result<Self> {
-        let job = job_book::after_retry(link, &id, job_book::find(link, &id).await?).await?;
-        let mut arguments = job.body.arguments.clone();
-        // Most records have lost them, but the journal has not.
-        if arguments.is_empty()
-            && let Some(head) = link.first_message(id.actor().clone(), Queue::journal(id.message())).await?
-            && let Some(body) = QueuedMessage::of_head(id.actor().clone(), id.message(), head).body()
-        {
-            arguments = body.arguments.clone();
-        }
-        let is_too_old = job.history.has_outlived_keys(link.now().await?.shown);
+        let steps = Jobs::through(link.clone()).job(id.clone()).steps().await?;
+        let job = job_book::find(link, &id).await?.into_job();
+        let (record, body) = (job.record(), job.body());
+        let obstacle = record.check_retry(false).err().map(|error| error.message().to_owned());
+        let needs_force = obstacle.is_none()
+            && job_retries::check(link, &job, false)
+                .await
+                .is_err_and(|error| error.kind() == ErrorKind::InvalidArgument);
         Ok(Self {
-            is_problem: failed_jobs::problem_row(link, &id).await?.is_some(),
-            steps: Jobs::through(link.clone()).job(id).steps().await?,
-            job: JobInfo::of(&job),
-            encoding: job.body.encoding.clone(),
-            arguments,
-            result: job.outcome().unwrap_or_default(),
-            obstacle: job.check_retry(false).err().map(|error| error.message().to_owned()),
-            is_too_old,
+            is_problem: job.row().state.is_problem,
+            steps,
+            job: JobInfo::of(&record),
+            encoding: body.encoding.clone(),
+            arguments: body.arguments.clone(),
+            result: record.outcome().unwrap_or_default(),
+            obstacle,
+            is_too_old: needs_force,
         })
     }
 }

@@ -1,15 +1,16 @@
 //! The start of a job by a step of another.
 
-use prost::Message as _;
+use std::time::SystemTime;
+
 use quark_core::{Error, ErrorKind, Result};
 
 use crate::letter::{Letter, OutgoingMessage, Parent};
 use crate::operation::Delivery;
-use crate::operation::job::JobId;
+use crate::operation::job::{JobId, StoredJob};
 use crate::operation::journal::{Entry, StepPath};
 use crate::storage::ActorKey;
 use crate::storage::commit::RowChange;
-use crate::storage::queues::{Queue, StoredMessage};
+use crate::storage::queues::Queue;
 use crate::type_context::silo_ended;
 
 /// The most jobs that may wait for each other in a row.
@@ -21,10 +22,10 @@ const MAX_DEPTH: usize = 100;
 /// `REENTRANT` if it would wait behind the job or one of its ancestors; those of [`Letter::seal`].
 pub(super) fn child_of(job: &Delivery, letter: Letter) -> Result<OutgoingMessage> {
     let mut child = letter.seal(None, job.context().caller().ok_or_else(silo_ended)?)?;
-    let own = job.message().body().and_then(|body| body.parent.as_ref());
+    let own = job.work().body().parent.as_ref();
     let ancestors: Vec<_> =
         own.into_iter().flat_map(|own| own.ancestors.iter().chain([&own.job])).cloned().collect();
-    let parent = Parent { job: job.message().job_id().to_string(), path: String::new(), ancestors };
+    let parent = Parent { job: job.stored_job().id().to_string(), path: String::new(), ancestors };
     let (to, method) = (child.to(), &child.body.method);
     let ActorKey { actor_type, actor_id } = &to;
     let is_there = |id: &&String| id.parse::<JobId>().is_ok_and(|id| *id.actor() == to);
@@ -44,19 +45,15 @@ pub(super) fn child_of(job: &Delivery, letter: Letter) -> Result<OutgoingMessage
     Ok(child)
 }
 
-/// Returns the entry of the step that starts a child, and the change that does.
+/// Returns the entry of the step that starts a child, and the changes that do.
 pub(super) fn started(
     job: &Delivery,
     path: &StepPath,
     mut child: OutgoingMessage,
     has_undo: bool,
-) -> (Entry, RowChange) {
+) -> (Entry, Vec<RowChange>) {
     child.body.parent.iter_mut().for_each(|parent| path.as_str().clone_into(&mut parent.path));
-    let (to, id) = (child.to(), job.message().journal().child_id(path));
-    let message = StoredMessage {
-        id,
-        ..StoredMessage::new(Queue::of(job.message().actor()), child.body.encode_to_vec().into())
-    };
-    let entry = Entry::of_beginning(path, has_undo, JobId::new(to.clone(), id).to_string());
-    (entry, RowChange::Append { to, queue: Queue::JOBS, message })
+    let id = JobId::new(child.to(), job.stored_job().journal().child_id(path));
+    let entry = Entry::of_beginning(path, has_undo, id.to_string());
+    (entry, StoredJob::new(id, Queue::of(job.work().actor()), SystemTime::UNIX_EPOCH, *child.body).started())
 }

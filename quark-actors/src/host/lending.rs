@@ -25,9 +25,7 @@ pub(super) async fn lend<H: Host>(mut task: HostTask<H>) {
         slot.tell(|actor, cx| actor.lend(cx, number, claim))?;
         let loan = WireWish::decode(request.payload().clone()).unwrap_or_default().loan;
         let (state, schema) = state.map_or((None, 0), |state| (Some(state.data), state.schema));
-        let lent =
-            WireLent { loan, task: number, state, schema, index: Some(slot.index()), takes_jobs: true }
-                .encode_to_vec();
+        let lent = WireLent { loan, task: number, state, schema, index: Some(slot.index()) }.encode_to_vec();
         let caller = context.caller().ok_or_else(silo_ended)?;
         let call = caller.call((context.name().clone(), slot.id().clone()), RUN, lent);
         let call = call.to_silo(request.caller().clone()).timeout(context.options().turn_timeout + PATIENCE);

@@ -19,13 +19,13 @@ use crate::clock::{Clock, OneTime};
 use crate::haste;
 use crate::letter::{Letter, OutgoingMessage};
 use crate::operation::journal::{
-    Activity, CATCHING_UP, Entries, Entry, EntryKind, Journal, Mark, NEVER, StepPath, Wait,
+    Activity, CATCHING_UP, Entries, Entry, EntryKind, Journal, Mark, StepPath, Wait,
 };
 use crate::operation::{Delivery, Ending, Event, History, Operation, Run, RunContext, digest, run_context};
 use crate::persist::StoredState;
 use crate::step_failed::StepFailed;
 use crate::storage::commit::RowChange;
-use crate::storage::{ActorKey, to_millis};
+use crate::storage::{ActorKey, NEVER, to_millis};
 use crate::turn_changes::TurnChanges;
 
 /// The most steps and waits of one job.
@@ -142,12 +142,12 @@ impl Step {
     /// Returns its id and its attempt.
     #[must_use]
     pub fn operation(&self) -> Operation {
-        Operation::step(self.0.job().message().journal().step_id(&self.0.path), self.0.history().attempts)
+        Operation::step(self.0.job().stored_job().journal().step_id(&self.0.path), self.0.history().attempts)
     }
 
     /// Begins the span of the present attempt, if the silo has a tracer.
     pub(crate) fn begin_span(&self, name: &str, attempt: u32) -> Option<Box<dyn Span>> {
-        let (context, method) = (self.0.job().context(), self.0.job().message().method());
+        let (context, method) = (self.0.job().context(), self.0.job().stored_job().method());
         host::begin_step_span(context.caller()?, (context.name(), method), name, attempt)
     }
 
@@ -277,6 +277,16 @@ impl Shared {
         match (round, report) {
             (Round::New, _) => {
                 self.arrive()?;
+                for failed in self.journal().take_handled(&self.path) {
+                    self.journal().decided(&failed).await;
+                    if self.journal().entries(|all| all.is_handled(&failed)) {
+                        continue;
+                    }
+                    self.steps
+                        .store()
+                        .add(self.journal().entries(|all| all.with_other_handling(&failed)), Vec::new());
+                    self.journal().decided(&failed).await;
+                }
                 if let Some(mark) = self.journal().entries(|entries| entries.mark(&self.path)) {
                     Box::pin(self.resume(mark)).await?;
                 }
@@ -425,6 +435,9 @@ impl Shared {
             has_paused = true;
         }
         self.go_on().await?;
+        if outcome.as_ref().is_err_and(|error| StepFailed::of(error).is_some()) {
+            journal.give_failure(&self.path);
+        }
         outcome.map(Next::Done)
     }
 
@@ -493,7 +506,7 @@ impl Shared {
 
     async fn attempt_ended(&self, report: Report, took: Duration, began: SystemTime) -> Result<()> {
         let has_succeeded = matches!(report, Report::Value(_));
-        self.journal().stop_stopwatch(self.number, self.job().message().method(), has_succeeded);
+        self.journal().stop_stopwatch(self.number, self.job().stored_job().method(), has_succeeded);
         self.journal().end_attempt(self.number, &self.path, has_succeeded);
         self.free_place();
         if self.entry(EntryKind::Outcome).is_some() {
@@ -611,8 +624,8 @@ impl Shared {
 
     /// Tells operators about this step.
     fn report(&self, report: impl FnOnce(&Caller, &ActorWork<'_>)) {
-        let (message, step) = (self.job().message(), &self.path.to_string());
-        let (ActorKey { actor_type, actor_id }, job) = (message.actor(), &message.job_id().to_string());
+        let (message, step) = (self.job().stored_job(), &self.path.to_string());
+        let (ActorKey { actor_type, actor_id }, job) = (message.actor(), &message.id().to_string());
         if let Some(caller) = self.job().context().caller() {
             let activity = host::Activity::Job;
             report(
@@ -660,7 +673,12 @@ impl Shared {
             let end = self.end_of_wait(timeout.map(|time| self.now() + time.min(Clock::MAX_ADVANCE))).await?;
             self.warn_of_effects(end);
             self.wait(end, Some(&seen)).await?;
-            if self.steps.actor().state() == seen && end.is_some_and(|end| end <= self.now()) {
+            let has_timed_out =
+                || self.steps.actor().state() == seen && end.is_some_and(|end| end <= self.now());
+            if let Some(end) = end.filter(|_| has_timed_out()) {
+                self.steps.store().outwait_messages(end, || !has_timed_out()).await?;
+            }
+            if has_timed_out() && !self.journal().is_leaving() {
                 // Or the store would show a state from before the one that was seen.
                 if self.flush().await.is_err() {
                     self.job().leave();
@@ -746,7 +764,7 @@ impl Shared {
     }
 
     fn warn_of_effects(&self, end: Option<SystemTime>) {
-        let (message, line) = (self.job().message(), &self.plan.place);
+        let (message, line) = (self.job().stored_job(), &self.plan.place);
         let (actor_type, method) = (&message.actor().actor_type, message.method());
         if end.is_none_or(|end| end > self.now())
             && self.journal().has_effects_around(self.number)

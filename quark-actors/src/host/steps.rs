@@ -80,6 +80,11 @@ impl Steps {
         self.journal().finish(self.level);
     }
 
+    /// Says that the job's code ends with an error whose cause is the failure of this step. A retry then runs the step again.
+    pub fn name_cause(&self, step: String) {
+        self.journal().name_cause(step);
+    }
+
     /// Says that a task which has taken steps was cancelled, or is left behind. What it does not come to then is not skipped.
     pub fn lose_branch(&self) {
         self.journal().excuse_all();
@@ -100,10 +105,10 @@ impl Steps {
     }
 
     pub(super) fn seal_undo(&self, letter: Letter) -> Result<OutgoingMessage> {
-        let (context, actor) = (self.job().context(), self.job().message().actor());
+        let (context, actor) = (self.job().context(), self.job().work().actor());
         let undo = letter.seal(Some(actor), context.caller().ok_or_else(silo_ended)?)?;
         if undo.to().actor_type == actor.actor_type {
-            context.queue_for(&undo.body)?;
+            context.check_message(&undo.body)?;
         }
         Ok(undo)
     }

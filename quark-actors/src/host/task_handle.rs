@@ -11,7 +11,6 @@ use crate::actor::{Answer, Success};
 use crate::letter::{Letter, OutgoingMessage};
 use crate::operation::Delivery;
 use crate::persist::StoreLink;
-use crate::storage::commit::RowChange;
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::transactions::Transaction;
 use crate::storage::{ActorKey, no_transactions};
@@ -100,8 +99,7 @@ impl TaskHandle {
     }
 
     pub(super) fn enqueue(&self, changes: &mut TurnChanges, letter: Letter) -> Result<MessageId> {
-        let (letter, sender, queue) = self.seal(letter)?;
-        changes.rows().enqueue(&letter, sender, queue)
+        changes.rows().enqueue(&self.seal(letter)?, Queue::of(&self.target.key()))
     }
 
     pub(super) fn on_error(
@@ -110,12 +108,12 @@ impl TaskHandle {
         message: MessageId,
         instead: Letter,
     ) -> Result<()> {
-        changes.rows().on_error(message, self.seal(instead)?.0)
+        changes.rows().on_error(message, self.seal(instead)?)
     }
 
     pub(super) fn cancel_jobs(&self, changes: &mut TurnChanges) {
         if self.target.context().check_queues().is_ok() {
-            changes.rows().push(RowChange::Clear { queue: Queue::JOBS, sender: None });
+            changes.rows().cancel_jobs();
         }
     }
 
@@ -147,16 +145,15 @@ impl TaskHandle {
         Ok(())
     }
 
-    /// Checks a letter of the actor. Returns it with its sender and its queue.
-    fn seal(&self, letter: Letter) -> Result<(OutgoingMessage, Queue, Queue)> {
+    /// Checks a letter of the actor.
+    fn seal(&self, letter: Letter) -> Result<OutgoingMessage> {
         let (context, author) = (self.target.context(), self.target.key());
         context.check_queues()?;
         let letter = letter.seal(Some(&author), context.caller().ok_or_else(silo_ended)?)?;
-        let (sender, to) = (Queue::of(&author), letter.to());
-        let is_job = to.actor_type == author.actor_type && context.queue_for(&letter.body)? == Queue::JOBS;
-        // Its own jobs skip its own queue, unless their commit finds messages there.
-        let queue = if is_job && to == author { Queue::JOBS } else { sender.clone() };
-        Ok((letter, sender, queue))
+        if letter.to().actor_type == author.actor_type {
+            context.check_message(&letter.body)?;
+        }
+        Ok(letter)
     }
 }
 

@@ -15,8 +15,10 @@ use super::reports::Reports;
 use crate::actor::Agenda;
 use crate::cron::Cron;
 use crate::directory::{Directory, Runner};
-use crate::operation::QueuedMessage;
+use crate::operation::job::StoredJob;
+use crate::operation::{QueuedMessage, StoredWork};
 use crate::persist::StoreLink;
+use crate::storage::jobs::{JobQuery, Stage};
 use crate::storage::queues::QueueSummary;
 use crate::storage::{ActorKey, Store};
 
@@ -24,6 +26,8 @@ use crate::storage::{ActorKey, Store};
 const PATIENCE: Duration = Duration::from_millis(1_500);
 /// The maximum number of reminders, and of queues.
 const MAX_ROWS: usize = 20;
+/// The most jobs that are counted.
+const MAX_JOBS: usize = 1_000;
 /// The maximum length of the state, in bytes.
 const MAX_STATE: usize = 2_000;
 
@@ -59,7 +63,7 @@ struct ReminderRow {
     error: Option<String>,
 }
 
-/// A queue with its first message.
+/// A queue with its first message, or the jobs with the first of them.
 #[derive(Serialize)]
 struct QueueRow {
     /// `waiting`, `jobs` or `aside`.
@@ -149,24 +153,41 @@ async fn reminders(store: &dyn Store, actor: &ActorKey, now: SystemTime) -> Resu
 }
 
 async fn queues(link: &StoreLink, actor: &ActorKey, now: SystemTime) -> Result<Vec<QueueRow>> {
-    let own = if link.has_queues() { link.queues_of(actor, MAX_ROWS).await? } else { Vec::new() };
-    let rows = try_join_all(own.into_iter().take(MAX_ROWS).map(|queue| queue_row(link, queue, now))).await?;
+    if !link.has_queues() {
+        return Ok(Vec::new());
+    }
+    let own = link.queues_of(actor, MAX_ROWS).await?.into_iter().filter(|listed| listed.queue.has_messages());
+    let mut rows = try_join_all(own.take(MAX_ROWS).map(|queue| queue_row(link, queue, now))).await?;
+    let jobs = link.find_jobs(JobQuery::OfActor(actor.clone(), Stage::Ordered), None, MAX_JOBS).await?;
+    let length = jobs.len() as u64;
+    rows.push(
+        jobs.into_iter()
+            .next()
+            .map(|first| QueueRow::new("jobs", length, &StoredJob::listed(first).into(), now)),
+    );
     Ok(rows.into_iter().flatten().collect())
 }
 
 async fn queue_row(link: &StoreLink, summary: QueueSummary, now: SystemTime) -> Result<Option<QueueRow>> {
-    let QueueSummary { actor, queue, length, sent, .. } = summary;
-    let Some(first) = link.first_message(actor.clone(), queue.clone()).await? else { return Ok(None) };
-    let (status, first) = (queue.status(), QueuedMessage::new(actor, queue, first));
-    Ok(Some(QueueRow {
-        status,
-        sender: first.sender().map(|sender| format!("{}/{}", sender.actor_type, sender.actor_id)),
-        length,
-        method: first.method().to_owned(),
-        age: -seconds_until(sent, now),
-        is_running: first.history().claim.is_some(),
-        attempts: first.history().attempts,
-        due_in: seconds_until(first.due(), now).max(0.0),
-        error: unless_empty(&first.history().problem),
+    let QueueSummary { actor, queue, length, .. } = summary;
+    let first = link.first_message(actor.clone(), queue.clone()).await?;
+    Ok(first.map(|first| {
+        QueueRow::new(queue.status(), length, &QueuedMessage::new(actor, queue, first).into(), now)
     }))
+}
+
+impl QueueRow {
+    fn new(status: &'static str, length: u64, first: &StoredWork, now: SystemTime) -> Self {
+        Self {
+            status,
+            sender: first.sender().map(|sender| format!("{}/{}", sender.actor_type, sender.actor_id)),
+            length,
+            method: first.method().to_owned(),
+            age: -seconds_until(first.sent(), now),
+            is_running: first.history().claim.is_some(),
+            attempts: first.history().attempts,
+            due_in: seconds_until(first.due(), now).max(0.0),
+            error: unless_empty(&first.history().problem),
+        }
+    }
 }

@@ -58,7 +58,7 @@ impl<R: Interleaves> RemoteTurns<R> {
             return None;
         };
         let (run, owner) = (asked.run().clone(), request.caller().clone());
-        if let Some(job) = run.job().filter(|job| job.is_cancelled() || !lent.takes_jobs) {
+        if let Some(job) = run.job().filter(|job| job.is_cancelled()) {
             self.lock().remove(&lent.loan);
             job.cancel();
             request.refuse(job.cancelled_error());

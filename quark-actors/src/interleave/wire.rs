@@ -6,14 +6,14 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, ErrorKind, Request, Result};
 
+use super::wire_job::WireJob;
 use crate::actor::{Claim, Failure, Success};
 use crate::collection_rows::{Index, ItemChanges};
-use crate::operation::journal::{self, KEPT};
 use crate::persist::StoredState;
 use crate::reminder::RemoteReminder;
-use crate::rows::{Rows, is_cancellation};
-use crate::storage::commit::{Condition, RowChange};
-use crate::storage::queues::{Progress, Queue, StoredMessage};
+use crate::rows::Rows;
+use crate::storage::commit::RowChange;
+use crate::storage::queues::{Queue, StoredMessage};
 use crate::storage::{ActorKey, from_millis, to_millis};
 use crate::turn_changes::{Then, Timer, TurnChanges};
 
@@ -49,9 +49,6 @@ pub(crate) struct WireLent {
     pub(crate) schema: u32,
     #[prost(message, optional, tag = "5")]
     pub(crate) index: Option<Index>,
-    /// The owner reads the claim of a job in the changes.
-    #[prost(bool, tag = "6")]
-    pub(crate) takes_jobs: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -86,33 +83,6 @@ pub(crate) struct WireChanges {
     forgets: bool,
 }
 
-/// The claim of the job whose step takes the turn.
-#[derive(Clone, PartialEq, Message)]
-struct WireJob {
-    #[prost(string, tag = "1")]
-    id: String,
-    #[prost(uint64, tag = "2")]
-    version: u64,
-    /// The turn is its last.
-    #[prost(bool, tag = "3")]
-    ends: bool,
-}
-
-impl WireJob {
-    fn of(rows: &Rows) -> Option<Self> {
-        let (id, version) = rows.claim()?;
-        let ends = rows.removes_job(id);
-        Some(Self { id: id.to_string(), version, ends })
-    }
-
-    fn into_rows(self) -> Result<Rows> {
-        let id = self.id.parse()?;
-        let claim = Condition::Message { queue: Queue::JOBS, id, version: self.version, is_first: true };
-        let end = [RowChange::Remove { queue: Queue::JOBS, id }, journal::due_at(id, *KEPT)];
-        Ok(Rows::new(vec![claim], if self.ends { end.into() } else { Vec::new() }))
-    }
-}
-
 #[derive(Clone, PartialEq, Message)]
 struct WireMessage {
     #[prost(string, tag = "1")]
@@ -126,18 +96,26 @@ struct WireMessage {
     /// Absent if the actor's jobs are cancelled instead.
     #[prost(bytes = "bytes", optional, tag = "5")]
     body: Option<Bytes>,
-    /// Only for a row that is no message: its id, and when it is due, in Unix milliseconds.
+    /// Only for a row that is no message.
     #[prost(string, tag = "6")]
     id: String,
-    #[prost(int64, tag = "7")]
-    due: i64,
 }
 
 impl WireMessage {
+    /// Returns the messages of a turn, with its last cancellation in its place among them.
+    fn all_of(rows: &Rows) -> Vec<Self> {
+        let (before, after) = rows.changes().split_at(rows.last_cancellation().unwrap_or_default());
+        let cancellation = rows.cancels_jobs().then(Self::default);
+        before
+            .iter()
+            .filter_map(Self::of)
+            .chain(cancellation)
+            .chain(after.iter().filter_map(Self::of))
+            .collect()
+    }
+
     fn of(change: &RowChange) -> Option<Self> {
-        let RowChange::Append { to, queue, message } = change else {
-            return is_cancellation(change).then(Self::default);
-        };
+        let RowChange::Append { to, queue, message } = change else { return None };
         Some(Self {
             actor_type: to.actor_type.to_string(),
             actor_id: to.actor_id.to_string(),
@@ -145,19 +123,18 @@ impl WireMessage {
             sender: message.sender.name().to_owned(),
             body: Some(message.body.clone()),
             id: if queue.has_messages() { String::new() } else { message.id.to_string() },
-            due: to_millis(message.progress.due),
         })
     }
 
-    fn into_change(self) -> RowChange {
-        let Some(body) = self.body else { return RowChange::Clear { queue: Queue::JOBS, sender: None } };
+    fn add_to(self, rows: &mut Rows) {
+        let Some(body) = self.body else { return rows.cancel_jobs() };
         let (to, queue) = (ActorKey::new(self.actor_type, self.actor_id), Queue::named(self.queue));
         let message = StoredMessage::new(Queue::named(self.sender), body);
-        let (id, progress) = (
-            self.id.parse().unwrap_or(message.id),
-            Progress { due: from_millis(self.due), ..Progress::default() },
-        );
-        RowChange::Append { to, queue, message: StoredMessage { id, progress, ..message } }
+        rows.push(RowChange::Append {
+            to,
+            queue,
+            message: StoredMessage { id: self.id.parse().unwrap_or(message.id), ..message },
+        });
     }
 }
 
@@ -238,7 +215,7 @@ impl WireChanges {
             deletes: then == Some(Then::Delete),
             timers: timers.collect(),
             reminders: reminders.collect(),
-            messages: rows.changes().iter().filter_map(WireMessage::of).collect(),
+            messages: WireMessage::all_of(&rows),
             job: WireJob::of(&rows),
             forgets: rows.forgets(),
             items: rows.items().map(|items| items.to_wire()),
@@ -278,7 +255,7 @@ impl WireChanges {
             let (method, schedule) = remote.into_parts()?;
             changes.remind(method, schedule.name(name))?;
         }
-        this.messages.into_iter().for_each(|message| changes.rows().push(message.into_change()));
+        this.messages.into_iter().for_each(|message| message.add_to(changes.rows()));
         if this.forgets {
             changes.forget();
         }

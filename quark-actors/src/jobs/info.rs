@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use quark_core::Result;
+use prost::Message as _;
+use quark_core::{Error, Result};
 use serde::Serialize;
 
 use crate::operation::job::{JobRecord, JobStatus};
@@ -110,10 +111,12 @@ impl StepInfo {
         let mut newest = job.ended.unwrap_or_else(|| to_millis(std::time::SystemTime::now()));
         for row in rows {
             newest = newest.max(row.stored);
-            let Some(entry) = entries.read(row.entry)?.filter(|entry| !entry.path().as_str().is_empty())
-            else {
+            let entry =
+                Entry::decode(row.entry).map_err(|_| Error::from("the journal of the job is damaged"))?;
+            if entry.path().as_str().is_empty() {
                 continue;
-            };
+            }
+            entries.add(entry.clone());
             let times = times.entry(entry.path()).or_insert_with(|| {
                 order.push(entry.path());
                 (row.stored, row.stored)

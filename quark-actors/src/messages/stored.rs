@@ -5,18 +5,21 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use quark_core::{Caller, Result, Text};
 
-use crate::operation::QueuedMessage;
+use crate::operation::{QueuedMessage, StoredWork};
+use crate::persist::{JobPages, StoreLink};
 use crate::rows::Rows;
-use crate::schedule::Wakeup;
-use crate::storage::commit::Commit;
-use crate::storage::queues::{MessageId, Queue, QueueSummary, StoredMessage};
-use crate::storage::{ActorKey, Committer, PARTITIONS, Store};
+use crate::schedule::{Wakeup, conversion, job_reads};
+use crate::storage::jobs::{JobCursor, JobId, JobQuery, Stage};
+use crate::storage::queues::{MessageId, Queue, QueueSummary};
+use crate::storage::{ActorKey, PARTITIONS, Store};
 
 /// The number of queues, and of messages, that are read at a time.
 const PAGE: usize = 500;
+/// The same for jobs, whose arguments no store limits in a page.
+const JOBS: usize = 100;
 
 /// The messages and jobs in a store. Listing them neither creates nor changes it.
 ///
@@ -33,7 +36,7 @@ const PAGE: usize = 500;
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct StoredMessages(Committer);
+pub struct StoredMessages(StoreLink);
 
 /// What [`StoredMessages::retry`] has done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,14 +52,24 @@ impl StoredMessages {
     /// Uses a store. If it keeps no messages, each operation says so.
     #[must_use]
     pub fn of(store: &Arc<dyn Store>) -> Self {
-        Self(Committer::new(store, Arc::default(), Arc::default()))
+        Self(StoreLink::for_tool(store))
     }
 
-    /// Lists messages queue by queue, each in its order. It is no snapshot.
+    /// Lists messages queue by queue, each in its order, and then the jobs that have not ended. It is no snapshot.
     #[must_use]
     pub fn list(&self, selection: Selection) -> Listing {
         let (queues, store) = (VecDeque::new(), self.0.clone());
-        Listing { store, selection, queues, last: None, has_more_queues: true, cursor: None, left_out: 0 }
+        let jobs = (!selection.only_aside).then(JobPlace::default);
+        Listing {
+            store,
+            selection,
+            queues,
+            last: None,
+            has_more_queues: true,
+            cursor: None,
+            jobs,
+            left_out: 0,
+        }
     }
 
     /// Makes messages due that have failed, and gives them their whole time again. One that was set aside goes to the end of its sender's
@@ -67,15 +80,21 @@ impl StoredMessages {
     /// # Errors
     /// Those of the store. Some of the messages may have been retried.
     pub async fn retry(&self, messages: &[ListedMessage], force: bool) -> Result<Retried> {
-        let (now, mut too_old) = (self.0.now().await?, 0);
-        let changes = messages.iter().filter_map(|ListedMessage { message, .. }| {
-            let rows = message.retried(now)?;
-            let is_too_old = !force && message.history().has_outlived_keys(now);
+        let (now, mut too_old) = (self.0.now().await?.shown, 0);
+        let changes = messages.iter().filter_map(|ListedMessage { work, .. }| {
+            let rows = match work {
+                StoredWork::Message(message) => message.retried(now)?,
+                StoredWork::Job(job) if job.history().attempts > 0 && job.history().claim.is_none() => {
+                    job.hurried(now)
+                }
+                StoredWork::Job(_) => return None,
+            };
+            let is_too_old = !force && work.history().has_outlived_keys(now);
             too_old += usize::from(is_too_old);
-            (!is_too_old).then_some((message.actor(), rows))
+            (!is_too_old).then_some((work.actor(), rows))
         });
         let changes = changes.collect();
-        Ok(Retried { retried: self.commit(changes, now).await?, too_old })
+        Ok(Retried { retried: self.commit(changes).await?, too_old })
     }
 
     /// Deletes messages, without sending their `on_error`. Returns their number, without those that have changed since they were
@@ -84,42 +103,42 @@ impl StoredMessages {
     /// # Errors
     /// Those of the store. Some of the messages may have been deleted.
     pub async fn delete(&self, messages: &[ListedMessage]) -> Result<usize> {
-        let changes = messages.iter().map(|listed| (listed.actor(), listed.message.dropped())).collect();
-        self.commit(changes, self.0.now().await?).await
+        let now = self.0.now().await?.shown;
+        let dropped = |work: &StoredWork| match work {
+            StoredWork::Message(message) => message.rows_at(false, vec![message.removal()]),
+            StoredWork::Job(job) => job.dropped(now),
+        };
+        self.commit(messages.iter().map(|listed| (listed.actor(), dropped(&listed.work))).collect()).await
     }
 
     /// Has the receivers of these messages read their queues now. Otherwise they notice a change within 10 s.
     pub async fn wake(caller: &Caller, messages: &[ListedMessage]) {
-        let mut receivers: Vec<_> =
-            messages.iter().map(|listed| (listed.actor(), listed.message.queue())).collect();
+        let wakeup = |listed: &ListedMessage| {
+            if listed.work.job().is_some() { Wakeup::Verdicts } else { Wakeup::Messages }
+        };
+        let mut receivers: Vec<_> = messages.iter().map(|listed| (listed.actor(), wakeup(listed))).collect();
         receivers.dedup();
-        let calls =
-            receivers.into_iter().filter_map(|(actor, queue)| Wakeup::of(queue).call(caller, actor.clone()));
+        let calls = receivers.into_iter().filter_map(|(actor, wakeup)| wakeup.call(caller, actor.clone()));
         join_all(calls.map(IntoFuture::into_future).collect::<Vec<_>>()).await;
     }
 
     /// Stores the changes in order, and returns the number of those whose conditions held.
-    async fn commit(&self, changes: Vec<(&ActorKey, Rows)>, now: SystemTime) -> Result<usize> {
+    async fn commit(&self, changes: Vec<(&ActorKey, Rows)>) -> Result<usize> {
         let mut stored = 0;
         for of_actor in changes.chunk_by(|one, other| one.0 == other.0) {
             let (actor, mut all) = (of_actor[0].0, Rows::default());
             for (_, rows) in of_actor {
                 all.append(rows.clone());
             }
-            if self.commit_rows(actor, all, now).await? {
+            if self.0.commit_rows(actor.clone(), all).await? {
                 stored += of_actor.len();
                 continue;
             }
             for (_, rows) in of_actor {
-                stored += usize::from(self.commit_rows(actor, rows.clone(), now).await?);
+                stored += usize::from(self.0.commit_rows(actor.clone(), rows.clone()).await?);
             }
         }
         Ok(stored)
-    }
-
-    async fn commit_rows(&self, actor: &ActorKey, rows: Rows, now: SystemTime) -> Result<bool> {
-        let (conditions, rows) = rows.into_commit(now);
-        Ok(self.0.commit(Commit { actor: actor.clone(), record: None, conditions, rows }).await?.is_stored())
     }
 }
 
@@ -190,14 +209,24 @@ impl Selection {
 
 /// Reads selected messages in pages. Its memory does not depend on their number.
 pub struct Listing {
-    store: Committer,
+    store: StoreLink,
     selection: Selection,
     /// The selected queues that were found, and are yet to be read.
     queues: VecDeque<QueueSummary>,
     last: Option<(ActorKey, Queue)>,
     has_more_queues: bool,
     cursor: Option<Cursor>,
+    /// `None` if no further job is selected.
+    jobs: Option<JobPlace>,
     left_out: u64,
+}
+
+/// A place among the jobs.
+#[derive(Default)]
+struct JobPlace {
+    after: Option<JobCursor>,
+    /// The actor of the last job that has not ended, and the number of its jobs so far.
+    counted: Option<(ActorKey, u64)>,
 }
 
 /// A place in a queue.
@@ -217,7 +246,7 @@ impl Listing {
     pub async fn next_page(&mut self) -> Result<Option<Vec<ListedMessage>>> {
         while self.cursor.is_none() {
             let Some(QueueSummary { actor, queue, length, .. }) = self.queues.pop_front() else {
-                return Ok(self.find_queues().await?.then(Vec::new));
+                return if self.find_queues().await? { Ok(Some(Vec::new())) } else { self.read_jobs().await };
             };
             let Selection { most_waiting, most_aside, .. } = self.selection;
             let left = length.min(if queue == Queue::ASIDE { most_aside } else { most_waiting });
@@ -239,8 +268,10 @@ impl Listing {
             return Ok(false);
         }
         let (partitions, after) = (self.selection.partitions(), self.last.clone());
-        let page =
-            self.store.read_rows("list_queues", |store| store.list_queues(partitions, after, PAGE)).await?;
+        if after.is_none() && self.store.has_queues() {
+            conversion::check_is_done(&self.store).await?;
+        }
+        let page = self.store.list_queues(partitions, after, PAGE).await?;
         self.has_more_queues = page.len() == PAGE;
         self.last = page.last().map(|last| (last.actor.clone(), last.queue.clone()));
         self.queues.extend(page.into_iter().filter(|queue| self.selection.has(queue)));
@@ -251,62 +282,105 @@ impl Listing {
         let Some(cursor) = &mut self.cursor else { return Ok(Vec::new()) };
         let (actor, queue, after) = (cursor.actor.clone(), cursor.queue.clone(), cursor.after);
         let most = usize::try_from(cursor.left).map_or(PAGE, |left| left.min(PAGE));
-        let page = self
-            .store
-            .read_rows("next_messages", |store| store.read_queue(actor, queue, after, most))
-            .await?;
+        let page = self.store.read_queue(actor, queue, after, most).await?;
         cursor.after = page.last().map(|(position, _)| *position);
         cursor.left = if page.is_empty() { 0 } else { cursor.left.saturating_sub(page.len() as u64) };
         let wanted =
             page.into_iter().filter(|(_, message)| self.selection.id.is_none_or(|id| id == message.id));
         let listed: Vec<_> = wanted
-            .map(|(_, message)| ListedMessage::new(cursor.actor.clone(), cursor.queue.clone(), message))
+            .map(|(_, message)| {
+                ListedMessage::new(
+                    QueuedMessage::new(cursor.actor.clone(), cursor.queue.clone(), message).into(),
+                )
+            })
             .collect();
         if cursor.left == 0 {
             self.cursor = None;
         }
         if self.selection.id.is_some() && !listed.is_empty() {
-            (self.cursor, self.has_more_queues) = (None, false);
+            (self.cursor, self.has_more_queues, self.jobs) = (None, false, None);
             self.queues.clear();
         }
         Ok(listed)
+    }
+
+    /// Returns the next jobs that have not ended; `None` at the end.
+    async fn read_jobs(&mut self) -> Result<Option<Vec<ListedMessage>>> {
+        let (Some(mut place), Selection { actor_type, actor_id, id, most_waiting, .. }) =
+            (self.jobs.take(), &self.selection)
+        else {
+            return Ok(None);
+        };
+        let query = match actor_type.clone().zip(actor_id.clone()) {
+            Some((actor_type, actor_id)) => {
+                JobQuery::OfActor(ActorKey { actor_type, actor_id }, Stage::Ordered)
+            }
+            None => JobQuery::OfActors {
+                actor_type: actor_type.clone().unwrap_or_default(),
+                id_prefix: Text::default(),
+            },
+        };
+        let Some(page) = JobPages::of(&self.store, query).after(place.after.take()).next(JOBS).await? else {
+            return Ok(None);
+        };
+        let mut wanted = Vec::<&JobId>::new();
+        for row in page
+            .iter()
+            .filter(|row| row.state.stage() == Stage::Ordered && id.is_none_or(|id| id == row.id.message()))
+        {
+            let before = place
+                .counted
+                .take()
+                .filter(|(actor, _)| actor == row.id.actor())
+                .map_or(0, |(_, count)| count);
+            place.counted = Some((row.id.actor().clone(), before + 1));
+            if before < *most_waiting { wanted.push(&row.id) } else { self.left_out += 1 }
+        }
+        let jobs =
+            try_join_all(wanted.into_iter().map(|id| job_reads::load(&self.store, id)).collect::<Vec<_>>())
+                .await?;
+        self.jobs = page.get(JOBS - 1).map(|last| JobPlace { after: Some(last.into()), ..place });
+        let open = jobs.into_iter().flatten().filter(|job| !job.status().has_ended());
+        Ok(Some(open.map(|job| ListedMessage::new(job.into())).collect()))
     }
 }
 
 /// A message or a job, as it was when it was listed.
 #[derive(Clone)]
 pub struct ListedMessage {
-    message: QueuedMessage,
+    work: StoredWork,
     sender: Option<ActorKey>,
 }
 
 impl ListedMessage {
-    pub(crate) fn new(actor: ActorKey, queue: Queue, stored: StoredMessage) -> Self {
-        Self { sender: stored.sender.sender(), message: QueuedMessage::new(actor, queue, stored) }
+    pub(crate) fn new(work: StoredWork) -> Self {
+        Self { sender: work.sender(), work }
     }
 
     /// Returns its id, which is also its operation id.
     #[must_use]
     pub fn id(&self) -> MessageId {
-        self.message.id()
+        self.work.id()
     }
 
     /// Returns its receiver.
     #[must_use]
     pub fn actor(&self) -> &ActorKey {
-        self.message.actor()
+        self.work.actor()
     }
 
     /// Returns the method of the receiver.
     #[must_use]
     pub fn method(&self) -> &str {
-        self.message.method()
+        self.work.method()
     }
 
     /// Returns the encoding and the bytes of its arguments; `None` if it cannot be read.
     #[must_use]
     pub fn arguments(&self) -> Option<(&str, &Bytes)> {
-        self.message.body().map(|body| (body.encoding.as_str(), &body.arguments))
+        Some(self.work.body())
+            .filter(|body| !body.method.is_empty())
+            .map(|body| (body.encoding.as_str(), &body.arguments))
     }
 
     /// Returns its sender; `None` if it came from outside of actors, or is an `on_error`.
@@ -318,36 +392,36 @@ impl ListedMessage {
     /// Returns the time at which it was sent, on the store's clock.
     #[must_use]
     pub fn sent(&self) -> SystemTime {
-        self.message.sent()
+        self.work.sent()
     }
 
     /// Returns the time of its next attempt. Any time in the past stands for "now".
     #[must_use]
     pub fn due(&self) -> SystemTime {
-        self.message.due()
+        self.work.due()
     }
 
     /// Returns true if it was set aside.
     #[must_use]
     pub fn is_set_aside(&self) -> bool {
-        *self.message.queue() == Queue::ASIDE
+        matches!(&self.work, StoredWork::Message(message) if *message.queue() == Queue::ASIDE)
     }
 
     /// Returns true if a silo has noted that it runs it. Jobs always do so, messages only after a crash or a delay.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        self.message.history().claim.is_some()
+        self.work.history().claim.is_some()
     }
 
     /// Returns the number of its attempts that have failed or crashed.
     #[must_use]
     pub fn attempts(&self) -> u32 {
-        self.message.history().attempts
+        self.work.history().attempts
     }
 
     /// Returns its last error; empty if there was none.
     #[must_use]
     pub fn error(&self) -> &str {
-        &self.message.history().problem
+        &self.work.history().problem
     }
 }

@@ -9,17 +9,19 @@ use quark_core::host::{self, RetryAdvice};
 use quark_core::{Delivered, Error, ErrorKind, Request, Result};
 use tokio::sync::watch;
 
-use super::job::{JobEnd, cancellation, children_cancelled, is_remembered, places_freed};
-use super::journal::{Entries, Entry, EntryKind, Journal, NEVER, Rest, StepPath, state_digest};
-use super::message::QueuedMessage;
+use super::job::verdicts::{cancellation, children_cancelled};
+use super::job::{JobEnd, JobRecord, StoredJob, places_freed};
+use super::journal::{Dismissal, Entries, Entry, EntryKind, Journal, Rest, StepPath, state_digest};
+use super::message::report_given_up;
 use super::run::{Context, Ending, Event, Run, State};
+use super::stored_work::StoredWork;
 use super::{Operation, OperationKind};
 use crate::persist::StoredState;
 use crate::rehearsal::{Course, Rehearsal};
 use crate::reminder::DueCall;
 use crate::rows::Rows;
 use crate::storage::commit::RowChange;
-use crate::storage::{ActorKey, from_millis, whole_millis};
+use crate::storage::{ActorKey, NEVER, from_millis, whole_millis};
 use crate::turn_changes::{Then, TurnChanges};
 use crate::type_context::{Stage, TypeContext};
 
@@ -60,7 +62,7 @@ pub(crate) fn run_context(context: &TypeContext, has_used_key: bool) -> Context<
 
 pub(crate) struct Delivery {
     context: Arc<TypeContext>,
-    message: QueuedMessage,
+    work: StoredWork,
     operation: Operation,
     /// The reminder that has started this job.
     due_call: Option<Box<DueCall>>,
@@ -69,8 +71,8 @@ pub(crate) struct Delivery {
     key_watch: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     /// Only a job has one.
     journal: Option<Arc<Journal>>,
-    /// The state that a job has seen last, if it is suspended and watches that.
-    watched: OnceLock<Option<StoredState>>,
+    /// What a job waits for, if it is suspended.
+    rest: OnceLock<Box<Rest>>,
     result: OnceLock<Result<Bytes>>,
     stop_calls: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// The method of a job was told to end.
@@ -83,24 +85,24 @@ pub(crate) struct Delivery {
 impl Delivery {
     pub(crate) fn new(
         context: Arc<TypeContext>,
-        message: QueuedMessage,
+        work: StoredWork,
         run: Run,
         reading: Reading,
         journal: Option<Arc<Journal>>,
     ) -> Arc<Self> {
-        let operation = message.operation(run.history().attempts);
-        let (run, (key_watch, watched, result, stop_calls, is_interrupted, can_be_interrupted, interrupt)) =
+        let operation = work.operation(run.history().attempts);
+        let (run, (key_watch, rest, result, stop_calls, is_interrupted, can_be_interrupted, interrupt)) =
             (watch::Sender::new(run), Default::default());
         Arc::new(Self {
             context,
-            due_call: message.due_call().map(Box::new),
-            message,
+            due_call: work.due_call().map(Box::new),
+            work,
             operation,
             reading,
             run,
             key_watch,
             journal,
-            watched,
+            rest,
             result,
             stop_calls,
             is_interrupted,
@@ -117,8 +119,13 @@ impl Delivery {
         self.journal.as_ref()
     }
 
-    pub(crate) fn message(&self) -> &QueuedMessage {
-        &self.message
+    pub(crate) fn work(&self) -> &StoredWork {
+        &self.work
+    }
+
+    /// Returns the row of a job, as this run has claimed it.
+    pub(crate) fn stored_job(&self) -> &StoredJob {
+        self.work.job().expect("only the code of jobs asks")
     }
 
     pub(crate) fn operation(&self) -> &Operation {
@@ -170,7 +177,7 @@ impl Delivery {
         };
         let cx = run_context(&self.context, self.has_used_key());
         // Nobody waits for a change of the history.
-        let is_awaited = !matches!(event, Event::JournalOpened | Event::Progressed);
+        let is_awaited = !matches!(event, Event::StepsBegin | Event::Progressed);
         self.run.send_if_modified(|run| {
             // The next message of the queue may be in the mailbox already.
             if *run.state() == (State::Committing { has_succeeded: true })
@@ -184,7 +191,7 @@ impl Delivery {
     }
 
     fn is_awaited_and_new(&self) -> bool {
-        self.message.body().is_some_and(|body| body.is_tracked) && !self.read(|run| run.history().has_journal)
+        self.work.body().is_tracked && !self.read(|run| run.history().has_steps)
     }
 
     /// Returns true for an error of work that a stop has cut off, or whose calls find no silo because this is the last one.
@@ -205,17 +212,29 @@ impl Delivery {
 
     /// Returns the rows that store an ending of this run.
     pub(crate) fn rows_for(&self, ending: &Ending) -> Rows {
-        if let Some(rows) = self.job_end(ending, false, |end| end.rows()) {
-            return self.gone_with(rows);
+        let has_used_key = self.has_used_key();
+        let may_be_remembered =
+            self.read(|run| run.failure().is_none() && run.history().crashes == 0 && has_used_key);
+        let remark = if may_be_remembered { REMEMBERED } else { "" };
+        match (&self.work, &self.journal) {
+            (StoredWork::Job(job), Some(journal)) => {
+                self.rows_of_job(job, journal, &self.shortened(ending), remark)
+            }
+            (StoredWork::Message(message), _) => {
+                self.read(|run| message.ended(ending, run.history(), remark))
+            }
+            (StoredWork::Job(_), None) => unreachable!("a job has a journal"),
         }
-        let (has_used_key, ending) = (self.has_used_key(), &self.shortened(ending));
-        let (mut rows, has_journal) = self.read(|run| {
-            let may_be_remembered = run.failure().is_none() && run.history().crashes == 0 && has_used_key;
-            let remark = if may_be_remembered { REMEMBERED } else { "" };
-            (self.message.ended(ending, run.history(), remark), run.history().has_journal)
-        });
-        if let Some(journal) = self.journal.as_ref().filter(|_| has_journal) {
-            rows.append(Rows::new(Vec::new(), self.left_for_next_run(journal, ending)));
+    }
+
+    fn rows_of_job(&self, job: &StoredJob, journal: &Journal, ending: &Ending, remark: &str) -> Rows {
+        if let Some(end) = self.job_end(ending, None, |end| end.rows(remark)) {
+            return self.with_skipped(journal, end);
+        }
+        let (history, rest) = (self.read(|run| run.history().clone()), self.rest.get().map(|rest| &**rest));
+        let mut rows = job.paused(ending, &history, journal.news(), rest);
+        if history.has_steps {
+            rows.extend(self.left_for_next_run(journal, ending));
         }
         rows
     }
@@ -239,7 +258,7 @@ impl Delivery {
         let mut changes = match ending {
             Ending::Repeat(_) => journal.entries(|all| {
                 // Others must not wait for the end of its pause.
-                let freed = places_freed(&self.message.journal(), all);
+                let freed = places_freed(self.stored_job().journal(), all);
                 [freed, self.added(&all.after_failure(&StepPath::default()))].concat()
             }),
             Ending::Suspended(_) => self.added(&journal.skipped()),
@@ -255,59 +274,75 @@ impl Delivery {
     }
 
     fn added(&self, entries: &[Entry]) -> Vec<RowChange> {
-        entries.iter().flat_map(|entry| self.message.journal().added(entry)).collect()
+        entries.iter().map(|entry| self.stored_job().journal().added(entry)).collect()
     }
 
-    fn gone_with(&self, end: Rows) -> Rows {
-        let mut rows = self.message.ended(&Ending::Done, self.message.history(), "");
+    fn with_skipped(&self, journal: &Journal, end: Rows) -> Rows {
+        let mut rows = Rows::from(self.added(&[journal.skipped(), journal.causes()].concat()));
         rows.append(end);
-        let skipped = self.journal.as_ref().map(|journal| self.added(&journal.skipped()));
-        rows.append(Rows::new(Vec::new(), skipped.unwrap_or_default()));
         rows
     }
 
-    /// Asks about the end of a job that is remembered; `None` for any other ending.
-    fn job_end<T>(&self, ending: &Ending, deletes: bool, query: impl FnOnce(JobEnd<'_>) -> T) -> Option<T> {
-        let journal = self.journal.as_ref().filter(|_| self.is_remembered())?;
+    /// Asks about the end of a job; `None` for any other ending. `dismissal` is what the same commit does to its actor.
+    fn job_end<T>(
+        &self,
+        ending: &Ending,
+        dismissal: Option<Dismissal>,
+        query: impl FnOnce(JobEnd<'_>) -> T,
+    ) -> Option<T> {
+        let (job, journal) = self.work.job().zip(self.journal.as_ref())?;
         let outcome = &match ending {
             Ending::Done => Ok(self.result.get().cloned().and_then(Result::ok).unwrap_or_default()),
             Ending::GivenUp(error) => Err(journal.verdict().unwrap_or_else(|| error.clone())),
             _ => return None,
         };
-        let (context, job, history) =
-            (&*self.context, &self.message, &self.read(|run| run.history().clone()));
-        Some(journal.entries(|entries| query(JobEnd { context, job, history, entries, outcome, deletes })))
+        let (context, history) = (&*self.context, &self.read(|run| run.history().clone()));
+        Some(journal.entries(|entries| {
+            query(JobEnd {
+                context,
+                job,
+                history,
+                entries,
+                outcome,
+                dismissal: dismissal.max(entries.dismissal()),
+            })
+        }))
     }
 
     /// Returns the next undos that do not fit into the ending commit, with the entry that counts them.
     pub(crate) fn first_undos(&self) -> Option<(Entry, Rows)> {
         let (undos, entry) =
-            self.job_end(&self.read(|run| run.ending().cloned())?, false, |end| end.next_undos())?;
+            self.job_end(&self.read(|run| run.ending().cloned())?, None, |end| end.next_undos())?;
         let mut rows = self.rows_with(entry.as_ref()?);
-        rows.append(Rows::new(Vec::new(), undos));
+        rows.extend(undos);
         Some((entry?, rows))
     }
 
-    /// Logs an ending that needs an operator. Returns true if a job's record says so.
+    /// Returns what those get who wait for a job that has ended in this way; `None` if it is not remembered.
+    pub(crate) fn record(&self, ending: &Ending) -> Option<JobRecord> {
+        // A result that has come after its last turn is not stored.
+        Some(self.job_end(ending, None, |end| end.record())??.shortened(!self.read(Run::has_finished)))
+    }
+
+    /// Logs an ending that needs an operator. Returns true if a job's row says so.
     pub(crate) fn report_ending(&self, ending: &Ending) -> bool {
-        let is_problem = self.job_end(ending, false, |end| end.report());
-        if let (None, Ending::GivenUp(error)) = (is_problem, ending) {
-            self.message.report_given_up(error);
+        if let (StoredWork::Message(message), Ending::GivenUp(error)) = (&self.work, ending) {
+            report_given_up(&message.job_id(), message.body(), error);
         }
         if matches!(ending, Ending::Done | Ending::GivenUp(_) | Ending::Suspended(_)) {
             self.warn_of_skipped();
         }
-        is_problem == Some(true)
+        self.job_end(ending, None, |end| end.report()) == Some(true)
     }
 
     /// A deploy may change the way of thousands of jobs alike, so a silo names only the first.
     fn warn_of_skipped(&self) {
         let skipped = self.journal.as_ref().map(|journal| journal.skipped()).unwrap_or_default();
         let steps: Vec<_> = skipped.iter().take(MAX_NAMED).map(|mark| mark.path().to_string()).collect();
-        let (ActorKey { actor_type, actor_id }, method) = (self.message.actor(), self.message.method());
+        let (ActorKey { actor_type, actor_id }, method) = (self.work.actor(), self.work.method());
         let kind = || format!("skipped {method} {}", steps.concat().replace(char::is_numeric, ""));
         if !steps.is_empty() && self.context.is_first_warning(&kind()) {
-            let (id, count) = (self.message.job_id(), skipped.len());
+            let (id, count) = (self.stored_job().id(), skipped.len());
             tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, ?steps, count,
                 "a job has skipped steps that an earlier run has stored; unless a deploy has changed it, put what decides its way into a step");
         }
@@ -352,8 +387,10 @@ impl Delivery {
         ending: Ending,
         rows: &mut Rows,
     ) -> impl FnOnce(&Result<bool>) + use<> {
-        rows.limit_cancellations(self.message.queue(), self.message.sent());
         rows.append(self.rows_for(&ending));
+        if let StoredWork::Message(message) = &self.work {
+            rows.set_message(message.queue(), message.sent());
+        }
         self.report(Event::HandedIn { has_succeeded: ending == Ending::Done });
         move |stored| self.report(stored.clone().map_or_else(Event::Failed, |_| Event::Committed(ending)))
     }
@@ -371,17 +408,14 @@ impl Delivery {
             undo.into_iter().fold(entry, |entry, undo| entry.with_undo(undo, journal.next_undo()))
         });
         let mut rows = entry.as_ref().map_or(held, |entry| self.rows_with(entry));
-        if is_last {
-            let is_beside_steps =
-                self.journal.as_ref().is_some_and(|journal| journal.has_more_open_than(entry.iter().len()));
-            let end = self.job_end(&Ending::Done, changes.then() == Some(Then::Delete), |end| {
-                if is_beside_steps { end.rows_beside_steps() } else { end.rows() }
-            });
-            rows = self.gone_with(end.unwrap_or_default());
-            entry
-                .iter()
-                .flat_map(|entry| self.message.journal().added(entry))
-                .for_each(|change| rows.push(change));
+        if let Some(journal) = self.journal.as_ref().filter(|_| is_last) {
+            rows = Rows::from(self.added(entry.as_slice()));
+            rows.append(self.end_in_turn(journal, changes));
+        }
+        if !self.read(|run| run.history().has_undos) {
+            rows.require(
+                self.stored_job().journal().lacks(EntryKind::Dismissed.key(&StepPath::default()), 0),
+            );
         }
         changes.rows().append(rows);
         match (&self.journal, &entry) {
@@ -403,11 +437,27 @@ impl Delivery {
         }
     }
 
+    /// Returns the rows that end a job in the commit of its last turn.
+    fn end_in_turn(&self, journal: &Journal, changes: &TurnChanges) -> Rows {
+        let dismissal = match changes.then() {
+            Some(Then::Delete) if changes.forgets() => Some(Dismissal::Erased),
+            Some(Then::Delete) => Some(Dismissal::Dropped),
+            _ => None,
+        };
+        let undecided = journal.undecided();
+        let end = self.job_end(&Ending::Done, dismissal, |end| {
+            let mut rows = end.rows("");
+            rows.extend(end.beside(&undecided));
+            rows
+        });
+        self.with_skipped(journal, end.unwrap_or_default())
+    }
+
     /// Reports an event. Returns the rows that require the claim, and store the history if the event has changed it.
     pub(crate) fn held_after(&self, event: Event) -> Rows {
         let before = self.read(|run| run.history().clone());
         self.report(event);
-        self.read(|run| self.message.held(Some(run.history()).filter(|now| **now != before)))
+        self.read(|run| self.stored_job().held(Some(run.history()).filter(|now| **now != before)))
     }
 
     /// Returns the rows that add an entry to the journal.
@@ -421,9 +471,10 @@ impl Delivery {
                 self.held_after(Event::AttemptFailed)
             }
             EntryKind::Begun if entry.promises_undo() => self.held_after(Event::Promised),
-            _ => self.message.held(None),
+            _ => self.stored_job().held(None),
         };
-        self.message.journal().added(entry).into_iter().for_each(|change| rows.push(change));
+        let news_read = self.journal.as_ref().map_or(0, |journal| journal.news().count);
+        rows.push(self.stored_job().journal().added_after(entry, news_read));
         rows
     }
 
@@ -459,17 +510,25 @@ impl Delivery {
         let default = &self.context.options().default_state;
         let (due, watched) = match &rest.seen[..] {
             [] => (rest.until.unwrap_or(*NEVER), None),
-            [seen] => {
-                let _ = self.watched.set(seen.clone());
-                (
-                    rest.until.unwrap_or(*NEVER),
-                    Some(state_digest(seen.as_ref().map_or(default, |seen| &seen.data))),
-                )
-            }
+            [seen] => (
+                rest.until.unwrap_or(*NEVER),
+                Some(state_digest(seen.as_ref().map_or(default, |seen| &seen.data))),
+            ),
             _ => (SystemTime::UNIX_EPOCH, None),
         };
+        let _ = self.rest.set(Box::new(rest));
         self.report(Event::Suspended { due, watched });
         self.cancel();
+    }
+
+    /// Gives a job the entries of a verdict that this silo has just stored.
+    pub(crate) fn tell(&self, verdict: Vec<Entry>) {
+        let Some(journal) = &self.journal else { return };
+        journal.take_news(verdict, None);
+        // A job that has yet to read its entries may have steps to settle.
+        if journal.is_wound_down() && self.read(|run| *run.state() == State::Running && !run.is_finishing()) {
+            self.revoke();
+        }
     }
 
     /// Ends a job with its verdict.
@@ -493,27 +552,23 @@ impl Delivery {
 
     /// Returns the time at which a job is cancelled, and its verdict then.
     pub(crate) fn timeout(&self) -> Option<(SystemTime, Error)> {
-        let timeout = *self.context.operations().job_timeouts.get(self.message.method())?;
+        let timeout = *self.context.operations().job_timeouts.get(self.work.method())?;
         let how = format!("was cancelled, because it has not ended within timeout={}", timeout.as_secs_f64());
-        Some((from_millis(self.message.history().began?) + timeout, cancellation(&how)))
+        Some((from_millis(self.work.history().began?) + timeout, cancellation(&how)))
     }
 
     fn deadline(&self) -> Option<SystemTime> {
         self.timeout().map(|(deadline, _)| whole_millis(deadline + Duration::from_micros(999)))
     }
 
-    /// Returns true for a job that leaves a record.
+    /// Returns true for a job whose result somebody may ask for.
     pub(crate) fn is_remembered(&self) -> bool {
-        self.journal.as_ref().is_some_and(|journal| {
-            is_remembered(&self.context, &self.message)
-                || journal.verdict().is_some()
-                || self.read(|run| run.history().has_journal)
-        })
+        self.job_end(&Ending::Done, None, |end| end.is_remembered()) == Some(true)
     }
 
     /// Takes what the method of a job is about to return.
     pub(crate) fn keep_result(&self, result: Result<Bytes>) {
-        let (limit, method) = (self.context.policy().max_state, self.message.method());
+        let (limit, method) = (self.context.policy().max_state, self.work.method());
         let result = result.and_then(|result| match result.len() {
             size if size > limit => {
                 let message = format!(
@@ -536,11 +591,11 @@ impl Delivery {
 
     /// Returns the state on which the suspension of a job depends.
     pub(crate) fn watched(&self) -> Option<Option<StoredState>> {
-        self.watched.get().filter(|_| self.read(|run| run.history().watched.is_some())).cloned()
+        self.rest.get()?.seen.first().filter(|_| self.read(|run| run.history().watched.is_some())).cloned()
     }
 
     pub(crate) fn rehearsal(&self) -> Option<(&Rehearsal, Course)> {
-        Some((self.context.options().clock.rehearsal()?, (self.context.epoch(), self.message.id().0)))
+        Some((self.context.options().clock.rehearsal()?, (self.context.epoch(), self.work.id().0)))
     }
 
     /// In a rehearsal, returns a stored step that this run has not come to.
@@ -557,7 +612,7 @@ impl Delivery {
     }
 
     pub(crate) fn report_deviation(&self, what: &str) {
-        let (ActorKey { actor_type, actor_id }, method) = (self.message.actor(), self.message.method());
+        let (ActorKey { actor_type, actor_id }, method) = (self.work.actor(), self.work.method());
         if let Some((rehearsal, _)) = self.rehearsal() {
             rehearsal.report(format!(
                 "the job {method} of {actor_type}/{actor_id} {what} after a restart; put what differs from run to run into a step"
@@ -581,20 +636,10 @@ impl Delivery {
         }
     }
 
-    /// Cancels a job that is no longer stored, unless its own last turn may be the reason.
-    pub(crate) fn cancel_dropped(&self) {
+    /// Cancels a job whose claim is gone, unless its own last turn may be the reason.
+    pub(crate) fn cancel_unclaimed(&self) {
         if !self.read(Run::is_finishing) {
             self.cancel();
-        }
-    }
-
-    /// The same if the commit that drops it `is_stored`. While that is in doubt, its running steps go on.
-    pub(crate) fn end_dropped(&self, is_stored: bool) {
-        if is_stored {
-            self.cancel_dropped();
-        } else if !self.read(Run::is_finishing) {
-            self.leave();
-            self.journal.iter().for_each(|journal| journal.doubt(false));
         }
     }
 
@@ -631,13 +676,13 @@ impl Delivery {
     }
 
     pub(crate) fn finished_error(&self) -> Error {
-        let message = format!("the job {} has taken its last turn", self.message.method());
+        let message = format!("the job {} has taken its last turn", self.work.method());
         Error::new(ErrorKind::InvalidArgument, message)
     }
 
     pub(crate) fn cancelled_error(&self) -> Error {
         let message =
-            format!("the job {} was cancelled, or begins again on another silo", self.message.method());
+            format!("the job {} was cancelled, or begins again on another silo", self.work.method());
         Error::new(ErrorKind::Cancelled, message)
     }
 }

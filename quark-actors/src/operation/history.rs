@@ -10,7 +10,7 @@ use crate::storage::{from_millis, to_millis};
 /// The longest text of an error that is kept, in characters.
 const MAX_PROBLEM: usize = 2_000;
 
-/// Times are Unix milliseconds. Silos of Quark 0.1.0 drop the fields from 7 on.
+/// Times are Unix milliseconds.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct History {
     /// The attempts that have not succeeded, for whatever reason but a move, a stop or a conflict.
@@ -41,9 +41,9 @@ pub(crate) struct History {
     /// Only for a reminder, which is set aside in its next turn.
     #[prost(bool, tag = "10")]
     pub(crate) is_given_up: bool,
-    /// Only for a job.
+    /// A job has begun a step. Until the end of its first run, only its entries may show that.
     #[prost(bool, tag = "11")]
-    pub(crate) has_journal: bool,
+    pub(crate) has_steps: bool,
     /// While such a job is suspended and watches the state: the digest of the one that it has seen.
     #[prost(bytes = "vec", optional, tag = "12")]
     pub(crate) watched: Option<Vec<u8>>,
@@ -53,7 +53,7 @@ pub(crate) struct History {
     /// A step of it with an undo has begun.
     #[prost(bool, tag = "14")]
     pub(crate) has_undos: bool,
-    /// It was removed from its queue, and only ends.
+    /// Only in a job that 0.2.0 has stored: it was removed from its queue, and only ends.
     #[prost(bool, tag = "15")]
     pub(crate) was_dropped: bool,
     /// In the last attempt, its method was missing, or its arguments did not fit.
@@ -95,6 +95,14 @@ impl History {
     pub(crate) fn forget_troubles(&mut self) {
         (self.failures, self.pauses, self.first_failure) = (0, 0, None);
         self.forget_crashes();
+    }
+
+    /// Returns it after an operator's retry, which has accepted that keys are gone.
+    pub(crate) fn without_troubles(&self, now: SystemTime) -> Self {
+        let mut history =
+            Self { keys_until: self.keys_until.filter(|_| !self.has_outlived_keys(now)), ..self.clone() };
+        history.forget_troubles();
+        history
     }
 
     pub(crate) fn forget_crashes(&mut self) {

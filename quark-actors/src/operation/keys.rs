@@ -125,14 +125,18 @@ impl KeyedAttempt {
         !self.key.is_made() || self.key.is_in_doubt()
     }
 
-    /// Returns the rows that remember an answer.
-    pub(crate) fn remember(&self, answer: &Result<Bytes>) -> Rows {
+    /// Returns the row with an answer.
+    pub(crate) fn row(&self, answer: &Result<Bytes>) -> StoredKey {
         let (reply, error) =
             (answer.as_ref().cloned().unwrap_or_default(), answer.as_ref().err().map(StoredError::from));
         let body = Remembered { reply, error, ..self.remembered.clone() }.encode_to_vec().into();
+        StoredKey { name: self.name.clone(), until: self.until, body }
+    }
+
+    /// Returns the rows that remember an answer.
+    pub(crate) fn remember(&self, answer: &Result<Bytes>) -> Rows {
         let is_free = Condition::KeyIsFree { name: self.name.clone(), now: self.now };
-        let key = StoredKey { name: self.name.clone(), until: self.until, body };
-        Rows::new(vec![is_free, Condition::Before(self.expires)], vec![RowChange::Key(key)])
+        Rows::new(vec![is_free, Condition::Before(self.expires)], vec![RowChange::Key(self.row(answer))])
     }
 
     /// Returns the answer in a stored key, and the rows to write before it is given: they wait for the store's replicas, which
@@ -160,7 +164,9 @@ impl KeyedAttempt {
             return Err(refuse("with other arguments"));
         }
         let answer = first.error.map_or(Ok(first.reply), |error| Err(error.into()));
-        Ok(Some((answer, Rows::new(Vec::new(), vec![RowChange::Key(stored)]))))
+        // Any write does. That of a key which a job holds could come after the job's end, and hold it for ever.
+        let again = if stored.is_held_by_job() { StoredKey::removed("quark.\n".into()) } else { stored };
+        Ok(Some((answer, vec![RowChange::Key(again)].into())))
     }
 }
 

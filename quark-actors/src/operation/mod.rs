@@ -11,6 +11,7 @@ mod msgpack;
 mod purpose;
 mod run;
 mod spelling;
+mod stored_work;
 
 use std::time::SystemTime;
 
@@ -22,6 +23,7 @@ pub(crate) use self::history::{History, Holder};
 pub(crate) use self::message::QueuedMessage;
 pub(crate) use self::purpose::Purpose;
 pub(crate) use self::run::{Context as RunContext, Ending, Event, MAX_CRASHES, Run, State};
+pub(crate) use self::stored_work::StoredWork;
 use crate::storage::ActorKey;
 
 /// A call with a key, a message, a job or a due reminder. Its method may run several times, but it takes effect once.

@@ -8,8 +8,8 @@
 //! 3. **An ending is stored.** Until then, nothing runs in its place. So a store that takes no writes causes no repetition.
 //! 4. **Whatever has run and is not stored is followed by a pause**, which doubles. Only a move, a stop or a conflict is not.
 //! 5. **Only the method's own failures use up `attempts`.** All count towards `give_up_after`.
-//! 6. **Nothing runs again after its keys have ended**, because its calls could then take effect twice. For a job with a
-//!    [journal](super::journal), only the keys that it uses outside of steps count.
+//! 6. **Nothing runs again after its keys have ended**, because its calls could then take effect twice. For a job with
+//!    [steps](super::journal), only the keys that it uses outside of steps count.
 
 use std::time::{Duration, SystemTime};
 
@@ -99,7 +99,7 @@ pub(crate) enum Event {
         is_stored: bool,
     },
     /// A job is about to run its first step.
-    JournalOpened,
+    StepsBegin,
     /// It is about to begin a step with an undo.
     Promised,
     /// A job is about to store the outcome of a step.
@@ -196,7 +196,7 @@ impl Run {
     pub(crate) fn on(&mut self, event: Event, cx: &Context<'_>) {
         use State::{Claiming, Committing, Over, Queued, Ready, Recording, Running, Stopping};
         let is_job = self.kind == OperationKind::Job;
-        if self.history.has_journal && cx.has_used_key {
+        if self.history.has_steps && cx.has_used_key {
             self.history.keys_until.get_or_insert(to_millis(self.began + cx.keep_keys));
         }
         self.state = match (self.state.clone(), event) {
@@ -226,8 +226,8 @@ impl Run {
                 self.turn_decided(is_last, is_stored);
                 if is_last && is_stored && matches!(state, Recording(_)) { Over(Ending::Done) } else { state }
             }
-            (Running, Event::JournalOpened) => {
-                self.history.has_journal = true;
+            (Running, Event::StepsBegin) => {
+                self.history.has_steps = true;
                 self.history.keys_until.take_if(|_| !cx.has_used_key);
                 Running
             }
@@ -302,14 +302,13 @@ impl Run {
         }
         self.decided = self.obstacle(cx.now, cx).map(Ending::GivenUp);
         // A journal is read under a new claim, so that the last run adds nothing to it.
-        let may_have_journal = self.history.has_journal || is_job && earlier.is_some();
-        if let Some(ending) = self.decided.take_if(|_| !may_have_journal) {
+        if let Some(ending) = self.decided.take_if(|_| !is_job) {
             return State::Recording(ending);
         }
         if is_job {
             self.history.began.get_or_insert(to_millis(cx.now));
         }
-        if is_job && !self.history.has_journal {
+        if is_job && !self.history.has_steps {
             self.history.keys_until.get_or_insert(to_millis(cx.now + cx.keep_keys));
         }
         if is_job || is_late || self.history.crashes > 0 || earlier.is_some() {

@@ -11,6 +11,7 @@ use crate::clock::Clock;
 use crate::reminder::ReminderOp;
 use crate::rows::Rows;
 use crate::storage::commit::{Commit, Condition, Found, Outcome, RecordChange, RowChange, StateChange};
+use crate::storage::jobs::{JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, StoredEntry, WholeJob};
 use crate::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueSummary, StoredKey, StoredMessage,
 };
@@ -64,9 +65,7 @@ impl StoreLink {
         let Draft { tags, state, reminders, amends, mut rows, .. } = draft;
         if state == StateChange::Delete && self.has_queues() {
             let own = Queue::of(&actor);
-            for queue in [Queue::JOBS, Queue::ASIDE] {
-                rows.push(RowChange::Clear { queue, sender: Some(own.clone()) });
-            }
+            rows.push(RowChange::Clear { queue: Queue::ASIDE, sender: Some(own.clone()) });
             rows.push(RowChange::Clear { queue: own, sender: None });
         }
         let (sent, transaction) = (self.date_for(&rows).await?, rows.transaction().cloned());
@@ -148,7 +147,21 @@ impl StoreLink {
     /// See [`TransactionStore::admit`](crate::storage::commit::TransactionStore::admit).
     pub(crate) async fn admit(&self) -> Result<Vec<ActorKey>> {
         let Some(store) = self.committer.transactions() else { return Ok(Vec::new()) };
-        if store.has_intake().await? { store.admit().await } else { Ok(Vec::new()) }
+        if store.has_intake().await? { store.admit(None).await } else { Ok(Vec::new()) }
+    }
+
+    /// Admits all that transactions have handed in for an actor. Returns true if there was something.
+    pub(crate) async fn admit_for(&self, actor: &ActorKey) -> Result<bool> {
+        let (Some(store), mut has_admitted) = (self.committer.transactions(), false) else {
+            return Ok(false);
+        };
+        let not_stored = |error: quark_core::Error| error.with_delivered(Delivered::No);
+        while store.has_intake().await?
+            && !store.admit(Some(actor.clone())).await.map_err(not_stored)?.is_empty()
+        {
+            has_admitted = true;
+        }
+        Ok(has_admitted)
     }
 
     /// Returns a message from a transaction that its receiver has not taken yet.
@@ -246,6 +259,37 @@ impl StoreLink {
         self.committer
             .read_rows("list_queues", |store| store.due_queues(partitions, until, after, most))
             .await
+    }
+
+    pub(crate) fn job_store(&self) -> Result<&dyn JobStore> {
+        self.committer.jobs()
+    }
+
+    /// See [`JobStore::load_job`].
+    pub(crate) async fn load_job(&self, actor: ActorKey, id: Option<MessageId>) -> Result<Option<WholeJob>> {
+        self.committer.read_jobs("load_job", |store| store.load_job(actor, id)).await
+    }
+
+    pub(crate) async fn find_jobs(
+        &self,
+        query: JobQuery,
+        after: Option<JobCursor>,
+        most: usize,
+    ) -> Result<Vec<JobRow>> {
+        self.committer.read_jobs("list_jobs", |store| store.find_jobs(query, after, most)).await
+    }
+
+    pub(crate) async fn read_entries(
+        &self,
+        job: JobId,
+        after: u64,
+        most: usize,
+    ) -> Result<Vec<(u64, StoredEntry)>> {
+        self.committer.read_jobs("load_job", |store| store.read_entries(job, after, most)).await
+    }
+
+    pub(crate) async fn count_jobs(&self, with_ended: bool) -> Result<Vec<JobCount>> {
+        self.committer.read_jobs("list_jobs", |store| store.count_jobs(with_ended)).await
     }
 
     pub(crate) async fn maintain(&self, partitions: Vec<u16>) {

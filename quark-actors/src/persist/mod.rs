@@ -11,7 +11,7 @@ mod tags;
 mod writer;
 
 pub(crate) use self::link::{Decision, MAX_DRIFT, Moment, StoreLink};
-pub(crate) use self::pages::Pages;
+pub(crate) use self::pages::{JobPages, Pages};
 pub(crate) use self::pipeline::Pipeline;
 pub(crate) use self::policy::{Context, Policy};
 pub(crate) use self::tags::Signature;

@@ -691,7 +691,7 @@ impl<W> RecordWriter<W> {
     pub(crate) fn commit_ended(&mut self, cx: &Context<'_>, outcome: Result<Outcome>) -> Option<Finding> {
         let sent = *self.sent.take()?;
         match outcome {
-            Ok(Outcome::Stored | Outcome::StoredAtFront) => self.stored(sent),
+            Ok(Outcome::Stored | Outcome::StoredAtFront | Outcome::StoredWithNews) => self.stored(sent),
             Ok(Outcome::Unmet(_)) if sent.need == Need::Write => {
                 let problem = "its message, job or key was dealt with meanwhile, or its time is over";
                 let message = format!("the turn of {} is not stored: {problem}", cx.name());

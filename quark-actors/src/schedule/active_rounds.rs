@@ -24,8 +24,8 @@ struct Active {
     reading: Reading,
     /// It has begun to claim or run what it has read.
     is_engaged: bool,
-    /// The silo has heard of events for the actor's jobs since it began.
-    has_events: bool,
+    /// The silo has heard of news for the actor's jobs since it began.
+    has_news: bool,
     job: Option<Arc<Delivery>>,
 }
 
@@ -66,12 +66,12 @@ impl ActiveRounds {
         }
     }
 
-    pub(super) fn note_events(&self, id: &Text) {
-        self.lock().entry((Kind::Jobs, id.clone())).and_modify(|round| round.has_events = true);
+    pub(super) fn note_news(&self, id: &Text) {
+        self.lock().entry((Kind::Jobs, id.clone())).and_modify(|round| round.has_news = true);
     }
 
-    pub(super) fn has_events(&self, id: &Text) -> bool {
-        self.lock().get(&(Kind::Jobs, id.clone())).is_some_and(|round| round.has_events)
+    pub(super) fn has_news(&self, id: &Text) -> bool {
+        self.lock().get(&(Kind::Jobs, id.clone())).is_some_and(|round| round.has_news)
     }
 
     /// Returns the actor's running job.
@@ -143,7 +143,6 @@ impl ActiveRounds {
     pub(super) fn set_cancelling(&self, id: &Text, is_cancelling: bool) {
         self.cancelling
             .send_if_modified(|ids| if is_cancelling { ids.insert(id.clone()) } else { ids.remove(id) });
-        self.journal(id).inspect(|journal| journal.set_may_be_dropped(is_cancelling));
     }
 
     /// Waits for the end of a commit that drops the actor's jobs. A job that was claimed meanwhile may be one of them, or a new one.

@@ -6,7 +6,6 @@ use quark_core::{Caller, View};
 use tokio::time::{Instant, sleep};
 
 use super::intake::MESSAGES;
-use super::journals::knows_no_steps;
 use super::wakeup::Wakeup;
 use crate::clock::WorkGuard;
 use crate::persist::StoreLink;
@@ -37,11 +36,7 @@ pub(super) async fn run(caller: Caller, link: StoreLink) {
     }
 }
 
-/// That is the first silo of those that can. The store lets silos that admit at once take turns.
+/// That is the first silo. The store lets silos that admit at once take turns.
 fn is_in_charge(caller: &Caller, view: &View) -> bool {
-    let able = view
-        .ring(MESSAGES)
-        .silos()
-        .filter(|id| view.silo(id.as_str()).is_some_and(|silo| !knows_no_steps(silo)));
-    able.min_by_key(|id| id.as_str()) == Some(caller.id())
+    view.ring(MESSAGES).silos().min_by_key(|id| id.as_str()) == Some(caller.id())
 }

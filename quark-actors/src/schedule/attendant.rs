@@ -1,19 +1,19 @@
-//! Stays with a job while its method runs: suspends it when it only waits, and ends it when it has left or was dropped.
+//! Stays with a job while its method runs: suspends it when it only waits, and ends it when it has left or has a verdict.
 
 use std::time::Duration;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::{sleep, timeout};
 
+use super::job_reads;
 use super::journal_store::JournalStore;
 use crate::haste;
 use crate::operation::journal::{CATCHING_UP, Journal};
-use crate::operation::{Delivery, Event, QueuedMessage, State};
+use crate::operation::{Delivery, Event, State};
 use crate::persist::StoreLink;
 use crate::storage::ActorKey;
-use crate::storage::queues::Queue;
 
-/// The longest time until a running job looks whether it is still stored. A wake-up has it look at once.
+/// The longest time until a running job looks whether it still has its claim, and has news. A wake-up has it look at once.
 const JOB_CHECK: Duration = Duration::from_secs(15);
 /// The same once its actor has moved, because wake-ups then go to the new owner.
 const MOVED_JOB_CHECK: Duration = Duration::from_secs(1);
@@ -23,7 +23,8 @@ const PROBATION: Duration = Duration::from_secs(60);
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The real time that the other branches of a run have to begin a step, before it counts as one that only waits.
 const GRACE: Duration = Duration::from_millis(20);
-/// The real time for which a test clock waits for the first step of a job.
+/// The real time for which a test clock waits for the first step of a job, and after which a first step that is not stored yet is noted
+/// in the row.
 const FIRST_STEP: Duration = Duration::from_millis(250);
 
 pub(super) struct Attendant<'a> {
@@ -53,7 +54,9 @@ impl Attendant<'_> {
             sleep(FIRST_STEP).await;
             if !self.journal().is_used() {
                 self.journal().free_clock();
+                self.journal().first_step().await;
             }
+            drop(Box::pin(self.store.note_steps()).await);
         };
         let leaving = async {
             self.journal().left().await;
@@ -79,7 +82,7 @@ impl Attendant<'_> {
         }
         let patience = job.context().options().turn_timeout;
         if timeout(patience, job.until(|run| *run.state() != State::Stopping)).await.is_err() {
-            let (ActorKey { actor_type, actor_id }, method) = (job.message().actor(), job.message().method());
+            let (ActorKey { actor_type, actor_id }, method) = (job.work().actor(), job.work().method());
             tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, turn_timeout = ?patience,
                 "a cancelled job has not ended, and is given up; the next run may overlap it");
             job.report(Event::Abandoned);
@@ -145,7 +148,7 @@ impl Attendant<'_> {
         self.journal().unused_places().iter().for_each(|path| self.store.free_place(path, None));
         if job.read(|run| run.history().crashes > 0) {
             // A job that has come to its wait has not ended the silo. If this is not stored, its suspension says the same.
-            drop(self.link.commit_rows(job.message().actor().clone(), job.held_after(Event::Rested)).await);
+            drop(self.link.commit_rows(job.work().actor().clone(), job.held_after(Event::Rested)).await);
         }
         let (waits, patience) = (self.journal().rest(), haste::wait(PATIENCE));
         let may_be_long = waits.until.is_none_or(|until| until > context.now() + patience);
@@ -163,28 +166,22 @@ impl Attendant<'_> {
         }
     }
 
-    /// Takes the events of a running job, and cancels it once an operator has dropped it.
+    /// Takes the news of a running job, and cancels it once its row is gone.
     async fn check_job(&self) {
-        let (message, actor) = (self.job().message(), self.job().message().actor());
         loop {
             let has_moved = self.journal().leaves_at_first_step();
-            let work =
+            let _work =
                 timeout(if has_moved { MOVED_JOB_CHECK } else { JOB_CHECK }, self.journal().doubted()).await;
-            if has_moved || work.is_ok() {
-                drop(self.store.take_events().await);
+            if self.store.take_news().await != Ok(false) {
+                continue;
             }
-            drop(work);
-            let Ok(first) = self.link.first_message(actor.clone(), Queue::JOBS).await else { continue };
-            let Some(first) = first.filter(|first| first.id == message.id()) else {
-                return self.job().cancel_dropped();
+            let Ok(row) = job_reads::load(self.link, self.job().stored_job().id()).await else { continue };
+            let Some(row) = row.filter(|row| !row.status().has_ended()) else {
+                return self.job().cancel_unclaimed();
             };
-            let first = QueuedMessage::new(actor.clone(), Queue::JOBS, first);
-            if let Some(other) =
-                first.history().claim.as_ref().filter(|_| first.history().claim != message.history().claim)
-            {
-                let (ActorKey { actor_type, actor_id }, silo) = (actor, &other.silo);
-                return tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method = first.method(), %silo,
-                    "another silo has taken over a job that still runs here; all silos of a store need the same membership");
+            if let Some(other) = &row.history().claim {
+                let (ActorKey { actor_type, actor_id }, silo) = (row.actor(), &other.silo);
+                return tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method = row.method(), %silo, "another silo has taken over a job that still runs here; all silos of a store need the same membership");
             }
         }
     }

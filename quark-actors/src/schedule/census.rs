@@ -1,13 +1,12 @@
-//! Counts the messages and jobs that wait in this silo's partitions. A count of many queues takes several looks of the scanner.
+//! Counts the messages that wait in this silo's partitions. A count of many queues takes several looks of the scanner.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::SystemTime;
 
 use quark_core::metrics::{Backlog, Instrument, InstrumentKind, MetricSet, QueueBacklog};
 use tokio::time::Instant;
 
-use crate::operation::job::{JobId, JobRecord};
 use crate::storage::ActorKey;
 use crate::storage::queues::{Queue, QueueSummary};
 
@@ -18,7 +17,7 @@ const WAITING: Instrument = Instrument {
     name: "quark.messages.waiting",
     unit: "{message}",
     kind: InstrumentKind::UpDownCounter,
-    description: "Messages and jobs that wait or run, in the partitions that this silo reads.",
+    description: "Messages and jobs that wait or run. Each is counted by one silo.",
 };
 const SET_ASIDE: Instrument = Instrument {
     name: "quark.messages.set_aside",
@@ -42,8 +41,6 @@ struct Counts {
     complete: Count,
     /// By type, the queues that the last look has found due. They are all read each time, so their number is never behind.
     due: BTreeMap<String, Backlog>,
-    /// By type, the due jobs with a journal whose actor is on a silo that knows no steps.
-    stalled: BTreeMap<String, u64>,
     /// The count that is under way, with its last queue and its beginning.
     partial: Option<(Count, (ActorKey, Queue), Instant)>,
 }
@@ -79,37 +76,20 @@ impl Census {
         partial.map_or((None, Instant::now()), |(_, last, began)| (Some(last.clone()), *began))
     }
 
-    /// Takes the type of each job that is stalled.
-    pub(super) fn set_stalled(&self, lane: u64, types: impl Iterator<Item = String>) {
-        let mut stalled = BTreeMap::new();
-        types.for_each(|actor_type| *stalled.entry(actor_type).or_default() += 1);
-        self.lock().entry(lane).or_default().stalled = stalled;
-    }
-
     pub(super) fn set_due(&self, lane: u64, due: DueCount) {
         self.lock().entry(lane).or_default().due = due.0;
     }
 
-    /// Counts the next queues of a lane. `outdated` are the actors whose silo knows no messages.
-    pub(super) fn add(
-        &self,
-        lane: u64,
-        page: &[QueueSummary],
-        is_last: bool,
-        now: SystemTime,
-        outdated: &BTreeSet<ActorKey>,
-    ) {
+    /// Counts the next queues of a lane.
+    pub(super) fn add(&self, lane: u64, page: &[QueueSummary], is_last: bool, now: SystemTime) {
         let mut lanes = self.lock();
         let counts = lanes.entry(lane).or_default();
         let (mut count, began) = counts
             .partial
             .take()
             .map_or((Count::default(), Instant::now()), |(count, _, began)| (count, began));
-        for job in page.iter().filter_map(|listed| failed_job(listed, now)) {
-            count.types.entry(job.actor().actor_type.to_string()).or_default().failed_jobs += 1;
-        }
         for queue in page.iter().filter(|queue| queue.queue.has_messages()) {
-            let backlog = backlog_of(queue, now, outdated.contains(&queue.actor));
+            let backlog = backlog_of(queue, now);
             count.types.entry(queue.actor.actor_type.to_string()).or_default().add(&backlog);
             count.most_urgent.push(named(queue, now));
         }
@@ -134,56 +114,40 @@ impl Census {
                 .into_iter()
                 .for_each(|(actor_type, backlog)| all.entry(actor_type).or_default().add(&backlog));
         }
-        for (actor_type, count) in self.lock().values().flat_map(|counts| &counts.stalled) {
-            all.entry(actor_type.clone()).or_default().waiting_for_update += count;
-        }
         all
     }
 
     pub(super) fn most_urgent(&self) -> Vec<QueueBacklog> {
         self.lock().values().flat_map(|counts| counts.best().most_urgent.clone()).collect()
     }
+}
 
-    pub(super) fn collect(&self, metrics: &mut MetricSet) {
-        for (actor_type, Backlog { waiting, set_aside, age, .. }) in self.backlogs() {
-            for (instrument, number) in [(WAITING, waiting as f64), (SET_ASIDE, set_aside as f64), (AGE, age)]
-            {
-                metrics.number(instrument, vec![("quark.actor.type", actor_type.clone())], number);
-            }
+pub(super) fn collect(backlogs: BTreeMap<String, Backlog>, metrics: &mut MetricSet) {
+    for (actor_type, Backlog { waiting, set_aside, age, .. }) in backlogs {
+        for (instrument, number) in [(WAITING, waiting as f64), (SET_ASIDE, set_aside as f64), (AGE, age)] {
+            metrics.number(instrument, vec![("quark.actor.type", actor_type.clone())], number);
         }
     }
 }
 
-/// The messages and jobs of the due queues, by type.
+/// The messages of the due queues, by type.
 #[derive(Default)]
 pub(super) struct DueCount(BTreeMap<String, Backlog>);
 
 impl DueCount {
     pub(super) fn add(&mut self, queue: &QueueSummary, now: SystemTime) {
         if queue.queue.has_messages() {
-            self.0.entry(queue.actor.actor_type.to_string()).or_default().add(&backlog_of(queue, now, false));
+            self.0.entry(queue.actor.actor_type.to_string()).or_default().add(&backlog_of(queue, now));
         }
     }
 }
 
-/// Returns the job if the queue has its record, and that needs an operator.
-pub(super) fn failed_job(listed: &QueueSummary, now: SystemTime) -> Option<JobId> {
-    let job = listed.queue.ended_job().filter(|_| listed.due > now && JobRecord::status_at(listed.due).1)?;
-    Some(JobId::new(listed.actor.clone(), job))
-}
-
-/// `is_outdated` is true if the actor's silo knows no messages.
-fn backlog_of(queue: &QueueSummary, now: SystemTime, is_outdated: bool) -> Backlog {
+fn backlog_of(queue: &QueueSummary, now: SystemTime) -> Backlog {
     if queue.queue == Queue::ASIDE {
         return Backlog { set_aside: queue.length, ..Backlog::default() };
     }
-    let age = now.duration_since(queue.sent).ok().filter(|_| queue.queue.is_for_turns());
-    Backlog {
-        waiting: queue.length,
-        waiting_for_update: if is_outdated { queue.length } else { 0 },
-        age: age.unwrap_or_default().as_secs_f64(),
-        ..Backlog::default()
-    }
+    let age = now.duration_since(queue.sent).unwrap_or_default().as_secs_f64();
+    Backlog { waiting: queue.length, age, ..Backlog::default() }
 }
 
 fn named(queue: &QueueSummary, now: SystemTime) -> QueueBacklog {
@@ -216,7 +180,7 @@ mod tests {
         let (now, mut due) = (sent + Duration::from_secs(7), DueCount::default());
         ["a", "b", "c"].into_iter().for_each(|id| due.add(&queue(id), now));
         census.set_due(0, due);
-        census.add(0, &[queue("a")], false, now, &BTreeSet::new());
+        census.add(0, &[queue("a")], false, now);
         assert_eq!(census.backlogs()["Cart"], Backlog { waiting: 6, age: 7.0, ..Backlog::default() });
     }
 }

@@ -10,26 +10,25 @@ use tokio::time::sleep;
 
 use super::active_rounds::ActiveRounds;
 use super::attendant::Attendant;
-use super::failed_jobs;
 use super::holders::{self, Fate};
 use super::journal_store::{JournalStore, STORE_PAUSES};
 use super::new_job::NewJob;
-use super::reminder_jobs;
 use super::suspects::{LATE, Suspects};
 use super::waiters::Waiters;
 use super::wakeup::Receivers;
+use super::{job_census, job_reads, reminder_jobs};
 use crate::clock::Alarm;
 use crate::directory::Mailboxes;
 use crate::haste;
-use crate::operation::job::cancel_key;
-use crate::operation::journal::{JOB, Journal};
+use crate::operation::job::JobRecord;
+use crate::operation::journal::{Entries, JOB, Journal};
 use crate::operation::{
-    Delivery, Ending, Event, History, OperationKind, QueuedMessage, Reading, Run, State, run_context,
+    Delivery, Ending, Event, QueuedMessage, Reading, Run, State, StoredWork, run_context,
 };
 use crate::persist::StoreLink;
 use crate::rows::Rows;
 use crate::storage::ActorKey;
-use crate::storage::commit::Condition;
+use crate::storage::queues::MessageId;
 use crate::type_context::{TypeContext, silo_ended};
 
 /// Works for one actor, during one round.
@@ -50,8 +49,6 @@ pub(super) enum Arrival {
     InTime,
     /// It may have been running in a crash.
     Late,
-    /// It is a job that this silo has just stored, and has not read.
-    JustStored,
     /// It is a job that is to be stored with its claim.
     New(NewJob),
 }
@@ -67,9 +64,9 @@ impl Arrival {
         matches!(self, Self::Late)
     }
 
-    /// Returns true if its claim shows that a job is the only one of its actor, and has no events.
+    /// Returns true if its claim shows that a job is the only one of its actor, and has no news.
     pub(super) fn is_fresh(&self) -> bool {
-        matches!(self, Self::JustStored | Self::New(_))
+        matches!(self, Self::New(_))
     }
 }
 
@@ -101,17 +98,19 @@ impl Courier<'_> {
             && self.caller.owns(&self.actor.actor_type, &self.actor.actor_id).unwrap_or(false)
     }
 
-    /// Begins the run of the first message of a queue. Returns `None` while another silo holds it, and for a new job that
-    /// has not got its claim.
+    /// Begins the run of the first message of a queue, or of the first job. Returns `None` while another silo holds it, and for a new
+    /// job that has not got its claim.
     pub(super) async fn begin(
         &self,
-        mut message: QueuedMessage,
+        mut work: StoredWork,
         arrival: &Arrival,
         journal: Option<Arc<Journal>>,
     ) -> Result<Option<Begun>> {
-        let (kind, id) = (message.kind(), &self.actor.actor_id);
-        let (is_job, is_late) = (kind == OperationKind::Job, arrival.is_late());
-        let fate = match &message.history().claim {
+        let (kind, id) = (work.kind(), &self.actor.actor_id);
+        let (is_job, is_late) = (work.job().is_some(), arrival.is_late());
+        let may_have_entries =
+            work.job().is_some_and(|job| job.row().state.was_claimed || job.row().news > 0);
+        let fate = match &work.history().claim {
             Some(holder) => {
                 Box::pin(holders::fate(self.caller, holder, &self.actor, is_job, self.link.has_strangers()))
                     .await
@@ -121,39 +120,35 @@ impl Courier<'_> {
         if fate == Fate::Holds {
             return Ok(None);
         }
-        let (mut run, cx) = (Run::new(kind, message.history().clone()), run_context(self.context, false));
+        if let Some(job) = work.job().filter(|job| !job.history().has_steps)
+            && Box::pin(job_reads::has_steps(self.link, job)).await?
+        {
+            work = job.clone().with_steps().into();
+        }
+        let (mut run, cx) = (Run::new(kind, work.history().clone()), run_context(self.context, false));
         let found =
             Event::Found { holder: holders::own(self.caller), has_crashed: fate == Fate::Died, is_late };
         run.on(found, &cx);
         let mut permit = None;
         if *run.state() == State::Claiming {
             permit = host::silo_data::<Suspects>(self.caller).admit(run.history().crashes, is_job).await?;
-            let (mut rows, claimed) = message.claimed(run.history());
-            let mut is_claimed = match arrival {
+            let (rows, claimed) = work.claimed(run.history());
+            let is_claimed = match (arrival, claimed.job()) {
                 _ if self.reading.is_outdated() => false,
-                Arrival::New(job) if Box::pin(job.store(self.link, &claimed)).await? => true,
-                Arrival::New(_) => return Ok(None),
-                Arrival::JustStored => {
-                    // This spares it the look into its inbox.
-                    let is_wanted = Condition::KeyIsFree { name: cancel_key(message.id()), now: cx.now };
-                    rows.append(Rows::new(vec![is_wanted], Vec::new()));
-                    self.commit(rows).await?
-                }
-                Arrival::InTime | Arrival::Late => self.commit(rows).await?,
+                (Arrival::New(new), Some(job)) if Box::pin(new.store(self.link, job)).await? => true,
+                (Arrival::New(_), _) => return Ok(None),
+                (Arrival::InTime | Arrival::Late, _) => self.commit(rows).await?,
             };
-            if is_claimed && is_job && message.history().claim.is_some() && !message.history().has_journal {
-                is_claimed = !Box::pin(self.restore_journal(&claimed)).await?;
-            }
             run.on(if is_claimed { Event::Recorded } else { Event::Superseded }, &cx);
-            message = claimed;
+            work = claimed;
         }
-        let delivery = Delivery::new(self.context.clone(), message, run, self.reading.clone(), journal);
+        let delivery = Delivery::new(self.context.clone(), work, run, self.reading.clone(), journal);
         if let Some(store) = JournalStore::of(&delivery) {
             self.active.set_job(id, delivery.clone());
             self.active.after_cancellation(id).await;
-            let may_have_events = !arrival.is_fresh() || self.active.has_events(id);
+            let may_have_entries = may_have_entries || self.active.has_news(id);
             if !matches!(delivery.read(|run| run.state().clone()), State::Over(_))
-                && let Err(error) = Box::pin(store.prepare(may_have_events)).await
+                && let Err(error) = Box::pin(store.prepare(may_have_entries)).await
             {
                 delivery.report(Event::Rejected(error));
             }
@@ -171,17 +166,6 @@ impl Courier<'_> {
         Ok(Some(Begun { delivery, permit }))
     }
 
-    /// The last holder may have opened a journal after the job was read, and the new claim has overwritten the mark of that. Returns
-    /// true if so, and the job must be read again.
-    async fn restore_journal(&self, job: &QueuedMessage) -> Result<bool> {
-        let has_journal = self.link.first_message(self.actor.clone(), job.journal().queue()).await?.is_some();
-        if has_journal {
-            self.commit(job.claimed(&History { has_journal, keys_until: None, ..job.history().clone() }).0)
-                .await?;
-        }
-        Ok(has_journal)
-    }
-
     /// Returns the request that the host gets; `None` if the silo takes none now.
     ///
     /// # Errors
@@ -189,12 +173,13 @@ impl Courier<'_> {
     fn request_for(&self, delivery: &Arc<Delivery>) -> Result<Option<Request>> {
         let unreadable =
             || Error::from("the stored message cannot be read").with_retry_advice(host::RetryAdvice::Never);
-        let body = delivery.message().body().ok_or_else(unreadable)?;
+        let body =
+            Some(delivery.work().body()).filter(|body| !body.method.is_empty()).ok_or_else(unreadable)?;
         if delivery.is_job() && !self.context.operations().is_job(&body.method) {
             let problem = "was enqueued as a job, but this program has no job of that name";
             return Err(Error::invalid("method", &body.method, problem));
         }
-        self.context.queue_for(body)?;
+        self.context.check_message(body)?;
         let mut envelope = Envelope::default();
         (envelope.actor_type, envelope.actor_id) =
             (self.actor.actor_type.clone(), self.actor.actor_id.clone());
@@ -218,7 +203,7 @@ impl Courier<'_> {
             store.journal().start_stopwatch(JOB, String::new());
             Attendant { store, link: self.link, make_room }.attend(begun.permit.take()).await;
             let is_done = begun.delivery.read(|run| run.ending() == Some(&Ending::Done));
-            store.journal().stop_stopwatch(JOB, begun.delivery.message().method(), is_done);
+            store.journal().stop_stopwatch(JOB, begun.delivery.work().method(), is_done);
         }
     }
 
@@ -234,10 +219,10 @@ impl Courier<'_> {
             delivery.defer_if_unsettled();
         }
         let (state, failure) = delivery.read(|run| (run.state().clone(), run.failure().cloned()));
-        let (message, attempt) = (delivery.message(), delivery.operation().attempt);
+        let (message, attempt) = (delivery.work(), delivery.operation().attempt);
         let activity = if delivery.is_job() { Activity::Job } else { Activity::Message };
         let ActorKey { actor_type, actor_id } = &self.actor;
-        let job = &if delivery.is_job() { message.job_id().to_string() } else { String::new() };
+        let job = &message.job().map(|job| job.id().to_string()).unwrap_or_default();
         let work = ActorWork { job, ..ActorWork::new(activity, actor_type, actor_id, message.method()) };
         if let State::Recording(ending) = &state {
             if let Some(error) = &failure {
@@ -248,11 +233,11 @@ impl Courier<'_> {
         }
         let ending = delivery.read(|run| run.ending().cloned()).unwrap_or(Ending::Superseded);
         if delivery.report_ending(&ending) {
-            failed_jobs::announce(self.caller, &message.job_id());
+            job_census::announce(self.caller);
         }
-        // It leaves no record, whose commit would answer those who wait for it.
-        if delivery.is_job() && !delivery.is_remembered() {
-            self.waiters.ended(actor_id.clone(), message.id(), None);
+        // Its last turn has ended it. That may have left no row.
+        if delivery.is_job() && matches!(state, State::Over(Ending::Done)) {
+            self.waiters.ended(actor_id.clone(), message.id(), delivery.record(&ending));
         }
         // The success of another message with the same method does not end the report of this one's failures.
         if matches!(ending, Ending::Done | Ending::GivenUp(_)) && (attempt > 1 || failure.is_some()) {
@@ -273,20 +258,33 @@ impl Courier<'_> {
             delivery.report(Event::WatchRefused);
         }
         let ending = delivery.read(|run| run.ending().cloned()).unwrap_or_else(|| ending.clone());
+        let ends_job = delivery.is_job() && matches!(ending, Ending::Done | Ending::GivenUp(_));
+        let store = async |rows| match ends_job {
+            true => self.commit_ending(rows, delivery.work().id(), delivery.record(&ending)).await,
+            false => self.commit(rows).await,
+        };
         let mut pause = STORE_PAUSES.0;
         loop {
             let commit = async {
                 match JournalStore::of(delivery) {
                     Some(store) if !store.send_first_undos().await? => Ok(false),
                     _ if delivery.due_call().is_some() && is_failure(delivery, &ending) => {
-                        let (job, rows) = (delivery.message(), delivery.rows_for(&ending));
-                        reminder_jobs::end_with_catch_up(self.context, job, rows, |rows| self.commit(rows))
-                            .await
+                        let (job, rows) = (delivery.stored_job().id(), delivery.rows_for(&ending));
+                        reminder_jobs::end_with_catch_up(self.context, job, rows, store).await
                     }
-                    _ => self.commit(delivery.rows_for(&ending)).await,
+                    _ => store(delivery.rows_for(&ending)).await,
                 }
             };
-            let error = match commit.await {
+            let dismissal = || delivery.journal().and_then(|journal| journal.entries(Entries::dismissal));
+            let known = dismissal();
+            let mut result = commit.await;
+            if let (Ok(false), true, Some(store)) = (&result, ends_job, JournalStore::of(delivery)) {
+                match store.take_news().await {
+                    Ok(true) if dismissal() > known => continue,
+                    read => result = read.map(|_| false),
+                }
+            }
+            let error = match result {
                 Ok(is_stored) => return Ok(is_stored),
                 Err(error) => error,
             };
@@ -298,15 +296,29 @@ impl Courier<'_> {
         }
     }
 
-    /// Commits rows by themselves, and wakes the receivers of their messages. Returns false if their message has changed meanwhile.
+    /// Commits rows by themselves, and wakes those whom they concern. Returns false if their message or job has changed meanwhile.
     pub(super) async fn commit(&self, rows: Rows) -> Result<bool> {
+        self.commit_and(rows, || ()).await
+    }
+
+    /// The same for the end of a job. Those who wait for it get its record without a read.
+    pub(super) async fn commit_ending(
+        &self,
+        rows: Rows,
+        job: MessageId,
+        record: Option<JobRecord>,
+    ) -> Result<bool> {
+        self.commit_and(rows, || self.waiters.ended(self.actor.actor_id.clone(), job, record)).await
+    }
+
+    async fn commit_and(&self, rows: Rows, if_stored: impl FnOnce()) -> Result<bool> {
         if !self.caller.is_running() {
             return Err(silo_ended());
         }
-        let (receivers, record) = (Receivers::of(&rows), rows.appended(|queue| queue.ended_job().is_some()));
+        let receivers = Receivers::of(&rows);
         let result = Box::pin(self.context.link()?.commit_rows(self.actor.clone(), rows)).await;
-        if let (Ok(true), Some(record)) = (&result, record) {
-            self.waiters.ended(self.actor.actor_id.clone(), record.id, Some(record.body));
+        if result == Ok(true) {
+            if_stored();
         }
         if result != Ok(false) {
             receivers.wake(self.caller, None, || self.alarm.work());

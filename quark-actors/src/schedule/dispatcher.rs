@@ -1,7 +1,7 @@
 //! Brings the stored messages and jobs of one type to its actors on this silo, in [rounds](super::round).
 
 use std::sync::{Arc, Mutex, MutexGuard, Once, Weak};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::active_rounds::ActiveRounds;
 use super::courier::Courier;
+use super::dropped_jobs::Dropped;
 use super::growth::{Growth, PATIENCE};
 use super::holders::{Answer, Question};
 use super::new_job::NewJob;
@@ -19,17 +20,18 @@ use super::round::Round;
 use super::rounds::{Kind, Next, Rounds, Source};
 use super::waiters::Waiters;
 use super::wakeup::{NewestRead, Receivers, Wakeup};
-use super::{dropped_jobs, due_queues, job_order, journals, scanner};
+use super::{due_queues, job_order, job_reads, scanner};
 use crate::clock::{Alarm, WorkGuard};
 use crate::directory::Mailboxes;
 use crate::operation::Run;
-use crate::operation::job::{JobId, cancellation};
-use crate::operation::journal::{Places, Slow};
-use crate::persist::{Draft, StoreLink};
+use crate::operation::job::JobId;
+use crate::operation::job::verdicts::{self, cancellation};
+use crate::operation::journal::{Entry, Places, Slow};
+use crate::persist::Draft;
 use crate::reminder::ReminderOp;
 use crate::storage::ActorKey;
-use crate::storage::commit::{Outcome, RowChange};
-use crate::storage::queues::{MessageId, Queue};
+use crate::storage::commit::Outcome;
+use crate::storage::queues::MessageId;
 use crate::type_context::{TypeContext, silo_ended};
 
 /// The number of actors of a type that handle messages at once.
@@ -49,14 +51,6 @@ pub(crate) struct Dispatcher {
     queue: Mutex<(u64, Option<Growth>)>,
     waiters: Waiters,
     alarm: Arc<Alarm>,
-}
-
-/// What a commit does to the jobs of its actor.
-#[derive(Default)]
-struct Completed {
-    removed: Vec<MessageId>,
-    cancelled: Vec<MessageId>,
-    wakeups: Vec<Wakeup>,
 }
 
 impl Dispatcher {
@@ -79,7 +73,7 @@ impl Dispatcher {
     /// Begins the rounds that have waited for their time, until the [end](Self::end).
     pub(crate) async fn run(self: Arc<Self>) {
         while self.alarm.wait().await {
-            [Kind::Messages, Kind::Jobs, Kind::Events].into_iter().for_each(|kind| self.begin_rounds(kind));
+            [Kind::Messages, Kind::Jobs, Kind::Verdicts].into_iter().for_each(|kind| self.begin_rounds(kind));
         }
     }
 
@@ -97,9 +91,11 @@ impl Dispatcher {
             Wakeup::Messages => (Kind::Messages, Source::Store),
             Wakeup::Carried(message) => (Kind::Messages, Source::Wakeups(vec![message])),
             Wakeup::Jobs => (Kind::Jobs, Source::Store),
-            Wakeup::OnlyJob(job) => (Kind::Jobs, Source::Wakeups(vec![job])),
-            Wakeup::Journal(job) => (Kind::Jobs, Source::Journal(job)),
-            Wakeup::Events => (Kind::Events, Source::Store),
+            Wakeup::Verdicts => {
+                self.wake(id.clone(), Wakeup::Jobs);
+                (Kind::Verdicts, Source::Store)
+            }
+            Wakeup::Limit | Wakeup::Line => return,
             Wakeup::Ended(job) => {
                 if let Some(caller) = self.context.caller() {
                     host::report_job_end(caller, &id, &JobId::new(self.context.key(&id), job).to_string());
@@ -107,18 +103,9 @@ impl Dispatcher {
                 return self.waiters.ended(id, job, None);
             }
         };
-        if kind == Kind::Events {
-            self.active.note_events(&id);
-        }
-        if let Some(journal) = self.active.journal(&id).filter(|_| kind != Kind::Messages) {
-            journal.doubt(kind == Kind::Events);
-        }
-        // A job that was dropped must not wait for the end of the one that runs.
-        if let Source::Journal(job) = source
-            && self.active.job(&id).is_some_and(|running| running.message().id() != job)
-        {
-            self.rounds(Kind::Events).wake(id.clone(), Source::Journal(job), self.alarm.now());
-            self.begin_rounds(Kind::Events);
+        if kind == Kind::Jobs {
+            self.active.note_news(&id);
+            self.active.journal(&id).inspect(|journal| journal.doubt(true));
         }
         self.rounds(kind).wake(id, source, self.alarm.now());
         self.begin_rounds(kind);
@@ -215,16 +202,14 @@ impl Dispatcher {
         let actor = context.key(id);
         draft.reminders().iter().filter_map(ReminderOp::cron).for_each(|cron| context.check_meaning(cron));
         let (has_jobs, changes_state) = (!context.operations().jobs.is_empty(), draft.changes_state());
-        let (cancels_jobs, mut completed) = (draft.rows().cancels_jobs(), Completed::default());
-        let drops_jobs = deletes || cancels_jobs;
+        let drops_jobs = draft.rows().cancels_jobs() || draft.rows().forgets() || deletes && has_jobs;
+        let mut dropped = Dropped::default();
         if drops_jobs {
             self.active.set_cancelling(id, true);
         }
-        if has_jobs && (deletes || draft.ends_watch() || !draft.rows().changes().is_empty())
-            || draft.rows().forgets()
-        {
-            match Box::pin(self.complete(link, &actor, &mut draft)).await {
-                Ok(done) => completed = done,
+        if drops_jobs || has_jobs && (draft.ends_watch() || !draft.rows().changes().is_empty()) {
+            match Box::pin(self.complete(&actor, drops_jobs, &mut draft)).await {
+                Ok(done) => dropped = done,
                 Err(error) => {
                     self.active.set_cancelling(id, false);
                     return tell(Err(error));
@@ -244,20 +229,12 @@ impl Dispatcher {
         }
         if drops_jobs {
             if let Some(job) = may_be_stored.then(|| self.active.outdate(Kind::Jobs, id)).flatten() {
-                let is_own = job.message().sender().is_some_and(|sender| sender == context.key(id));
-                if completed.removed.contains(&job.message().id())
-                    || deletes && is_own
-                    || job.read(Run::is_finishing)
-                {
-                    job.end_dropped(decision.is_ok());
-                } else if let Some(journal) = job.journal()
-                    && completed.cancelled.contains(&job.message().id())
-                    && decision.is_ok()
-                {
-                    journal.set_verdict(cancellation("was cancelled by its actor"));
-                } else if deletes {
-                    // The jobs of others outlive a deletion, and begin again.
-                    job.leave();
+                match dropped.of_job(job.work().id()) {
+                    Some(how) if decision.is_ok() => job.tell(verdicts::dismissal(how).into()),
+                    _ if job.read(Run::is_finishing) => {}
+                    // The jobs of others outlive a deletion, and begin again. In doubt, the next run finds out.
+                    how if deletes || how.is_some() && !job.is_remembered() => job.leave(),
+                    _ => {}
                 }
             }
             self.active.set_cancelling(id, false);
@@ -271,15 +248,16 @@ impl Dispatcher {
         }
         let at_front = decision.as_ref().ok().filter(|decision| decision.outcome == Outcome::StoredAtFront);
         let at_front = at_front.map(|decision| decision.sent);
-        tell(decision.map(|decision| decision.outcome));
+        let has_news = decision.as_ref().is_ok_and(|decision| decision.outcome == Outcome::StoredWithNews);
+        if has_news {
+            self.active.journal(id).inspect(|journal| journal.doubt(true));
+        }
+        tell(decision.and_then(|decision| dropped.check(decision.outcome)));
         if may_be_stored {
             receivers.wake(caller, at_front, || self.work());
         }
-        for wakeup in completed.wakeups.into_iter().filter(|_| may_be_stored) {
-            wakeup.send(caller, context.key(id), self.work());
-        }
-        for job in completed.removed.into_iter().filter(|_| may_be_stored) {
-            self.waiters.ended(id.clone(), job, None);
+        for job in dropped.removed().iter().filter(|_| may_be_stored) {
+            self.waiters.ended(id.clone(), *job, None);
         }
         // A commit that only writes a tag may have confirmed a change of the state.
         if has_jobs && (changes_state || settles) {
@@ -288,34 +266,17 @@ impl Dispatcher {
     }
 
     /// Adds what a commit means for the jobs in the store.
-    async fn complete(&self, link: &StoreLink, actor: &ActorKey, draft: &mut Draft) -> Result<Completed> {
-        let (deletes, ends_watch, mut completed) =
-            (draft.deletes(), draft.ends_watch(), Completed::default());
-        let rows = draft.rows_mut();
-        job_order::arrange(&self.context, link, actor, deletes, rows).await?;
-        if rows.forgets() {
-            dropped_jobs::forget(link, actor, rows).await?;
-        }
-        if deletes || rows.cancels_jobs() {
-            let running = self.active.job(&actor.actor_id);
-            completed.cancelled =
-                dropped_jobs::complete(&self.context, actor, running.as_deref(), deletes, rows).await?;
-        }
+    async fn complete(&self, actor: &ActorKey, drops_jobs: bool, draft: &mut Draft) -> Result<Dropped> {
+        let (deletes, ends_watch, rows) = (draft.deletes(), draft.ends_watch(), draft.rows_mut());
+        job_order::arrange(&self.context, actor, deletes, rows).await?;
         if ends_watch {
-            journals::end_watch(link, actor, rows).await?;
+            rows.extend(job_reads::end_of_watch(self.context.link()?, actor).await?);
         }
-        for change in rows.changes() {
-            match change {
-                RowChange::Remove { queue, id } if *queue == Queue::JOBS => completed.removed.push(*id),
-                RowChange::Update { queue, progress, .. }
-                    if queue.job().is_some() && progress.due == SystemTime::UNIX_EPOCH =>
-                {
-                    completed.wakeups.push(Wakeup::of(queue));
-                }
-                _ => {}
-            }
+        if !drops_jobs {
+            return Ok(Dropped::default());
         }
-        Ok(completed)
+        let running = self.active.job(&actor.actor_id);
+        Dropped::complete(&self.context, actor, running.as_deref(), deletes, rows).await
     }
 
     // ---- Questions about jobs ------------------------------------------------------------------------------------
@@ -328,18 +289,17 @@ impl Dispatcher {
         &self.waiters
     }
 
-    /// Has the actor's inbox read. A job that was `cancelled` begins no step from now on.
-    pub(super) fn has_event(self: &Arc<Self>, id: &Text, cancelled: Option<MessageId>) {
-        let job = self.active.job(id).filter(|job| Some(job.message().id()) == cancelled);
-        job.as_ref()
-            .and_then(|job| job.journal())
-            .inspect(|journal| journal.set_verdict(cancellation("was cancelled")));
-        self.wake(id.clone(), Wakeup::Events);
+    /// Takes the news that a job was cancelled. It begins no step from now on.
+    pub(super) fn has_cancelled(self: &Arc<Self>, id: &Text, job: MessageId) {
+        if let Some(running) = self.active.job(id).filter(|running| running.work().id() == job) {
+            running.tell(vec![Entry::of_verdict(cancellation("was cancelled"))]);
+        }
+        self.wake(id.clone(), Wakeup::Verdicts);
     }
 
     /// Returns true if this job of the actor runs here, and only waits.
     pub(super) fn is_resting(&self, id: &Text, job: &str) -> bool {
-        let running = self.active.job(id).filter(|running| running.message().job_id().to_string() == job);
+        let running = self.active.job(id).filter(|running| running.stored_job().id().to_string() == job);
         running.is_some_and(|running| running.journal().is_some_and(|journal| journal.is_resting()))
     }
 
@@ -431,14 +391,14 @@ impl Dispatcher {
     fn slow_jobs(&self) -> Option<JobTrouble> {
         let jobs = self.active.jobs();
         let slow =
-            jobs.iter().filter_map(|job| Some((job.message(), job.journal()?.slow(job.message().method())?)));
+            jobs.iter().filter_map(|job| Some((job.stored_job(), job.journal()?.slow(job.work().method())?)));
         let slow: Vec<_> = slow.collect();
         let count = slow.len() as u64;
         let (job, Slow { step, time, usual }) = slow.into_iter().max_by_key(|(_, slow)| slow.time)?;
         Some(JobTrouble {
             actor_type: self.context.name().to_string(),
             count,
-            job: job.job_id().to_string(),
+            job: job.id().to_string(),
             actor_id: job.actor().actor_id.to_string(),
             cause: JobCause::Slow {
                 step,

@@ -1,128 +1,201 @@
-//! What `cancel_jobs()` and the deletion of an actor do to its jobs. One that is remembered is cancelled, and ends by itself.
+//! What `cancel_jobs()` and the deletion of an actor do to its jobs: their commit dismisses them, and each then ends by itself.
+//!
+//! A job passes from a transaction to a queue, from there to its row, and then ends. They are read in this order, so that none is missed.
 
-use std::collections::BTreeSet;
-use std::time::SystemTime;
+use std::collections::BTreeMap;
 
+use futures_util::future::try_join_all;
 use quark_core::{Delivered, Error, ErrorKind, Result};
 
-use super::courier::Courier;
-use super::journals::{all_jobs, read_entries, retried_jobs};
-use crate::operation::job::{
-    JobEnd, JobEvent, JobId, JobRecord, cancel_key, cancellation, is_remembered, marked, released,
-};
-use crate::operation::journal::{Entry, KEPT, due_at};
-use crate::operation::{Delivery, History, QueuedMessage};
-use crate::persist::StoreLink;
+use super::wakeup::Wakeup;
+use super::{erasures, job_reads};
+use crate::clock::WorkGuard;
+use crate::operation::job::{JobId, StoredJob, is_remembered, verdicts};
+use crate::operation::journal::Dismissal;
+use crate::operation::{Delivery, QueuedMessage};
+use crate::persist::{Pages, StoreLink};
 use crate::rows::Rows;
 use crate::storage::ActorKey;
-use crate::storage::commit::{Condition, RowChange};
+use crate::storage::commit::{Condition, Outcome, RowChange};
+use crate::storage::jobs::{JobCondition, Stage};
 use crate::storage::queues::{MessageId, Queue, StoredKey};
 use crate::type_context::TypeContext;
 
-/// Completes the rows of a commit. Returns the jobs that it cancels, and does not remove.
-pub(super) async fn complete(
-    context: &TypeContext,
-    actor: &ActorKey,
-    running: Option<&Delivery>,
-    deletes: bool,
-    rows: &mut Rows,
-) -> Result<Vec<MessageId>> {
-    let link = context.link()?;
-    // Its journal, or its first step with an undo, may be on the way to the store.
-    let running = running.map(|job| (job.message().id(), job.read(|run| run.history().clone())));
-    let has = |job: &QueuedMessage, mark: fn(&History) -> bool| {
-        mark(job.history()) || running.as_ref().is_some_and(|(id, history)| *id == job.id() && mark(history))
-    };
-    let cancels = rows.cancels_jobs();
-    // Before the jobs, because they pass from there to them.
-    let mut retried = if cancels { retried_jobs(link, actor).await? } else { BTreeSet::new() };
-    let (mut jobs, now) = (all_jobs(link, actor, |_| false).await?, link.now().await?.shown);
-    retried.retain(|id| jobs.iter().all(|job| job.id() != *id));
-    // It ends with this turn.
-    jobs.retain(|job| !rows.removes_job(job.id()));
-    if let Some(job) = jobs.iter().find(|job| deletes && has(job, |history| history.has_undos)) {
-        let message = format!(
-            "delete() is refused, because the job {} has steps that it may have to undo; delete the actor in on_job_end, or in the last turn of that job",
-            job.job_id()
-        );
-        return Err(Error::new(ErrorKind::InvalidArgument, message).with_delivered(Delivered::No));
+/// The number of messages, and of jobs, that are read at a time.
+const PAGE: usize = 500;
+
+/// The jobs that a commit dismisses.
+#[derive(Default)]
+pub(super) struct Dropped {
+    jobs: Vec<(MessageId, Dismissal)>,
+    /// Those of them that were still messages, and are gone with the commit.
+    removed: Vec<MessageId>,
+    /// The place of the condition that no job has undos.
+    no_undos: Option<usize>,
+}
+
+impl Dropped {
+    /// Completes the rows of an actor's commit.
+    pub(super) async fn complete(
+        context: &TypeContext,
+        actor: &ActorKey,
+        running: Option<&Delivery>,
+        deletes: bool,
+        rows: &mut Rows,
+    ) -> Result<Self> {
+        let (link, mut dropped) = (context.link()?, Self::default());
+        dropped.among_messages(context, actor, deletes, rows).await?;
+        let (own, cancels, forgets) = (Queue::of(actor), rows.cancels_jobs(), rows.forgets());
+        let (mut ends_with_undos, mut ended) = (false, BTreeMap::new());
+        // A retry takes a job the other way.
+        if forgets {
+            ended.extend(ended_jobs(link, actor).await?);
+        }
+        for job in job_reads::rows_of(link, actor, Stage::Ordered).await? {
+            // Its first step with an undo may be on the way to the store.
+            let run = running.filter(|run| run.work().id() == job.id.message());
+            let has_undos =
+                job.state.has_undos || run.is_some_and(|run| run.read(|run| run.history().has_undos));
+            if rows.ends_job(job.id.message()) {
+                ends_with_undos = has_undos;
+            } else if deletes && has_undos {
+                return Err(refusal(&format!("the job {}", job.id)));
+            } else if let Some(how) = dismissal(forgets, deletes && job.start.sender == own, cancels) {
+                dropped.add(&job.id, how, rows);
+            }
+        }
+        if deletes && !ends_with_undos {
+            dropped.no_undos = Some(rows.conditions().len());
+            rows.require(Condition::Job(JobCondition::NoUndos));
+        }
+        if forgets {
+            ended.extend(ended_jobs(link, actor).await?);
+            ended.retain(|id, _| dropped.of_job(*id).is_none() && !rows.ends_job(*id));
+            forget(link, actor, ended.into_values().collect(), rows).await?;
+        }
+        Ok(dropped)
     }
-    // Each is removed by its id, so that a job which is started meanwhile is not lost.
-    rows.take_cancellations(actor);
-    let mut cancelled = Vec::from_iter(retried);
-    for job in jobs {
-        let has_journal = has(&job, |history| history.has_journal);
-        // The deletion removes the jobs that the actor has started itself.
-        if deletes && job.sender().as_ref() == Some(actor) {
-            has_journal.then(|| rows.push(due_at(job.id(), SystemTime::UNIX_EPOCH)));
-        } else if cancels && (has_journal || is_remembered(context, &job)) {
-            cancelled.push(job.id());
-        } else if cancels {
-            rows.push(job.removal());
+
+    pub(super) fn of_job(&self, id: MessageId) -> Option<Dismissal> {
+        self.jobs.iter().filter(|(job, _)| *job == id).map(|(_, how)| *how).max()
+    }
+
+    pub(super) fn removed(&self) -> &[MessageId] {
+        &self.removed
+    }
+
+    /// # Errors
+    /// `INVALID_ARGUMENT` if the store has refused a deletion, because a job has just begun a step with an undo.
+    pub(super) fn check(&self, outcome: Outcome) -> Result<Outcome> {
+        if self.no_undos.is_some_and(|place| outcome == Outcome::Unmet(place)) {
+            Err(refusal("a job"))
+        } else {
+            Ok(outcome)
         }
     }
-    for id in &cancelled {
-        rows.push(marked(cancel_key(*id), now));
-        rows.push(JobEvent::cancel(&JobId::new(actor.clone(), *id), "was cancelled by its actor"));
-    }
-    Ok(cancelled)
-}
 
-/// Has a commit remove the records of the actor's jobs, and its keys.
-pub(super) async fn forget(link: &StoreLink, actor: &ActorKey, rows: &mut Rows) -> Result<()> {
-    let mut names = link.all_key_names(actor).await?;
-    // Quark's own keys hold nothing of the program's, and guard jobs that go on.
-    names.retain(|name| !name.starts_with("quark.") && rows.keys().all(|new| new != name));
-    names.into_iter().for_each(|name| rows.push(RowChange::Key(StoredKey::removed(name))));
-    let ended = link
-        .queues_of(actor, usize::MAX)
-        .await?
-        .into_iter()
-        .filter_map(|listed| Queue::ended_job(&listed.queue));
-    ended.flat_map(JobRecord::cleared).for_each(|change| rows.push(change));
-    Ok(())
-}
-
-/// Cancels the job of a journal that is due, if that job was dropped. If it has ended beside its steps, releases what those hold.
-pub(super) async fn cancel_if_dropped(courier: &Courier<'_>, id: MessageId) -> Result<()> {
-    let Courier { context, link, actor, .. } = courier;
-    let (queue, now) = (Queue::journal(id), link.now().await?.shown);
-    let Some(head) =
-        link.first_message(actor.clone(), queue.clone()).await?.filter(|head| head.progress.due <= now)
-    else {
-        return Ok(());
-    };
-    let is_there = |jobs: &[QueuedMessage]| jobs.iter().any(|job| job.id() == id);
-    if is_there(&all_jobs(link, actor, is_there).await?) {
-        return Ok(());
+    fn add(&mut self, job: &JobId, how: Dismissal, rows: &mut Rows) {
+        self.jobs.push((job.message(), how));
+        rows.extend(verdicts::dismissed(job, how));
     }
-    // The end of a job and its retry both change the head.
-    let is_unchanged =
-        Condition::Message { queue, id: head.id, version: head.progress.version, is_first: true };
-    let mut rows = Rows::new(vec![is_unchanged], Vec::new());
-    let (job, entries) =
-        (&QueuedMessage::of_head(actor.clone(), id, head), &read_entries(link, actor, id).await?);
-    if link.first_message(actor.clone(), Queue::record(id)).await?.is_some() {
-        rows.append(Rows::new(Vec::new(), released(&job.journal(), entries)));
-        rows.push(due_at(id, *KEPT));
-    } else {
-        let verdict = entries.verdict().unwrap_or_else(|| cancellation("was dropped"));
-        let end = JobEnd {
-            context,
-            job,
-            history: job.history(),
-            entries,
-            outcome: &Err(verdict.clone()),
-            deletes: false,
-        };
-        rows.append(if entries.is_settled() && end.next_undos().1.is_none() {
-            end.rows()
+
+    async fn among_messages(
+        &mut self,
+        context: &TypeContext,
+        actor: &ActorKey,
+        deletes: bool,
+        rows: &mut Rows,
+    ) -> Result<()> {
+        let (link, own, mut queues) = (context.link()?, Queue::of(actor), Vec::new());
+        if rows.cancels_jobs() || rows.forgets() {
+            if let (true, Some(caller)) = (link.admit_for(actor).await?, context.caller()) {
+                Wakeup::Messages.send(caller, actor.clone(), WorkGuard::default());
+            }
+            let listed = link
+                .queues_of(actor, usize::MAX)
+                .await?
+                .into_iter()
+                .filter(|listed| listed.queue.is_for_turns());
+            queues.extend(listed.map(|listed| (listed.queue, listed.length)));
         } else {
-            Rows::new(
-                Vec::new(),
-                [job.journal().added(&Entry::of_verdict(verdict)), job.appended(job.history())].concat(),
-            )
-        });
+            queues.push((own.clone(), u64::MAX));
+        }
+        for (queue, mut left) in queues {
+            let mut pages = Pages::of(link, actor, queue.clone());
+            // Its sender may add messages faster than they are read.
+            while left > 0
+                && let Some(page) = pages.next(PAGE).await?
+            {
+                left = left.saturating_sub(page.len() as u64);
+                for message in
+                    page.into_iter().map(|message| QueuedMessage::new(actor.clone(), queue.clone(), message))
+                {
+                    let (erases, cancels) =
+                        (rows.erases(&queue, message.sent()), rows.cancels(&queue, message.sent()));
+                    let how = dismissal(erases, deletes && queue == own, cancels);
+                    if let Some(how) = how.filter(|_| context.operations().is_job(message.method())) {
+                        self.remove(context, &message, how, rows);
+                    }
+                }
+            }
+        }
+        Ok(())
     }
-    courier.commit(rows).await.map(drop)
+
+    /// The job is also dismissed, because it may be on its way to its row.
+    fn remove(&mut self, context: &TypeContext, message: &QueuedMessage, how: Dismissal, rows: &mut Rows) {
+        rows.push(message.removal());
+        if how == Dismissal::Cancelled && is_remembered(context, message.body()) {
+            rows.extend(StoredJob::from(message).started());
+        } else {
+            self.removed.push(message.id());
+        }
+        self.add(&message.job_id(), how, rows);
+    }
+}
+
+/// The jobs of others outlive a deletion, unless it forgets.
+fn dismissal(erases: bool, deletes_its_sender: bool, cancels: bool) -> Option<Dismissal> {
+    match () {
+        () if erases => Some(Dismissal::Erased),
+        () if deletes_its_sender => Some(Dismissal::Dropped),
+        () => cancels.then_some(Dismissal::Cancelled),
+    }
+}
+
+fn refusal(job: &str) -> Error {
+    let message = format!(
+        "delete() is refused, because {job} has steps that it may have to undo; delete the actor in on_job_end, or in the last turn of that job"
+    );
+    Error::new(ErrorKind::InvalidArgument, message).with_delivered(Delivered::No)
+}
+
+async fn ended_jobs(
+    link: &StoreLink,
+    actor: &ActorKey,
+) -> Result<impl Iterator<Item = (MessageId, StoredJob)>> {
+    let rows = job_reads::rows_of(link, actor, Stage::Ended).await?;
+    Ok(rows.into_iter().map(|row| (row.id.message(), StoredJob::listed(row))))
+}
+
+/// Has a commit erase the actor's jobs that have ended, and remove its keys.
+async fn forget(
+    link: &StoreLink,
+    actor: &ActorKey,
+    mut ended: Vec<StoredJob>,
+    rows: &mut Rows,
+) -> Result<()> {
+    let mut names = link.all_key_names(actor).await?;
+    names.retain(|name| rows.keys().all(|new| new != name));
+    rows.extend(names.into_iter().map(|name| RowChange::Key(StoredKey::removed(name))));
+    // These may run again by the time of the commit, so they are erased by one that names their version.
+    for job in ended.extract_if(.., |job| job.status().may_be_retried()) {
+        rows.extend(verdicts::dismissed(job.id(), Dismissal::Erased));
+    }
+    for some in ended.chunks(PAGE) {
+        let erased =
+            try_join_all(some.iter().map(|job| erasures::of_ended(link, job)).collect::<Vec<_>>()).await?;
+        rows.extend(erased.into_iter().flatten());
+    }
+    Ok(())
 }

@@ -1,23 +1,24 @@
-//! The scanner's look at queues: wakes the actors whose messages and jobs are due soon, forgets the jobs whose time is over, and goes on with the [`Census`].
+//! The scanner's look at queues: wakes the actors whose messages are due soon, and goes on with the [`Census`]. It also has the
+//! [jobs](due_jobs) looked at.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::join_all;
+use quark_core::metrics::Backlog;
 use quark_core::{Caller, Result};
 use tokio::time::Instant;
 
-use super::census::{Census, DueCount, failed_job};
-use super::failed_jobs::FailedJobs;
-use super::wakeup::{Wakeup, is_unknown};
+use super::census::{Census, DueCount};
+use super::job_census::{self, JobCensus};
+use super::wakeup::Wakeup;
+use super::{conversion, due_jobs, erasures};
 use crate::clock::{Clock, WorkGuard};
 use crate::operation::QueuedMessage;
-use crate::operation::job::JobRecord;
-use crate::operation::journal::NEVER;
+use crate::operation::job::OldQueues;
 use crate::persist::StoreLink;
-use crate::rows::Rows;
 use crate::storage::queues::{Queue, QueueSummary};
 use crate::storage::{ActorKey, Store};
 
@@ -39,7 +40,9 @@ pub(super) struct DueQueues {
     link: StoreLink,
     clock: Clock,
     census: Census,
-    failed_jobs: FailedJobs,
+    job_census: JobCensus,
+    /// The limits whose line was looked at during the view with this version.
+    lines: Mutex<(u64, BTreeSet<ActorKey>)>,
     /// The time from which a count that begins finds no pause of before a set-back of the clock.
     trusted_from: Mutex<Option<Instant>>,
     has_failed: AtomicBool,
@@ -47,16 +50,25 @@ pub(super) struct DueQueues {
 
 impl DueQueues {
     pub(super) fn new(link: StoreLink, clock: &Clock) -> Self {
-        let (census, failed_jobs, trusted_from, has_failed) = Default::default();
-        Self { link, clock: clock.clone(), census, failed_jobs, trusted_from, has_failed }
+        let (census, job_census, lines, trusted_from, has_failed) = Default::default();
+        Self { link, clock: clock.clone(), census, job_census, lines, trusted_from, has_failed }
     }
 
     pub(super) fn census(&self) -> &Census {
         &self.census
     }
 
-    pub(super) fn failed_jobs(&self) -> &FailedJobs {
-        &self.failed_jobs
+    pub(super) fn job_census(&self) -> &JobCensus {
+        &self.job_census
+    }
+
+    /// Returns the messages and jobs that this silo has counted, by actor type.
+    pub(super) fn backlogs(&self) -> BTreeMap<String, Backlog> {
+        let mut all = self.census.backlogs();
+        for (actor_type, jobs) in self.job_census.backlogs() {
+            all.entry(actor_type).or_default().add(&jobs);
+        }
+        all
     }
 
     /// Has the pauses of all queues checked, because the store's clock was set back.
@@ -64,20 +76,21 @@ impl DueQueues {
         *self.trusted_from.lock().expect("no panic while locked") = Some(Instant::now() + CLOCK_MEMORY);
     }
 
-    /// `counted` are the partitions whose census this silo takes. Returns false if a lane could not be read.
+    /// Returns false if a lane could not be read.
     pub(super) async fn look(
         self: Arc<Self>,
         caller: Caller,
         store: Arc<dyn Store>,
         lanes: BTreeMap<u64, Vec<u16>>,
-        counted: Vec<u16>,
         _work: WorkGuard,
     ) -> bool {
         self.census.keep_lanes(|lane| lanes.contains_key(&lane));
-        let looks = lanes
-            .into_iter()
-            .map(|(lane, partitions)| self.look_at(&caller, &*store, lane, partitions, &counted));
-        let (looked, ()) = tokio::join!(join_all(looks), self.failed_jobs.hand_over(&caller));
+        let looks =
+            lanes.into_iter().map(|(lane, partitions)| self.look_at(&caller, &*store, lane, partitions));
+        // It waits for the pause after the last count, which the next look must not.
+        let (this, counter) = (self.clone(), caller.clone());
+        tokio::spawn(async move { this.job_census.refresh(&counter, &this.link).await });
+        let looked = join_all(looks).await;
         let looked: Result<()> = looked.into_iter().collect();
         if let (false, Err(error)) = (self.has_failed.swap(looked.is_err(), Ordering::Relaxed), &looked) {
             tracing::warn!(target: quark_core::HANDLER, %error, "messages cannot be read");
@@ -90,61 +103,83 @@ impl DueQueues {
         caller: &Caller,
         store: &dyn Store,
         lane: u64,
-        mut partitions: Vec<u16>,
-        counted: &[u16],
+        partitions: Vec<u16>,
     ) -> Result<()> {
         self.link.maintain(partitions.clone()).await;
         let Some(clock) = store.reminders() else { return Ok(()) };
         let now = clock.now().await? + self.clock.ahead();
-        let (mut after, mut pages, mut outdated, mut due) = (None, 0, BTreeSet::new(), DueCount::default());
+        let (until, mut after, mut pages, mut due) =
+            (now + horizon(&self.clock), None, 0, DueCount::default());
         loop {
-            let mut page =
-                self.link.due_queues(partitions.clone(), now + horizon(&self.clock), after, PAGE).await?;
-            outdated.extend(wake(caller, &page).await);
-            let is_counted =
-                |listed: &&QueueSummary| counted.binary_search(&listed.actor.partition()).is_ok();
-            page.iter().filter(is_counted).for_each(|listed| due.add(listed, now));
-            let forgotten = page.iter().filter(|listed| listed.due <= now).filter_map(|listed| {
-                let rows = Rows::new(Vec::new(), JobRecord::cleared(listed.queue.ended_job()?).into());
-                Some(self.link.commit_rows(listed.actor.clone(), rows))
-            });
-            try_join_all(forgotten.collect::<Vec<_>>()).await?;
+            let mut page = self.link.due_queues(partitions.clone(), until, after, PAGE).await?;
+            wake(caller, &page).await;
+            page.iter().for_each(|listed| due.add(listed, now));
+            self.convert_among(&page).await?;
+            for listed in page.iter().filter(|listed| listed.queue == Queue::ERASURES) {
+                erasures::carry_out(caller, &self.link, &listed.actor, WorkGuard::default).await?;
+            }
             (pages, after) = (pages + 1, page.pop().filter(|_| page.len() + 1 == PAGE));
             if after.is_none() {
                 break;
             }
         }
-        let (journals, outdated): (BTreeSet<_>, _) =
-            outdated.into_iter().partition(|(_, is_journal)| *is_journal);
-        let outdated = outdated.into_iter().map(|(actor, _)| actor).collect();
-        self.census.set_stalled(lane, journals.into_iter().map(|(actor, _)| actor.actor_type.into()));
         self.census.set_due(lane, due);
-        partitions.retain(|partition| counted.contains(partition));
-        if partitions.is_empty() {
-            return Ok(());
+        due_jobs::look(caller, &self.link, partitions.clone(), now, until).await?;
+        if partitions.contains(&job_census::PARTITION) {
+            due_jobs::end_stale_pauses(
+                caller,
+                &self.link,
+                now + CLOCK_TOLERANCE,
+                self.distrusts(Instant::now()),
+            )
+            .await?;
         }
-        let mut failed = Vec::new();
         // The count gets as many reads as the work that is due, and one more. So its cost does not grow with the work that waits.
         for _ in 0..=pages {
             let (after, began) = self.census.place(lane);
-            let page = self.link.list_queues(partitions.clone(), after, PAGE).await?;
-            let is_distrusted =
-                self.trusted_from.lock().expect("no panic while locked").is_some_and(|time| began < time);
+            let (page, is_distrusted) =
+                (self.link.list_queues(partitions.clone(), after, PAGE).await?, self.distrusts(began));
             let is_suspect = |queue: &&QueueSummary| {
-                (now + CLOCK_TOLERANCE..*NEVER).contains(&queue.due)
+                queue.due >= now + CLOCK_TOLERANCE
                     && queue.queue.has_messages()
                     && (is_distrusted || queue.sent > now + CLOCK_TOLERANCE)
             };
             join_all(page.iter().filter(is_suspect).map(|queue| self.end_stale_pause(caller, queue, now)))
                 .await;
-            self.census.add(lane, &page, page.len() < PAGE, now, &outdated);
-            failed.extend(page.iter().filter_map(|listed| failed_job(listed, now)));
+            self.census.add(lane, &page, page.len() < PAGE, now);
+            self.convert_among(&page).await?;
+            self.look_at_lines(caller, &page).await;
             if page.len() < PAGE {
                 break;
             }
         }
-        self.failed_jobs.refresh(&self.link, &partitions, failed).await;
         Ok(())
+    }
+
+    fn distrusts(&self, time: Instant) -> bool {
+        self.trusted_from.lock().expect("no panic while locked").is_some_and(|trusted| time < trusted)
+    }
+
+    async fn convert_among(&self, queues: &[QueueSummary]) -> Result<()> {
+        let old = queues.iter().filter(|listed| OldQueues::has(&listed.actor, &listed.queue));
+        conversion::convert_all(&self.link, old.map(|listed| listed.actor.clone()).collect()).await.map(drop)
+    }
+
+    /// A new view may have brought another program, in which the steps that wait for a limit have other numbers, or no limit.
+    async fn look_at_lines(&self, caller: &Caller, queues: &[QueueSummary]) {
+        let calls: Vec<_> = {
+            let (mut lines, version) =
+                (self.lines.lock().expect("no panic while locked"), caller.view().version());
+            if lines.0 != version {
+                *lines = (version, BTreeSet::new());
+            }
+            let new = queues
+                .iter()
+                .filter(|listed| listed.queue == Queue::ASKING && lines.1.insert(listed.actor.clone()));
+            new.filter_map(|listed| Some(Wakeup::Line.call(caller, listed.actor.clone())?.into_future()))
+                .collect()
+        };
+        join_all(calls).await;
     }
 
     /// Makes a queue due whose pause has begun at a time that the store's clock has not reached again.
@@ -161,18 +196,17 @@ impl DueQueues {
     }
 }
 
-/// Wakes the receivers of queues. Returns those whose silo is too old for that, each with true if the queue has no messages.
-async fn wake(caller: &Caller, queues: &[QueueSummary]) -> Vec<(ActorKey, bool)> {
-    let kind = |queue: &Queue| if queue.is_for_turns() { Queue::OUTSIDE } else { queue.clone() };
-    let receivers: BTreeSet<_> = queues
-        .iter()
-        .filter(|listed| listed.queue.ended_job().is_none())
-        .map(|listed| (&listed.actor, kind(&listed.queue)))
-        .collect();
-    let calls = receivers.into_iter().filter_map(|(actor, queue)| {
-        let (wakeup, outdated) = (Wakeup::of(&queue), (actor.clone(), !queue.has_messages()));
-        let (method, call) = (wakeup.method(), wakeup.call(caller, actor.clone())?);
-        Some(async move { call.await.is_err_and(|error| is_unknown(method, &error)).then_some(outdated) })
-    });
-    join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten().collect()
+/// Wakes the receivers of queues.
+async fn wake(caller: &Caller, queues: &[QueueSummary]) {
+    let is_wanted = |listed: &&QueueSummary| {
+        listed.queue != Queue::ERASURES && !OldQueues::has(&listed.actor, &listed.queue)
+    };
+    let mut receivers: Vec<_> =
+        queues.iter().filter(is_wanted).map(|listed| (&listed.actor, Wakeup::of(&listed.queue))).collect();
+    receivers.sort_by_key(|(actor, _)| *actor);
+    receivers.dedup();
+    let calls = receivers
+        .into_iter()
+        .filter_map(|(actor, wakeup)| Some(wakeup?.call(caller, actor.clone())?.into_future()));
+    join_all(calls.collect::<Vec<_>>()).await;
 }

@@ -94,10 +94,6 @@ pub(super) async fn fate(
         Ok(Some(answer)) if answer.start != holder.start => Fate::Died,
         Ok(Some(answer)) if !answer.holds => Fate::HasLetGo,
         Err(error) if error.kind() == ErrorKind::Unreachable && is_listed => Fate::Died,
-        // Quark 0.1.0 does not know the question, and lets go as soon as the actor moves.
-        Err(error) if matches!(error.kind(), ErrorKind::InvalidArgument | ErrorKind::NoHandler) => {
-            Fate::HasLetGo
-        }
         _ => Fate::Holds,
     }
 }

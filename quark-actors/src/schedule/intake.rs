@@ -8,21 +8,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 use quark_core::host::{self, CallKey};
-use quark_core::{Caller, Delivered, Error, ErrorKind, Request, Result};
+use quark_core::{Actor, Caller, Delivered, Error, ErrorKind, Request, Result};
 
-use super::job_client::too_old;
-use super::journals::knows_no_steps;
 use super::new_job::NewJob;
 use super::wakeup::{Wakeup, is_unknown};
-use crate::letter::{Body, OutgoingMessage};
-use crate::operation::job::JobId;
+use crate::letter::{Body, OutgoingMessage, StartKey};
+use crate::operation::job::{JobId, StoredJob};
 use crate::operation::keys::{KeyUse, KeyedAttempt};
 use crate::persist::{Decision, StoreLink};
-use crate::rows::Rows;
 use crate::settings::OperationOptions;
 use crate::storage::ActorKey;
-use crate::storage::commit::Outcome;
-use crate::storage::queues::{Queue, StoredMessage};
+use crate::storage::commit::{Outcome, RowChange};
+use crate::storage::queues::{MessageId, Queue, StoredMessage};
 
 pub(crate) const ENQUEUE: &str = "quark.enqueue";
 /// The same for a job that gets a handle. The reply is the id of its message.
@@ -51,75 +48,67 @@ pub(crate) async fn hand_in(
     key: CallKey,
     timeout: Option<Duration>,
 ) -> Result<()> {
-    let to = &letter.to();
-    let attempt = |key: &CallKey, left| {
-        let handed =
-            Bytes::from(Handed { letter: letter.clone(), key: key.behind("").into() }.encode_to_vec());
-        async move {
-            let view = caller.view();
-            if view.has_actors(&to.actor_type) {
-                let receiver = (to.actor_type.clone(), to.actor_id.clone());
-                match caller.call(receiver, ENQUEUE, handed.clone()).timeout(left).await {
-                    // The silo is of an earlier version. The message waits for its update.
-                    Err(error) if is_unknown(ENQUEUE, &error) => {}
-                    result => return result,
-                }
-            }
-            if !view.has_actors(MESSAGES) {
-                let message = "no silo can store the message: none has actors, a store that keeps messages, and a version that knows them";
-                return Err(Error::new(ErrorKind::NoSilo, message));
-            }
-            caller.call((MESSAGES, partition_id(to.partition())), ENQUEUE, handed).timeout(left).await
-        }
-    };
-    caller.repeat(key, timeout, attempt).await.map(drop)
+    hand(caller, ENQUEUE, &letter, key, timeout).await.map(drop)
 }
 
-/// Has the receiver's silo store a job that is remembered.
+/// Has a silo store a job that is remembered.
 pub(crate) async fn start(
     caller: &Caller,
     letter: OutgoingMessage,
     key: CallKey,
     timeout: Option<Duration>,
 ) -> Result<JobId> {
-    let (to, given) = (letter.to(), key.text().to_owned());
-    let attempt = |key: &CallKey, left| {
-        let handed = Handed { letter: letter.clone(), key: key.behind("").into() }.encode_to_vec();
-        let (call, of) = (
-            caller.call((to.actor_type.clone(), to.actor_id.clone()), START, handed).timeout(left),
-            &to.actor_type,
-        );
-        async move {
-            check_has_results(caller, of)?;
-            call.await.map_err(|error| if is_unknown(START, &error) { too_old(of) } else { error })
-        }
-    };
-    let reply = caller.repeat(key, timeout, attempt).await?;
+    let given = key.text().to_owned();
+    let reply = hand(caller, START, &letter, key, timeout).await?;
     let problem = format!("was used for {} with enqueue, which gives no handle", letter.body.method);
     let id = String::from_utf8_lossy(&reply)
         .parse()
         .map_err(|_| Error::invalid("idempotency_key", given, &problem))?;
-    Ok(JobId::new(to, id))
+    Ok(JobId::new(letter.to(), id))
 }
 
-/// # Errors
-/// `INCOMPATIBLE` if a silo of the type would drop the result of a job.
-pub(crate) fn check_has_results(caller: &Caller, actor_type: &str) -> Result<()> {
-    let view = caller.view();
-    let is_old = view
-        .ring(actor_type)
-        .silos()
-        .any(|id| view.silo(id.as_str()).is_some_and(|silo| knows_no_steps(silo)));
-    if is_old { Err(too_old(actor_type)) } else { Ok(()) }
+async fn hand(
+    caller: &Caller,
+    method: &'static str,
+    letter: &OutgoingMessage,
+    key: CallKey,
+    timeout: Option<Duration>,
+) -> Result<Bytes> {
+    let to = &letter.to();
+    let attempt = |key: &CallKey, left| {
+        let handed =
+            Bytes::from(Handed { letter: letter.clone(), key: key.behind("").into() }.encode_to_vec());
+        async move {
+            let (receiver, stand_in) =
+                (Actor::from((to.actor_type.clone(), to.actor_id.clone())), stand_in(to));
+            for receiver in [receiver, stand_in] {
+                if caller.view().has_actors(&receiver.actor_type) {
+                    match caller.call(receiver, method, handed.clone()).timeout(left).await {
+                        // The silo is of an earlier version.
+                        Err(error) if is_unknown(method, &error) => {}
+                        result => return result,
+                    }
+                }
+            }
+            let message = "no silo can store the message: none has actors, a store that keeps messages, and a version that knows them";
+            Err(Error::new(ErrorKind::NoSilo, message))
+        }
+    };
+    caller.repeat(key, timeout, attempt).await
 }
 
-/// Handles [`ENQUEUE`] and [`START`], and returns the reply. `queue_for` checks the message, and chooses its queue. `offer` may begin
-/// to store a job. `uses_key` gets the name of its key once that may be stored.
+/// Returns who takes the requests for an actor whose type no silo runs.
+pub(super) fn stand_in(actor: &ActorKey) -> Actor {
+    (MESSAGES, partition_id(actor.partition())).into()
+}
+
+/// Handles [`ENQUEUE`] and [`START`], and returns the reply. `is_job` checks the message, and returns `None` without its type. `offer`
+/// may begin to store a job. `uses_key` gets the name of its key once that may be stored.
 pub(crate) async fn take_in(
     request: &Request,
     link: &StoreLink,
     options: &OperationOptions,
-    queue_for: impl FnOnce(&Body) -> Result<Queue>,
+    is_job: impl FnOnce(&Body) -> Result<Option<bool>>,
     offer: impl FnOnce(&ActorKey, &NewJob),
     uses_key: impl FnOnce(&str),
     wake: impl FnOnce(ActorKey, Wakeup),
@@ -127,17 +116,17 @@ pub(crate) async fn take_in(
     let unreadable = || {
         Error::new(ErrorKind::Protocol, "the message to enqueue cannot be read").with_delivered(Delivered::No)
     };
-    let Handed { mut letter, key } = Handed::decode(request.payload().clone()).map_err(|_| unreadable())?;
-    letter.body.is_tracked = request.method_name() == START;
-    let ((_, key), to, body) = (CallKey::split(&key).ok_or_else(unreadable)?, letter.to(), &letter.body);
+    let Handed { letter, key } = Handed::decode(request.payload().clone()).map_err(|_| unreadable())?;
+    let ((_, key), to) = (CallKey::split(&key).ok_or_else(unreadable)?, letter.to());
+    let mut body = Body { is_tracked: request.method_name() == START, ..*letter.body };
     host::check_call(&to.actor_type, &to.actor_id, &body.method)?;
-    if std::iter::successors(Some(body), |body| body.on_error.as_ref().map(|next| &next.body))
-        .any(|body| body.is_own || body.parent.is_some())
+    if std::iter::successors(Some(&body), |body| body.on_error.as_ref().map(|next| &*next.body))
+        .any(|body| body.is_own || body.parent.is_some() || body.key.is_some())
     {
         return Err(unreadable());
     }
-    let queue = queue_for(body)?;
-    if body.is_tracked && queue != Queue::JOBS {
+    let is_job = is_job(&body)?.or(body.is_tracked.then_some(true));
+    if body.is_tracked && is_job == Some(false) {
         return Err(Error::invalid(
             "method",
             &body.method,
@@ -153,28 +142,33 @@ pub(crate) async fn take_in(
         time_left: request.time_left(),
         may_take: Duration::ZERO,
     };
-    let now = link.now().await?;
-    let (attempt, mut rows) = (KeyedAttempt::new(key, &usage, now), Rows::default());
-    let id = rows.enqueue(&letter, Queue::OUTSIDE, queue.clone())?;
+    let (now, id) = (link.now().await?, MessageId::random());
+    let attempt = KeyedAttempt::new(key, &usage, now);
     let mut reply = Ok(if body.is_tracked { id.to_string().into() } else { Bytes::new() });
-    let (job, key) = (rows.appended(|queue| *queue == Queue::JOBS), attempt.remember(&reply));
-    let job = job.map(|job| StoredMessage { sent: now.shown, ..job });
-    let by_round = match job.clone().filter(|_| !options.job_timeouts.contains_key(body.method.as_str())) {
-        Some(job) => NewJob::through(|job| offer(&to, job), job, key.clone()).await,
-        None => None,
-    };
+    if is_job != Some(false) && !attempt.key().is_made() {
+        body.key = Some(Box::new(StartKey::new(&attempt.row(&reply), now.shown)));
+    }
+    let (mut rows, mut by_round) = (attempt.remember(&reply), None);
+    if is_job == Some(true) {
+        let job = StoredJob::new(JobId::new(to.clone(), id), Queue::OUTSIDE, now.shown, body);
+        let start = job.started();
+        if !options.job_timeouts.contains_key(job.method()) {
+            by_round = NewJob::through(|job| offer(&to, job), job, rows.clone()).await;
+        }
+        rows.extend(start);
+    } else {
+        let message = StoredMessage { id, ..StoredMessage::new(Queue::OUTSIDE, body.encode_to_vec().into()) };
+        rows.push(RowChange::Append { to: to.clone(), queue: Queue::OUTSIDE, message });
+    }
     let has_round = by_round.is_some();
     let decision = match by_round {
         Some(decision) => decision,
-        None => {
-            rows.append(key);
-            link.decide_rows(to.clone(), rows).await
-        }
+        None => link.decide_rows(to.clone(), rows).await,
     };
     if !attempt.key().is_made() {
         uses_key(attempt.name());
     }
-    let Decision { outcome, sent, .. } = decision?;
+    let Decision { outcome, .. } = decision?;
     if !outcome.is_stored() {
         let stored = link.load_key(to.clone(), attempt.name().clone()).await?;
         let late =
@@ -183,10 +177,8 @@ pub(crate) async fn take_in(
         (reply, again) = attempt.recall(stored)?.ok_or_else(late)?;
         link.commit_rows(to.clone(), again).await?;
     }
-    match job.filter(|_| outcome == Outcome::StoredAtFront) {
-        Some(_) if has_round => {}
-        Some(job) => wake(to, Wakeup::OnlyJob(StoredMessage { sent, ..job })),
-        None => wake(to, Wakeup::of(&queue)),
+    if !has_round || outcome != Outcome::StoredAtFront {
+        wake(to, if is_job == Some(true) { Wakeup::Jobs } else { Wakeup::Messages });
     }
     reply
 }

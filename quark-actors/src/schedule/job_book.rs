@@ -1,24 +1,22 @@
 //! Answers questions about jobs from the store, for silos and for tools. It needs no actor.
 
-use std::time::SystemTime;
-
 use bytes::Bytes;
-use futures_util::future::{join_all, try_join_all};
 use prost::Message;
 use quark_core::{Error, ErrorKind, Result};
 
-use super::journals::{all_jobs, read_entries, read_record, retried_jobs};
+use super::{job_reads, job_retries};
 use crate::operation::QueuedMessage;
-use crate::operation::job::{JobEvent, JobId, JobRecord, JobStatus, cancel_key, marked};
-use crate::persist::StoreLink;
-use crate::rows::Rows;
-use crate::storage::queues::{MessageId, Queue, QueueSummary};
-use crate::storage::{ActorKey, PARTITIONS, to_millis};
+use crate::operation::job::{JobId, JobRecord, JobStatus, StoredJob};
+use crate::operation::journal::Entry;
+use crate::persist::{JobPages, StoreLink};
+use crate::storage::jobs::{JobClass, JobCursor, JobQuery, Stage};
+use crate::storage::queues::Queue;
+use crate::storage::{ActorKey, from_millis, to_millis};
 
 /// The method of a [`Question`].
 pub(crate) const ASK: &str = "quark.job";
-/// The number of queues that one page of a list looks through, the most jobs that it has, and the size at which it ends.
-const PAGE: (usize, usize, usize) = (1_000, 100, 1 << 20);
+/// The most jobs in an answer, the most entries or messages that are read for one, and the size at which it ends.
+const PAGE: (usize, usize, usize) = (100, 1_000, 1 << 20);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
@@ -53,19 +51,39 @@ pub(crate) struct Question {
     /// For a retry: also if the job is older than its keys.
     #[prost(bool, tag = "6")]
     pub(crate) is_forced: bool,
+    /// The actor, for a silo that stands in for its own.
+    #[prost(string, tag = "7")]
+    pub(crate) actor_type: String,
+    #[prost(string, tag = "8")]
+    pub(crate) actor_id: String,
 }
 
+/// Clients send it back as they have got it. Those of Quark 0.2.0 would drop a further field.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Cursor {
+    /// The id of the last job.
     #[prost(string, tag = "1")]
-    actor_type: String,
+    job: String,
+    /// Its stage, and its time in Unix milliseconds.
     #[prost(string, tag = "2")]
-    actor_id: String,
+    stage: String,
     #[prost(string, tag = "3")]
-    queue: String,
-    /// The place within that queue, if it has more.
+    since: String,
+    /// Its number, or the position of the last entry.
     #[prost(uint64, optional, tag = "4")]
     position: Option<u64>,
+}
+
+impl Cursor {
+    fn of(job: &JobCursor) -> Self {
+        let (stage, since) = (job.stage.as_str().to_owned(), to_millis(job.since).to_string());
+        Self { job: job.id.to_string(), stage, since, position: Some(job.number) }
+    }
+
+    fn job(&self) -> Option<JobCursor> {
+        let (stage, since) = (Stage::named(&self.stage)?, from_millis(self.since.parse().ok()?));
+        Some(JobCursor { id: self.job.parse().ok()?, stage, number: self.position?, since, due: None })
+    }
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -88,261 +106,147 @@ pub(crate) struct JournalRow {
     pub(crate) entry: Bytes,
 }
 
+/// A job where it was found.
+pub(crate) enum Found {
+    Row(StoredJob),
+    /// It has no row yet: its transaction has just committed, or it waits behind messages.
+    Message(StoredJob),
+}
+
+impl Found {
+    pub(crate) fn into_job(self) -> StoredJob {
+        let (Self::Row(job) | Self::Message(job)) = self;
+        job
+    }
+}
+
 /// # Errors
 /// `INVALID_ARGUMENT` for a job that is not known, or cannot be retried; those of the store.
 pub(crate) async fn answer(link: &StoreLink, actor: &ActorKey, question: &Question) -> Result<Answer> {
-    let one = |job: Option<JobRecord>| Answer { jobs: job.into_iter().collect(), ..Answer::default() };
-    let id = match question.topic() {
+    let (topic, has_result) = (question.topic(), question.topic() == Topic::Outcome);
+    let one = |job: Option<StoredJob>| {
+        let jobs = job.map(|job| job.record().shortened(has_result)).into_iter().collect();
+        Answer { jobs, ..Answer::default() }
+    };
+    let id = match topic {
         Topic::Last => return Ok(one(last(link, actor, &question.subject).await?)),
-        Topic::List => return list(link, &actor.actor_type, question).await,
+        Topic::List => return list(link, actor, question).await,
         _ => JobId::new(actor.clone(), question.subject.parse()?),
     };
-    let job = match question.topic() {
+    let job = match topic {
         Topic::Steps if question.after.is_some() => return steps(link, &id, question).await,
-        Topic::Outcome if question.is_known => {
-            let Some(job) = read_record(link, actor, id.message()).await? else { return Ok(one(None)) };
-            return Ok(one(Some(after_retry(link, &id, job).await?.shortened(true))));
-        }
-        // Before the others, because a job passes from there to them.
-        topic => match link.handed_in(actor.clone(), id.message()).await? {
-            handed
-                if topic == Topic::Cancel
-                    && (handed.is_some() || behind_messages(link, &id).await?.is_some()) =>
-            {
+        Topic::Outcome if question.is_known => return Ok(one(job_reads::load_known(link, &id).await?)),
+        _ => match find(link, &id).await? {
+            Found::Message(_) if topic == Topic::Cancel => {
                 let message =
                     format!("the job {id} has not reached its actor yet, so it cannot be cancelled");
                 return Err(Error::new(ErrorKind::Overloaded, message));
             }
-            Some(job) => describe(&QueuedMessage::new(actor.clone(), Queue::TRANSACTIONS, job)),
-            // A retry may be repeated.
-            None if topic == Topic::Retry => find(link, &id).await?,
-            None => after_retry(link, &id, find(link, &id).await?).await?,
+            found => found.into_job(),
         },
     };
-    let now = link.now().await?.shown;
-    let changes = match question.topic() {
-        Topic::Steps => {
-            return Ok(Answer { jobs: vec![job.shortened(false)], ..steps(link, &id, question).await? });
-        }
+    match topic {
+        Topic::Steps => return Ok(Answer { jobs: one(Some(job)).jobs, ..steps(link, &id, question).await? }),
         Topic::Cancel if !job.status().has_ended() => {
-            vec![marked(cancel_key(id.message()), now), JobEvent::cancel(&id, "was cancelled")]
+            link.commit_rows(actor.clone(), vec![job.cancelled("was cancelled")].into()).await?;
         }
-        Topic::Retry
-            if job.history.has_outlived_keys(now)
-                && !question.is_forced
-                && job.check_retry(false).is_ok() =>
-        {
-            let problem = "is older than its keys, so the calls that it repeats could take effect again; --force retries it anyway";
-            return Err(Error::invalid("id", id.to_string(), problem));
+        Topic::Retry => retry(link, &job, question.is_forced).await?,
+        _ => {}
+    }
+    Ok(one(Some(job)))
+}
+
+async fn retry(link: &StoreLink, job: &StoredJob, is_forced: bool) -> Result<()> {
+    // The request may be a repetition.
+    if job.retried_after().is_some() {
+        return Ok(());
+    }
+    let now = link.now().await?.shown;
+    if job.status() == JobStatus::Waiting && (is_forced || !job.history().has_outlived_keys(now)) {
+        // If the job has changed meanwhile, it has just looked again.
+        return link.commit_rows(job.actor().clone(), job.hurried(now)).await.map(drop);
+    }
+    job_retries::check(link, job, is_forced).await?;
+    link.commit_rows(job.actor().clone(), vec![job.retried()].into()).await.map(drop)
+}
+
+/// # Errors
+/// `INVALID_ARGUMENT` if the job is not known; those of the store.
+pub(crate) async fn find(link: &StoreLink, id: &JobId) -> Result<Found> {
+    if let Some(job) = job_reads::load_known(link, id).await? {
+        return Ok(Found::Row(job));
+    }
+    let handed = link.handed_in(id.actor().clone(), id.message()).await?;
+    let message = match handed {
+        Some(message) => Some(QueuedMessage::new(id.actor().clone(), Queue::TRANSACTIONS, message)),
+        None => {
+            own_messages(link, id.actor()).await?.into_iter().find(|message| message.id() == id.message())
         }
-        Topic::Retry => {
-            job.check_retry(false)?;
-            check_children_have_ended(link, &id, &job).await?;
-            vec![JobEvent::retry(&id)]
-        }
-        _ => Vec::new(),
     };
-    if !changes.is_empty() {
-        link.commit_rows(actor.clone(), Rows::new(Vec::new(), changes)).await?;
+    if let Some(message) = &message {
+        return Ok(Found::Message(message.into()));
     }
-    Ok(one(Some(job.shortened(question.topic() == Topic::Outcome))))
-}
-
-/// A child that is still ending would miss the retry of its parent, and then fail that with its cancellation.
-async fn check_children_have_ended(link: &StoreLink, id: &JobId, job: &JobRecord) -> Result<()> {
-    let mut to_retry = vec![(id.clone(), job.clone())];
-    while let Some((parent, record)) = to_retry.pop() {
-        let Some(cause) = record.cause().filter(|_| record.history.has_journal) else { continue };
-        let mut entries = read_entries(link, parent.actor(), parent.message()).await?;
-        entries.forget_failure(&cause);
-        let children: Vec<JobId> =
-            entries.open_children().filter_map(|begun| begun.other().parse().ok()).collect();
-        let look = async |child| after_retry(link, child, find(link, child).await?).await;
-        let found = join_all(children.iter().map(look).collect::<Vec<_>>()).await;
-        for (child, found) in children.into_iter().zip(found) {
-            match found {
-                Ok(record) if record.status().has_ended() => to_retry.push((child, record)),
-                Ok(_) => {
-                    let message = format!(
-                        "the job {id} cannot be retried yet, because its child {child} is still ending"
-                    );
-                    return Err(Error::new(ErrorKind::Overloaded, message));
-                }
-                // Its parent is told that it is forgotten.
-                Err(error) if error.kind() == ErrorKind::InvalidArgument => {}
-                Err(error) => return Err(error),
-            }
-        }
-    }
-    Ok(())
-}
-
-/// A job counts as queued from its retry on, although its record stays until its silo takes that event.
-pub(crate) async fn after_retry(link: &StoreLink, id: &JobId, job: JobRecord) -> Result<JobRecord> {
-    if !job.status().has_ended() || job.check_retry(true).is_err() {
-        return Ok(job);
-    }
-    if retried_jobs(link, id.actor()).await?.contains(&id.message()) {
-        return Ok(job.queued_again());
-    }
-    // The event may have been taken since the record was read.
-    find(link, id).await
-}
-
-pub(crate) async fn find(link: &StoreLink, id: &JobId) -> Result<JobRecord> {
-    let (actor, wanted) = (id.actor(), id.message());
-    // Twice, because a job may end, or be retried, between two reads.
-    for _ in 0..2 {
-        if let Some(record) = read_record(link, actor, wanted).await? {
-            return Ok(record);
-        }
-        let jobs = all_jobs(link, actor, |jobs| jobs.iter().any(|job| job.id() == wanted)).await?;
-        if let Some(job) = jobs.iter().find(|job| job.id() == wanted) {
-            return Ok(describe(job));
-        }
-        if let Some(job) = dropped(link, actor, wanted).await? {
-            return Ok(JobRecord::of(&job, job.history(), JobStatus::Queued));
-        }
-        if let Some(job) = behind_messages(link, id).await? {
-            return Ok(describe(&job));
-        }
-    }
-    let problem = "no such job is known: it has ended more than keep_jobs ago, had neither a handle nor steps, was forgotten, or was never committed";
-    Err(Error::invalid("id", id.to_string(), problem))
+    // It may have got its row meanwhile.
+    job_reads::load_known(link, id).await?.map(Found::Row).ok_or_else(|| {
+        let problem = "no such job is known: it has ended more than keep_jobs ago, had neither a handle nor steps, was forgotten, or was never committed";
+        Error::invalid("id", id.to_string(), problem)
+    })
 }
 
 /// Returns the first of the messages that an actor has sent to itself. Its jobs wait among them until the earlier ones are handled.
 async fn own_messages(link: &StoreLink, actor: &ActorKey) -> Result<Vec<QueuedMessage>> {
-    let page = link.read_queue(actor.clone(), Queue::of(actor), None, PAGE.0).await?;
+    let page = link.read_queue(actor.clone(), Queue::of(actor), None, PAGE.1).await?;
     Ok(page.into_iter().map(|(_, row)| QueuedMessage::new(actor.clone(), Queue::of(actor), row)).collect())
 }
 
-async fn behind_messages(link: &StoreLink, id: &JobId) -> Result<Option<QueuedMessage>> {
-    Ok(own_messages(link, id.actor()).await?.into_iter().find(|job| job.id() == id.message()))
-}
-
-/// Returns a job that was dropped, and is yet to be cancelled.
-async fn dropped(link: &StoreLink, actor: &ActorKey, id: MessageId) -> Result<Option<QueuedMessage>> {
-    let head = link.first_message(actor.clone(), Queue::journal(id)).await?;
-    let now = link.now().await?.shown;
-    Ok(head
-        .filter(|head| head.progress.due <= now)
-        .map(|head| QueuedMessage::of_head(actor.clone(), id, head)))
-}
-
-pub(crate) fn describe(job: &QueuedMessage) -> JobRecord {
-    let status = match job.history() {
-        history if history.claim.is_some() => JobStatus::Running,
-        _ if job.due() > SystemTime::UNIX_EPOCH => JobStatus::Waiting,
-        _ => JobStatus::Queued,
-    };
-    JobRecord::of(job, job.history(), status)
-}
-
 async fn steps(link: &StoreLink, id: &JobId, question: &Question) -> Result<Answer> {
-    let after = question.after.as_ref().and_then(|after| after.position);
+    let after = question.after.as_ref().and_then(|after| after.position).unwrap_or_default();
     let (mut answer, mut size) = (Answer::default(), 0);
-    for (position, row) in
-        link.read_queue(id.actor().clone(), Queue::journal(id.message()), after, PAGE.0).await?
-    {
-        size += row.body.len();
+    for (position, stored) in link.read_entries(id.clone(), after, PAGE.1).await? {
+        let row = JournalRow {
+            stored: to_millis(stored.sent),
+            entry: Entry::of_stored(stored)?.encode_to_vec().into(),
+        };
+        size += row.entry.len();
         if size > PAGE.2 && answer.next.is_some() {
             break;
         }
         answer.next = Some(Cursor { position: Some(position), ..Cursor::default() });
-        // The head has the job's arguments.
-        let is_head = after.is_none() && size == row.body.len() && answer.rows.is_empty();
-        answer.rows.push(JournalRow {
-            stored: to_millis(row.sent),
-            entry: if is_head { Bytes::new() } else { row.body },
-        });
+        answer.rows.push(row);
     }
     Ok(answer)
 }
 
-async fn last(link: &StoreLink, actor: &ActorKey, method: &str) -> Result<Option<JobRecord>> {
-    // In the order in which a job passes them: the queue of its own actor's messages, that of the jobs, the records.
-    let own = own_messages(link, actor).await?;
-    let jobs = all_jobs(link, actor, |_| false).await?;
-    if let Some(job) = jobs.into_iter().chain(own).rfind(|job| job.method() == method) {
-        return Ok(Some(describe(&job).shortened(false)));
+async fn last(link: &StoreLink, actor: &ActorKey, method: &str) -> Result<Option<StoredJob>> {
+    // In the order in which a job passes them.
+    if let Some(message) = own_messages(link, actor).await?.iter().rfind(|message| message.method() == method)
+    {
+        return Ok(Some(message.into()));
     }
-    let mut ended = link.queues_of(actor, usize::MAX).await?;
-    ended.sort_by_key(|queue| std::cmp::Reverse(queue.sent));
-    for id in ended.iter().filter_map(|listed| listed.queue.ended_job()) {
-        if let Some(record) =
-            read_record(link, actor, id).await?.filter(|record| record.body.method == method)
-        {
-            return Ok(Some(record.shortened(false)));
+    let now = link.now().await?.shown;
+    for stage in [Stage::Ordered, Stage::Ended] {
+        let jobs = job_reads::rows_of(link, actor, stage)
+            .await?
+            .into_iter()
+            .filter(|row| row.start.method == method);
+        if let Some(job) = jobs.map(StoredJob::listed).rfind(|job| job.is_known(now)) {
+            return Ok(Some(job));
         }
     }
     Ok(None)
 }
 
-async fn list(link: &StoreLink, actor_type: &str, question: &Question) -> Result<Answer> {
-    let wanted = question.status.map(|_| question.status());
-    let mut after = None;
-    if let Some(cursor) = &question.after {
-        let actor = ActorKey::new(&*cursor.actor_type, &*cursor.actor_id);
-        if cursor.position.is_some() {
-            return jobs_of(link, &actor, cursor.position, wanted).await;
+async fn list(link: &StoreLink, any: &ActorKey, question: &Question) -> Result<Answer> {
+    let actor_type = any.actor_type.clone();
+    let query = match question.status.map(|_| JobClass::Status(question.status())) {
+        Some(class) => {
+            JobQuery::Newest { class, actor_type: Some(actor_type).filter(|name| !name.is_empty()) }
         }
-        after = Some((actor, Queue::named(&*cursor.queue)));
-    }
-    let queues = link.list_queues((0..PARTITIONS).collect(), after, PAGE.0).await?;
-    let is_wanted = |QueueSummary { actor, queue, due, .. }: &&QueueSummary| {
-        let may_fit = match queue.ended_job() {
-            Some(_) => wanted.is_none_or(|wanted| wanted == JobRecord::status_at(*due).0),
-            None => *queue == Queue::JOBS && wanted.is_none_or(|wanted| !wanted.has_ended()),
-        };
-        may_fit && (actor_type.is_empty() || actor.actor_type == actor_type)
+        None => JobQuery::OfActors { actor_type, id_prefix: "".into() },
     };
-    let chosen: Vec<_> = queues.iter().filter(is_wanted).take(PAGE.1).collect();
-    let last = if chosen.len() == PAGE.1 { chosen.last().copied() } else { queues.get(PAGE.0 - 1) };
-    let mut answer =
-        Answer { next: last.map(|last| cursor(&last.actor, &last.queue, None)), ..Answer::default() };
-    let read = async |listed: &QueueSummary| match listed.queue.ended_job() {
-        Some(id) => {
-            let jobs = read_record(link, &listed.actor, id)
-                .await?
-                .map(|job| job.shortened(false))
-                .into_iter()
-                .collect();
-            Ok(Answer { jobs, ..Answer::default() })
-        }
-        None => jobs_of(link, &listed.actor, None, wanted)
-            .await
-            .map(|page| Answer { next: page.next.filter(|_| listed.length > 1), ..page }),
-    };
-    for page in try_join_all(chosen.into_iter().map(read).collect::<Vec<_>>()).await? {
-        answer.jobs.extend(page.jobs);
-        if page.next.is_some() {
-            return Ok(Answer { next: page.next, ..answer });
-        }
-    }
-    Ok(answer)
-}
-
-/// Returns a page of the jobs of one actor that have not ended.
-async fn jobs_of(
-    link: &StoreLink,
-    actor: &ActorKey,
-    after: Option<u64>,
-    wanted: Option<JobStatus>,
-) -> Result<Answer> {
-    let page = link.read_queue(actor.clone(), Queue::JOBS, after, PAGE.1).await?;
-    let next = Some(cursor(actor, &Queue::JOBS, page.last().map(|(position, _)| *position)));
-    let jobs = page
-        .into_iter()
-        .map(|(_, job)| describe(&QueuedMessage::new(actor.clone(), Queue::JOBS, job)).shortened(false));
-    Ok(Answer {
-        jobs: jobs.filter(|job| wanted.is_none_or(|wanted| wanted == job.status())).collect(),
-        next,
-        rows: Vec::new(),
-    })
-}
-
-fn cursor(actor: &ActorKey, queue: &Queue, position: Option<u64>) -> Cursor {
-    let (actor_type, actor_id) = (actor.actor_type.to_string(), actor.actor_id.to_string());
-    Cursor { actor_type, actor_id, queue: queue.name().to_owned(), position }
+    let after = question.after.as_ref().and_then(Cursor::job);
+    let page = JobPages::of(link, query).after(after).next(PAGE.0).await?.unwrap_or_default();
+    let (next, now) = (page.get(PAGE.0 - 1).map(|last| Cursor::of(&last.into())), link.now().await?.shown);
+    let known = page.into_iter().map(StoredJob::listed).filter(|job| job.is_known(now));
+    Ok(Answer { jobs: known.map(|job| job.record()).collect(), next, rows: Vec::new() })
 }

@@ -1,15 +1,18 @@
 //! Asks about jobs from anywhere: through the silos of their type, or in the store itself.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
 use quark_core::host::CallKey;
-use quark_core::{Caller, Error, ErrorKind, MAX_TIMEOUT, Result};
+use quark_core::{Actor, Caller, Error, ErrorKind, MAX_TIMEOUT, Result};
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use super::job_book::{self, ASK, Answer, Question, Topic};
 use super::wakeup::is_unknown;
+use super::{conversion, intake};
 use crate::operation::job::{JobId, JobRecord};
 use crate::persist::StoreLink;
 use crate::storage::ActorKey;
@@ -22,7 +25,8 @@ const CHECK_EVERY: u32 = 6;
 #[derive(Clone)]
 pub(crate) enum JobClient {
     Silos(Caller),
-    Store(StoreLink),
+    /// The cell is set once all jobs are known to be rows.
+    Store(StoreLink, Arc<OnceCell<()>>),
 }
 
 impl JobClient {
@@ -35,20 +39,36 @@ impl JobClient {
     ) -> Result<Answer> {
         let caller = match self {
             Self::Silos(caller) => caller,
-            Self::Store(link) => return job_book::answer(link, actor, question).await,
+            Self::Store(link, is_converted) => {
+                is_converted.get_or_try_init(|| conversion::check_is_done(link)).await?;
+                return job_book::answer(link, actor, question).await;
+            }
         };
-        let request = Bytes::from(question.encode_to_vec());
+        let (actor_type, actor_id) = (actor.actor_type.to_string(), actor.actor_id.to_string());
+        let request = Bytes::from(Question { actor_type, actor_id, ..question.clone() }.encode_to_vec());
         let attempt = |_: &CallKey, left| {
             let (view, of) = (caller.view(), &actor.actor_type);
             let has_handler = !view.has_actors(of) && !view.ring(of).is_empty();
-            let call = caller.call((of.clone(), actor.actor_id.clone()), ASK, request.clone()).timeout(left);
+            let has_stand_in = !view.has_actors(of) && view.has_actors(intake::MESSAGES);
+            let receiver = if has_stand_in {
+                intake::stand_in(actor)
+            } else {
+                Actor::from((of.clone(), actor.actor_id.clone()))
+            };
+            let call = caller.call(receiver, ASK, request.clone()).timeout(left);
             async move {
                 if has_handler {
                     return Err(Error::invalid("actor_type", of, "has a handler, and only actors have jobs"));
                 }
                 let answer =
                     if question.topic() == Topic::Outcome { call.long_poll().await } else { call.await };
-                answer.map_err(|error| if is_unknown(ASK, &error) { too_old(of) } else { error })
+                answer.map_err(|error| match is_unknown(ASK, &error) {
+                    true if has_stand_in => {
+                        Error::new(ErrorKind::NoSilo, format!("no silo runs the type {of}"))
+                    }
+                    true => too_old(of),
+                    false => error,
+                })
             }
         };
         let answer = caller.repeat(CallKey::made(), timeout, attempt).await?;
@@ -98,8 +118,12 @@ impl JobClient {
             };
             match answer.map(|mut answer| answer.jobs.pop()) {
                 Ok(Some(job)) if job.status().has_ended() => return Ok(job),
-                // The id may have a wrong type.
-                Err(error) if polls == 0 && error.kind() == ErrorKind::NoSilo => return Err(error),
+                // The id may have a wrong type, or the store an earlier format.
+                Err(error)
+                    if polls == 0 && matches!(error.kind(), ErrorKind::NoSilo | ErrorKind::Incompatible) =>
+                {
+                    return Err(error);
+                }
                 Err(error) if !self.may_pass(&error) => return Err(error),
                 Ok(_) if matches!(self, Self::Silos(_)) => polls += 1,
                 _ => tokio::time::sleep(HOLD / 20).await,
@@ -123,7 +147,7 @@ impl JobClient {
     }
 }
 
-pub(super) fn too_old(actor_type: &str) -> Error {
+fn too_old(actor_type: &str) -> Error {
     Error::new(
         ErrorKind::Incompatible,
         format!("a silo of {actor_type} runs a version of Quark whose jobs have no results; update it"),

@@ -9,9 +9,10 @@ use quark_core::host::{CallKey, RequestScope};
 use quark_core::{Error, ErrorKind, Request, Result};
 
 use super::dispatcher::Dispatcher;
-use super::intake;
 use super::job_book::{self, Answer, Question, Topic};
 use super::job_client::{HOLD, JobClient};
+use super::wakeup::Wakeup;
+use super::{intake, job_census};
 use crate::letter::Letter;
 use crate::long_poll::hold_time;
 use crate::operation::job::{JobRecord, JobStatus};
@@ -55,13 +56,16 @@ async fn answer_question(dispatcher: &Arc<Dispatcher>, request: &Request) -> Res
             return Err(silo_ended());
         }
         if let Ok(record) = tokio::time::timeout(hold_time(request, HOLD), waiter.wait()).await {
-            answer = match record.and_then(|record| JobRecord::decode(record).ok()) {
+            answer = match record {
                 Some(record) => Answer { jobs: vec![record.shortened(true)], ..Answer::default() },
                 None => job_book::answer(link, &actor, &Question { is_known: false, ..question }).await?,
             };
         }
-    } else if let Some(job) = job.filter(|_| matches!(question.topic(), Topic::Cancel | Topic::Retry)) {
-        dispatcher.has_event(&actor.actor_id, (question.topic() == Topic::Cancel).then_some(job));
+    } else if let Some(job) = job.filter(|_| question.topic() == Topic::Cancel) {
+        dispatcher.has_cancelled(&actor.actor_id, job);
+    } else if let Some(caller) = context.caller().filter(|_| question.topic() == Topic::Retry) {
+        dispatcher.wake(actor.actor_id.clone(), Wakeup::Jobs);
+        job_census::announce(caller);
     }
     // A run that waits in memory still has its claim.
     for job in answer.jobs.iter_mut().filter(|job| job.status() == JobStatus::Running) {

@@ -1,26 +1,30 @@
 //! The way from a running job to its journal in the store.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use prost::Message as _;
-use quark_core::{ErrorKind, Result, Text};
+use quark_core::{ErrorKind, Result};
 
-use super::journals::{EVENTS, read_entries};
-use super::wakeup::Receivers;
+use super::job_reads;
+use super::wakeup::{Receivers, Wakeup};
 use crate::haste;
 use crate::limit::Numbers;
-use crate::operation::job::{EventKind, JobEvent, cancel_key, cancellation, marked};
-use crate::operation::journal::{Entries, Entry, EntryKind, Journal, StepPath};
+use crate::operation::job::StoredJob;
+use crate::operation::job::verdicts::children_cancelled;
+use crate::operation::journal::{Entries, Entry, EntryKind, Journal, News, StepPath};
 use crate::operation::{Delivery, Event, Run};
-use crate::persist::{Pages, StoredState};
+use crate::persist::{MAX_DRIFT, StoredState};
 use crate::rows::Rows;
-use crate::storage::commit::{Condition, RowChange};
-use crate::storage::queues::Queue;
+use crate::storage::commit::{Outcome, RowChange};
+use crate::storage::jobs::EntryKey;
+use crate::storage::queues::{PageSize, Queue, StoredMessage};
 use crate::type_context::silo_ended;
 
 /// The first pause before the store is asked again, and the longest.
 pub(super) const STORE_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// What a wait whose time is over reads of its actor's messages, and the pause before it does so again.
+const FRONTS: PageSize = PageSize { queues: 64, each: 1, bytes: 1 << 20 };
+const FIRST_LOOK: Duration = Duration::from_millis(5);
 
 #[derive(Clone)]
 pub(crate) struct JournalStore {
@@ -42,20 +46,25 @@ impl JournalStore {
         &self.journal
     }
 
-    /// Does what must precede the job's code: reads the entries, frees the places that an earlier run may have used, and takes the events.
-    pub(super) async fn prepare(&self, may_have_events: bool) -> Result<()> {
-        if self.job.message().history().has_journal {
-            self.load().await?;
+    fn row(&self) -> &StoredJob {
+        self.job.stored_job()
+    }
+
+    /// Does what must precede the job's code: reads the entries, and frees the places that an earlier run may have used.
+    pub(super) async fn prepare(&self, may_have_entries: bool) -> Result<()> {
+        let mut unused = Vec::new();
+        if may_have_entries {
+            unused = self.until_answered(|| self.load()).await?;
+        } else {
+            self.journal.load_nothing();
         }
-        let granted = |all: &Entries| -> Vec<_> {
-            all.places().filter(|(_, is_granted)| *is_granted).map(|(asked, _)| asked.path()).collect()
+        let used = |all: &Entries| -> Vec<_> {
+            let granted = all.places().filter(|(_, is_granted)| *is_granted).map(|(asked, _)| asked.path());
+            granted.filter(|path| unused.binary_search(path).is_err()).collect()
         };
-        for path in self.journal.entries(granted) {
+        for path in self.journal.entries(used) {
             self.free_place(&path, None);
             self.journal.decided(&path).await;
-        }
-        if may_have_events && self.job.is_remembered() {
-            self.until_answered(|| self.take_events()).await?;
         }
         if let Some((_, verdict)) =
             self.job.timeout().filter(|(deadline, _)| *deadline <= self.job.context().now())
@@ -65,33 +74,53 @@ impl JournalStore {
         Ok(())
     }
 
-    async fn load(&self) -> Result<()> {
-        let (message, link) = (self.job.message(), self.job.context().link()?);
-        self.journal.load(self.until_answered(|| read_entries(link, message.actor(), message.id())).await?);
-        Ok(())
+    /// Returns the steps whose places no earlier run has known of, in their order.
+    async fn load(&self) -> Result<Vec<StepPath>> {
+        let (link, mut entries, mut unused) = (self.job.context().link()?, Entries::default(), Vec::new());
+        let take = |position, _, entry: Entry| {
+            if entry.kind() == EntryKind::Granted && self.row().is_unread(position) {
+                unused.push(entry.path());
+            }
+            entries.add(entry);
+        };
+        let position = Some(job_reads::each_entry(link, self.row().id(), 0, take).await?);
+        self.journal.load(entries, News { count: self.row().row().news, position });
+        unused.sort_unstable();
+        Ok(unused)
     }
 
-    /// Creates the journal, unless there is one.
+    /// Does what precedes the first step of a job. Usually its entry is enough to show that the job has steps.
     pub(crate) async fn open(&self) -> Result<()> {
-        let message = self.job.message();
-        if message.history().has_journal || self.journal.was_opened() {
+        if self.row().history().has_steps || self.journal.was_opened() {
             return Ok(());
         }
-        let create = async {
-            self.job.report(Event::JournalOpened);
-            self.journal.outwait_drop().await;
+        let open = async {
+            self.job.report(Event::StepsBegin);
             self.job.check_may_take_turn()?;
-            self.commit(self.job.read(|run| message.held(Some(run.history())))).await?;
-            // If the job was retried, a silo that knows no steps may have dropped the mark of its journal.
-            if message.history().attempts > 0 { self.load().await } else { Ok(()) }
+            // The next run must know that a key was used before, and that it is a step which ends the silo.
+            let must_note =
+                self.job.read(|run| run.history().keys_until.is_some() || run.history().crashes > 0);
+            if must_note { self.store_history().await } else { Ok(()) }
         };
-        self.journal.open(Box::pin(create)).await
+        self.journal.open(Box::pin(open)).await
+    }
+
+    /// Stores that the job has steps, unless its row or an entry shows that. After a crash, it would count as one without.
+    pub(super) async fn note_steps(&self) -> Result<()> {
+        self.open().await?;
+        let is_known =
+            self.row().history().has_steps || self.journal.len() > 0 || self.job.read(Run::is_finishing);
+        if is_known { Ok(()) } else { self.store_history().await }
+    }
+
+    async fn store_history(&self) -> Result<()> {
+        self.commit(self.job.read(|run| self.row().held(Some(run.history())))).await
     }
 
     /// Stores an entry, and `changes` with it. That goes on if nobody waits for it.
     pub(crate) fn add(&self, entry: Entry, changes: Vec<RowChange>) {
         let (this, mut rows) = (self.clone(), self.job.rows_with(&entry));
-        changes.into_iter().for_each(|change| rows.push(change));
+        rows.extend(changes);
         self.journal.offer(&entry);
         self.job.context().spawn(async move {
             let is_stored = match entry.kind() {
@@ -104,7 +133,7 @@ impl JournalStore {
 
     /// Gives up the place that a step has, or has asked for.
     pub(crate) fn free_place(&self, path: &StepPath, numbers: Option<Numbers>) {
-        let of_journal = self.job.message().journal();
+        let of_journal = self.row().journal();
         let freed = self
             .journal
             .entries(|all| all.place_of(path).map(|(asked, has)| of_journal.freed(asked, has, numbers)));
@@ -115,31 +144,26 @@ impl JournalStore {
         }
     }
 
-    /// Moves the job's events from its actor's inbox to its journal.
-    pub(super) async fn take_events(&self) -> Result<()> {
-        let message = self.job.message();
-        let mut pages = Pages::of(self.job.context().link()?, message.actor(), Queue::EVENTS);
-        while let Some(page) = pages.next(EVENTS).await? {
-            let (mut rows, mut entries) = (message.held(None), Vec::new());
-            for row in page {
-                let Ok(event) = JobEvent::decode(row.body) else { continue };
-                if event.job() != Some(message.id()) {
-                    continue;
-                }
-                if let (EntryKind::Verdict, Err(error)) = (event.entry().kind(), event.entry().outcome()) {
-                    self.journal.set_verdict(error);
-                }
-                // Without a journal, the event is the only trace of a cancellation.
-                if message.history().has_journal || self.journal.was_opened() {
-                    rows.push(RowChange::Remove { queue: Queue::EVENTS, id: row.id });
-                    entries.extend((event.kind() == EventKind::Entry).then(|| event.entry().clone()));
-                }
+    /// Takes what others have told the job. Returns false if the run has lost its claim.
+    pub(super) async fn take_news(&self) -> Result<bool> {
+        let read = async {
+            let (link, own, known) = (self.job.context().link()?, self.row().row(), self.journal.news());
+            let row = job_reads::load(link, &own.id)
+                .await?
+                .filter(|now| now.row().state.version == own.state.version);
+            let Some(count) = row.map(|now| now.row().news) else { return Ok(false) };
+            if count > known.count {
+                let mut news = Vec::new();
+                let take =
+                    |_, _, entry: Entry| news.extend(Some(entry).filter(|entry| entry.kind().is_news()));
+                let position =
+                    job_reads::each_entry(link, &own.id, known.position.unwrap_or(0), take).await?;
+                let position = known.position.and(Some(position));
+                self.journal.take_news(news, Some(News { count, position }));
             }
-            if !rows.is_empty() && !self.add_all(entries, rows).await? {
-                break;
-            }
-        }
-        Ok(())
+            Ok(true)
+        };
+        self.journal.read_news(read).await
     }
 
     /// Stores that the job's code has cancelled steps.
@@ -147,7 +171,7 @@ impl JournalStore {
         self.open().await?;
         let marks = self.journal.take_cancellations();
         if !marks.is_empty() {
-            self.add_all(marks, self.job.message().held(None)).await?;
+            self.add_all(marks, self.row().held(None)).await?;
         }
         Ok(())
     }
@@ -157,8 +181,7 @@ impl JournalStore {
         if !self.journal.offer_while_running(&entries) {
             return Ok(false);
         }
-        let of_journal = self.job.message().journal();
-        entries.iter().flat_map(|entry| of_journal.added(entry)).for_each(|change| rows.push(change));
+        rows.extend(entries.iter().map(|entry| self.row().journal().added(entry)));
         let (this, (sender, stored)) = (self.clone(), tokio::sync::oneshot::channel());
         self.job.context().spawn(async move {
             let stored = this.commit(rows).await.map(|()| true);
@@ -169,14 +192,44 @@ impl JournalStore {
     }
 
     pub(crate) async fn stored_state(&self) -> Result<Option<StoredState>> {
-        let (link, actor) = (self.job.context().link()?, self.job.message().actor());
+        let (link, actor) = (self.job.context().link()?, self.row().actor());
         let record = self.until_answered(|| link.read(actor.clone())).await?.into_record();
         Ok(record.map(|record| StoredState { data: record.data, schema: record.schema }))
     }
 
+    /// Waits until the messages that were stored by `end` have had their turn, unless the run leaves or `is_needless` first. Those that
+    /// pause after a failure have had it.
+    pub(crate) async fn outwait_messages(
+        &self,
+        end: SystemTime,
+        is_needless: impl Fn() -> bool,
+    ) -> Result<()> {
+        let (context, actor, mut pause) = (self.job.context(), self.row().actor(), FIRST_LOOK);
+        let link = context.link()?;
+        self.until_answered(|| link.admit_for(actor)).await?;
+        // A message from a transaction has the time at which it was admitted.
+        let admitted = context.now() + MAX_DRIFT;
+        let is_in_time = |(queue, messages): &(Queue, Vec<StoredMessage>)| {
+            messages[0].sent <= if *queue == Queue::TRANSACTIONS { admitted } else { end }
+        };
+        while !is_needless() && !self.journal.is_leaving() {
+            let fronts =
+                self.until_answered(|| link.due_messages(actor.clone(), context.now(), FRONTS)).await?;
+            let Some(caller) = context.caller().filter(|_| fronts.queues.iter().any(is_in_time)) else {
+                break;
+            };
+            Wakeup::Messages.send(caller, actor.clone(), self.journal.work());
+            tokio::time::sleep(pause).await;
+            pause = STORE_PAUSES.1.min(2 * pause);
+        }
+        Ok(())
+    }
+
     /// Has the children cancelled that have not ended.
     pub(super) async fn cancel_children(&self) -> Result<()> {
-        let rows = self.journal.entries(|all| self.job.message().cancels_children(all));
+        let rows = self
+            .row()
+            .rows(self.journal.entries(|all| children_cancelled(all, "was cancelled with its parent")));
         if rows.is_empty() { Ok(()) } else { self.commit(rows).await }
     }
 
@@ -185,7 +238,7 @@ impl JournalStore {
     /// It goes on after the end of the run, whose ending waits for it. Otherwise a step that has ended would run again.
     pub(crate) async fn commit(&self, rows: Rows) -> Result<()> {
         if !self.ask_unless(|| self.job.context().is_cut_off(), || self.send(rows.clone())).await? {
-            self.job.cancel_dropped();
+            self.job.cancel_unclaimed();
             return Err(self.job.cancelled_error());
         }
         Ok(())
@@ -195,32 +248,30 @@ impl JournalStore {
     async fn commit_once(&self, entry: &Entry, mut rows: Rows) -> Result<bool> {
         // A last turn that is on its way knows nothing of this child or place.
         self.job.until(|run| !run.is_finishing() || run.has_finished()).await;
-        self.journal.outwait_drop().await;
-        let (once, cancel) = (self.require_once(entry, &mut rows), cancel_key(self.job.message().id()));
+        let before = self.journal.news().position.unwrap_or(0);
+        rows.require(self.row().journal().lacks(entry.key(), entry.number()));
         if entry.kind() == EntryKind::Begun {
-            rows.append(Rows::new(
-                vec![Condition::KeyIsFree { name: cancel.clone(), now: self.job.context().now() }],
-                Vec::new(),
-            ));
+            rows.require(self.row().journal().lacks(EntryKey::VERDICT, 0));
         }
-        if self.until_answered(|| self.send(rows.clone())).await?
-            || self.until_answered(|| self.has_key(&once)).await?
-        {
+        if self.until_answered(|| self.send(rows.clone())).await? {
             return Ok(true);
         }
-        if entry.kind() == EntryKind::Begun && self.until_answered(|| self.has_key(&cancel)).await? {
-            self.journal.set_verdict(cancellation("was cancelled"));
-            return Ok(false);
+        if self.until_answered(|| self.take_news()).await? {
+            let is_stored = self.until_answered(|| self.has_stored(entry, before)).await?;
+            if is_stored || self.journal.verdict().is_some() {
+                return Ok(is_stored);
+            }
         }
-        self.job.cancel_dropped();
+        self.job.cancel_unclaimed();
         Err(self.job.cancelled_error())
     }
 
     /// Sends the undos that do not fit into the ending commit. Returns false if the run has lost its claim.
     pub(super) async fn send_first_undos(&self) -> Result<bool> {
         while let Some((entry, mut rows)) = self.job.first_undos() {
-            let once = self.require_once(&entry, &mut rows);
-            if !self.send(rows).await? && !self.has_key(&once).await? {
+            rows.require(self.row().journal().lacks(entry.key(), entry.number()));
+            // If the run still has its claim, an earlier attempt has stored them.
+            if !self.send(rows).await? && !self.take_news().await? {
                 return Ok(false);
             }
             self.journal.offer(&entry);
@@ -229,30 +280,29 @@ impl JournalStore {
         Ok(true)
     }
 
-    /// Adds a key to the rows of an entry, and requires it to be free. Returns its name.
-    fn require_once(&self, entry: &Entry, rows: &mut Rows) -> Text {
-        let (id, now) = (self.job.message().journal().entry_id(entry), self.job.context().now());
-        let name = Text::from(format!("quark.once\n{id}"));
-        rows.append(Rows::new(
-            vec![Condition::KeyIsFree { name: name.clone(), now }],
-            vec![marked(name.clone(), now)],
-        ));
-        name
-    }
-
-    async fn has_key(&self, name: &Text) -> Result<bool> {
-        let key =
-            self.job.context().link()?.load_key(self.job.message().actor().clone(), name.clone()).await?;
-        Ok(key.is_some_and(|key| key.until >= self.job.context().now()))
+    /// Returns true if the store has this entry after a position.
+    async fn has_stored(&self, entry: &Entry, after: u64) -> Result<bool> {
+        let mut is_stored = false;
+        let look =
+            |_, _, other: Entry| is_stored |= other.key() == entry.key() && other.number() >= entry.number();
+        job_reads::each_entry(self.job.context().link()?, self.row().id(), after, look).await?;
+        Ok(is_stored)
     }
 
     async fn send(&self, rows: Rows) -> Result<bool> {
         let (context, receivers) = (self.job.context(), Receivers::of(&rows));
-        let stored = context.link()?.commit_rows(self.job.message().actor().clone(), rows).await;
-        if let Some(caller) = context.caller().filter(|_| stored != Ok(false)) {
+        let decision = context.link()?.decide_rows(self.row().actor().clone(), rows).await;
+        let outcome = decision.map(|decision| decision.outcome);
+        if let Some(caller) =
+            context.caller().filter(|_| !outcome.as_ref().is_ok_and(|outcome| !outcome.is_stored()))
+        {
             receivers.wake(caller, None, || self.journal.work());
         }
-        stored
+        // So no step begins after a verdict, also if its wake-up is lost. If this fails, the next answer says the same.
+        if outcome == Ok(Outcome::StoredWithNews) {
+            drop(Box::pin(self.take_news()).await);
+        }
+        Ok(outcome?.is_stored())
     }
 
     /// Asks the store until it answers, or the run has ended.

@@ -4,7 +4,7 @@
 //! A place belongs to its job, not to a silo: after a crash, the job's next run gives it back. Each commit compares the tag, so any silo
 //! may do this work.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
@@ -19,16 +19,17 @@ use tokio::time::Instant;
 
 use super::due_queues::horizon;
 use super::growth::Growth;
-use super::wakeup::Receivers;
+use super::wakeup::{Receivers, Wakeup};
 use crate::clock::{Alarm, Clock, WorkGuard};
 use crate::limit::{LIMITS, Limit, Numbers};
-use crate::operation::job::{JobEvent, PlaceEvent, PlaceEventKind};
-use crate::operation::journal::NEVER;
+use crate::operation::job::{PlaceEvent, PlaceEventKind};
+use crate::operation::journal::JournalRows;
 use crate::persist::{Pages, StoreLink};
 use crate::rows::Rows;
 use crate::storage::commit::{RowChange, StateChange};
+use crate::storage::jobs::{JobChange, JobId};
 use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
-use crate::storage::{ActorKey, from_millis, to_millis};
+use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
 use crate::typed_calls::JSON;
 
 /// The number of events, and of requests, that one commit deals with.
@@ -101,8 +102,8 @@ impl Places {
 pub(super) fn add_to(silo: SiloBuilder, link: &StoreLink, clock: &Clock) -> SiloBuilder {
     silo.internal_actors(LIMITS, |silo| {
         let (link, clock, alarm) = (link.clone(), clock.clone(), Alarm::new(clock.clone()));
-        let (awake, lines) = Default::default();
-        let keeper = Arc::new(Keeper { link, clock, alarm, silo: OnceLock::new(), awake, lines });
+        let (awake, lines, doubted) = Default::default();
+        let keeper = Arc::new(Keeper { link, clock, alarm, silo: OnceLock::new(), awake, lines, doubted });
         let silo = silo.actors(LIMITS, Arc::new(Woken(keeper.clone())));
         silo.before_requests(move |caller| drop(keeper.silo.set((caller.clone(), Handle::current()))))
     })
@@ -117,6 +118,8 @@ struct Keeper {
     awake: Mutex<HashMap<Text, Awake>>,
     /// The keys for which many requests wait.
     lines: Mutex<BTreeMap<Text, Growth>>,
+    /// The keys whose first job is to look again, because a deploy may have changed its limit. If it then withdraws, the next ones do.
+    doubted: Mutex<HashSet<Text>>,
 }
 
 /// What tells the task of a key to look again, and the guard for that look.
@@ -128,6 +131,9 @@ struct Woken(Arc<Keeper>);
 impl Handler for Woken {
     fn handle(&self, mut request: Request) {
         let (keeper, id) = (&self.0, request.envelope().actor_id.clone());
+        if Wakeup::decode(request.method_name(), request.payload()) == Wakeup::Line {
+            keeper.doubted.lock().expect("no panic while locked").insert(id.clone());
+        }
         if let Some((caller, runtime)) = keeper.silo.get() {
             let mut awake = keeper.awake.lock().expect("no panic while locked");
             let (again, work) = awake.entry(id.clone()).or_insert_with(|| {
@@ -211,6 +217,8 @@ impl Keeper {
         let (mut changes, has_more, is_line_read) = (Vec::new(), events.len() >= PAGE, waiting.len() < PAGE);
         let length = self.line_length(&actor.actor_id, waiting.len());
         let mut line: Vec<_> = waiting.into_iter().map(|(_, event)| event).collect();
+        let is_doubted = self.doubted.lock().expect("no panic while locked").contains(&actor.actor_id);
+        let mut to_wake = usize::from(is_doubted);
         for (id, event) in events {
             changes.push(RowChange::Remove { queue: Queue::EVENTS, id });
             places.numbers = event.numbers.unwrap_or(places.numbers);
@@ -226,6 +234,7 @@ impl Keeper {
                     });
                     line.extend(is_line_read.then_some(event));
                 }
+                PlaceEventKind::Numbers => {}
                 PlaceEventKind::Begun => places.begun(&event.ticket, to_millis(now)),
                 kind @ (PlaceEventKind::Free | PlaceEventKind::Withdraw) => {
                     if kind == PlaceEventKind::Free {
@@ -233,6 +242,8 @@ impl Keeper {
                     }
                     if places.taken.remove(&event.ticket).is_none() {
                         changes.push(RowChange::Remove { queue: Queue::ASKING, id: ticket });
+                        to_wake +=
+                            2 * usize::from(line.first().is_some_and(|first| first.ticket == event.ticket));
                         line.retain(|other| other.ticket != event.ticket);
                     }
                 }
@@ -242,12 +253,14 @@ impl Keeper {
         while let Some(asked) = line.next_if(|_| places.has_room(to_millis(now))) {
             changes.extend(asked.ticket.parse().map(|id| RowChange::Remove { queue: Queue::ASKING, id }));
             if let (Ok(job), Some(grant)) = (asked.job.parse(), asked.grant) {
-                changes.push(JobEvent::entry_for(&job, grant));
+                changes.push(JournalRows::of(&job).news(&grant));
                 places.taken.insert(asked.ticket, false);
             }
         }
         let (has_room, is_awaited) =
             (places.has_room(to_millis(now)), line.peek().is_some() || !is_line_read);
+        let next_jobs = line.take(to_wake).filter_map(|asked| asked.job.parse::<JobId>().ok());
+        changes.extend(next_jobs.map(|job| RowChange::job(&job, JobChange::Wake)));
         let next = if has_more || has_room && is_awaited { Some(now) } else { places.next_time(is_awaited) };
         let is_unused = places.taken.is_empty() && places.beginnings.is_empty() && !is_awaited;
         let data = Bytes::from(serde_json::to_vec(&places).unwrap_or_default());
@@ -271,6 +284,9 @@ impl Keeper {
             if !is_stored? {
                 return Ok(Some(Duration::ZERO));
             }
+        }
+        if is_doubted {
+            self.doubted.lock().expect("no panic while locked").remove(&actor.actor_id);
         }
         let mut lines = self.lines.lock().expect("no panic while locked");
         let line = Growth::after(lines.remove(&actor.actor_id), length, Instant::now());

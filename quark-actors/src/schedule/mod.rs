@@ -2,32 +2,36 @@
 //!
 //! A commit puts a message into a queue of its *receiver*, whose commit removes it. So it takes effect once, without
 //! acknowledgements. The sender's silo then sends a [`Wakeup`] to the receiver's, whose [`Dispatcher`] reads the actor's queues and
-//! gives each message a run. Messages from outside of actors come in through [`intake`].
+//! gives each message a run. Jobs take the same way, with a row each. What comes from outside of actors comes in through [`intake`].
 //!
 //! The [`scanner`] of each silo looks through a share of the store for what has become due, or what a crash has left. It wakes the
-//! dispatchers of queues, and sends notices of reminders, each of which becomes a [`ReminderRun`] in its actor's turn.
+//! dispatchers of queues and jobs, and sends notices of reminders, each of which becomes a [`ReminderRun`] in its actor's turn.
 
 mod active_rounds;
 mod admission;
 mod attendant;
+mod cancelled_jobs;
 mod census;
+pub(crate) mod conversion;
 mod courier;
 pub(crate) mod declared_crons;
 mod dispatcher;
 mod dropped_jobs;
+mod due_jobs;
 mod due_queues;
 mod due_reminders;
-pub(crate) mod failed_jobs;
+mod erasures;
 mod growth;
 pub(crate) mod holders;
-mod inbox;
 pub(crate) mod intake;
 pub(crate) mod job_book;
+pub(crate) mod job_census;
 mod job_client;
 mod job_order;
+pub(crate) mod job_reads;
 pub(crate) mod job_requests;
+pub(crate) mod job_retries;
 mod journal_store;
-mod journals;
 pub(crate) mod limits;
 mod new_job;
 mod notice;
@@ -44,7 +48,6 @@ mod wakeup;
 pub(crate) use self::dispatcher::Dispatcher;
 pub(crate) use self::job_client::JobClient;
 pub(crate) use self::journal_store::JournalStore;
-pub(crate) use self::journals::read_record;
 pub(crate) use self::notice::REMIND;
 pub(crate) use self::reminder_run::{DueWork, ReminderRun};
 pub(crate) use self::wakeup::{RESUME, WAKE, Wakeup};

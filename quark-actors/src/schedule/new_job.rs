@@ -8,18 +8,17 @@ use std::sync::{Arc, Mutex};
 use quark_core::{Delivered, Result};
 use tokio::sync::oneshot;
 
-use crate::operation::QueuedMessage;
+use crate::operation::job::StoredJob;
 use crate::persist::{Decision, StoreLink};
 use crate::rows::Rows;
 use crate::storage::commit::Outcome;
-use crate::storage::queues::StoredMessage;
 
 /// Clones share the task of storing it.
 #[derive(Clone)]
 pub(crate) struct NewJob(Arc<Shared>);
 
 struct Shared {
-    message: StoredMessage,
+    job: StoredJob,
     unsent: Mutex<Option<Unsent>>,
 }
 
@@ -32,27 +31,27 @@ impl NewJob {
     /// Lets `offer` begin to store a job with the rows of its key. Returns `None` if it has not, and the caller must store them.
     pub(super) async fn through(
         offer: impl FnOnce(&Self),
-        message: StoredMessage,
+        job: StoredJob,
         key: Rows,
     ) -> Option<Result<Decision>> {
         let (decided, decision) = oneshot::channel();
-        let job = Self(Arc::new(Shared { message, unsent: Mutex::new(Some(Unsent { key, decided })) }));
-        offer(&job);
-        drop(job.take());
+        let new = Self(Arc::new(Shared { job, unsent: Mutex::new(Some(Unsent { key, decided })) }));
+        offer(&new);
+        drop(new.take());
         decision.await.ok()
     }
 
-    pub(super) fn message(&self) -> &StoredMessage {
-        &self.0.message
+    pub(super) fn job(&self) -> &StoredJob {
+        &self.0.job
     }
 
     /// Stores it with its claim. Returns false if it has none. What follows then is left to its sender.
     ///
     /// # Errors
     /// Those of the store, if it may have the claim.
-    pub(super) async fn store(&self, link: &StoreLink, claimed: &QueuedMessage) -> Result<bool> {
+    pub(super) async fn store(&self, link: &StoreLink, claimed: &StoredJob) -> Result<bool> {
         let Some(Unsent { key: mut rows, decided }) = self.take() else { return Ok(false) };
-        claimed.appended_with_claim().into_iter().for_each(|change| rows.push(change));
+        rows.extend(claimed.started_with_claim());
         let decision = link.decide_rows(claimed.actor().clone(), rows).await;
         let is_claimed = match &decision {
             Ok(decision) => Ok(decision.outcome == Outcome::StoredAtFront),

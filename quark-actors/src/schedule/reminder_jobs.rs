@@ -11,15 +11,16 @@ use bytes::Bytes;
 use prost::Message as _;
 use quark_core::{Result, Text};
 
-use super::declared_crons;
+use super::{declared_crons, job_order, job_reads};
 use crate::cron::Cron;
 use crate::letter::{Letter, StoredDueCall};
-use crate::operation::QueuedMessage;
+use crate::operation::{QueuedMessage, StoredWork};
 use crate::persist::Pages;
 use crate::reminder::DueCall;
 use crate::rows::Rows;
 use crate::storage::commit::{Condition, RowChange};
-use crate::storage::queues::{Queue, StoredKey};
+use crate::storage::jobs::{JobId, Stage};
+use crate::storage::queues::{MessageId, Queue, StoredKey};
 use crate::storage::{ActorKey, Reminder};
 use crate::turn_changes::TurnChanges;
 use crate::type_context::{TypeContext, silo_ended};
@@ -38,7 +39,7 @@ pub(super) async fn start(
     next: Option<SystemTime>,
 ) -> Result<TurnChanges> {
     let rows = if let Some(next) = next
-        && let Some(last) = last_job(context, actor, &call.reminder).await?
+        && let Some(last) = last_job(context, actor, method, &call.reminder).await?
     {
         skip(context, &last, call, next).await?
     } else {
@@ -53,14 +54,14 @@ pub(super) async fn start(
 /// `commit` returns for them.
 pub(super) async fn end_with_catch_up<F: Future<Output = Result<bool>>>(
     context: &TypeContext,
-    job: &QueuedMessage,
+    job: &JobId,
     mut ending: Rows,
     commit: impl Fn(Rows) -> F,
 ) -> Result<bool> {
     let mut skipped = skipped_for(context, job).await?;
     if skipped.is_none() {
         let mut rows = ending.clone();
-        let is_free = Condition::KeyIsFree { name: skip_key(job), now: context.now() };
+        let is_free = Condition::KeyIsFree { name: skip_key(job.message()), now: context.now() };
         rows.append(Rows::new(vec![is_free], Vec::new()));
         if commit(rows).await? {
             return Ok(true);
@@ -69,8 +70,10 @@ pub(super) async fn end_with_catch_up<F: Future<Output = Result<bool>>>(
     }
     if let Some(call) = skipped {
         // An operator may retry the job, and its next failure must not start these times again.
-        ending.push(RowChange::Key(StoredKey::removed(skip_key(job))));
-        ending.append(catch_up(context, job.actor(), &call).await?);
+        ending.push(RowChange::Key(StoredKey::removed(skip_key(job.message()))));
+        let mut start = catch_up(context, job.actor(), &call).await?;
+        job_order::arrange(context, job.actor(), false, &mut start).await?;
+        ending.append(start);
     }
     commit(ending).await
 }
@@ -103,12 +106,13 @@ fn new_job(
     let mut letter = letter.seal(Some(actor), context.caller().ok_or_else(silo_ended)?)?;
     letter.body.due_call = Some(Box::new(StoredDueCall::from(call)));
     let mut rows = Rows::default();
-    rows.enqueue(&letter, Queue::of(actor), Queue::JOBS)?;
+    rows.enqueue(&letter, Queue::of(actor))?;
     Ok(rows)
 }
 
 /// Returns the rows that note a time which is skipped for this job.
-async fn skip(context: &TypeContext, job: &QueuedMessage, call: &DueCall, next: SystemTime) -> Result<Rows> {
+async fn skip(context: &TypeContext, last: &StoredWork, call: &DueCall, next: SystemTime) -> Result<Rows> {
+    let (job, mut rows) = (&JobId::new(last.actor().clone(), last.id()), last.unchanged());
     let ActorKey { actor_type, actor_id } = job.actor();
     tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, reminder = %call.reminder,
         "a reminder leaves out a time, because its last job has not ended");
@@ -119,34 +123,49 @@ async fn skip(context: &TypeContext, job: &QueuedMessage, call: &DueCall, next: 
         None => call.clone(),
     };
     let body = Bytes::from(StoredDueCall::from(&skipped).encode_to_vec());
-    let key = StoredKey { name: skip_key(job), until: next + SKIP_LIFETIME, body };
-    Ok(job.rows_at(false, vec![RowChange::Key(key)]))
+    let key = StoredKey { name: skip_key(job.message()), until: next + SKIP_LIFETIME, body };
+    rows.push(RowChange::Key(key));
+    Ok(rows)
 }
 
 /// Returns the first time that was skipped for a job, with the number of the others.
-async fn skipped_for(context: &TypeContext, job: &QueuedMessage) -> Result<Option<DueCall>> {
-    let key = context.link()?.load_key(job.actor().clone(), skip_key(job)).await?;
+async fn skipped_for(context: &TypeContext, job: &JobId) -> Result<Option<DueCall>> {
+    let key = context.link()?.load_key(job.actor().clone(), skip_key(job.message())).await?;
     let stored = key.filter(|key| !key.body.is_empty()).and_then(|key| StoredDueCall::decode(key.body).ok());
     Ok(stored.as_ref().map(DueCall::from))
 }
 
 /// It is stored, so its form is frozen.
-fn skip_key(job: &QueuedMessage) -> Text {
-    format!("quark.skipped\n{}", job.id()).into()
+fn skip_key(job: MessageId) -> Text {
+    format!("quark.skipped\n{job}").into()
 }
 
 /// Returns the job of this reminder that has not ended.
-async fn last_job(context: &TypeContext, actor: &ActorKey, reminder: &str) -> Result<Option<QueuedMessage>> {
+async fn last_job(
+    context: &TypeContext,
+    actor: &ActorKey,
+    method: &str,
+    reminder: &str,
+) -> Result<Option<StoredWork>> {
+    let (link, own) = (context.link()?, Queue::of(actor));
+    let is_wanted = |job: &StoredWork| job.due_call().is_some_and(|call| call.reminder == reminder);
     // In the order in which a job passes them, so that one which moves meanwhile is not missed.
-    for queue in [Queue::of(actor), Queue::JOBS] {
-        let mut pages = Pages::of(context.link()?, actor, queue.clone());
-        while let Some(page) = pages.next(PAGE).await? {
-            for stored in page {
-                let job = QueuedMessage::new(actor.clone(), queue.clone(), stored);
-                if job.due_call().is_some_and(|call| call.reminder == reminder) {
-                    return Ok(Some(job));
-                }
-            }
+    let mut pages = Pages::of(link, actor, own.clone());
+    while let Some(page) = pages.next(PAGE).await? {
+        let mut messages =
+            page.into_iter().map(|stored| QueuedMessage::new(actor.clone(), own.clone(), stored).into());
+        if let Some(job) = messages.find(is_wanted) {
+            return Ok(Some(job));
+        }
+    }
+    let mut rows = job_reads::rows_of(link, actor, Stage::Ordered).await?;
+    rows.retain(|row| row.start.sender == own);
+    // Only its body names the reminder, which may have had another method before.
+    rows.sort_by_key(|row| row.start.method != method);
+    for row in rows {
+        let job = job_reads::load(link, &row.id).await?.filter(|job| !job.status().has_ended());
+        if let Some(job) = job.map(StoredWork::from).filter(is_wanted) {
+            return Ok(Some(job));
         }
     }
     Ok(None)

@@ -14,9 +14,10 @@ use tokio::time::{Instant, sleep};
 use super::courier::{Arrival, Begun, Courier};
 use super::rounds::{Kind, Next, Source};
 use super::wakeup::{NewestRead, Wakeup};
-use super::{dropped_jobs, holders, inbox, journals};
+use super::{cancelled_jobs, erasures, holders, job_census, job_order, job_reads, job_retries};
 use crate::clock::WorkGuard;
 use crate::haste;
+use crate::operation::job::StoredJob;
 use crate::operation::journal::{Journal, Places};
 use crate::operation::{Ending, QueuedMessage};
 use crate::storage::queues::{DueMessages, PageSize, Queue, StoredMessage};
@@ -65,7 +66,7 @@ impl Round<'_> {
             Kind::Jobs if self.courier.active.are_jobs_closed() => Ok(Next::Nothing),
             Kind::Messages => self.run_messages(source, woken).await,
             Kind::Jobs => Box::pin(self.run_job(source, work)).await,
-            Kind::Events => Box::pin(self.take_events(source)).await,
+            Kind::Verdicts => Box::pin(self.carry_out_verdicts()).await,
         };
         if self.courier.is_here() {
             return next.unwrap_or_else(|_| self.after(Progress::Interrupted));
@@ -75,7 +76,7 @@ impl Round<'_> {
             let wakeup = match kind {
                 Kind::Messages => Wakeup::Messages,
                 Kind::Jobs => Wakeup::Jobs,
-                Kind::Events => Wakeup::Events,
+                Kind::Verdicts => Wakeup::Verdicts,
             };
             wakeup.send(caller, actor.clone(), alarm.work());
             return Next::Nothing;
@@ -110,13 +111,14 @@ impl Round<'_> {
 
     /// Waits for the ending of a run, and stores it.
     async fn finish(&self, begun: Begun, queue: &Queue) -> Progress {
-        self.progress(&self.courier.finish(begun).await, queue)
+        self.progress(&self.courier.finish(begun).await, *queue == Queue::OUTSIDE)
     }
 
-    fn progress(&self, ending: &Result<Ending>, queue: &Queue) -> Progress {
+    /// `moves_on` if a message that is repeated leaves its queue.
+    fn progress(&self, ending: &Result<Ending>, moves_on: bool) -> Progress {
         match ending {
             Ok(Ending::Done | Ending::GivenUp(_)) => Progress::Gone,
-            Ok(Ending::Repeat(_)) if *queue == Queue::OUTSIDE => Progress::Gone,
+            Ok(Ending::Repeat(_)) if moves_on => Progress::Gone,
             Ok(Ending::Repeat(_) | Ending::Suspended(_) | Ending::Superseded) => Progress::Changed,
             Ok(Ending::Released) if self.courier.context.options().clock.rehearsal().is_some() => {
                 Progress::Changed
@@ -211,7 +213,7 @@ impl Round<'_> {
                 progress = match courier.reading.is_outdated() || !courier.is_here() {
                     true => Progress::Changed,
                     false if is_job => self.move_to_jobs(&message).await,
-                    false => match courier.begin(message, &arrival, None).await {
+                    false => match courier.begin(message.into(), &arrival, None).await {
                         Ok(Some(begun)) => {
                             let goes_on = overlaps && begun.has_succeeded().await;
                             under_way.push(begun);
@@ -246,7 +248,7 @@ impl Round<'_> {
     }
 
     async fn move_to_jobs(&self, job: &QueuedMessage) -> Progress {
-        match self.courier.commit(job.moved_to_jobs()).await {
+        match async { self.courier.commit(job_order::moved(self.courier.context, job).await?).await }.await {
             Ok(true) => Progress::Gone,
             Ok(false) => Progress::Changed,
             Err(_) => Progress::Interrupted,
@@ -255,19 +257,16 @@ impl Round<'_> {
 
     // ---- Jobs ----------------------------------------------------------------------------------------------------
 
-    async fn take_events(&self, source: Source) -> Result<Next> {
-        if let Source::Journal(job) = source {
-            dropped_jobs::cancel_if_dropped(&self.courier, job).await?;
-        }
-        let (Courier { caller, actor, alarm, .. }, left) =
-            (&self.courier, inbox::take_events(&self.courier).await?);
-        if left.is_for_first {
+    async fn carry_out_verdicts(&self) -> Result<Next> {
+        let Courier { caller, link, actor, alarm, .. } = &self.courier;
+        if cancelled_jobs::carry_out(&self.courier).await? {
             Wakeup::Jobs.send(caller, actor.clone(), alarm.work());
         }
-        Ok(if left.must_look_again { Next::Again } else { Next::Nothing })
+        erasures::carry_out(caller, link, actor, || alarm.work()).await?;
+        Ok(Next::Nothing)
     }
 
-    /// A cancellation removes a job with its claim, so only the actor's last owner knows whether that job still runs there.
+    /// A last turn ends a job with its claim, so only the actor's last owner knows whether its method still runs there.
     async fn outwait_last_owner(&self, work: &mut WorkGuard) {
         let Courier { caller, mailboxes, actor, alarm, .. } = &self.courier;
         let Some(silo) = mailboxes.take_last_owner(&actor.actor_id) else { return };
@@ -279,56 +278,43 @@ impl Round<'_> {
     }
 
     async fn run_job(&self, source: Source, work: &mut WorkGuard) -> Result<Next> {
-        let Courier { link, actor, .. } = &self.courier;
-        let known = match &source {
-            Source::New(job) => Some((job.message(), Arrival::New(job.clone()))),
-            // The claim finds out whether it is still as it was stored.
-            Source::Wakeups(jobs) if jobs.len() == 1 => Some((&jobs[0], Arrival::JustStored)),
-            _ => None,
-        };
-        if let Some((job, arrival)) = known {
-            let job = QueuedMessage::new(actor.clone(), Queue::JOBS, job.clone());
-            return self.run_due_job(job, &arrival, work).await;
+        let Courier { caller, link, actor, .. } = &self.courier;
+        if let Source::New(new) = source {
+            return self.run_due_job(new.job().clone(), &Arrival::New(new), work).await;
         }
-        let job = journals::first_job(link, actor).await?;
-        if let Source::Journal(id) = source
-            && job.as_ref().is_none_or(|job| job.id() != id)
-        {
-            dropped_jobs::cancel_if_dropped(&self.courier, id).await?;
-        }
-        let Some(job) = job else { return Ok(Next::Nothing) };
-        let mut due = job.due();
-        if job.follows_journal() {
-            let head = link.first_message(actor.clone(), job.journal().queue()).await?;
-            due = head.map_or(SystemTime::UNIX_EPOCH, |head| head.progress.due);
-        }
-        let now = link.now().await?.shown;
-        if due > now && !(job.follows_journal() && inbox::has_event_for(&self.courier, &job).await?) {
+        let Some(job) = job_reads::first(link, actor).await? else { return Ok(Next::Nothing) };
+        let (Some(due), now) = (job.row().due(), link.now().await?.shown) else { return Ok(Next::Nothing) };
+        if due > now {
             return Ok(self.at(due, now));
         }
-        self.run_due_job(job, &Arrival::InTime, work).await
+        if StoredJob::ends_at_once(job.row()) {
+            cancelled_jobs::end(&self.courier, &job).await?;
+        } else if let Some(cause) = job.retried_after() {
+            self.courier.commit(job_retries::carried_out(link, &job, &cause, now).await?).await?;
+            job_census::announce(caller);
+        } else {
+            return self.run_due_job(job, &Arrival::InTime, work).await;
+        }
+        Ok(Next::Again)
     }
 
-    async fn run_due_job(&self, job: QueuedMessage, arrival: &Arrival, work: &mut WorkGuard) -> Result<Next> {
-        let Courier { caller, actor, alarm, waiters, .. } = &self.courier;
+    async fn run_due_job(&self, job: StoredJob, arrival: &Arrival, work: &mut WorkGuard) -> Result<Next> {
+        let Courier { actor, waiters, .. } = &self.courier;
         if job.history().claim.is_none() {
             self.outwait_last_owner(work).await;
         }
-        let journal = Journal::new(self.places.clone(), job.history().has_journal).await;
+        let journal = Journal::new(self.places.clone(), job.history().has_steps).await;
         // After those waits, because the job may have been cancelled, and only its claim shows that.
-        let _witness = arrival.is_fresh().then(|| waiters.add_witness((actor.actor_id.clone(), job.id())));
+        let _witness =
+            arrival.is_fresh().then(|| waiters.add_witness((actor.actor_id.clone(), job.id().message())));
         let next = self.run_with_place(job, arrival, journal.clone(), work).await;
-        // A job without a journal leaves the event that has cancelled it.
-        if journal.verdict().is_some() {
-            Wakeup::Events.send(caller, actor.clone(), alarm.work());
-        }
         journal.release();
         next
     }
 
     async fn run_with_place(
         &self,
-        job: QueuedMessage,
+        job: StoredJob,
         arrival: &Arrival,
         journal: Arc<Journal>,
         work: &mut WorkGuard,
@@ -337,20 +323,14 @@ impl Round<'_> {
         if !active.engage(Kind::Jobs, &actor.actor_id) {
             return Ok(Next::Again);
         }
-        let id = job.id();
         // Its holder sends a wake-up when it lets go, or its sender when it is stored. The scanner repeats that.
-        let Some(mut begun) = self.courier.begin(job, arrival, Some(journal.clone())).await? else {
+        let Some(mut begun) = self.courier.begin(job.into(), arrival, Some(journal)).await? else {
             return Ok(Next::Nothing);
         };
         *work = WorkGuard::default();
         self.courier.attend_job(&mut begun, self.make_room).await;
         *work = alarm.work();
-        let ending = self.courier.finish(begun).await;
-        // The next round may have to wait for room, and others for the places of this job.
-        if ending == Ok(Ending::Superseded) && journal.is_used() {
-            dropped_jobs::cancel_if_dropped(&self.courier, id).await?;
-        }
-        let progress = self.progress(&ending, &Queue::JOBS);
+        let progress = self.progress(&self.courier.finish(begun).await, false);
         // All jobs behind one that was alone have come with wake-ups.
         Ok(self.after(if arrival.is_fresh() { progress } else { progress.max(Progress::Changed) }))
     }

@@ -6,7 +6,7 @@ use quark_core::Text;
 use tokio::time::Instant;
 
 use super::new_job::NewJob;
-use crate::storage::queues::{MessageId, StoredMessage};
+use crate::storage::queues::StoredMessage;
 
 /// Beyond this many actors, wake-ups are dropped. The scanner of their partition repeats them.
 const MAX_ACTORS: usize = 100_000;
@@ -17,8 +17,8 @@ const MAX_CARRIED: usize = 64;
 pub(super) enum Kind {
     Messages,
     Jobs,
-    /// The inbox of the jobs.
-    Events,
+    /// The cancelled jobs that do not run.
+    Verdicts,
 }
 
 /// Where a round finds its messages.
@@ -26,8 +26,6 @@ pub(super) enum Source {
     Store,
     /// They have come with wake-ups, and each is the first of its queue.
     Wakeups(Vec<StoredMessage>),
-    /// The store, in which the journal of this job is due.
-    Journal(MessageId),
     /// Only for a round that [begins at once](Rounds::begin_at_once).
     New(NewJob),
 }
@@ -36,8 +34,6 @@ impl Source {
     fn add(&mut self, other: Self) {
         match (&mut *self, other) {
             (Self::Wakeups(own), Self::Wakeups(more)) if own.len() < MAX_CARRIED => own.extend(more),
-            (Self::Journal(_), Self::Store | Self::Wakeups(_)) => {}
-            (_, Self::Journal(job)) => *self = Self::Journal(job),
             _ => *self = Self::Store,
         }
     }
@@ -212,18 +208,5 @@ mod tests {
         rounds.make_room();
         rounds.ended("a".into(), Next::Nothing);
         assert_eq!([(); 2].map(|()| rounds.begin(now).unwrap().0), ["b", "a"]);
-    }
-
-    #[test]
-    fn a_due_journal_is_not_forgotten_while_its_actor_runs_or_waits_for_room() {
-        let (mut rounds, now, due) = (Rounds::new(1), Instant::now(), || Source::Journal(MessageId(7)));
-        rounds.wake("a".into(), Source::Store, now);
-        rounds.begin(now).unwrap();
-        ["a", "b"].into_iter().for_each(|id| rounds.wake(id.into(), due(), now));
-        rounds.ended("a".into(), Next::Again);
-        for _ in ["b", "a"] {
-            rounds.make_room();
-            assert!(matches!(rounds.begin(now).unwrap().1, Source::Journal(MessageId(7))));
-        }
     }
 }

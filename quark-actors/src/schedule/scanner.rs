@@ -9,8 +9,9 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
+use prost::Message as _;
 use quark_core::metrics::{Backlog, JobTrouble, MetricSet, QueueBacklog};
-use quark_core::{BoxFuture, Caller, Error, Handler, HashRing, Request, Result, SiloBuilder, SiloInfo, View};
+use quark_core::{Caller, Error, ErrorKind, Handler, Request, Result, SiloBuilder};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -18,17 +19,16 @@ use tokio::time::{Instant, MissedTickBehavior, sleep_until};
 
 use super::due_queues::{CLOCK_TOLERANCE, DueQueues, INTERVAL};
 use super::due_reminders::DueReminders;
-use super::failed_jobs::CHANGED;
-use super::intake::{self, ENQUEUE, MESSAGES, partition_id};
-use super::journals::{self, knows_no_steps};
+use super::intake::{self, ENQUEUE, MESSAGES, START, partition_id};
+use super::job_book::{self, ASK, Question, Topic};
+use super::job_census::CHANGED;
 use super::reminder_calls::{CompletedCall, ReminderCalls};
 use super::wakeup::Wakeup;
-use super::{admission, limits};
+use super::{admission, census, conversion, limits};
 use crate::clock::{Alarm, Clock, Poller, WorkGuard};
 use crate::persist::StoreLink;
 use crate::settings::OperationOptions;
-use crate::storage::queues::Queue;
-use crate::storage::{PARTITIONS, Store};
+use crate::storage::{ActorKey, PARTITIONS, Store};
 use crate::type_context::TypeContext;
 
 /// The actor type whose ring shares out the partitions for reminders.
@@ -70,23 +70,14 @@ pub(crate) fn add_to(silo: SiloBuilder, context: &TypeContext) -> SiloBuilder {
         if link.has_queues() {
             silo = silo.internal_actors(MESSAGES, |silo| silo.actors(MESSAGES, handler(true)));
             silo = limits::add_to(silo, link, &clock);
+            let link = link.clone();
+            silo = silo.before_joining(move |lookout| Box::pin(conversion::before_joining(link, lookout)));
         }
         silo.before_requests(move |caller| {
             let _ = shared.silo.set((caller.clone(), Handle::current()));
             clock.add_poller(Arc::downgrade(&(shared.clone() as Arc<dyn Poller>)));
             // At once, so that a test clock waits for the first look.
             shared.request_poll(None);
-            // Silos that know no steps may have used the store, unless one that does was there to see them. Silos that start together
-            // see each other, so each relies only on those with a lower id.
-            let view = caller.view();
-            let mut others = view
-                .ring(MESSAGES)
-                .silos()
-                .filter(|id| id.as_str() < caller.id().as_str())
-                .filter_map(|id| view.silo(id.as_str()));
-            if shared.link.has_queues() && others.all(|silo| knows_no_steps(silo)) {
-                tokio::spawn(journals::audit(caller.clone(), shared.link.clone(), (0..PARTITIONS).collect()));
-            }
             if shared.link.has_transactions() {
                 tokio::spawn(admission::run(caller.clone(), shared.link.clone()));
             }
@@ -107,6 +98,29 @@ struct Shared {
     /// The partitions whose reminders are to be read now; `None` for a look at everything.
     requests: Mutex<BTreeSet<Option<u16>>>,
     silo: OnceLock<(Caller, Handle)>,
+}
+
+impl Shared {
+    /// Does what the silo of an actor would.
+    async fn stand_in(&self, caller: &Caller, request: &Request) -> Result<Bytes> {
+        if request.method_name() != ASK {
+            let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, self.alarm.work());
+            let options = &OperationOptions::default();
+            return intake::take_in(request, &self.link, options, |_| Ok(None), |_, _| (), |_| (), wake)
+                .await;
+        }
+        let unreadable = |_| Error::new(ErrorKind::Protocol, "the question about a job cannot be read");
+        let question = Question::decode(request.payload().clone()).map_err(unreadable)?;
+        let actor = ActorKey::new(&*question.actor_type, &*question.actor_id);
+        let answer = job_book::answer(&self.link, &actor, &question).await?;
+        if question.topic() == Topic::Outcome
+            && !answer.jobs.first().is_some_and(|job| job.status().has_ended())
+        {
+            // Its caller asks again at once.
+            tokio::time::sleep(RETRY_DELAY / 4).await;
+        }
+        Ok(answer.encode_to_vec().into())
+    }
 }
 
 impl Poller for Shared {
@@ -156,23 +170,6 @@ impl Scanner {
             let before = std::mem::replace(&mut view, self.caller.view());
             if !Arc::ptr_eq(&before, &view) {
                 (is_all, again) = (true, Some(Instant::now() + RETRY_DELAY));
-                let has_left = |silo: &Arc<SiloInfo>| {
-                    view.silo(silo.silo_id.as_str()).is_none_or(|now| !knows_no_steps(now))
-                };
-                if self.shared.link.has_queues()
-                    && before.silos().any(|silo| knows_no_steps(silo) && has_left(silo))
-                {
-                    // A silo that has come with this view has not seen the other one go.
-                    let is_witness = |silo: &SiloInfo| {
-                        let earlier = before.silo(silo.silo_id.as_str()).map(|old| old.incarnation);
-                        earlier == Some(silo.incarnation) || silo.silo_id == *self.caller.id()
-                    };
-                    tokio::spawn(journals::audit(
-                        self.caller.clone(),
-                        self.shared.link.clone(),
-                        self.share_among(&view, |silo| !knows_no_steps(silo) && is_witness(silo)),
-                    ));
-                }
             }
             ended.extend(std::iter::from_fn(|| calls.try_recv().ok()));
             ended.iter().for_each(|call| self.reminders.call_ended(call));
@@ -183,14 +180,8 @@ impl Scanner {
             }
             requests.into_iter().flatten().for_each(|partition| self.reminders.mark(partition));
             if let Some(work) = next_look.take_if(|_| look.is_none()) {
-                let lanes = self.by_lane(self.woken(&view));
-                look = Some(tokio::spawn(self.shared.queues.clone().look(
-                    self.caller.clone(),
-                    self.store.clone(),
-                    lanes,
-                    self.owned(MESSAGES),
-                    work,
-                )));
+                let (lanes, queues) = (self.by_lane(self.owned(MESSAGES)), self.shared.queues.clone());
+                look = Some(tokio::spawn(queues.look(self.caller.clone(), self.store.clone(), lanes, work)));
             }
             self.read_reminders().await;
             // Dropped last, so that a test clock waits until the next call has begun.
@@ -202,28 +193,6 @@ impl Scanner {
         (0..PARTITIONS)
             .filter(|partition| self.caller.owns(ring, &partition_id(*partition)).unwrap_or(false))
             .collect()
-    }
-
-    /// Returns the partitions whose due queues this silo wakes. Those of silos that know no steps are shared out among the others.
-    fn woken(&self, view: &View) -> Vec<u16> {
-        let all = view.ring(MESSAGES);
-        let is_old =
-            |id: &quark_core::SiloId| view.silo(id.as_str()).is_some_and(|silo| knows_no_steps(silo));
-        if !all.silos().any(is_old) {
-            return self.owned(MESSAGES);
-        }
-        self.share_among(view, |silo| !knows_no_steps(silo))
-    }
-
-    /// Returns this silo's partitions of queues if only some silos take a share.
-    fn share_among(&self, view: &View, takes_part: impl Fn(&SiloInfo) -> bool) -> Vec<u16> {
-        let all = view.ring(MESSAGES);
-        let others = all.silos().filter(|id| view.silo(id.as_str()).is_some_and(|silo| takes_part(silo)));
-        let ring = HashRing::of(others.filter_map(|id| Some((id.clone(), all.virtual_nodes(id.as_str())?))));
-        let is_own = |partition: &u16| {
-            ring.owner_of_actor(MESSAGES, &partition_id(*partition)) == Some(self.caller.id())
-        };
-        (0..PARTITIONS).filter(is_own).collect()
     }
 
     /// Each lane is read by itself, so that a shard which is away stops only its own work.
@@ -261,7 +230,7 @@ impl Scanner {
     }
 }
 
-/// Takes [`SOON`], [`CHANGED`], and the messages for types that no silo runs.
+/// Takes [`SOON`], [`CHANGED`], and the messages, jobs and questions for types that no silo runs.
 struct ScannerHandler {
     shared: Arc<Shared>,
     is_for_messages: bool,
@@ -275,22 +244,15 @@ impl Handler for ScannerHandler {
                 shared.request_poll(u16::from_str_radix(request.actor_id(), 16).ok());
                 drop(request.reply(Bytes::new()));
             }
-            (CHANGED, Some((_, runtime))) if self.is_for_messages => {
-                let job = String::from_utf8_lossy(request.payload()).parse();
-                runtime.spawn(async move {
-                    if let Ok(job) = job {
-                        shared.queues.failed_jobs().check(&shared.link, job).await;
-                    }
-                    drop(request.reply(Bytes::new()));
-                });
+            (CHANGED, Some((caller, runtime))) if self.is_for_messages => {
+                let caller = caller.clone();
+                runtime.spawn(async move { shared.queues.job_census().refresh(&caller, &shared.link).await });
+                drop(request.reply(Bytes::new()));
             }
-            (ENQUEUE, Some((caller, runtime))) if self.is_for_messages => {
+            (ENQUEUE | START | ASK, Some((caller, runtime))) if self.is_for_messages => {
                 let caller = caller.clone();
                 runtime.spawn(async move {
-                    let (link, options) = (&shared.link, OperationOptions::default());
-                    let wake = |to, wakeup: Wakeup| wakeup.send(&caller, to, shared.alarm.work());
-                    let outside = |_: &_| Ok(Queue::OUTSIDE);
-                    match intake::take_in(&request, link, &options, outside, |_, _| (), |_| (), wake).await {
+                    match shared.stand_in(&caller, &request).await {
                         Ok(reply) => drop(request.reply(reply)),
                         Err(error) => request.refuse(error),
                     }
@@ -304,7 +266,7 @@ impl Handler for ScannerHandler {
     }
 
     fn backlogs(&self) -> BTreeMap<String, Backlog> {
-        if self.is_for_messages { self.shared.queues.census().backlogs() } else { BTreeMap::new() }
+        if self.is_for_messages { self.shared.queues.backlogs() } else { BTreeMap::new() }
     }
 
     fn queue_backlogs(&self) -> Vec<QueueBacklog> {
@@ -312,28 +274,12 @@ impl Handler for ScannerHandler {
     }
 
     fn job_troubles(&self) -> Vec<JobTrouble> {
-        if !self.is_for_messages {
-            return Vec::new();
-        }
-        let counted = self.backlogs();
-        self.shared
-            .queues
-            .failed_jobs()
-            .troubles(|name| counted.get(name).map_or(0, |of_type| of_type.failed_jobs))
-    }
-
-    fn stop(&self, _deadline: Instant) -> BoxFuture<'static, ()> {
-        let (shared, is_for_messages) = (self.shared.clone(), self.is_for_messages);
-        Box::pin(async move {
-            if let Some((caller, _)) = shared.silo.get().filter(|_| is_for_messages) {
-                shared.queues.failed_jobs().hand_over(caller).await;
-            }
-        })
+        if self.is_for_messages { self.shared.queues.job_census().troubles() } else { Vec::new() }
     }
 
     fn collect_metrics(&self, metrics: &mut MetricSet) {
         if self.is_for_messages {
-            self.shared.queues.census().collect(metrics);
+            census::collect(self.shared.queues.backlogs(), metrics);
         }
     }
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
-use bytes::Bytes;
 use quark_core::Text;
 use tokio::sync::watch;
 
+use crate::operation::job::JobRecord;
 use crate::storage::queues::MessageId;
 
 /// The id of an actor, and that of its job.
@@ -18,14 +18,14 @@ pub(super) struct Waiters(Mutex<BTreeMap<Job, Awaited>>);
 
 #[derive(Default)]
 struct Awaited {
-    record: watch::Sender<Option<Bytes>>,
+    record: watch::Sender<Option<JobRecord>>,
     is_open: bool,
 }
 
 pub(super) struct Waiter<'a> {
     all: &'a Waiters,
     job: Job,
-    record: Option<watch::Receiver<Option<Bytes>>>,
+    record: Option<watch::Receiver<Option<JobRecord>>>,
     is_witness: bool,
 }
 
@@ -47,8 +47,8 @@ impl Waiters {
         waiter
     }
 
-    /// Without the stored record, they read it.
-    pub(super) fn ended(&self, actor_id: Text, job: MessageId, record: Option<Bytes>) {
+    /// Without the record, they read it.
+    pub(super) fn ended(&self, actor_id: Text, job: MessageId, record: Option<JobRecord>) {
         if let Some(awaited) = self.lock().remove(&(actor_id, job)) {
             awaited.record.send_replace(record);
         }
@@ -67,7 +67,7 @@ impl Waiter<'_> {
     }
 
     /// Waits until its job has ended, or it is dismissed. Returns the record, if that has come along.
-    pub(super) async fn wait(&mut self) -> Option<Bytes> {
+    pub(super) async fn wait(&mut self) -> Option<JobRecord> {
         let record = self.record.as_mut()?;
         record.changed().await.ok()?;
         record.borrow().clone()

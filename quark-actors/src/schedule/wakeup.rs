@@ -1,4 +1,4 @@
-//! The call that tells a silo of new messages for one of its actors.
+//! The call that tells a silo of new messages, or news of jobs, for one of its actors.
 //!
 //! A small message that the store has put at the front of its queue comes along, which spares the receiver a read. It stays the
 //! first until the receiver deals with it, so the order holds. It must not run if a read has [found it too](NewestRead), here or
@@ -16,14 +16,14 @@ use crate::clock::WorkGuard;
 use crate::letter::Body;
 use crate::rows::Rows;
 use crate::storage::commit::RowChange;
+use crate::storage::jobs::{EntryKey, JobChange, JobId};
 use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
 use crate::storage::{ActorKey, from_millis, to_millis};
 
 /// The method of the call.
 pub(crate) const WAKE: &str = "quark.wake";
-/// The same for a queue that has no messages, with its name. Silos that know no steps refuse it.
+/// The same for all that concerns jobs.
 pub(crate) const RESUME: &str = "quark.resume";
-const JOBS: &[u8] = b"jobs";
 /// A wake-up that is lost is made up for by the scanner.
 const WAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size of the largest body that comes along.
@@ -33,17 +33,18 @@ const MAX_CARRIED: usize = 4 << 10;
 pub(crate) enum Wakeup {
     /// The queues for turns must be read.
     Messages,
+    /// The first job may be due, or have news.
     Jobs,
-    /// The journal of this job is due.
-    Journal(MessageId),
-    /// The inbox of the actor's jobs, or that of a limit, must be read.
-    Events,
+    /// And jobs may have a verdict, or be due for their erasure.
+    Verdicts,
+    /// A limit must read what it is told.
+    Limit,
+    /// And the first job that waits for it must look again.
+    Line,
     /// This job has ended.
     Ended(MessageId),
     /// A new message is the first in the queue of its sender.
     Carried(StoredMessage),
-    /// A new job is the only one of its actor. It does not come along to another silo.
-    OnlyJob(StoredMessage),
 }
 
 #[derive(Message)]
@@ -60,24 +61,40 @@ struct CarriedMessage {
 }
 
 impl Wakeup {
-    pub(crate) fn of(queue: &Queue) -> Self {
-        match (queue.job(), queue.ended_job()) {
-            (Some(job), _) => Self::Journal(job),
-            (_, Some(job)) => Self::Ended(job),
-            _ if *queue == Queue::JOBS => Self::Jobs,
-            _ if queue.has_messages() => Self::Messages,
-            _ => Self::Events,
+    /// Returns the one for a new row in a queue; `None` if nobody reads that now.
+    pub(crate) fn of(queue: &Queue) -> Option<Self> {
+        match queue {
+            _ if queue.is_for_turns() => Some(Self::Messages),
+            _ if *queue == Queue::ERASURES => Some(Self::Verdicts),
+            _ => [Queue::EVENTS, Queue::TIMER].contains(queue).then_some(Self::Limit),
         }
     }
 
-    pub(crate) fn method(&self) -> &'static str {
-        if let Self::Journal(_) | Self::Events | Self::Ended(_) = self { RESUME } else { WAKE }
+    /// Returns the one for the change of a job.
+    fn of_job(job: &JobId, change: &JobChange) -> Option<Self> {
+        match change {
+            JobChange::Tell { entry, .. } if entry.key == EntryKey::VERDICT => Some(Self::Verdicts),
+            JobChange::Start(_) | JobChange::Tell { .. } | JobChange::Retry { .. } | JobChange::Wake => {
+                Some(Self::Jobs)
+            }
+            JobChange::Update { .. } if change.ends_job() => Some(Self::Ended(job.message())),
+            _ => None,
+        }
+    }
+
+    fn method(&self) -> &'static str {
+        if let Self::Messages | Self::Carried(_) = self { WAKE } else { RESUME }
     }
 
     /// Reads the payload of the call.
     pub(crate) fn decode(method: &str, payload: &Bytes) -> Self {
         if method == RESUME {
-            return Self::of(&Queue::named(String::from_utf8_lossy(payload)));
+            return match &payload[..] {
+                b"verdicts" => Self::Verdicts,
+                b"limit" => Self::Limit,
+                b"line" => Self::Line,
+                other => String::from_utf8_lossy(other).parse().map_or(Self::Jobs, Self::Ended),
+            };
         }
         let carried = || {
             let CarriedMessage { sender, id, sent, body } = CarriedMessage::decode(payload.clone()).ok()?;
@@ -95,16 +112,17 @@ impl Wakeup {
                 progress: Progress::default(),
             })
         };
-        if payload == JOBS { Self::Jobs } else { carried().map_or(Self::Messages, Self::Carried) }
+        carried().map_or(Self::Messages, Self::Carried)
     }
 
     fn encode(self) -> Bytes {
         match self {
             Self::Messages => Bytes::new(),
-            Self::Jobs | Self::OnlyJob(_) => Bytes::from_static(JOBS),
-            Self::Journal(job) => Queue::journal(job).name().to_owned().into(),
-            Self::Events => Queue::EVENTS.name().to_owned().into(),
-            Self::Ended(job) => Queue::record(job).name().to_owned().into(),
+            Self::Jobs => "jobs".into(),
+            Self::Verdicts => "verdicts".into(),
+            Self::Limit => "limit".into(),
+            Self::Line => "line".into(),
+            Self::Ended(job) => job.to_string().into(),
             Self::Carried(StoredMessage { id, sender, sent, body, .. }) => {
                 let (sender, id) = (sender.name().to_owned(), Bytes::copy_from_slice(&id.0.to_be_bytes()));
                 CarriedMessage { sender, id, sent: to_millis(sent), body }.encode_to_vec().into()
@@ -135,32 +153,51 @@ pub(super) fn is_unknown(method: &str, error: &Error) -> bool {
     error.kind() == ErrorKind::InvalidArgument && error.message().contains(method)
 }
 
-/// The queues to which a commit appends, each with its first message if that may come along.
-pub(crate) struct Receivers(Vec<(ActorKey, Queue, Option<StoredMessage>)>);
+/// Whom a commit concerns.
+pub(crate) struct Receivers {
+    /// The queues to which it appends, each with its first message if that may come along.
+    queues: Vec<(ActorKey, Queue, Option<StoredMessage>)>,
+    of_jobs: Vec<(ActorKey, Wakeup)>,
+}
 
 impl Receivers {
     pub(crate) fn of(rows: &Rows) -> Self {
-        let appended = rows.changes().iter().filter_map(|change| match change {
-            RowChange::Append { to, queue, message }
-                if ![Queue::ASIDE, Queue::ASKING, Queue::TIMER].contains(queue) && queue.job().is_none() =>
-            {
-                let is_new = message.sent == SystemTime::UNIX_EPOCH && message.sender == *queue;
-                let may_come = is_new && queue.is_for_turns() && message.body.len() <= MAX_CARRIED;
-                Some((to.clone(), queue.clone(), may_come.then(|| message.clone())))
+        let (mut queues, mut of_jobs) = (Vec::new(), Vec::new());
+        for change in rows.changes() {
+            match change {
+                // The scanner finds a limit when its time has come.
+                RowChange::Append { to, queue, message } if *queue != Queue::TIMER => {
+                    let is_new = message.sent == SystemTime::UNIX_EPOCH && message.sender == *queue;
+                    let may_come = is_new && queue.is_for_turns() && message.body.len() <= MAX_CARRIED;
+                    queues.push((to.clone(), queue.clone(), may_come.then(|| message.clone())));
+                }
+                RowChange::Job(job, change) => {
+                    of_jobs.extend(Wakeup::of_job(job, change).map(|wakeup| (job.actor().clone(), wakeup)));
+                }
+                _ => {}
             }
-            _ => None,
+        }
+        queues.sort_by(|one, other| (&one.0, &one.1).cmp(&(&other.0, &other.1)));
+        queues.dedup_by(|one, other| (&one.0, &one.1) == (&other.0, &other.1));
+        of_jobs.sort_by_cached_key(|(actor, wakeup): &(ActorKey, Wakeup)| {
+            (actor.clone(), wakeup.clone().encode())
         });
-        let mut all: Vec<_> = appended.collect();
-        all.sort_by(|one, other| (&one.0, &one.1).cmp(&(&other.0, &other.1)));
-        all.dedup_by(|one, other| (&one.0, &one.1) == (&other.0, &other.1));
-        Self(all)
+        of_jobs.dedup();
+        Self { queues, of_jobs }
     }
 
     /// Wakes them after the commit. `at_front` is the time of its messages, if the store has put each at the front of its queue.
     pub(crate) fn wake(self, caller: &Caller, at_front: Option<SystemTime>, work: impl Fn() -> WorkGuard) {
-        for (actor, queue, message) in self.0 {
-            let carried = message.zip(at_front).map(|(message, sent)| StoredMessage { sent, ..message });
-            carried.map_or_else(|| Wakeup::of(&queue), Wakeup::Carried).send(caller, actor, work());
+        for (actor, wakeup) in self.of_jobs {
+            wakeup.send(caller, actor, work());
+        }
+        for (actor, queue, message) in self.queues {
+            let carried = message
+                .zip(at_front)
+                .map(|(message, sent)| Wakeup::Carried(StoredMessage { sent, ..message }));
+            if let Some(wakeup) = carried.or_else(|| Wakeup::of(&queue)) {
+                wakeup.send(caller, actor, work());
+            }
         }
     }
 }

@@ -9,7 +9,7 @@
 //!    late one cannot take a deleted actor for a new one.
 //! 4. [`Outcome::Stored`] is as durable as the store is set up to be, also under rule 2.
 //! 5. A commit may append messages to the [queues](super::queues) of other actors. In a store of several shards they may arrive
-//!    there later, but once, and in order.
+//!    there later, but once, and in order. So may what it does to the [jobs](super::jobs) of others.
 
 use std::time::{Duration, SystemTime};
 
@@ -17,6 +17,7 @@ use bytes::Bytes;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
 use super::items::{Generation, ItemStore, ItemWrite};
+use super::jobs::{Effect, JobChange, JobCondition, JobId, JobStore};
 use super::options::check_length;
 use super::queues::{MessageId, Progress, Queue, QueueStore, StoredKey, StoredMessage};
 use super::transactions::Transaction;
@@ -57,10 +58,15 @@ impl Commit {
         }
     }
 
-    /// Returns the outcome of a commit that was applied. `is_behind` is true if one of its messages may not be the first of its queue.
-    pub(super) fn stored(&self, is_behind: bool) -> Outcome {
-        let appends = || self.rows.iter().any(|row| matches!(row, RowChange::Append { .. }));
-        if !is_behind && appends() { Outcome::StoredAtFront } else { Outcome::Stored }
+    /// Returns the outcome of a commit that was applied.
+    pub(super) fn stored(&self, Findings { is_behind, has_news }: Findings) -> Outcome {
+        if has_news {
+            Outcome::StoredWithNews
+        } else if !is_behind && self.rows.iter().any(RowChange::adds_work) {
+            Outcome::StoredAtFront
+        } else {
+            Outcome::Stored
+        }
     }
 
     /// Returns the outcome of a commit that must change nothing; `None` if it is to be applied. `holds` has an entry for
@@ -77,6 +83,22 @@ impl Commit {
             }
             _ => holds.into_iter().position(|holds| !holds).map(Outcome::Unmet),
         }
+    }
+}
+
+/// What a store has found while it applied a commit.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Findings {
+    /// One of its messages or jobs may not be the first of its kind.
+    pub(super) is_behind: bool,
+    /// A job has news that its run has not read.
+    pub(super) has_news: bool,
+}
+
+impl Findings {
+    pub(super) fn add(&mut self, effect: Effect) {
+        self.is_behind |= effect == Effect::IsBehind;
+        self.has_news |= effect == Effect::HasNews;
     }
 }
 
@@ -158,6 +180,8 @@ pub enum Condition {
     },
     /// The store's own clock has not passed this time.
     Before(SystemTime),
+    /// A condition on its jobs.
+    Job(JobCondition),
 }
 
 /// A change of a row of the actor.
@@ -183,15 +207,6 @@ pub enum RowChange {
         /// Its new progress.
         progress: Progress,
     },
-    /// The same for the only message that this commit has appended, unless the outcome is [`Outcome::StoredAtFront`].
-    UpdateIfBehind {
-        /// The queue, which is one of this actor.
-        queue: Queue,
-        /// The message.
-        id: MessageId,
-        /// Its progress behind other messages.
-        progress: Progress,
-    },
     /// Removes a message from any place in a queue, if it is there.
     Remove {
         /// The queue.
@@ -210,16 +225,48 @@ pub enum RowChange {
     Key(StoredKey),
     /// Sets the generation of the record, and changes its items. At most once in a commit.
     Items(ItemWrite),
+    /// Changes a job. One of another actor may only be started, told, woken or retried.
+    Job(JobId, Box<JobChange>),
 }
 
 impl RowChange {
-    /// Returns the size of the message, the key or the items.
+    /// Returns the change of a job.
+    #[must_use]
+    pub fn job(id: &JobId, change: JobChange) -> Self {
+        Self::Job(id.clone(), Box::new(change))
+    }
+
+    /// Returns its parts if it changes a job.
+    #[must_use]
+    pub fn as_job(&self) -> Option<(&JobId, &JobChange)> {
+        if let Self::Job(id, change) = self { Some((id, change)) } else { None }
+    }
+
+    /// Returns the size of its values.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Append { message, .. } => message.body.len(),
             Self::Key(key) => key.body.len(),
             Self::Items(write) => write.bytes(),
+            Self::Job(_, change) => change.bytes(),
             _ => 0,
+        }
+    }
+
+    /// Returns the actor of a change that may be for another than the commit's own.
+    pub(super) fn receiver(&self) -> Option<&ActorKey> {
+        match self {
+            Self::Append { to, .. } => Some(to),
+            Self::Job(id, _) => Some(id.actor()),
+            _ => None,
+        }
+    }
+
+    /// Returns true if it appends a message, or starts a job.
+    fn adds_work(&self) -> bool {
+        match self {
+            Self::Job(_, change) => matches!(**change, JobChange::Start(_)),
+            _ => matches!(self, Self::Append { .. }),
         }
     }
 }
@@ -280,9 +327,11 @@ impl Found {
 pub enum Outcome {
     /// The commit is stored.
     Stored,
-    /// The commit is stored, has appended messages, and each was the first of its queue then. This spares their receivers a read.
-    /// A store may always say `Stored` instead.
+    /// The commit is stored, has appended messages or started jobs, and each was the first of its queue or its order then. This spares
+    /// their receivers a read. A store may say `Stored` instead, unless the commit only starts one job of its own actor.
     StoredAtFront,
+    /// The commit is stored, and has [added an entry](JobChange::Add) to a job with further news. This goes before `StoredAtFront`.
+    StoredWithNews,
     /// Refused: the actor has another tag than expected, or none.
     OtherTag(Option<Head>),
     /// Refused: the condition with this index does not hold.
@@ -293,7 +342,7 @@ impl Outcome {
     /// Returns true unless the commit is refused.
     #[must_use]
     pub fn is_stored(&self) -> bool {
-        matches!(self, Self::Stored | Self::StoredAtFront)
+        matches!(self, Self::Stored | Self::StoredAtFront | Self::StoredWithNews)
     }
 }
 
@@ -327,6 +376,11 @@ pub trait CommitStore: Send + Sync + 'static {
 
     /// Returns the part of the store that keeps logs and maps. Without it, commits have no such rows.
     fn items(&self) -> Option<&dyn ItemStore> {
+        None
+    }
+
+    /// Returns the part of the store that keeps jobs. Without it, commits have no such rows or conditions.
+    fn jobs(&self) -> Option<&dyn JobStore> {
         None
     }
 
@@ -364,9 +418,9 @@ pub trait TransactionStore: Send + Sync {
     /// Returns true if the intake has a message.
     fn has_intake(&self) -> BoxFuture<'static, Result<bool>>;
 
-    /// Moves the oldest messages of the intake to the queues [`Queue::TRANSACTIONS`], and returns their
+    /// Moves the oldest messages of the intake, or `only` those for one actor, to the queues [`Queue::TRANSACTIONS`]. Returns their
     /// receivers.
-    fn admit(&self) -> BoxFuture<'static, Result<Vec<ActorKey>>>;
+    fn admit(&self, only: Option<ActorKey>) -> BoxFuture<'static, Result<Vec<ActorKey>>>;
 
     /// Returns a message that is in the intake, or in that queue of its receiver.
     fn handed_in(&self, actor: ActorKey, id: MessageId) -> BoxFuture<'static, Result<Option<StoredMessage>>>;

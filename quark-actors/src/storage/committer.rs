@@ -19,6 +19,7 @@ use super::commit::{
 };
 use super::health::StoreHealth;
 use super::items::{ItemPage, Span};
+use super::jobs::JobStore;
 use super::queues::QueueStore;
 use super::transactions::Transaction;
 use super::{ActorKey, Store, whole_millis};
@@ -98,6 +99,24 @@ impl Committer {
         read: impl FnOnce(&dyn QueueStore) -> BoxFuture<'static, Result<T>>,
     ) -> Result<T> {
         let read = read(self.0.store.queues().ok_or_else(no_queues)?);
+        self.0
+            .measured(operation, Delivered::No, read)
+            .await
+            .map_err(|error| error.with_delivered(Delivered::No))
+    }
+
+    /// Returns the part of the store that keeps jobs.
+    pub(crate) fn jobs(&self) -> Result<&dyn JobStore> {
+        self.0.store.jobs().ok_or_else(no_queues)
+    }
+
+    /// Reads jobs or their entries.
+    pub(crate) async fn read_jobs<T>(
+        &self,
+        operation: &'static str,
+        read: impl FnOnce(&dyn JobStore) -> BoxFuture<'static, Result<T>>,
+    ) -> Result<T> {
+        let read = read(self.jobs()?);
         self.0
             .measured(operation, Delivered::No, read)
             .await

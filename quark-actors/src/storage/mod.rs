@@ -37,6 +37,8 @@ pub(crate) mod health;
 mod identity;
 #[doc(hidden)]
 pub mod items;
+#[doc(hidden)]
+pub mod jobs;
 pub(crate) mod measured;
 mod memory;
 mod names;
@@ -76,7 +78,7 @@ pub(crate) use self::names::{escape as escape_name, unescape as unescape_name};
 use self::options::MAX_LIST_BYTES;
 pub use self::options::{StoreOptions, check_size};
 pub use self::record::{ActorKey, Record, Tag};
-pub(crate) use self::record::{from_millis, to_millis, whole_millis};
+pub(crate) use self::record::{NEVER, from_millis, to_millis, whole_millis};
 pub use self::reminders::{DueReminder, Reminder, ReminderChange, ReminderStore};
 pub use self::url::StorageUrl;
 

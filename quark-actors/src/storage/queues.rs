@@ -51,7 +51,7 @@ const RECORD: &str = "ended-";
 pub struct Queue(Text);
 
 impl Queue {
-    /// The jobs, which run one after another.
+    /// Where releases up to 0.2.0 have the jobs of an actor.
     pub const JOBS: Self = Self(Text::const_new("jobs"));
     /// The messages and jobs that were set aside.
     pub const ASIDE: Self = Self(Text::const_new("aside"));
@@ -60,8 +60,10 @@ impl Queue {
     /// The messages from the transactions of applications.
     pub const TRANSACTIONS: Self = Self(Text::const_new("transactions"));
 
-    /// What the actor's jobs are told; for a limit, what jobs tell it.
+    /// What jobs tell a limit. In releases up to 0.2.0, also what the jobs of an actor are told.
     pub const EVENTS: Self = Self(Text::const_new("events"));
+    /// Has a row for each job that is to be erased when it has ended.
+    pub const ERASURES: Self = Self(Text::const_new("erasures"));
     /// The requests that wait for a place of a limit.
     pub const ASKING: Self = Self(Text::const_new("asking"));
     /// Has a row that is due when a limit is to be looked at.
@@ -79,7 +81,7 @@ impl Queue {
         Self(format!("outside-{id}").into())
     }
 
-    /// The journal of a job. Its rows are no messages.
+    /// The journal of a job in releases up to 0.2.0.
     #[must_use]
     pub fn journal(job: MessageId) -> Self {
         Self(format!("{JOURNAL}{job}").into())
@@ -91,7 +93,7 @@ impl Queue {
         self.0.strip_prefix(JOURNAL)?.parse().ok()
     }
 
-    /// Holds the record of a job that has ended, which is due when it is to be forgotten.
+    /// Holds the record of a job that has ended in such a release.
     #[must_use]
     pub fn record(job: MessageId) -> Self {
         Self(format!("{RECORD}{job}").into())
@@ -128,25 +130,22 @@ impl Queue {
         Some(ActorKey::new(names::unescape(actor_type, '/'), actor_id))
     }
 
-    /// Returns what its messages are to an operator: `waiting`, `jobs` or `aside`.
+    /// Returns what its messages are to an operator: `waiting` or `aside`.
     pub(crate) fn status(&self) -> &'static str {
-        match self {
-            _ if *self == Self::JOBS => "jobs",
-            _ if *self == Self::ASIDE => "aside",
-            _ => "waiting",
-        }
+        if *self == Self::ASIDE { "aside" } else { "waiting" }
     }
 
-    /// Returns true if its rows are messages or jobs, and not what Quark notes about jobs and limits.
+    /// Returns true if its rows are messages, and not what Quark notes about jobs and limits.
     #[must_use]
     pub fn has_messages(&self) -> bool {
-        ![Self::EVENTS, Self::ASKING, Self::TIMER].contains(self) && self.job().or(self.ended_job()).is_none()
+        ![Self::JOBS, Self::EVENTS, Self::ERASURES, Self::ASKING, Self::TIMER].contains(self)
+            && self.job().or(self.ended_job()).is_none()
     }
 
-    /// Returns true for the queues whose messages are turns: all with messages but [`JOBS`](Self::JOBS) and [`ASIDE`](Self::ASIDE).
+    /// Returns true for the queues whose messages are turns: all with messages but [`ASIDE`](Self::ASIDE).
     #[must_use]
     pub fn is_for_turns(&self) -> bool {
-        *self != Self::JOBS && *self != Self::ASIDE && self.has_messages()
+        *self != Self::ASIDE && self.has_messages()
     }
 }
 
@@ -207,6 +206,12 @@ pub struct StoredKey {
 }
 
 impl StoredKey {
+    /// Returns true for the key of a job that has not ended. The job writes it, and nobody else must.
+    #[must_use]
+    pub fn is_held_by_job(&self) -> bool {
+        self.until == *super::NEVER
+    }
+
     /// Returns what replaces a key that is to be forgotten: it has no answer, and has ended.
     #[must_use]
     pub fn removed(name: Text) -> Self {

@@ -1,5 +1,6 @@
 //! The data that a store keeps for each actor: a key, and a record with a tag and a timestamp.
 
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -97,3 +98,6 @@ pub(crate) fn whole_millis(time: SystemTime) -> SystemTime {
 pub(crate) fn from_millis(millis: i64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(millis.try_into().unwrap_or_default())
 }
+
+/// The latest time that is stored: 1 January 9000.
+pub(crate) static NEVER: LazyLock<SystemTime> = LazyLock::new(|| from_millis(221_845_392_000_000));

@@ -8,8 +8,7 @@ use quark_actors::host::Options;
 use quark_actors::messages::{self, Enqueue as _, Letter, ListedMessage, Selection, StoredMessages};
 use quark_actors::storage::{ActorKey, MemoryStore, Store};
 use quark_actors::{
-    Beside, Clock, ClusterWatch, Error, Handler, Request, Result, Silo, SiloBuilder, Turn, WithActors as _,
-    actor,
+    Beside, Clock, ClusterWatch, Error, Result, Silo, SiloBuilder, Turn, WithActors as _, actor,
 };
 use quark_testbed::InTime as _;
 
@@ -166,22 +165,10 @@ async fn a_job_that_is_older_than_its_keys_is_retried_only_by_force() {
     setup.until_there_are(0, Selection::all()).await;
 }
 
-/// Answers as the actors of a silo do that knows no messages.
-struct Earlier;
-
-impl Handler for Earlier {
-    fn handle(&self, request: Request) {
-        let error =
-            Error::invalid("method", request.method_name(), "is reserved and unknown to this version");
-        request.refuse(error);
-    }
-}
-
 #[tokio::test]
 async fn messages_that_need_an_operator_are_named_and_leave_the_silos_healthy() {
     let setup = Setup::start("problems").await;
-    let _earlier = builder("b", "problems").actors("Outdated", Arc::new(Earlier)).start().await.unwrap();
-    for (to, count) in [("Inbox", 1), ("Nobody", 2), ("Outdated", 3)] {
+    for (to, count) in [("Inbox", 1), ("Nobody", 2)] {
         setup.send(to, 1, count).await;
     }
     messages::enqueue(setup.silo.caller(), Letter::new(("Nobody", "1"), "put", (1,))).await.unwrap();
@@ -189,7 +176,6 @@ async fn messages_that_need_an_operator_are_named_and_leave_the_silos_healthy() 
     let expected = serde_json::json!([
         "1 message for Inbox is set aside; see `quark messages list Inbox --aside`",
         "3 messages for Nobody wait, because no silo runs this type",
-        "3 messages for Outdated wait for the update of a silo that knows no messages, or no steps",
     ]);
     let report = until(async || {
         setup.clock.advance(Duration::from_secs(1)).await;

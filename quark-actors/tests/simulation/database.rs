@@ -6,8 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use futures_util::FutureExt as _;
-use prost::Message as _;
 use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome, RowChange, TOMBSTONE_LIFETIME};
+use quark_actors::storage::jobs::{
+    JobChange, JobId, JobQuery, JobRow, JobStore as _, Stage, StoredEntry, WholeJob,
+};
+use quark_actors::storage::queues::{MessageId, Progress, Queue, QueueStore as _, QueueSummary};
 use quark_actors::storage::{
     ActorKey, MemoryStore, Record, Reminder, ReminderChange, ReminderStore, Store, Tag,
 };
@@ -15,14 +18,13 @@ use quark_actors::{BoxFuture, Result};
 use tokio::time::Instant;
 
 use crate::event::{Event, Moment, SiloId, Write};
-use crate::journals::{self, Claim, JobEvent, JobRecord, StoredJournal};
+use crate::journals::{self, Claim, JobRecord, StoredJournal};
 use crate::ledger::{Mail, Queued, label};
 use crate::plan::{Fault, Situation};
 use crate::run::Run;
 use crate::shelves::Shelves;
 use crate::state::{Contents, State, StoredReminder};
 use crate::{invoices, threads};
-use quark_actors::storage::queues::{MessageId, Progress, Queue, QueueStore as _, QueueSummary};
 
 const TYPE: &str = "Journal";
 /// The name of the limit that steps share.
@@ -99,8 +101,15 @@ impl Database {
             _ => None,
         });
         let removed: Vec<_> = removed.collect();
-        let is_entry = |row: &RowChange| matches!(row, RowChange::Append { queue, message, .. } if queue.job().is_some() && !message.body.is_empty());
+        let is_entry = |row: &RowChange| matches!(row, RowChange::Job(_, change) if matches!(**change, JobChange::Add { .. }));
         let has_entry = commit.rows.iter().any(is_entry);
+        let told = commit.rows.iter().filter_map(|row| match row {
+            RowChange::Job(job, _) if *job.actor() != key && job.actor().actor_type == TYPE => {
+                Some(job.actor().clone())
+            }
+            _ => None,
+        });
+        let told: BTreeSet<_> = told.collect();
         let result =
             self.memory.commit(vec![commit], expires).now_or_never().expect("memory does not wait").remove(0);
         if let Some(tag) = tag.filter(|_| result.is_err()) {
@@ -127,6 +136,9 @@ impl Database {
         }
         if is_stored && removed.windows(2).any(|two| two[0] == two[1]) {
             self.run.count(Situation::SharedCommitOfOneSender);
+        }
+        for other in told.iter().filter(|_| is_stored) {
+            self.run.report(Event::Told { actor: number(other), journals: self.journals(other) });
         }
         self.decided(&key, origin, is_stored);
         result
@@ -191,46 +203,57 @@ impl Database {
 
     fn mail(&self) -> Mail {
         let queues = at_once(self.memory.list_queues(self.partitions(), None, 10_000));
-        let is_mail = |it: &QueueSummary| {
-            it.actor.actor_type == TYPE
-                && it.queue.job().or(it.queue.ended_job()).is_none()
-                && it.queue != Queue::EVENTS
-        };
+        let is_mail = |it: &QueueSummary| it.actor.actor_type == TYPE && it.queue != Queue::ERASURES;
         let messages =
             queues.into_iter().filter(is_mail).flat_map(|QueueSummary { actor, queue, .. }| {
                 let messages = at_once(self.memory.read_queue(actor.clone(), queue.clone(), None, 10_000));
                 messages.into_iter().map(move |(_, message)| Queued {
-                    actor: number(&actor),
-                    queue: queue.clone(),
-                    letter: label::find(&message.body),
-                    id: message.id,
                     is_untried: message.progress == Progress::default(),
-                    claim: Claim::of(&message.progress),
-                    is_pausing: journals::is_pausing(&message.progress),
-                    is_watching: journals::is_watching(&message.progress),
-                    has_journal: journals::has_journal(&message.progress),
-                    is_cancelled: queue == Queue::JOBS && self.is_cancelled(&actor, message.id),
-                    is_told: queue == Queue::JOBS && self.is_told(&actor, message.id),
+                    claim: Claim::of_message(&message.progress),
+                    ..Queued::new(number(&actor), queue.clone(), label::find(&message.body), message.id)
                 })
             });
-        messages.collect()
+        let rows = (0..self.run.plan().actors).flat_map(|actor| self.rows(&key(actor), Stage::Ordered));
+        let jobs = rows.map(|row| {
+            let (id, entries) = (&row.id, self.entries(&row.id));
+            let is_dismissed = entries.iter().any(|entry| entry.key.kind == "dismissed");
+            Queued {
+                claim: Claim::of_job(&row.state),
+                is_pausing: row.state.retry_at.is_some(),
+                is_watching: !row.state.watched.is_empty(),
+                has_journal: entries.iter().any(|entry| !entry.key.name.is_empty()),
+                has_undos: row.state.has_undos,
+                has_verdict: row.verdict.is_some(),
+                is_cancelled: row.verdict > Some(0) || is_dismissed,
+                is_dismissed,
+                ..Queued::new(
+                    number(id.actor()),
+                    Queue::JOBS,
+                    label::find(&self.job(id).arguments),
+                    id.message(),
+                )
+            }
+        });
+        messages.chain(jobs).collect()
     }
 
-    fn is_cancelled(&self, actor: &ActorKey, job: MessageId) -> bool {
-        at_once(self.memory.load_key(actor.clone(), format!("quark.cancel\n{job}").into())).is_some()
+    fn rows(&self, actor: &ActorKey, stage: Stage) -> Vec<JobRow> {
+        at_once(self.memory.find_jobs(JobQuery::OfActor(actor.clone(), stage), None, 10_000))
     }
 
-    fn is_told(&self, actor: &ActorKey, job: MessageId) -> bool {
-        let mut rows =
-            at_once(self.memory.read_queue(actor.clone(), Queue::EVENTS, None, 10_000)).into_iter();
-        rows.any(|(_, row)| JobEvent::decode(row.body).expect("an event").is_verdict_for(job))
+    fn job(&self, id: &JobId) -> WholeJob {
+        at_once(self.memory.load_job(id.actor().clone(), Some(id.message()))).expect("it has a row")
     }
 
-    /// Describes an event, a request for a place, or a place that is taken.
+    fn entries(&self, id: &JobId) -> Vec<StoredEntry> {
+        at_once(self.memory.read_entries(id.clone(), 0, 10_000)).into_iter().map(|(_, entry)| entry).collect()
+    }
+
+    /// Describes an erasure that is not carried out, a request for a place, or a place that is taken.
     pub(crate) fn leftover(&self) -> Option<String> {
         let partitions = BTreeSet::from_iter(self.partitions().into_iter().chain([limit().partition()]));
         let queues = at_once(self.memory.list_queues(partitions.into_iter().collect(), None, 10_000));
-        if let Some(left) = queues.iter().find(|it| [Queue::EVENTS, Queue::ASKING].contains(&it.queue)) {
+        if let Some(left) = queues.iter().find(|it| it.actor == limit() || it.queue == Queue::ERASURES) {
             return Some(format!("{left:?}"));
         }
         let places: serde_json::Value =
@@ -239,22 +262,13 @@ impl Database {
     }
 
     fn records(&self, key: &ActorKey) -> BTreeMap<MessageId, JobRecord> {
-        let queues = at_once(self.memory.list_queues(vec![key.partition()], None, 10_000));
-        let record = |QueueSummary { actor, queue, .. }| {
-            let job = queue.ended_job().filter(|_| actor == *key)?;
-            let rows = at_once(self.memory.read_queue(actor, queue, None, 10));
-            Some((job, JobRecord::decode(rows[0].1.body.clone()).expect("a record")))
-        };
-        queues.into_iter().filter_map(record).collect()
+        let record = |row: JobRow| (row.id.message(), JobRecord::of(&self.job(&row.id)));
+        self.rows(key, Stage::Ended).into_iter().map(record).collect()
     }
 
     fn journals(&self, key: &ActorKey) -> Vec<StoredJournal> {
-        let queues = at_once(self.memory.list_queues(vec![key.partition()], None, 10_000));
-        let journal = |QueueSummary { actor, queue, .. }| {
-            let job = queue.job().filter(|_| actor == *key)?;
-            Some(StoredJournal::new(job, &at_once(self.memory.read_queue(actor, queue, None, 10_000))))
-        };
-        queues.into_iter().filter_map(journal).collect()
+        let rows = [Stage::Ordered, Stage::Ended].into_iter().flat_map(|stage| self.rows(key, stage));
+        rows.map(|row| StoredJournal::new(&row, self.entries(&row.id))).collect()
     }
 
     /// Returns the partitions that have actors. Looking into a thousand empty ones would be most of a run's time.

@@ -42,7 +42,7 @@ impl Edges {
         arrive(edge.unwrap_or_else(|| now + up_to(self.run.plan().latency))).await;
     }
 
-    /// May hold back what the silo has read from the inbox of an actor's jobs.
+    /// May hold back the news that the silo has read for an actor's job.
     pub(crate) async fn hold_news(&self, actor: usize) {
         let edge = self.suspensions.lock().unwrap().get(&actor).copied();
         if let Some(edge) = self.aim(edge, LONGEST_FOR_NEWS) {

@@ -195,6 +195,11 @@ pub(crate) enum Event {
 
     /// The store has applied a write.
     Written(Write),
+    /// Another actor's write, which is reported next, has changed jobs of this one.
+    Told {
+        actor: usize,
+        journals: Vec<StoredJournal>,
+    },
 }
 
 /// A step or a wait in one run of a job.

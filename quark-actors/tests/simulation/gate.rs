@@ -5,6 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome, RowChange};
 use quark_actors::storage::items::{ItemPage, ItemStore, Span};
+use quark_actors::storage::jobs::{
+    JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, StoredEntry, WholeJob,
+};
 use quark_actors::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
 };
@@ -30,7 +33,7 @@ type Answer<T> = BoxFuture<'static, Result<T>>;
 #[derive(Default)]
 struct Writes {
     actors: Vec<usize>,
-    /// The messages that it takes from their queues.
+    /// The messages that it takes from their queues, and the jobs that it ends.
     removed: Vec<MessageId>,
 }
 
@@ -159,6 +162,23 @@ impl Gate {
         self.send(Writes::default(), |database, _| at_once(read(database)))
     }
 
+    /// The same for a read whose answer may be held back until the actor's job is suspended.
+    fn ask_for_news<T: Send + 'static>(
+        &self,
+        actor: usize,
+        has_news: impl FnOnce(&T) -> bool + Send + 'static,
+        read: impl FnOnce(&Database) -> Answer<T> + Send + 'static,
+    ) -> Answer<T> {
+        let (edges, answer) = (self.edges.clone(), self.ask(read));
+        Box::pin(async move {
+            let answer = answer.await?;
+            if has_news(&answer) {
+                edges.hold_news(actor).await;
+            }
+            Ok(answer)
+        })
+    }
+
     fn write(
         &self,
         actor: ActorKey,
@@ -219,6 +239,10 @@ impl CommitStore for Gate {
         }
         let removed = batch.iter().flat_map(|commit| &commit.rows).filter_map(|row| match row {
             RowChange::Remove { id, .. } => Some(*id),
+            RowChange::Job(id, change) => match &**change {
+                JobChange::Update { state, .. } => state.status.has_ended().then(|| id.message()),
+                change => (*change == JobChange::Forget).then(|| id.message()),
+            },
             _ => None,
         });
         let actors = batch.iter().map(|commit| number(&commit.actor)).collect();
@@ -239,6 +263,35 @@ impl CommitStore for Gate {
 
     fn queues(&self) -> Option<&dyn QueueStore> {
         Some(self)
+    }
+
+    fn jobs(&self) -> Option<&dyn JobStore> {
+        Some(self)
+    }
+}
+
+impl JobStore for Gate {
+    fn load_job(&self, actor: ActorKey, id: Option<MessageId>) -> Answer<Option<WholeJob>> {
+        let has_news =
+            |job: &Option<WholeJob>| job.as_ref().is_some_and(|it| it.row.news > it.row.state.news_read);
+        self.ask_for_news(number(&actor), has_news, move |database| database.memory().load_job(actor, id))
+    }
+
+    fn find_jobs(&self, query: JobQuery, after: Option<JobCursor>, most: usize) -> Answer<Vec<JobRow>> {
+        self.ask(move |database| database.memory().find_jobs(query, after, most))
+    }
+
+    fn read_entries(&self, job: JobId, after: u64, most: usize) -> Answer<Vec<(u64, StoredEntry)>> {
+        // Small pages, so that they end within the few entries of a job.
+        let most = pick(&[most, most, most.min(3)]);
+        let has_news = move |page: &Vec<_>| after > 0 && !page.is_empty();
+        self.ask_for_news(number(job.actor()), has_news, move |database| {
+            database.memory().read_entries(job, after, most)
+        })
+    }
+
+    fn count_jobs(&self, with_ended: bool) -> Answer<Vec<JobCount>> {
+        self.ask(move |database| database.memory().count_jobs(with_ended))
     }
 }
 
@@ -286,15 +339,7 @@ impl QueueStore for Gate {
         after: Option<u64>,
         most: usize,
     ) -> Answer<Vec<(u64, StoredMessage)>> {
-        let (edges, inbox) = (self.edges.clone(), (queue == Queue::EVENTS).then(|| number(&actor)));
-        let read = self.ask(move |database| database.memory().read_queue(actor, queue, after, most));
-        Box::pin(async move {
-            let rows = read.await?;
-            if let Some(actor) = inbox.filter(|_| !rows.is_empty()) {
-                edges.hold_news(actor).await;
-            }
-            Ok(rows)
-        })
+        self.ask(move |database| database.memory().read_queue(actor, queue, after, most))
     }
 
     fn due_queues(

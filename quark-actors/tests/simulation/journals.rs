@@ -6,9 +6,10 @@ use std::time::{Duration, SystemTime};
 
 use prost::Message;
 use quark_actors::Text;
-use quark_actors::jobs::{JobId, JobStatus};
+use quark_actors::jobs::JobStatus;
 use quark_actors::steps::StepFailed;
-use quark_actors::storage::queues::{MessageId, Progress, StoredMessage};
+use quark_actors::storage::jobs::{JobRow, JobState, StoredEntry, WholeJob};
+use quark_actors::storage::queues::{MessageId, Progress};
 
 use crate::event::{Event, Moment, SiloId, StepAt, StepEvent, Write};
 use crate::flows::{Flow, FlowStep, Kind, steps_of};
@@ -20,27 +21,24 @@ use crate::state::ChangeId;
 
 // ---- The stored forms, which are frozen ------------------------------------------------------------------------------
 
-/// The due time of a job that is suspended and watches the state, in Unix milliseconds.
-const WATCHING: u64 = 221_845_392_001_000;
-/// That of a job with a journal at any other time.
-const NEVER: u64 = 221_845_392_000_000;
-/// That of a journal whose job has ended.
-const KEPT: u64 = 221_845_392_002_000;
-const WAIT: i32 = 1;
-const OUTCOME: i32 = 4;
-const BEGUN: i32 = 5;
-const DELIVERED: i32 = 6;
-const GRANTED: i32 = 8;
-const FREED: i32 = 9;
-const VERDICT: i32 = 10;
-const MARK: i32 = 12;
-
 #[derive(Clone, PartialEq, Message)]
 struct History {
-    #[prost(int64, optional, tag = "3")]
-    first_failure: Option<i64>,
     #[prost(message, optional, tag = "5")]
     claim: Option<Holder>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct JobNote {
+    #[prost(string, repeated, tag = "12")]
+    doubts: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct EntryNote {
+    #[prost(message, optional, tag = "21")]
+    error: Option<()>,
+    #[prost(uint32, tag = "23")]
+    count: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -57,118 +55,99 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    pub(crate) fn of(progress: &Progress) -> Option<Self> {
+    pub(crate) fn of_message(progress: &Progress) -> Option<Self> {
         let holder = History::decode(progress.note.clone()).expect("a history").claim?;
         Some(Self { silo: holder.silo, version: progress.version })
     }
-}
 
-pub(crate) fn is_pausing(progress: &Progress) -> bool {
-    let history = History::decode(progress.note.clone()).expect("a history");
-    history.first_failure.is_some() && history.claim.is_none()
-}
-
-pub(crate) fn is_watching(progress: &Progress) -> bool {
-    progress.due == SystemTime::UNIX_EPOCH + Duration::from_millis(WATCHING)
-}
-
-pub(crate) fn has_journal(progress: &Progress) -> bool {
-    progress.due >= SystemTime::UNIX_EPOCH + Duration::from_millis(NEVER)
+    pub(crate) fn of_job(state: &JobState) -> Option<Self> {
+        (!state.holder.is_empty()).then(|| Self { silo: state.holder.to_string(), version: state.version })
+    }
 }
 
 /// What is remembered of a job that has ended.
-#[derive(Clone, PartialEq, Message)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct JobRecord {
-    #[prost(string, tag = "16")]
-    id: String,
-    #[prost(int32, tag = "17")]
-    status: i32,
-    #[prost(string, tag = "22")]
+    job: MessageId,
+    status: JobStatus,
     pub(crate) result: String,
-    #[prost(string, repeated, tag = "24")]
     pub(crate) doubts: Vec<String>,
 }
 
 impl JobRecord {
+    pub(crate) fn of(WholeJob { row, result, .. }: &WholeJob) -> Self {
+        let JobNote { doubts } = JobNote::decode(row.state.note.clone()).expect("the note of a job");
+        Self {
+            job: row.id.message(),
+            status: row.state.status,
+            result: String::from_utf8_lossy(result).into(),
+            doubts,
+        }
+    }
+
     pub(crate) fn job(&self) -> MessageId {
-        self.id.parse::<JobId>().expect("the id of a job").message()
+        self.job
     }
 
     pub(crate) fn status(&self) -> JobStatus {
-        JobStatus::try_from(self.status).expect("a status")
+        self.status
     }
 }
 
-#[derive(Clone, PartialEq, Message)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Entry {
-    #[prost(string, tag = "16")]
     pub(crate) path: String,
-    #[prost(int32, tag = "17")]
-    kind: i32,
-    #[prost(int64, optional, tag = "18")]
-    time: Option<i64>,
-    #[prost(string, tag = "20")]
+    kind: String,
+    due: Option<SystemTime>,
     value: String,
-    #[prost(message, optional, tag = "21")]
-    error: Option<()>,
-    #[prost(uint32, tag = "22")]
+    is_error: bool,
     number: u32,
-    #[prost(uint32, tag = "23")]
     count: u32,
 }
 
-/// A row in the inbox of an actor.
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct JobEvent {
-    #[prost(string, tag = "16")]
-    job: String,
-    #[prost(message, required, tag = "18")]
-    entry: Entry,
-}
-
-impl JobEvent {
-    pub(crate) fn is_verdict_for(&self, job: MessageId) -> bool {
-        self.entry.kind == VERDICT && self.job.parse().ok() == Some(job)
-    }
-}
-
 impl Entry {
+    fn of(StoredEntry { key, number, due, value, note, .. }: StoredEntry) -> Self {
+        let EntryNote { error, count } = EntryNote::decode(note).expect("the note of an entry");
+        let (path, value) = (key.name.replace('\n', "/"), String::from_utf8_lossy(&value).into());
+        Self { path, kind: key.kind.into(), due, value, is_error: error.is_some(), number, count }
+    }
+
     pub(crate) fn is_outcome(&self) -> bool {
-        self.kind == OUTCOME
+        self.kind == "outcome"
     }
 
     pub(crate) fn is_beginning(&self) -> bool {
-        self.kind == BEGUN
+        self.kind == "begun"
     }
 
     /// Returns true for what a child or a limit has sent.
     pub(crate) fn is_event(&self) -> bool {
-        matches!(self.kind, DELIVERED | GRANTED)
+        matches!(&*self.kind, "child" | "granted")
     }
 
     pub(crate) fn is_cancellation(&self) -> bool {
-        matches!((self.kind, self.count), (MARK, 1 | 3))
+        matches!((&*self.kind, self.count), ("mark", 1 | 3))
     }
 
     pub(crate) fn is_skip(&self) -> bool {
-        (self.kind, self.count) == (MARK, 2)
+        (&*self.kind, self.count) == ("mark", 2)
     }
 
     pub(crate) fn renews_wait(&self) -> bool {
-        (self.kind, self.count) == (WAIT, 1)
+        (&*self.kind, self.count) == ("wait", 1)
     }
 
     pub(crate) fn frees_place(&self) -> bool {
-        self.kind == FREED
+        self.kind == "freed"
     }
 
     /// Of the attempts and the places of a step, only the last is kept.
     pub(crate) fn replaces(&self, old: &Self) -> bool {
-        (&self.path, self.kind) == (&old.path, old.kind) && self.number > old.number
+        (&self.path, &self.kind) == (&old.path, &old.kind) && self.number > old.number
     }
 
     pub(crate) fn is_error(&self) -> bool {
-        self.error.is_some()
+        self.is_error
     }
 
     pub(crate) fn moment(&self) -> Option<Moment> {
@@ -180,20 +159,18 @@ impl Entry {
 pub(crate) struct StoredJournal {
     pub(crate) job: MessageId,
     pub(crate) is_due_at_once: bool,
-    /// Its job has ended, and owes nobody anything.
-    pub(crate) is_kept: bool,
+    pub(crate) has_ended: bool,
     pub(crate) entries: Vec<Entry>,
 }
 
 impl StoredJournal {
-    pub(crate) fn new(job: MessageId, rows: &[(u64, StoredMessage)]) -> Self {
-        let entry = |(_, row): &(u64, StoredMessage)| {
-            let entry = Entry::decode(row.body.clone()).expect("an entry");
-            (!entry.path.is_empty()).then(|| Entry { path: entry.path.replace('\n', "/"), ..entry })
-        };
-        let is_due_at_once = rows[0].1.progress.due == SystemTime::UNIX_EPOCH;
-        let is_kept = rows[0].1.progress.due == SystemTime::UNIX_EPOCH + Duration::from_millis(KEPT);
-        Self { job, is_due_at_once, is_kept, entries: rows[1..].iter().filter_map(entry).collect() }
+    pub(crate) fn new(row: &JobRow, entries: Vec<StoredEntry>) -> Self {
+        Self {
+            job: row.id.message(),
+            is_due_at_once: row.due() == Some(SystemTime::UNIX_EPOCH),
+            has_ended: row.state.status.has_ended(),
+            entries: entries.into_iter().map(Entry::of).filter(|entry| !entry.path.is_empty()).collect(),
+        }
     }
 }
 
@@ -328,13 +305,6 @@ impl Journals {
         self.stored.get(&actor).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the journals whose job neither waits nor has a record.
-    pub(crate) fn orphans<'a>(&'a self, mail: &'a [Queued]) -> impl Iterator<Item = &'a StoredJournal> {
-        let has_job = |job| mail.iter().any(|queued| queued.id == job);
-        let has_record = |journal: &StoredJournal| journal.is_kept && self.records.contains_key(&journal.job);
-        self.stored.values().flatten().filter(move |journal| !has_job(journal.job) && !has_record(journal))
-    }
-
     pub(crate) fn record(&self, job: MessageId) -> Option<&JobRecord> {
         self.records.get(&job)
     }
@@ -343,12 +313,19 @@ impl Journals {
         write.records.iter().filter(|(job, _)| !self.records.contains_key(job)).map(|(_, record)| record)
     }
 
-    /// Returns the entries that a write adds, each with its journal.
+    /// Returns the entries that a write adds, each with its job.
     pub(crate) fn added<'a>(&'a self, write: &'a Write) -> impl Iterator<Item = (MessageId, &'a Entry)> {
-        let is_old = |job, entry| {
-            self.stored(write.actor).iter().any(|it| it.job == job && it.entries.contains(entry))
-        };
-        let all = write.journals.iter().flat_map(|it| it.entries.iter().map(|entry| (it.job, entry)));
+        self.new_in(write.actor, &write.journals)
+    }
+
+    pub(crate) fn new_in<'a>(
+        &'a self,
+        actor: usize,
+        journals: &'a [StoredJournal],
+    ) -> impl Iterator<Item = (MessageId, &'a Entry)> {
+        let is_old =
+            move |job, entry| self.stored(actor).iter().any(|it| it.job == job && it.entries.contains(entry));
+        let all = journals.iter().flat_map(|it| it.entries.iter().map(|entry| (it.job, entry)));
         all.filter(move |(job, entry)| !is_old(*job, *entry))
     }
 
@@ -463,6 +440,7 @@ impl Journals {
                 self.step_event(now, time, at, what);
             }
             Event::Written(ref write) => self.write(model, now, write),
+            Event::Told { actor, ref journals } => self.tell(model, actor, journals),
             _ => {}
         }
     }
@@ -509,13 +487,21 @@ impl Journals {
         }
     }
 
+    fn tell(&mut self, model: &Model, actor: usize, journals: &[StoredJournal]) {
+        let granted = self.new_in(actor, journals).filter(|(_, entry)| entry.kind == "granted");
+        for (job, path) in granted.map(|(job, entry)| (job, entry.path.clone())).collect::<Vec<_>>() {
+            let (letter, _) = model.ledger().letter_of(job).expect("it was stored");
+            self.step_mut(letter, &path).has_new_place = true;
+        }
+        self.stored.insert(actor, journals.to_vec());
+    }
+
     fn write(&mut self, model: &Model, now: Moment, write: &Write) {
         let added: Vec<_> = self.added(write).map(|(job, entry)| (job, entry.clone())).collect();
         for (job, entry) in added {
             let Some(&Queued { letter, .. }) = model.ledger().find(job) else { continue };
             let step = self.step_mut(letter, &entry.path);
             step.has_begun |= entry.is_beginning();
-            step.has_new_place |= entry.kind == GRANTED;
             step.stays_cancelled |= entry.is_cancellation() && step.was_cancelled;
             if entry.renews_wait() {
                 (step.reached, step.outcome, step.seen, step.ended) = Default::default();
@@ -540,13 +526,13 @@ impl Journals {
 /// Returns what a write brings about for the jobs that have a journal.
 pub(crate) fn situations(model: &Model, write: &Write) -> Vec<Situation> {
     let situation = |journal: &StoredJournal| {
-        let before = model.ledger().find(journal.job)?;
+        let before = model.ledger().find(journal.job).filter(|job| job.has_journal)?;
         let Some(after) = write.mail.iter().find(|queued| queued.id == journal.job) else {
             return match write.records.get(&journal.job).map(JobRecord::status) {
-                None => Some(Situation::DroppedJournal),
+                _ if before.is_dismissed => Some(Situation::DroppedJournal),
                 Some(JobStatus::Cancelled) => Some(Situation::CancelledJournal),
                 Some(JobStatus::Failed) => Some(Situation::FailedJournal),
-                Some(_) => None,
+                _ => None,
             };
         };
         let is_due = write.journals.iter().any(|it| it.job == journal.job && it.is_due_at_once);

@@ -14,7 +14,7 @@ pub(crate) type LetterId = Moment;
 /// The moment of [`Event::NewKey`].
 pub(crate) type KeyId = Moment;
 
-/// All stored messages, each queue in its order.
+/// All stored messages, each queue in its order. The jobs of an actor that have not ended count as its queue `JOBS`.
 pub(crate) type Mail = Vec<Queued>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,13 +31,33 @@ pub(crate) struct Queued {
     /// It is a job that is suspended, and watches the state.
     pub(crate) is_watching: bool,
     pub(crate) has_journal: bool,
-    /// It is a job that has the key of a cancellation.
+    pub(crate) has_undos: bool,
+    pub(crate) has_verdict: bool,
+    /// Others have added that, or have dismissed it.
     pub(crate) is_cancelled: bool,
-    /// It is a job for which its actor's inbox has a verdict.
-    pub(crate) is_told: bool,
+    /// That was its actor, by `cancel_jobs()` or its deletion.
+    pub(crate) is_dismissed: bool,
 }
 
 impl Queued {
+    pub(crate) fn new(actor: usize, queue: Queue, letter: LetterId, id: MessageId) -> Self {
+        Self {
+            actor,
+            queue,
+            letter,
+            id,
+            is_untried: false,
+            claim: None,
+            is_pausing: false,
+            is_watching: false,
+            has_journal: false,
+            has_undos: false,
+            has_verdict: false,
+            is_cancelled: false,
+            is_dismissed: false,
+        }
+    }
+
     pub(crate) fn shares_queue_with(&self, other: &Self) -> bool {
         (self.actor, &self.queue) == (other.actor, &other.queue)
     }
@@ -72,14 +92,12 @@ pub(crate) struct Letter {
     pub(crate) id: Option<MessageId>,
     /// The write that has put it among its actor's jobs.
     pub(crate) listed: Option<Moment>,
-    /// The write that has stored the key of its cancellation.
+    /// The write that has cancelled it.
     pub(crate) cancelled: Option<Departure>,
-    /// Its actor's inbox has had a verdict for it.
-    pub(crate) was_told: bool,
+    /// The write in which its actor has done so.
+    pub(crate) dismissed: Option<Departure>,
     /// Somebody has called `cancel()` on its handle.
     pub(crate) is_unwanted: bool,
-    /// It was removed, and put back for its steps with an undo.
-    pub(crate) has_come_back: bool,
     /// The write that has made it the first of a queue.
     pub(crate) first_since: Option<Moment>,
     /// When it became the first of its actor's jobs.
@@ -148,9 +166,8 @@ impl Ledger {
             let letter = self.letter(queued.letter);
             letter.queued.get_or_insert(now);
             letter.id = Some(queued.id);
-            letter.was_told |= queued.is_told;
-            if queued.queue == Queue::JOBS {
-                letter.has_come_back |= letter.departure.take().is_some();
+            if queued.is_dismissed {
+                letter.dismissed.get_or_insert(departure);
             }
             if queued.queue == Queue::JOBS {
                 letter.listed.get_or_insert(now);
@@ -184,9 +201,8 @@ impl Ledger {
                     id: None,
                     listed: None,
                     cancelled: None,
-                    was_told: false,
+                    dismissed: None,
                     is_unwanted: false,
-                    has_come_back: false,
                     first_since: None,
                     first_job_since: None,
                     claimed: 0,

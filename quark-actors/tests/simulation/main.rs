@@ -101,7 +101,7 @@ async fn live(plan: Plan, is_traced: bool) -> Outcome {
     cluster.heal().await;
     come_to_rest(&run, cluster.database()).await;
     if let Some(left) = cluster.database().leftover() {
-        run.fail("in the end, no place is taken, and no event or request is left", left);
+        run.fail("in the end, no place is taken, and no request or erasure is left", left);
     }
     if let Some(invoice) = invoice {
         invoice.await.expect("its caller does not panic");
@@ -141,7 +141,6 @@ async fn come_to_rest(run: &Run, database: &Database) {
     let is_busy = |model: &Model| {
         model.open_calls().next().is_some()
             || model.ledger().waiting().next().is_some()
-            || model.journals().orphans(&model.ledger().mail).next().is_some()
             || model.awaited_timers().next().is_some()
             || model.actors().iter().any(|actor| actor.stored.one_shots().next().is_some())
     };

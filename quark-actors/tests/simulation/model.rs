@@ -336,7 +336,8 @@ impl Model {
 
     /// Returns true for a job that was cancelled or has refused, so that it runs only up to its steps with an undo.
     pub(crate) fn has_verdict(&self, job: LetterId) -> bool {
-        self.ledger.letters[&job].was_told || self.runs.count(Work::Job(job), &[Ending::Refused]) > 0
+        self.ledger.letters[&job].cancelled.is_some()
+            || self.runs.count(Work::Job(job), &[Ending::Refused]) > 0
     }
 
     /// The commit of `delete()` fails while a job has undos. Returns true if one has had some at this time, or later.

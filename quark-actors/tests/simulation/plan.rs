@@ -197,7 +197,7 @@ listed! {
         LateEntry,
         /// It turns one down, because the claim is gone.
         RefusedEntry,
-        /// A job with a journal is removed, and gets its record later.
+        /// A job with steps ends, because its actor has dismissed it.
         DroppedJournal,
         CancelledJournal,
         FailedJournal,

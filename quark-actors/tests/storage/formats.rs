@@ -156,7 +156,7 @@ async fn marks_are_read_unless_there_is_a_record() {
 }
 
 #[tokio::test]
-async fn sqlite_files_are_written_in_format_1() {
+async fn sqlite_files_are_written_as_in_format_1_and_such_a_file_gets_the_tables_of_jobs() {
     let folder = Folder::new();
     let path = folder.path().join("states.db");
     let store = store(&sqlite_url(&folder));
@@ -171,13 +171,19 @@ async fn sqlite_files_are_written_in_format_1() {
     // Opens a copy, because SQLite would create its WAL files in `testdata`.
     let copy = folder.path().join("expected.db");
     std::fs::copy(testdata("format-1.db"), &copy).unwrap();
-    let expected = Connection::open(copy).unwrap();
+    let expected = Connection::open(&copy).unwrap();
     add_marks(&expected);
     expected.execute_batch(&std::fs::read_to_string(testdata("format-1-messages.sql")).unwrap()).unwrap();
     let collections = std::fs::read_to_string(testdata(crate::kept_collections::SQL)).unwrap();
     expected.execute_batch(collections.split_once("\nINSERT INTO state").unwrap().0).unwrap();
     expected.execute_batch(&std::fs::read_to_string(testdata("format-1-times.sql")).unwrap()).unwrap();
-    assert_eq!(tables(&written), tables(&expected));
+    let (before, written) = (tables(&expected), tables(&written));
+    drop(expected);
+    let updated = crate::store(&format!("sqlite:{}", copy.display())).commits().unwrap();
+    updated.jobs().unwrap().fence().await.unwrap();
+    assert_eq!(written, tables(&Connection::open(copy).unwrap()));
+    let changed: Vec<_> = before.iter().filter(|line| !written.contains(line)).collect();
+    assert!(matches!(changed[..], [format] if format.starts_with("Integer(1) ")), "{changed:?}");
 }
 
 /// Returns the definitions and rows of all tables.

@@ -16,9 +16,9 @@ use crate::postgres::open_transaction;
 use crate::support::eventually;
 use crate::{kept_collections, kept_messages, refusal, store};
 
-const NEWEST: u8 = 9;
-/// What only silos of earlier formats call. A database keeps those that it has; the others are made empty.
-const RETIRED: [&str; 4] = ["sweep_1", "commit_3", "commit_7", "commit_8"];
+const NEWEST: u8 = 10;
+/// The format of the last release.
+const RELEASED: u8 = 9;
 /// What the formats after 3 have added without a number in its name.
 const UNNUMBERED: [(u8, &str); 4] = [
     (5, "INDEX quark.queue_time"),
@@ -52,7 +52,7 @@ fn dump_of(format: u8) -> std::path::PathBuf {
 /// Replaces the schema by one of a format: the dump of the next released format, without what has come since.
 fn restore(server: &Postgres, format: u8) {
     let run = |statements: &str| server.sql(statements).unwrap();
-    let released = if format <= 3 { 3 } else { NEWEST };
+    let released = if format <= 3 { 3 } else { RELEASED };
     run("DROP SCHEMA IF EXISTS quark CASCADE");
     run(&std::fs::read_to_string(dump_of(released)).unwrap());
     for (_, object) in UNNUMBERED.iter().filter(|(since, _)| (format + 1..=released).contains(since)) {
@@ -76,22 +76,17 @@ fn restore(server: &Postgres, format: u8) {
     run(&format!("UPDATE quark.format SET format = {format} WHERE part = 'store'"));
 }
 
-/// Returns the types, functions, tables, views, indexes, triggers and privileges. Of a retired function, it has only the name.
+/// Returns the types, functions, tables, views, indexes, triggers and privileges.
 fn definitions(server: &Postgres) -> Vec<String> {
-    let (mut lines, mut is_retired) = (Vec::new(), false);
-    for line in server.dump().unwrap().lines() {
-        if line.starts_with("CREATE ") {
-            let retired =
-                RETIRED.iter().find(|name| line.starts_with(&format!("CREATE FUNCTION quark.{name}(")));
-            lines.extend(retired.map(ToString::to_string));
-            is_retired = retired.is_some();
-        }
-        let is_data = line.starts_with("INSERT INTO quark.") || line.starts_with("SELECT pg_catalog.setval");
-        if !is_retired && !is_data {
-            lines.push(line.to_owned());
-        }
-    }
-    lines
+    let is_data =
+        |line: &&str| line.starts_with("INSERT INTO quark.") || line.starts_with("SELECT pg_catalog.setval");
+    server.dump().unwrap().lines().filter(|line| !is_data(line)).map(str::to_owned).collect()
+}
+
+/// Does what the first silo does before it converts the jobs.
+async fn fence(store: &dyn Store) -> quark_actors::Result<()> {
+    store.id().await?;
+    store.commits().unwrap().jobs().unwrap().fence().await
 }
 
 fn oldest_format(server: &Postgres) -> String {
@@ -104,8 +99,8 @@ async fn a_database_of_format_3_is_read_as_it_is_and_its_first_writer_gives_it_t
 }
 
 #[tokio::test]
-async fn a_database_of_the_newest_format_goes_on_and_has_the_schema_of_a_new_one() {
-    goes_on(NEWEST).await;
+async fn a_database_of_the_last_release_goes_on_and_gets_the_schema_of_a_new_one() {
+    goes_on(RELEASED).await;
 }
 
 #[tokio::test]
@@ -117,39 +112,36 @@ async fn databases_of_the_formats_before_the_first_release_go_on() {
 
 #[tokio::test]
 async fn databases_of_the_formats_between_the_releases_go_on() {
-    for format in 4..NEWEST {
+    for format in 4..RELEASED {
         goes_on(format).await;
     }
 }
 
 #[tokio::test]
-async fn an_update_leaves_silos_of_format_3_their_number_their_functions_and_their_privileges() {
+async fn an_update_leaves_earlier_silos_their_number_and_their_functions_until_the_fence() {
     let server = Postgres::start("").unwrap();
-    restore(&server, 3);
-    server
-        .sql(
-            "CREATE ROLE shop; REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA quark FROM PUBLIC;
-            GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quark TO shop",
-        )
-        .unwrap();
-    let functions = || {
-        let all = "SELECT oid::regproc, proacl, md5(pg_get_functiondef(oid)) FROM pg_proc WHERE pronamespace = 'quark'::regnamespace";
+    restore(&server, RELEASED);
+    let commits = || {
+        let all = "SELECT oid::regproc, proacl, md5(pg_get_functiondef(oid)) FROM pg_proc
+            WHERE pronamespace = 'quark'::regnamespace AND proname ~ '^commit_\\d$'";
         server.sql(all).unwrap().lines().map(str::to_owned).collect::<BTreeSet<_>>()
     };
-    let before = functions();
+    let before = commits();
     // An application that has read the view does not hold the update up.
     let mut reader = open_transaction(&server, "SELECT count(*) FROM quark.states");
     store_of_records(&server).id().await.unwrap();
     reader.wait().unwrap();
-    assert_eq!(before.difference(&functions()).next(), None);
+    assert!(!before.is_empty() && commits() == before);
     assert_eq!(oldest_format(&server), "3");
+    fence(&*store_of_records(&server)).await.unwrap();
+    assert_eq!((commits().len(), oldest_format(&server)), (0, NEWEST.to_string()));
 }
 
 #[tokio::test]
-async fn a_new_database_has_a_number_that_silos_of_format_3_refuse() {
+async fn a_new_database_has_a_number_that_earlier_silos_refuse() {
     let server = Postgres::start("").unwrap();
     store_of_records(&server).id().await.unwrap();
-    assert_eq!(oldest_format(&server), "9");
+    assert_eq!(oldest_format(&server), NEWEST.to_string());
 }
 
 #[tokio::test]
@@ -171,14 +163,14 @@ async fn a_later_format_is_used_unless_it_needs_a_later_release() {
     let set = |part, format| {
         server.sql(&format!("UPDATE quark.format SET format = {format} WHERE part = '{part}'"))
     };
-    server.sql("CREATE FUNCTION quark.store_format_10() RETURNS void LANGUAGE sql AS ''").unwrap();
-    set("store", 9).unwrap();
+    server.sql("CREATE FUNCTION quark.store_format_11() RETURNS void LANGUAGE sql AS ''").unwrap();
+    set("store", 10).unwrap();
     let before = server.dump().unwrap();
     server.sql(&postgres_schema()).unwrap();
     assert_eq!(server.dump().unwrap(), before);
     formats::write_records(&*store_of_records(&server)).await;
-    set("store", 10).unwrap();
-    assert!(refusal(&*store_of_records(&server)).await.contains("the format 10 of a later release"));
+    set("store", 11).unwrap();
+    assert!(refusal(&*store_of_records(&server)).await.contains("the format 11 of a later release"));
 }
 
 #[tokio::test]
@@ -198,6 +190,7 @@ async fn is_updated_by_its_owner(format: u8) {
     let before = rows().unwrap();
     server.sql(&postgres_schema()).unwrap();
     assert_eq!(rows().unwrap(), before);
+    fence(&*guest).await.unwrap();
     assert!(crate::commit(&*guest, vec![crate::postgres::someone()]).await[0].is_ok());
 }
 
@@ -212,7 +205,7 @@ async fn a_command_creates_a_store_but_updates_none() {
     restore(&server, 3);
     let before = server.dump().unwrap();
     assert!(!command().list(None, None, 10).await.unwrap().is_empty());
-    assert!(refusal(&*command()).await.contains("has the format 3, and this command writes 9"));
+    assert!(refusal(&*command()).await.contains("has the format 3, and this command writes 10"));
     let error = crate::commit(&*command(), vec![crate::postgres::someone()]).await.remove(0).unwrap_err();
     assert!(error.message().contains("commands update no schema"), "{error}");
     assert_eq!(server.dump().unwrap(), before);
@@ -221,12 +214,14 @@ async fn a_command_creates_a_store_but_updates_none() {
 #[tokio::test]
 async fn a_kept_message_of_a_transaction_is_admitted_and_has_its_key() {
     let server = Postgres::start("").unwrap();
-    restore(&server, NEWEST);
+    restore(&server, RELEASED);
     server.sql("UPDATE quark.answer SET ends = quark.now_1() + 3600000 WHERE cluster = 'intake'").unwrap();
     server.sql(HAND_IN).unwrap();
-    let store = open(&server.url().parse().unwrap(), "intake").unwrap().commits().unwrap();
+    let store = open(&server.url().parse().unwrap(), "intake").unwrap();
+    fence(&*store).await.unwrap();
+    let store = store.commits().unwrap();
     let ann = ActorKey::new("Cart", "ann");
-    assert_eq!(store.transactions().unwrap().admit().await.unwrap(), std::slice::from_ref(&ann));
+    assert_eq!(store.transactions().unwrap().admit(None).await.unwrap(), std::slice::from_ref(&ann));
     let messages = store.queues().unwrap().read_queue(ann, Queue::TRANSACTIONS, None, 9).await.unwrap();
     let bodies: Vec<_> = messages.iter().map(|(_, message)| &message.body[..]).collect();
     assert_eq!(bodies, [b"\x0a\x03add\x12\x03[7]\x1a\x04json\x50\x01"]);
@@ -250,10 +245,10 @@ async fn goes_on(format: u8) {
         formats::read(&*records, formats::bob()).await,
         Found::Tombstone { tag: formats::MARK, silo: "web 1".into() }
     );
-    assert_eq!(definitions(&server) == new, format == NEWEST, "format {format}");
-    records.id().await.unwrap();
+    assert_ne!(definitions(&server), new, "format {format}");
+    fence(&*records).await.unwrap();
     assert_eq!((definitions(&server), ids()), (new, kept_ids), "format {format}");
-    assert_eq!(oldest_format(&server), if format < 3 { "9" } else { "3" });
+    assert_eq!(oldest_format(&server), NEWEST.to_string());
     formats::has_records(&*records).await;
     kept_messages::take_effect(&store(&server.url())).await;
     kept_collections::go_on(&server.url()).await;

@@ -6,6 +6,8 @@
 mod contract;
 mod due_times;
 mod formats;
+mod job_races;
+mod jobs;
 mod kept_collections;
 mod kept_messages;
 mod kept_postgres;

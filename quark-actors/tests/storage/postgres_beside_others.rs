@@ -8,10 +8,16 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use quark_actors::storage::commit::{Commit, Condition, RecordChange, RowChange, StateChange};
 use quark_actors::storage::items::{Generation, ItemWrite, Span};
+use quark_actors::storage::jobs::{
+    EntryKey, JobChange, JobClass, JobCondition, JobQuery, JobState, JobStatus, Stage,
+};
 use quark_actors::storage::queues::{PageSize, Progress, Queue, StoredKey};
 use quark_actors::storage::{ActorKey, Store, Tag, postgres_schema};
 use quark_testbed::{PgBouncer, Postgres};
 
+use crate::jobs::{
+    add, changes, claiming, ended, job_of, key, requiring, running, start, tell, update, waiting,
+};
 use crate::postgres::{letter, open_transaction, silo, until, with_ann};
 use crate::{ann, commit, fence, refusal, store, unavailable};
 
@@ -251,6 +257,56 @@ async fn plans_that_were_made_for_empty_tables_read_no_rows_of_other_actors() {
     }
     // The sweep runs in a new session, so most of its blocks are those of the catalog.
     assert!(costs[2][0] < 3 * costs[1][0] && costs[2][1] < costs[1][1] + 100, "{costs:?}");
+}
+
+/// Makes a change of each kind, and reads of each kind, for a job behind the others of its actor.
+async fn job_lives_through(store: &dyn Store, actor: &ActorKey) {
+    let (job, commits, step) = (&job_of(actor), store.commits().unwrap(), key("outcome", "pay"));
+    let failed = JobState { is_problem: true, ..ended(JobStatus::Failed, 1) };
+    stored(store, vec![changes(job, [start(), JobChange::UpdateIfFirst(running(0))])]).await;
+    stored(store, vec![claiming(0, job, add(step.clone()))]).await;
+    let lacks = JobCondition::NoEntry(job.message(), EntryKey::VERDICT, 0);
+    stored(store, vec![requiring(lacks, job, tell(EntryKey::VERDICT))]).await;
+    stored(store, vec![changes(job, [JobChange::Wake, JobChange::Remove(step), update(failed)])]).await;
+    let jobs = commits.jobs().unwrap();
+    for id in [None, Some(job.message())] {
+        jobs.load_job(actor.clone(), id).await.unwrap();
+    }
+    jobs.read_entries(job.clone(), 0, 9).await.unwrap();
+    let newest = |class| JobQuery::Newest { class, actor_type: None };
+    for query in [
+        JobQuery::OfActor(actor.clone(), Stage::Ended),
+        JobQuery::Due { partitions: vec![actor.partition()], until: SystemTime::now() },
+        newest(JobClass::Status(JobStatus::Failed)),
+        newest(JobClass::Problem),
+    ] {
+        assert_eq!(jobs.find_jobs(query, None, 1).await.unwrap().len(), 1);
+    }
+    stored(store, vec![changes(job, [JobChange::Retry { retries: 0, version: 1 }, JobChange::Forget])]).await;
+}
+
+#[tokio::test]
+async fn plans_that_were_made_for_empty_tables_read_no_other_jobs_of_the_actor() {
+    let server = counting_server();
+    server.sql("VACUUM ANALYZE").unwrap();
+    let (store, mut costs) = (store(&server.url()), Vec::new());
+    for round in 0..3 {
+        for number in 0..if round == 2 { 40 } else { 0 } {
+            let state = match number % 2 {
+                0 => JobState { is_problem: true, ..ended(JobStatus::Failed, 2) },
+                _ => waiting(0),
+            };
+            let job =
+                |_| changes(&job_of(&ann()), [start(), add(key("outcome", "a")), update(state.clone())]);
+            stored(&*store, (0..250).map(job).collect()).await;
+        }
+        // The first pass marks the index entries of dead rows.
+        job_lives_through(&*store, &ann()).await;
+        blocks(&server, "");
+        job_lives_through(&*store, &ann()).await;
+        costs.push(blocks(&server, ""));
+    }
+    assert!(costs[2] < 3 * costs[1], "{costs:?}");
 }
 
 #[tokio::test]

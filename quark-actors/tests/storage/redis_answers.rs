@@ -74,7 +74,7 @@ async fn half_a_record_is_not_a_missing_one() {
 #[tokio::test]
 async fn an_answer_of_another_kind_leaves_a_commit_in_doubt() {
     let (_redis, proxy, store) = behind_a_proxy("").await;
-    for answer in ["$-1\n", "*0\n", ":0\n", ":3\n", "+OK\n", "*1\n$4\nmark\n", "*2\n$5\nunmet\n:0\n"] {
+    for answer in ["$-1\n", "*0\n", ":0\n", ":4\n", "+OK\n", "*1\n$4\nmark\n", "*2\n$5\nunmet\n:0\n"] {
         proxy.answer(&[("EVAL", answer)]);
         assert_in_doubt(&*store, "an answer of another kind").await;
     }

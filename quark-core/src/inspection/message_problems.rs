@@ -12,7 +12,7 @@ pub(super) fn find(
     backlog: &Backlog,
     is_run: bool,
 ) -> impl Iterator<Item = ClusterProblem> {
-    let Backlog { waiting, waiting_for_update, set_aside, age, .. } = *backlog;
+    let Backlog { waiting, set_aside, age, .. } = *backlog;
     let some = |count: u64, one: &str, many: &str| match count {
         1 => format!("1 message for {actor_type} {one}"),
         _ => format!("{count} messages for {actor_type} {many}"),
@@ -22,17 +22,11 @@ pub(super) fn find(
         (set_aside > 0).then(|| format!("{} set aside; see `{list} --aside`", some(set_aside, "is", "are")));
     let unrun = (waiting > 0 && !is_run)
         .then(|| format!("{}, because no silo runs this type", some(waiting, "waits", "wait")));
-    let outdated = (waiting_for_update > 0 && is_run).then(|| {
-        format!(
-            "{} for the update of a silo that knows no messages, or no steps",
-            some(waiting_for_update, "waits", "wait")
-        )
-    });
     // Old messages are named only if their reason is not.
-    let old = (age >= OLD && is_run && waiting > waiting_for_update).then(|| {
+    let old = (age >= OLD && is_run && waiting > 0).then(|| {
         format!("{}, the oldest for {:.0} min; see `{list}`", some(waiting, "waits", "wait"), age / 60.0)
     });
-    let texts = [aside, unrun, outdated, old].into_iter().flatten();
+    let texts = [aside, unrun, old].into_iter().flatten();
     texts.map(ClusterProblem::new)
 }
 
@@ -42,20 +36,15 @@ mod tests {
 
     #[test]
     fn waiting_messages_are_named_with_their_reason_or_else_when_they_are_old() {
-        let named = |waiting_for_update, age, is_run| {
-            let backlog = Backlog { waiting: 3, waiting_for_update, age, ..Backlog::default() };
+        let named = |age, is_run| {
+            let backlog = Backlog { waiting: 3, age, ..Backlog::default() };
             find("Cart", &backlog, is_run).map(|problem| problem.text).collect::<Vec<_>>()
         };
-        assert_eq!(named(0, 299.0, true), [""; 0]);
+        assert_eq!(named(299.0, true), [""; 0]);
         assert_eq!(
-            named(0, 600.0, true),
+            named(600.0, true),
             ["3 messages for Cart wait, the oldest for 10 min; see `quark messages list Cart`"]
         );
-        assert_eq!(named(0, 600.0, false), ["3 messages for Cart wait, because no silo runs this type"]);
-        assert_eq!(
-            named(3, 600.0, true),
-            ["3 messages for Cart wait for the update of a silo that knows no messages, or no steps"]
-        );
-        assert_eq!(named(1, 600.0, true).len(), 2);
+        assert_eq!(named(600.0, false), ["3 messages for Cart wait, because no silo runs this type"]);
     }
 }

@@ -9,8 +9,6 @@ use serde::{Deserialize, Serialize};
 pub struct Backlog {
     /// Those that wait or run.
     pub waiting: u64,
-    /// Those of the waiting ones whose actor is on a silo that knows no messages.
-    pub waiting_for_update: u64,
     /// Those that were set aside.
     pub set_aside: u64,
     /// The jobs that are remembered as failed, or with an undo in doubt.
@@ -23,7 +21,6 @@ impl Backlog {
     /// Adds the messages of other actors.
     pub fn add(&mut self, other: &Self) {
         self.waiting += other.waiting;
-        self.waiting_for_update += other.waiting_for_update;
         self.set_aside += other.set_aside;
         self.failed_jobs += other.failed_jobs;
         self.age = self.age.max(other.age);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::Lookout;
 use super::storage_setting::{StorageSetting, too_late};
 use crate::caller::Caller;
 use crate::inspection;
@@ -33,12 +34,16 @@ pub struct SiloBuilder {
     pub(super) network: Option<LoopbackNetwork>,
     pub(super) storage: Option<StorageSetting>,
     pub(super) storage_ids: Vec<StorageId>,
+    pub(super) before_joining: Vec<BeforeJoining>,
     pub(super) before_requests: Vec<BeforeRequests>,
     pub(super) tracer: Option<Arc<dyn Tracer>>,
 }
 
 /// Reads the id of the store. It may wait for the store as long as its argument says.
 pub(super) type StorageId = Box<dyn FnOnce(Duration) -> BoxFuture<'static, Result<String>> + Send + Sync>;
+
+/// A hook that runs when the store is known. Its error ends the start.
+pub(super) type BeforeJoining = Box<dyn FnOnce(Lookout) -> BoxFuture<'static, Result<()>> + Send + Sync>;
 
 /// A hook that runs after joining, before the first request.
 pub(super) type BeforeRequests = Box<dyn FnOnce(&Caller) + Send + Sync>;
@@ -55,6 +60,7 @@ impl SiloBuilder {
             network: None,
             storage: None,
             storage_ids: Vec::new(),
+            before_joining: Vec::new(),
             before_requests: Vec::new(),
             tracer: None,
         }
@@ -233,6 +239,16 @@ impl SiloBuilder {
         read: impl Fn() -> BoxFuture<'static, Result<String>> + Send + Sync + 'static,
     ) -> Self {
         self.storage_ids.push(Box::new(move |limit| Box::pin(super::same_storage::wait_for_id(read, limit))));
+        self
+    }
+
+    /// Runs `work` before the silo joins, however long it takes. Not a stable interface.
+    #[doc(hidden)]
+    pub fn before_joining(
+        mut self,
+        work: impl FnOnce(Lookout) -> BoxFuture<'static, Result<()>> + Send + Sync + 'static,
+    ) -> Self {
+        self.before_joining.push(Box::new(work));
         self
     }
 

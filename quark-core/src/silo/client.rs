@@ -77,7 +77,7 @@ impl Drop for Client {
 
 /// Configures a client.
 #[must_use = "a builder does nothing before start"]
-pub struct ClientBuilder(SiloBuilder);
+pub struct ClientBuilder(pub(super) SiloBuilder);
 
 impl ClientBuilder {
     /// Sets the membership provider. Required.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::builder::SiloBuilder;
-use super::{Silo, same_storage};
+use super::{Lookout, Silo, same_storage};
 use crate::caller::Caller;
 use crate::inspection::{self, AddressCheck, HttpServer, Inspector};
 use crate::membership::{Membership, MembershipConfig, Role};
@@ -60,7 +60,8 @@ impl SiloBuilder {
         let inspector = Inspector::new();
         handlers.by_type.insert(inspection::TYPE.to_owned(), inspector.clone());
         handlers.internal.push(inspection::TYPE.to_owned());
-        let (router, guard) = assemble(&config, handlers, self.network)?;
+        let (router, guard) = assemble(&config, handlers, self.network.clone())?;
+        let whole_config = config.clone();
         inspector.set_router(&router);
         let engine = router.engine().clone();
         engine.metrics().set_tracer(self.tracer);
@@ -79,6 +80,9 @@ impl SiloBuilder {
         info.actors = actors;
         info.storage = same_storage::only_store(self.storage_ids, config.timing.start_timeout).await?;
         let described = info.clone();
+        for work in self.before_joining {
+            work(Lookout::new(whole_config.clone(), self.network.clone(), described.clone())).await?;
+        }
         info.zone = config.zone;
         info.labels = config.labels;
         info.transports = config.transport.transport;

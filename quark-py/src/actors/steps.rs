@@ -108,6 +108,10 @@ impl Steps {
         self.0.lose_branch();
     }
 
+    fn name_cause(&self, step: String) {
+        self.0.name_cause(step);
+    }
+
     fn finish(&self) {
         self.0.finish();
     }

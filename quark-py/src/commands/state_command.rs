@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use quark_actors::host::Cron;
+use quark_actors::jobs::stored::StoredJobs;
 use quark_actors::messages::StoredMessages;
 use quark_actors::storage::{self, ActorKey, Record, Reminder, ReminderStore, StoreOptions, Tag};
 use quark_core::{Error, ErrorKind, Result, host};
@@ -70,6 +71,14 @@ impl Store {
 
     pub(crate) fn messages(&self) -> StoredMessages {
         StoredMessages::of(&self.0)
+    }
+
+    /// Has a job look again that waits for another state, if that `is_stored`. Returns the same.
+    fn wake_watcher(&self, py: Python<'_>, actor: ActorKey, is_stored: bool) -> PyResult<bool> {
+        let jobs = StoredJobs::of(&self.0);
+        Self::run(py, async move {
+            if is_stored { jobs.wake_watcher(actor).await.map(|()| true) } else { Ok(false) }
+        })
     }
 
     pub(crate) fn run<T: Send + 'static>(
@@ -138,13 +147,17 @@ impl Store {
         silo: &str,
         data: &[u8],
     ) -> PyResult<bool> {
-        let record = Record::new(encoding, schema, silo, data.to_vec());
-        Self::run(py, self.0.save(ActorKey::new(actor_type, actor_id), over.map(Tag), record))
+        let (actor, record) =
+            (ActorKey::new(actor_type, actor_id), Record::new(encoding, schema, silo, data.to_vec()));
+        let is_stored = Self::run(py, self.0.save(actor.clone(), over.map(Tag), record))?;
+        self.wake_watcher(py, actor, is_stored)
     }
 
     /// Deletes the record if its tag equals `over`; returns false otherwise.
     fn delete(&self, py: Python<'_>, actor_type: &str, actor_id: &str, over: u64) -> PyResult<bool> {
-        Self::run(py, self.0.delete(ActorKey::new(actor_type, actor_id), Tag(over)))
+        let actor = ActorKey::new(actor_type, actor_id);
+        let is_stored = Self::run(py, self.0.delete(actor.clone(), Tag(over)))?;
+        self.wake_watcher(py, actor, is_stored)
     }
 
     /// Returns the page of reminders that follows `after`, or the first page. An empty list marks the end.

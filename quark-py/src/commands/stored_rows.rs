@@ -1,4 +1,4 @@
-//! `quark._quark.Rows`: the collections, messages and keys in a store, for `quark state`.
+//! `quark._quark.Rows`: the collections, messages, jobs and keys in a store, for `quark state`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,10 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use quark_actors::collections::stored::{FirstPage, Listed, StoredCollections};
 use quark_actors::host::{Item, MapKey};
+use quark_actors::jobs::JobId;
+use quark_actors::jobs::stored::StoredJobs;
 use quark_actors::storage::commit::{Commit, CommitStore, Condition, RowChange};
+use quark_actors::storage::jobs::JobCursor;
 use quark_actors::storage::queues::{Progress, Queue, QueueStore, StoredKey, StoredMessage};
 use quark_actors::storage::{self, ActorKey, PARTITIONS};
 use quark_core::{Error, ErrorKind};
@@ -28,6 +31,8 @@ type Actor = (String, String);
 type Message = (String, String, u64, Py<PyBytes>, u64, u64, Py<PyBytes>);
 /// Name, end and body.
 type Key = (String, u64, Py<PyBytes>);
+/// The actor, the id of its message, its method, its status, and all of it.
+type Job = (Actor, String, String, &'static str, Py<PyBytes>);
 type Entries = Vec<(u64, PyItem)>;
 /// Keys are JSON.
 type Pairs = Vec<(String, PyItem)>;
@@ -50,6 +55,17 @@ fn from_time(time: SystemTime) -> u64 {
 
 fn to_key(py: Python<'_>, (name, until, body): Key) -> StoredKey {
     StoredKey { name: name.into(), until: to_time(until), body: body.as_bytes(py).to_vec().into() }
+}
+
+fn to_message(
+    py: Python<'_>,
+    (actor, queue, message): (Actor, String, Message),
+) -> PyResult<(ActorKey, Queue, StoredMessage)> {
+    let (id, sender, sent, body, version, due, note) = message;
+    let [body, note] = [body, note].map(|bytes| bytes.as_bytes(py).to_vec().into());
+    let (id, progress) = (id.parse().or_raise(py)?, Progress { version, due: to_time(due), note });
+    let message = StoredMessage { id, sender: Queue::named(sender), sent: to_time(sent), body, progress };
+    Ok((to_actor(actor), Queue::named(queue), message))
 }
 
 fn from_message(py: Python<'_>, (position, message): (u64, StoredMessage)) -> (u64, Message) {
@@ -87,12 +103,17 @@ impl Collection {
     }
 }
 
+/// Where a page of jobs begins.
+#[pyclass(frozen)]
+pub(crate) struct JobPlace(JobCursor);
+
 /// All methods block. Those that read return pages, and an empty one at the end.
 #[pyclass(frozen)]
 pub(crate) struct Rows {
     store: Arc<dyn storage::Store>,
     commits: Arc<dyn CommitStore>,
     collections: StoredCollections,
+    jobs: StoredJobs,
 }
 
 fn unable() -> Error {
@@ -119,6 +140,7 @@ impl Rows {
         Ok(Self {
             commits: store.commits().ok_or_else(unable).or_raise(py)?,
             collections: StoredCollections::of(&store),
+            jobs: StoredJobs::of(&store),
             store,
         })
     }
@@ -215,29 +237,63 @@ impl Rows {
     /// Appends messages to the queues that lack their ids.
     fn import_messages(&self, py: Python<'_>, messages: Vec<(Actor, String, Message)>) -> PyResult<()> {
         let mut by_actor = BTreeMap::<_, Vec<_>>::new();
-        for (actor, queue, (id, sender, sent, body, version, due, note)) in messages {
-            let [body, note] = [body, note].map(|bytes| bytes.as_bytes(py).to_vec().into());
-            let (id, progress) = (id.parse().or_raise(py)?, Progress { version, due: to_time(due), note });
-            let (to, message) = (
-                to_actor(actor),
-                StoredMessage { id, sender: Queue::named(sender), sent: to_time(sent), body, progress },
-            );
-            by_actor.entry(to.clone()).or_default().push(RowChange::Append {
-                to,
-                queue: Queue::named(queue),
-                message,
-            });
+        for message in messages {
+            let (to, queue, message) = to_message(py, message)?;
+            by_actor.entry(to.clone()).or_default().push(RowChange::Append { to, queue, message });
         }
         let commit = |(actor, rows)| Commit { actor, record: None, conditions: Vec::new(), rows };
         self.commit(py, by_actor.into_iter().map(commit).collect()).map(drop)
     }
 
-    fn keys(&self, py: Python<'_>, after: Option<(Actor, Key)>) -> PyResult<Vec<(Actor, Key)>> {
+    /// Returns the next jobs of a type, or of all if that is empty, and where the next page begins. Only `None` marks the end.
+    fn jobs(
+        &self,
+        py: Python<'_>,
+        actor_type: &str,
+        after: Option<&JobPlace>,
+    ) -> PyResult<(Vec<Job>, Option<JobPlace>)> {
+        let (stored, actor_type, after) =
+            (self.jobs.clone(), actor_type.into(), after.map(|after| after.0.clone()));
+        let (jobs, next) = Store::run(py, async move { stored.export(actor_type, after).await })?;
+        let rows = jobs.into_iter().map(|job| {
+            let (actor, data) = (from_actor(job.id.actor().clone()), PyBytes::new(py, &job.data).unbind());
+            (actor, job.id.message().to_string(), job.method, job.status.as_str(), data)
+        });
+        Ok((rows.collect(), next.map(JobPlace)))
+    }
+
+    /// Takes actors, the ids of messages, and data. Returns the number of jobs that the store had already.
+    fn import_jobs(&self, py: Python<'_>, jobs: Vec<(Actor, String, Py<PyBytes>)>) -> PyResult<usize> {
+        let job = |(actor, id, data): (Actor, String, Py<PyBytes>)| {
+            Ok((JobId::new(to_actor(actor), id.parse().or_raise(py)?), data.as_bytes(py).to_vec().into()))
+        };
+        let (stored, jobs) = (self.jobs.clone(), jobs.into_iter().map(job).collect::<PyResult<_>>()?);
+        Store::run(py, async move { stored.import(jobs).await })
+    }
+
+    /// Returns true for a queue in which releases up to 0.2.0 kept jobs.
+    #[staticmethod]
+    fn has_old_jobs(actor: Actor, queue: &str) -> bool {
+        StoredJobs::is_old(&to_actor(actor), &Queue::named(queue))
+    }
+
+    /// The same as `import_jobs` for the rows of such queues. Those of an actor must come together.
+    fn import_old_jobs(&self, py: Python<'_>, rows: Vec<(Actor, String, Message)>) -> PyResult<usize> {
+        let (stored, rows) =
+            (self.jobs.clone(), rows.into_iter().map(|row| to_message(py, row)).collect::<PyResult<_>>()?);
+        Store::run(py, async move { stored.import_old(rows).await })
+    }
+
+    /// Each comes with true if a job holds it.
+    fn keys(&self, py: Python<'_>, after: Option<(Actor, Key)>) -> PyResult<Vec<(Actor, Key, bool)>> {
         let after = after.map(|(actor, key)| (to_actor(actor), to_key(py, key)));
         let found = Store::run(py, self.queue_store(py)?.list_keys(after, PAGE_SIZE))?;
         let row =
             |key: StoredKey| (key.name.into(), from_time(key.until), PyBytes::new(py, &key.body).unbind());
-        Ok(found.into_iter().map(|(actor, key)| (from_actor(actor), row(key))).collect())
+        Ok(found
+            .into_iter()
+            .map(|(actor, key)| (from_actor(actor), row(key.clone()), key.is_held_by_job()))
+            .collect())
     }
 
     /// Returns the number of keys that were written.

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict};
-use quark_actors::catalog::{self, Actors, JobLine, JobSearch, Totals};
+use quark_actors::catalog::{self, Actors, JobSearch, Totals};
 use quark_actors::jobs::{JobId, JobInfo, StepInfo};
 use quark_actors::storage::ActorKey;
 use quark_actors::storage::queues::{Queue, QueueSummary};
@@ -68,7 +68,7 @@ impl Catalog {
         Self(catalog::Catalog::of(&store.inner()))
     }
 
-    /// Reads these partitions anew, and returns the number of their jobs and queues.
+    /// Reads these partitions anew, and returns the number of their queues.
     fn read(&self, py: Python<'_>, start: u16, end: u16) -> PyResult<usize> {
         let catalog = self.0.clone();
         Store::run(py, async move { catalog.read(start..end).await })
@@ -79,11 +79,13 @@ impl Catalog {
         Store::run(py, async move { catalog.refresh(&actor).await })
     }
 
-    fn totals(&self) -> BTreeMap<String, Counts> {
-        self.0.totals().into_iter().map(|(actor_type, totals)| (actor_type, counts(&totals))).collect()
+    fn totals(&self, py: Python<'_>) -> PyResult<BTreeMap<String, Counts>> {
+        let catalog = self.0.clone();
+        let totals = Store::run(py, async move { catalog.totals().await })?;
+        Ok(totals.into_iter().map(|(actor_type, totals)| (actor_type, counts(&totals))).collect())
     }
 
-    /// Returns jobs as JSON, the counts, and the `before` of the next page. `status` may also be empty, or `problem`.
+    /// Returns jobs as JSON, the counts, whether those are too low, and the `before` of the next page. `status` may also be empty, or `problem`.
     fn jobs(
         &self,
         py: Python<'_>,
@@ -92,7 +94,7 @@ impl Catalog {
         times: (i64, i64),
         before: Option<JobKey>,
         most: usize,
-    ) -> PyResult<(Vec<String>, Counts, Option<JobKey>)> {
+    ) -> PyResult<(Vec<String>, Counts, bool, Option<JobKey>)> {
         let only_problems = status == "problem";
         let search = JobSearch {
             actors: to_actors(actors),
@@ -104,14 +106,10 @@ impl Catalog {
             only_problems,
             before: before.map(|(time, id)| id.parse().map(|id| (time, id))).transpose().or_raise(py)?,
         };
-        let (mut found, totals) = py.detach(|| self.0.find_jobs(&search, most + 1));
-        let has_more = found.len() > most;
-        found.truncate(most);
-        let next =
-            found.last().filter(|_| has_more).map(JobLine::key).map(|(time, id)| (time, id.to_string()));
         let catalog = self.0.clone();
-        let jobs = Store::run(py, async move { catalog.read_jobs(&found).await })?;
-        Ok((jobs.iter().map(JobInfo::to_json).collect(), counts(&totals), next))
+        let found = Store::run(py, async move { catalog.find_jobs(&search, most).await })?;
+        let next = found.next.map(|(time, id)| (time, id.to_string()));
+        Ok((found.jobs.iter().map(JobInfo::to_json).collect(), counts(&found.totals), found.is_partial, next))
     }
 
     /// Returns the job as JSON, and further fields. Values are pairs of an encoding and bytes.
@@ -167,12 +165,13 @@ impl Catalog {
         Store::run(py, async move { catalog.dismiss(&id).await })
     }
 
-    /// Tells the silo of a job that it was changed, and reads it anew.
+    /// Tells the silo of a job that it was changed.
     fn announce(&self, py: Python<'_>, caller: &Caller, id: &str) -> PyResult<()> {
         let (catalog, caller, id) = (self.0.clone(), caller.started(py)?, id.parse::<JobId>().or_raise(py)?);
         Store::run(py, async move {
             catalog::Catalog::wake(&caller, &id).await;
-            catalog.refresh(id.actor()).await
+            catalog.outdate_counts().await;
+            Ok(())
         })
     }
 }

@@ -15,6 +15,8 @@ use super::StoredCollections;
 use super::draft::{Draft, Stored};
 use super::line::{Content, Line, Verdict};
 use crate::collection_rows::{Index, MapKey};
+use crate::persist::StoreLink;
+use crate::schedule::job_reads;
 use crate::storage::commit::{Commit, Found};
 use crate::storage::{ActorKey, Store, no_items};
 
@@ -96,7 +98,12 @@ impl Import {
                 imported.failure = Some((failed, error));
                 continue;
             }
-            let sent: Vec<_> = plans.iter_mut().map(|plan| self.send(plan.commit.take())).collect();
+            let has_commit: Vec<_> = plans.iter().map(|plan| plan.commit.is_some()).collect();
+            let mut commits: Vec<_> = plans.iter_mut().filter_map(|plan| plan.commit.take()).collect();
+            job_reads::wake_watchers(&StoreLink::for_tool(&self.store), &mut commits).await?;
+            let mut commits = commits.into_iter();
+            let sent: Vec<_> =
+                has_commit.into_iter().map(|has| self.send(has.then(|| commits.next()).flatten())).collect();
             let mut overtaken = Vec::new();
             for ((own, plan), is_stored) in waiting.into_iter().zip(plans).zip(try_join_all(sent).await?) {
                 if is_stored {

@@ -8,9 +8,7 @@ use crate::limit::Limit;
 use crate::operation::job::PlaceEventKind;
 use crate::operation::journal::{Activity, Entries, Entry, EntryKind, Wait};
 use crate::rows::Rows;
-use crate::schedule::intake::check_has_results;
 use crate::step_failed::JobError;
-use crate::type_context::silo_ended;
 
 impl Shared {
     /// Returns `None` if the step has ended.
@@ -20,11 +18,10 @@ impl Shared {
             self.outwait_errors().await;
             self.go_on().await?;
             self.check_may_run().await?;
-            check_has_results(self.job().context().caller().ok_or_else(silo_ended)?, &child.to().actor_type)?;
             let (entry, start) = child::started(self.job(), &self.path, child, self.plan.has_undo);
-            self.store(entry, vec![start]).await?;
+            self.store(entry, start).await?;
         }
-        let delivered = self.wait_for(|all| all.get(&self.path, EntryKind::Delivered).cloned()).await?;
+        let delivered = self.wait_for(|all| all.delivered(&self.path).cloned()).await?;
         match delivered.outcome() {
             Ok(result) => {
                 *self.round.lock().expect("no panic while locked") = Round::Converting;
@@ -38,12 +35,22 @@ impl Shared {
 
     pub(super) async fn wait_for_place(&self, limit: &Limit) -> Result<()> {
         self.journal().decided(&self.path).await;
+        // An earlier run may have asked, in another program.
+        match self.journal().entries(|all| all.place_of(&self.path).map(|(asked, has)| (asked.clone(), has)))
+        {
+            Some((asked, _)) if asked.other() != limit.actor().actor_id => {
+                self.steps.store().free_place(&self.path, None);
+                self.journal().decided(&self.path).await;
+            }
+            Some((asked, false)) => self.tell_limit(&asked, PlaceEventKind::Numbers),
+            _ => {}
+        }
         if self.journal().entries(|all| all.place_of(&self.path).is_none()) {
             self.go_on().await?;
             let number = self.journal().entries(|all| all.number(&self.path, EntryKind::Asked)) + 1;
             let asked = Entry::of_place(&self.path, EntryKind::Asked, number, &limit.actor().actor_id);
             let told =
-                self.job().message().journal().told(&asked, PlaceEventKind::Ask, Some(limit.numbers()));
+                self.job().stored_job().journal().told(&asked, PlaceEventKind::Ask, Some(limit.numbers()));
             self.store(asked, vec![told]).await?;
         }
         self.wait_for(|all| all.place_of(&self.path).filter(|(_, is_granted)| *is_granted).map(drop)).await
@@ -51,12 +58,17 @@ impl Shared {
 
     /// Tells a limit with a rate from when on an attempt counts.
     pub(super) fn tell_of_beginning(&self) {
-        let numbers = self.plan.limit.as_ref().map(Limit::numbers).filter(|numbers| numbers.rate.is_some());
-        if let Some(asked) = numbers.and_then(|_| self.entry(EntryKind::Asked)) {
-            let (store, mut rows) = (self.steps.store().clone(), Rows::default());
-            rows.push(self.job().message().journal().told(&asked, PlaceEventKind::Begun, numbers));
-            self.job().context().spawn(async move { drop(store.commit(rows).await) });
+        let has_rate = self.plan.limit.as_ref().is_some_and(|limit| limit.numbers().rate.is_some());
+        if let Some(asked) = self.entry(EntryKind::Asked).filter(|_| has_rate) {
+            self.tell_limit(&asked, PlaceEventKind::Begun);
         }
+    }
+
+    /// Nobody waits for that.
+    fn tell_limit(&self, asked: &Entry, kind: PlaceEventKind) {
+        let (store, numbers) = (self.steps.store().clone(), self.plan.limit.as_ref().map(Limit::numbers));
+        let rows = Rows::from(vec![self.job().stored_job().journal().told(asked, kind, numbers)]);
+        self.job().context().spawn(async move { drop(store.commit(rows).await) });
     }
 
     pub(super) fn free_place(&self) {

@@ -1,74 +1,87 @@
-//! The rows that end a job which is remembered.
+//! The rows that end a job.
 
-use std::time::SystemTime;
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quark_core::{Error, Result, host};
+use quark_core::{Error, ErrorKind, Result, host};
 
-use super::event::JobEvent;
-use super::record::{JobRecord, JobStatus};
+use super::progress::{JobProgress, new_version};
+use super::record::JobRecord;
+use super::stored::StoredJob;
+use super::verdicts::{self, children_cancelled};
 use crate::letter::{Body, StoredError};
 use crate::operation::history::History;
-use crate::operation::journal::{Entries, Entry, EntryKind, JournalRows, KEPT, StepPath, due_at};
-use crate::operation::message::QueuedMessage;
+use crate::operation::journal::{Dismissal, Entries, Entry, EntryKind, JournalRows, StepPath};
+use crate::operation::message;
+use crate::refusal::is_refusal;
 use crate::rows::Rows;
-use crate::storage::ActorKey;
+use crate::step_failed::{JobError, StepFailed};
 use crate::storage::commit::RowChange;
+use crate::storage::jobs::{JobChange, JobStatus};
 use crate::storage::queues::{Queue, StoredMessage};
+use crate::storage::{ActorKey, NEVER, to_millis};
 use crate::type_context::TypeContext;
 
 /// The method that is told of the end, if the actor has it.
 const ON_JOB_END: &str = "on_job_end";
 /// The most undos in one commit, and the size after which it takes no further one.
 const UNDOS: (usize, usize) = (1_000, 2 << 20);
+/// A child that can be retried keeps its row for this much longer than it is known, so that a retry which has just found it arrives.
+const RETRY_GRACE: Duration = Duration::from_secs(600);
+const PARENT_HAS_ENDED: &str = "was cancelled, because its parent has ended";
 
 fn has_hook(context: &TypeContext) -> bool {
     context.options().methods.iter().any(|(name, _)| name == ON_JOB_END)
 }
 
-/// Returns true if the job leaves a record, and only ends by [`JobEnd`].
-pub(crate) fn is_remembered(context: &TypeContext, job: &QueuedMessage) -> bool {
-    job.history().has_journal
-        || job.body().is_some_and(|body| body.is_tracked)
-        || context.operations().job_timeouts.contains_key(job.method())
-        || has_hook(context)
-}
-
-/// Returns the changes that cancel the children which have not ended. `how` is that of a [`cancellation`](super::cancellation).
-pub(crate) fn children_cancelled(entries: &Entries, how: &str) -> Vec<RowChange> {
-    let children = entries.open_children().filter_map(|begun| begun.other().parse().ok());
-    children.map(|child| JobEvent::cancel(&child, how)).collect()
-}
-
-/// Returns the changes that cancel the children of a job which has ended, and give up its places.
-pub(crate) fn released(of_journal: &JournalRows, entries: &Entries) -> Vec<RowChange> {
-    let children = children_cancelled(entries, "was cancelled, because its parent has ended");
-    [children, places_freed(of_journal, entries)].concat()
+/// Returns true if a job with this message is remembered even without steps.
+pub(crate) fn is_remembered(context: &TypeContext, body: &Body) -> bool {
+    body.is_tracked || context.operations().job_timeouts.contains_key(&*body.method) || has_hook(context)
 }
 
 /// Returns the changes that give up the places which a job has, or has asked for.
-pub(crate) fn places_freed(of_journal: &JournalRows, entries: &Entries) -> Vec<RowChange> {
-    let mut changes = Vec::new();
-    for (asked, is_granted) in entries.places() {
-        let (freed, told) = of_journal.freed(asked, is_granted, None);
-        changes.push(told);
-        changes.extend(of_journal.added(&freed));
+pub(crate) fn places_freed(journal: JournalRows<'_>, entries: &Entries) -> Vec<RowChange> {
+    let freed = entries.places().map(|(asked, is_granted)| journal.freed(asked, is_granted, None));
+    freed.flat_map(|(entry, told)| [told, journal.added(&entry)]).collect()
+}
+
+fn status_of(outcome: &Result<Bytes>) -> JobStatus {
+    match outcome {
+        Ok(_) => JobStatus::Done,
+        Err(error) if error.kind() == ErrorKind::Cancelled => JobStatus::Cancelled,
+        Err(error)
+            if is_refusal(error) && StepFailed::of(error).is_none() && JobError::of(error).is_none() =>
+        {
+            JobStatus::Refused
+        }
+        Err(_) => JobStatus::Failed,
     }
-    changes
 }
 
 pub(crate) struct JobEnd<'a> {
     pub(crate) context: &'a TypeContext,
-    pub(crate) job: &'a QueuedMessage,
+    pub(crate) job: &'a StoredJob,
     pub(crate) history: &'a History,
     pub(crate) entries: &'a Entries,
     pub(crate) outcome: &'a Result<Bytes>,
-    /// The same commit deletes the actor, which the hook would start again.
-    pub(crate) deletes: bool,
+    /// The stored one, or what the same commit does to its actor.
+    pub(crate) dismissal: Option<Dismissal>,
 }
 
 impl JobEnd<'_> {
+    /// Returns true if somebody may ask for its outcome.
+    pub(crate) fn is_remembered(&self) -> bool {
+        let has_steps = self.history.has_steps || self.entries.len() > 0;
+        match self.dismissal {
+            _ if has_steps || self.job.body().is_tracked => true,
+            Some(Dismissal::Dropped | Dismissal::Erased) if self.outcome.is_err() => false,
+            Some(_) => is_remembered(self.context, self.job.body()),
+            // Whoever has cancelled it has a handle.
+            None => is_remembered(self.context, self.job.body()) || self.entries.verdict().is_some(),
+        }
+    }
+
     /// Returns the next undos, and the entry that counts them if they are not the last.
     pub(crate) fn next_undos(&self) -> (Vec<RowChange>, Option<Entry>) {
         let sent = self.entries.get(&StepPath::default(), EntryKind::Undone);
@@ -76,7 +89,7 @@ impl JobEnd<'_> {
         let all = if self.outcome.is_ok() { Vec::new() } else { self.entries.undos() };
         let (mut changes, mut bytes) = (Vec::new(), 0);
         for undo in all.iter().skip(before).filter_map(|entry| entry.undo()).take(UNDOS.0) {
-            changes.push(self.message(undo.to(), *undo.body.clone()));
+            changes.push(self.message(undo.to(), &undo.body));
             bytes += undo.body.arguments.len();
             if bytes > UNDOS.1 {
                 break;
@@ -86,38 +99,73 @@ impl JobEnd<'_> {
         (changes, (count < all.len()).then(|| Entry::of_sent_undos(commits + 1, count as u32)))
     }
 
-    /// Returns the rows of the ending commit, except for the job's own.
-    pub(crate) fn rows(&self) -> Rows {
-        self.rows_with_journal_at(*KEPT)
-    }
-
-    /// The same if further entries may be stored before it. The journal stays due until somebody has [`released`] those.
-    pub(crate) fn rows_beside_steps(&self) -> Rows {
-        self.rows_with_journal_at(SystemTime::UNIX_EPOCH)
-    }
-
-    fn rows_with_journal_at(&self, due: SystemTime) -> Rows {
-        let (id, of_journal, record) = (self.job.job_id(), self.job.journal(), self.record());
-        let mut changes = self.next_undos().0;
-        changes.push(record.row(&id, self.context.operations().keep_jobs));
-        changes.extend(self.history.has_journal.then(|| due_at(id.message(), due)));
-        changes.extend(released(&of_journal, self.entries));
-        changes.extend(record.for_parent());
-        if let (Err(error), false) = (self.outcome, record.status() == JobStatus::Cancelled) {
-            changes.extend(self.job.on_error(error));
+    /// Returns the rows of the ending commit. `remark` follows the error of a job that is set aside.
+    pub(crate) fn rows(&self, remark: &str) -> Rows {
+        let (job, is_erased) = (self.job, self.dismissal == Some(Dismissal::Erased));
+        let mut rows = job.rows(self.next_undos().0);
+        // A deletion that has come meanwhile must get no hook, and an erasure no key or message.
+        let unknown =
+            self.entries.dismissal().max(Some(Dismissal::Cancelled)).map_or(0, |how| how as u32 + 1);
+        rows.require(job.journal().lacks(EntryKind::Dismissed.key(&StepPath::default()), unknown));
+        let failure =
+            self.outcome.as_ref().err().filter(|error| error.kind() != ErrorKind::Cancelled && !is_erased);
+        let instead = failure.and_then(|error| message::on_error(job.body(), error));
+        if !is_erased {
+            rows.extend(job.key().map(|key| RowChange::Key(key.released(self.context.now()))));
         }
-        changes.extend(self.hook(record.status(), record.outcome().err()));
-        Rows::new(Vec::new(), changes)
+        if !self.is_remembered() {
+            rows.extend(if is_erased {
+                verdicts::erased(job.id(), self.entries)
+            } else {
+                vec![self.forgotten()]
+            });
+            rows.extend(instead.or_else(|| self.set_aside(remark)));
+            return rows;
+        }
+        let (ended, record) = self.ended();
+        rows.extend(places_freed(job.journal(), self.entries));
+        if is_erased {
+            rows.extend(verdicts::erased(job.id(), self.entries));
+        } else {
+            rows.extend(children_cancelled(self.entries, PARENT_HAS_ENDED));
+            rows.push(ended.written());
+        }
+        rows.extend(self.for_parent(&record));
+        rows.extend(instead);
+        rows.extend(self.hook(record.status(), record.outcome().err().as_ref()));
+        rows
     }
 
-    /// Logs an ending that needs an operator, and returns true for that.
+    /// Returns the further changes for entries that may be stored just before the ending.
+    pub(crate) fn beside(&self, undecided: &[Entry]) -> Vec<RowChange> {
+        let release = |entry: &Entry| match (entry.child(), entry.kind()) {
+            (Some(child), _) if self.dismissal == Some(Dismissal::Erased) => {
+                verdicts::dismissed(&child, Dismissal::Erased)
+            }
+            (Some(child), _) => vec![verdicts::cancelled(&child, PARENT_HAS_ENDED)],
+            (None, EntryKind::Asked) => vec![self.job.journal().freed(entry, false, None).1],
+            (None, _) => Vec::new(),
+        };
+        undecided.iter().flat_map(release).collect()
+    }
+
+    /// Returns what those who wait for a job get, if it is remembered.
+    pub(crate) fn record(&self) -> Option<JobRecord> {
+        self.is_remembered().then(|| self.ended().1)
+    }
+
+    /// Logs an ending that needs an operator. Returns true if the job's row says so.
     pub(crate) fn report(&self) -> bool {
-        let (record, ActorKey { actor_type, actor_id }) = (self.record(), self.job.actor());
-        let (method, id, error) =
-            (self.job.method(), &record.id, record.cause().map(|error| host::one_line(&error)));
+        let (ActorKey { actor_type, actor_id }, method) = (self.job.actor(), self.job.method());
+        let Some(record) = self.record() else {
+            if let (Err(error), None) = (self.outcome, self.dismissal) {
+                message::report_given_up(self.job.id(), self.job.body(), error);
+            }
+            return false;
+        };
+        let (id, error) = (&record.id, record.cause().map(|error| host::one_line(&error)));
         if !record.doubts.is_empty() {
-            tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, steps = ?record.doubts,
-                "a job has ended, and nobody knows whether these steps with an undo have taken effect; see `quark jobs show`");
+            tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, steps = ?record.doubts, "a job has ended, and nobody knows whether these steps with an undo have taken effect; see `quark jobs show`");
         } else if record.is_problem() {
             tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, "a job has failed; see `quark jobs show`");
         } else if self.outcome.is_err() {
@@ -126,16 +174,65 @@ impl JobEnd<'_> {
         record.is_problem()
     }
 
-    fn record(&self) -> JobRecord {
-        let mut record = JobRecord::of(self.job, self.history, JobStatus::Done);
-        record.doubts = self.entries.doubts(self.outcome.is_ok());
-        record.has_sent_undos = self.outcome.is_err() && !self.entries.undos().is_empty();
-        record.is_told = record.body.is_tracked || record.body.on_error.is_some() || has_hook(self.context);
-        record.end(self.outcome, self.context.now());
-        record
+    /// Returns the job as its ending leaves it.
+    fn ended(&self) -> (StoredJob, JobRecord) {
+        let (body, status, now) = (self.job.body(), status_of(self.outcome), self.context.now());
+        let kept_until = (now + self.context.operations().keep_jobs + Duration::from_secs(1)).min(*NEVER);
+        let may_be_retried = body.parent.is_some() && status.may_be_retried();
+        let doubts = self.entries.doubts(self.outcome.is_ok());
+        let progress = JobProgress {
+            wakes: Some(to_millis(if may_be_retried { kept_until + RETRY_GRACE } else { kept_until })),
+            kept_until: Some(to_millis(kept_until)),
+            ended: Some(to_millis(now)),
+            error: self.outcome.as_ref().err().map(StoredError::from),
+            is_problem: status == JobStatus::Failed || !doubts.is_empty(),
+            doubts,
+            has_sent_undos: self.outcome.is_err() && !self.entries.undos().is_empty(),
+            is_told: body.is_tracked || body.on_error.is_some() || has_hook(self.context),
+            retries_done: self.job.progress().retries,
+            holds_key_again: false,
+            ..self.job.progress().due(status, &self.final_history())
+        };
+        let ended = self.job.with(progress, new_version(), self.outcome.clone().unwrap_or_default());
+        let record = ended.record();
+        (ended, record)
     }
 
-    fn hook(&self, status: JobStatus, cause: Option<Error>) -> Option<RowChange> {
+    fn final_history(&self) -> History {
+        let has_steps = self.history.has_steps || self.entries.len() > 0;
+        History { claim: None, watched: None, has_steps, ..self.history.clone() }
+    }
+
+    fn forgotten(&self) -> RowChange {
+        RowChange::job(self.job.id(), JobChange::Forget)
+    }
+
+    /// A job that is not remembered becomes a message again when it is given up.
+    fn set_aside(&self, remark: &str) -> Option<RowChange> {
+        let error = self.outcome.as_ref().err().filter(|_| self.dismissal.is_none())?;
+        let (start, body) = (&self.job.row().start, Body { key: None, ..self.job.body().clone() });
+        let message = StoredMessage::new(start.sender.clone(), body.encode_to_vec().into());
+        let message = StoredMessage { id: self.job.id().message(), sent: start.sent, ..message };
+        Some(message::set_aside(self.job.actor(), message, self.history.clone(), error, remark))
+    }
+
+    fn for_parent(&self, record: &JobRecord) -> Option<RowChange> {
+        let (body, retries) = (self.job.body(), self.job.progress().retries);
+        let parent = body.parent.as_ref()?;
+        let entry = Entry::of_child(
+            &StepPath::stored(parent.path.clone()),
+            record.outcome(),
+            &body.encoding,
+            retries,
+        );
+        Some(JournalRows::of(&parent.job.parse().ok()?).news(&entry))
+    }
+
+    /// It would start an actor again that was deleted.
+    fn hook(&self, status: JobStatus, cause: Option<&Error>) -> Option<RowChange> {
+        if !has_hook(self.context) || self.dismissal >= Some(Dismissal::Dropped) {
+            return None;
+        }
         let (options, status) = (self.context.options(), status.as_str());
         let arguments = match &*options.encoding {
             "msgpack" => [&[0x91, 0xa0 | status.len() as u8], status.as_bytes()].concat(),
@@ -146,16 +243,15 @@ impl JobEnd<'_> {
             method: ON_JOB_END.to_owned(),
             arguments: arguments.into(),
             encoding: options.encoding.to_string(),
-            cause: cause.as_ref().map(StoredError::from),
-            ..self.job.body()?.in_same_trace()
+            cause: cause.map(StoredError::from),
+            ..self.job.body().in_same_trace()
         };
-        (has_hook(self.context) && !self.deletes && !self.history.was_dropped)
-            .then(|| self.message(self.job.actor().clone(), body))
+        Some(self.message(self.job.actor().clone(), &body))
     }
 
     /// The messages of an ending have a queue of their own, so that they keep their order, and outlive a deletion.
-    fn message(&self, to: ActorKey, body: Body) -> RowChange {
-        let queue = Queue::undos(self.job.id());
+    fn message(&self, to: ActorKey, body: &Body) -> RowChange {
+        let queue = Queue::undos(self.job.id().message());
         RowChange::Append {
             to,
             message: StoredMessage::new(queue.clone(), body.encode_to_vec().into()),

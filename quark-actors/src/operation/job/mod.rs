@@ -1,22 +1,26 @@
-//! A job as others see it: its id, what is remembered of its end, and the events that it is sent. No I/O or clocks.
+//! A job in its [row](crate::storage::jobs), and the changes for each way in which it can go on. No I/O or clocks.
 //!
-//! 1. **A job with a handle, a parent, a timeout or a journal is remembered.** Its ending commit adds its [record](JobRecord), and
-//!    holds its last undos and all that it owes to its parent, its children and its limits.
-//! 2. **Nobody else ends such a job.** Others send an [event](JobEvent) to its actor's inbox, which stays due until it is taken. A job
-//!    with a journal takes its events itself, under its claim.
-//! 3. **A cancellation is also a key**, which the beginning of a step with an undo, and of a child, requires to be free.
-//! 4. **A job that does not succeed ends when its steps with an undo have.** Until then it has a *verdict*, and runs only up to them.
-//! 5. **What appends to another actor and may be sent again has a key of its own**, so that it is stored once.
+//! 1. **Whatever replaces the state of a job names its version.** All but the commits of a running job also renew it.
+//! 2. **Only a run ends a job that was ever claimed.** Others add a [verdict](verdicts), which the beginning of a step with an undo,
+//!    and of a child, requires to be absent. Such a job ends when those steps have, and runs only up to them.
+//! 3. **The ending commit holds all that the job owes**: its last undos, and what its parent, its children and its limits are told.
+//! 4. **A job with a handle, a parent, a timeout or steps is remembered.** Any other is forgotten by its ending.
+//! 5. **What appends to another actor and may be sent again requires that its entry is absent**, so that it is stored once.
 
 mod ending;
-mod event;
-mod id;
+mod old_queues;
+mod place_event;
+mod portable;
+mod progress;
 mod record;
+mod stored;
+pub(crate) mod verdicts;
 
-pub(crate) use self::ending::{JobEnd, children_cancelled, is_remembered, places_freed, released};
-pub(crate) use self::event::{
-    EventKind, JobEvent, PlaceEvent, PlaceEventKind, cancel_key, cancellation, marked,
-};
-pub use self::id::JobId;
+pub(crate) use self::ending::{JobEnd, is_remembered, places_freed};
+pub(crate) use self::old_queues::{Move, OldQueues};
+pub(crate) use self::place_event::{PlaceEvent, PlaceEventKind};
+pub(crate) use self::portable::PortableJob;
+pub(crate) use self::progress::JobProgress;
 pub(crate) use self::record::JobRecord;
-pub use self::record::JobStatus;
+pub(crate) use self::stored::StoredJob;
+pub use crate::storage::jobs::{JobId, JobStatus};

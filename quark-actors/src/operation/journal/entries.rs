@@ -12,6 +12,7 @@ use quark_core::{Error, Result, Text};
 use crate::letter::{OutgoingMessage, StoredError};
 use crate::operation::history::History;
 use crate::step_failed::StepFailed;
+use crate::storage::jobs::{EntryKey, JobId, StoredEntry};
 use crate::storage::{from_millis, to_millis};
 
 const MAX_NAME: usize = 1_024;
@@ -42,7 +43,7 @@ impl StepPath {
         &self.0
     }
 
-    fn outer_paths(&self) -> impl Iterator<Item = Self> {
+    pub(super) fn outer_paths(&self) -> impl Iterator<Item = Self> {
         self.0.match_indices('\n').map(|(end, _)| Self(self.0[..end].into()))
     }
 
@@ -68,7 +69,7 @@ impl fmt::Display for StepPath {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum EntryKind {
-    /// The first row, which is no entry. Its value is the job's message.
+    /// No entry: one of a later release, or the first row of a journal in 0.2.0, whose value is the job's message.
     Head = 0,
     /// A wait has begun, and ends at `time`, if at all. With a `count` of 1 it is yet to begin again. Its outcome has the same number.
     Wait = 1,
@@ -80,7 +81,8 @@ pub(crate) enum EntryKind {
     Outcome = 4,
     /// A step with an undo is about to run, or the child `other` was started.
     Begun = 5,
-    /// The outcome of that child, in the encoding `other`.
+    /// The outcome of that child, in the encoding `other`, with twice its retries as the number. With an odd number, the child was
+    /// retried, and its outcome is yet to come.
     Delivered = 6,
     /// The step has asked the limit `other` for the place with this number.
     Asked = 7,
@@ -92,6 +94,57 @@ pub(crate) enum EntryKind {
     Undone = 11,
     /// Its `count` is a [`Mark`]. For the job: it has failed, and its next attempt may take another way.
     Mark = 12,
+    /// The job's code has got the failure of this step, and has begun another step after that. With an odd number, it has
+    /// named that failure as the cause of its own.
+    Handled = 13,
+    /// For the job, beside its verdict: its number is a [`Dismissal`].
+    Dismissed = 14,
+}
+
+/// The names under which stores keep the kinds, by their numbers.
+const KINDS: [&str; 15] = [
+    "",
+    "wait",
+    "call",
+    "attempt",
+    "outcome",
+    "begun",
+    EntryKey::CHILD,
+    "asked",
+    "granted",
+    "freed",
+    "verdict",
+    "undone",
+    "mark",
+    "handled",
+    "dismissed",
+];
+
+impl EntryKind {
+    pub(crate) fn key(self, path: &StepPath) -> EntryKey {
+        EntryKey { kind: KINDS[self as usize].into(), name: path.0.clone() }
+    }
+
+    /// Returns true for the entries that others add.
+    pub(crate) fn is_news(self) -> bool {
+        matches!(self, Self::Delivered | Self::Granted | Self::Verdict | Self::Dismissed)
+    }
+
+    /// Returns true if `other` is stored as the value, where people can read it.
+    fn shows_other(self) -> bool {
+        matches!(self, Self::Begun | Self::Asked | Self::Granted)
+    }
+}
+
+/// How an actor, or an operator, gets rid of a job. Its turns are stored no more, unless it has undos. The highest counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Dismissal {
+    /// By `cancel_jobs()`. A job that would not be remembered leaves no record for that.
+    Cancelled = 1,
+    /// By the deletion of its actor, or by an operator. Its actor is not told of its end.
+    Dropped = 2,
+    /// By a deletion that forgets. Nothing remains of it, or of its children.
+    Erased = 3,
 }
 
 /// What has become of a step, apart from its outcome.
@@ -119,7 +172,7 @@ impl Mark {
     }
 }
 
-/// The [body](crate::storage::queues::StoredMessage::body) of a row. Its fields begin at 16, so that it is nobody's message.
+/// An entry as runs, clients and exports have it. A store has [columns](Self::stored) for some of its fields.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Entry {
     #[prost(string, tag = "16")]
@@ -170,8 +223,21 @@ impl Entry {
         Self { count, ..Self::with_outcome(&StepPath::default(), EntryKind::Verdict, Err(error)) }
     }
 
-    pub(crate) fn of_child(path: &StepPath, outcome: Result<Bytes>, encoding: &str) -> Self {
-        Self { other: encoding.to_owned(), ..Self::with_outcome(path, EntryKind::Delivered, outcome) }
+    pub(crate) fn of_dismissal(how: Dismissal) -> Self {
+        Self::new(&StepPath::default(), EntryKind::Dismissed, None).with_number(how as u32)
+    }
+
+    /// Returns what takes the place of a child's outcome when the child is retried after so many retries.
+    pub(crate) fn of_retried_child(path: &StepPath, retries: u32) -> Self {
+        Self::new(path, EntryKind::Delivered, None).with_number(2 * retries + 1)
+    }
+
+    pub(crate) fn of_child(path: &StepPath, outcome: Result<Bytes>, encoding: &str, retries: u32) -> Self {
+        Self {
+            number: 2 * retries,
+            other: encoding.to_owned(),
+            ..Self::with_outcome(path, EntryKind::Delivered, outcome)
+        }
     }
 
     pub(crate) fn of_attempt(path: &StepPath, history: History, next: SystemTime) -> Self {
@@ -189,6 +255,53 @@ impl Entry {
 
     pub(crate) fn of_sent_undos(commits: u32, count: u32) -> Self {
         Self { number: commits, count, ..Self::new(&StepPath::default(), EntryKind::Undone, None) }
+    }
+
+    /// # Errors
+    /// `HANDLER_FAILED` if it is damaged.
+    pub(crate) fn of_stored(stored: StoredEntry) -> Result<Self> {
+        let rest = Self::decode(stored.note).map_err(|_| Error::from("the journal of the job is damaged"))?;
+        let kind = KINDS.iter().position(|kind| *kind == stored.key.kind).unwrap_or_default() as i32;
+        let (path, time, number) = (stored.key.name.into(), stored.due.map(to_millis), stored.number);
+        let mut entry = Self { path, kind, time, number, value: stored.value, ..rest };
+        if entry.kind().shows_other() {
+            entry.other = String::from_utf8_lossy(&std::mem::take(&mut entry.value)).into_owned();
+        }
+        Ok(entry)
+    }
+
+    /// Returns it as a store has it. Its time is set when its commit is sent.
+    pub(crate) fn stored(&self) -> StoredEntry {
+        let mut rest = Self { path: String::new(), kind: 0, time: None, number: 0, ..self.clone() };
+        let value = match self.kind().shows_other() {
+            true => std::mem::take(&mut rest.other).into(),
+            false => std::mem::take(&mut rest.value),
+        };
+        let error = self.outcome().err().map(|error| error.message().into());
+        StoredEntry {
+            key: self.key(),
+            number: self.number,
+            sent: SystemTime::UNIX_EPOCH,
+            due: self.due(),
+            value,
+            error: error.or_else(|| Some((&self.history.as_ref()?.problem).into())).unwrap_or_default(),
+            note: rest.encode_to_vec().into(),
+        }
+    }
+
+    pub(crate) fn key(&self) -> EntryKey {
+        self.kind().key(&self.path())
+    }
+
+    /// Returns the child that a step has started with this entry.
+    pub(crate) fn child(&self) -> Option<JobId> {
+        self.other.parse().ok().filter(|_| self.kind() == EntryKind::Begun)
+    }
+
+    /// Returns true for the outcome of a step that was given up.
+    pub(crate) fn is_failure(&self) -> bool {
+        self.kind() == EntryKind::Outcome
+            && self.outcome().is_err_and(|error| StepFailed::of(&error).is_some())
     }
 
     pub(crate) fn with_number(self, number: u32) -> Self {
@@ -260,17 +373,11 @@ pub(crate) struct Entries {
 }
 
 impl Entries {
-    /// Adds the body of a row, and returns its entry. The head, and the kinds of later versions, have none.
-    pub(crate) fn read(&mut self, body: Bytes) -> Result<Option<Entry>> {
-        let entry = Entry::decode(body).map_err(|_| Error::from("the journal of the job is damaged"))?;
-        Ok(Some(entry)
-            .filter(|entry| entry.kind() != EntryKind::Head)
-            .inspect(|entry| self.add(entry.clone())))
-    }
-
     pub(crate) fn add(&mut self, entry: Entry) {
         let path = entry.path();
-        if entry.kind() == EntryKind::Outcome && entry.number < self.number(&path, EntryKind::Wait) {
+        let is_outdated =
+            entry.kind() == EntryKind::Outcome && entry.number < self.number(&path, EntryKind::Wait);
+        if is_outdated || entry.kind() == EntryKind::Head {
             return;
         }
         if !entry.path.is_empty() && (entry.kind() == EntryKind::Outcome || !self.has(&path)) {
@@ -330,12 +437,17 @@ impl Entries {
         self.get(path, EntryKind::Outcome).is_some()
     }
 
+    /// Returns the outcome of a step's child, once that has come.
+    pub(crate) fn delivered(&self, path: &StepPath) -> Option<&Entry> {
+        self.get(path, EntryKind::Delivered).filter(|entry| entry.number % 2 == 0)
+    }
+
     /// Returns the error with which a step has ended, and how many were stored before it.
     pub(crate) fn error_of(&self, path: &StepPath) -> Option<(usize, Error)> {
         Some((*self.errors.get(path)?, self.get(path, EntryKind::Outcome)?.outcome().err()?))
     }
 
-    fn of_kind(&self, kind: EntryKind) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn of_kind(&self, kind: EntryKind) -> impl Iterator<Item = &Entry> {
         self.steps.values().flatten().filter(move |entry| entry.kind() == kind)
     }
 
@@ -368,6 +480,17 @@ impl Entries {
         Entry { number, count: mark as u32, ..Entry::new(path, EntryKind::Mark, None) }
     }
 
+    /// Returns true if the job's code has gone on from the failure of a step.
+    pub(crate) fn is_handled(&self, path: &StepPath) -> bool {
+        self.get(path, EntryKind::Handled).is_some_and(|entry| entry.number % 2 == 0)
+    }
+
+    /// Returns the entry that reverses that answer.
+    pub(crate) fn with_other_handling(&self, path: &StepPath) -> Entry {
+        let number = self.get(path, EntryKind::Handled).map_or(0, |entry| entry.number + 1);
+        Entry::new(path, EntryKind::Handled, None).with_number(number)
+    }
+
     /// Returns the entry with the end of a wait; `None` if it has not begun, or is to begin again.
     pub(crate) fn wait(&self, path: &StepPath) -> Option<&Entry> {
         self.get(path, EntryKind::Wait).filter(|wait| wait.count == 0)
@@ -393,12 +516,16 @@ impl Entries {
 
     /// Returns the entries that let the waits within a step begin again that have timed out, with no other outcome after them.
     /// Otherwise each attempt would fail at once for the same timeout.
-    fn renewed_waits(&self, outer: &StepPath) -> Vec<Entry> {
+    pub(super) fn renewed_waits(&self, outer: &StepPath) -> Vec<Entry> {
         let has_timed_out = |path: &&StepPath| {
             let outcome = self.get(path, EntryKind::Outcome).map(Entry::outcome);
             self.wait(path).is_some() && outcome == Some(Ok(Bytes::new()))
         };
-        let ended = self.order.iter().rev().filter(|path| outer.contains(path) && self.has_ended(path));
+        let ended = self
+            .order
+            .iter()
+            .rev()
+            .filter(|path| *path != outer && outer.contains(path) && self.has_ended(path));
         let timed_out: BTreeSet<_> = ended.take_while(has_timed_out).collect();
         let renewed = |path| Entry {
             number: self.number(path, EntryKind::Wait) + 1,
@@ -413,6 +540,13 @@ impl Entries {
     pub(crate) fn verdict(&self) -> Option<Error> {
         let verdict = self.get(&StepPath::default(), EntryKind::Verdict)?;
         Some(verdict.outcome().err()?.with_explicit_refusal(verdict.count == 1))
+    }
+
+    pub(crate) fn dismissal(&self) -> Option<Dismissal> {
+        let number = self.number(&StepPath::default(), EntryKind::Dismissed);
+        [Dismissal::Erased, Dismissal::Dropped, Dismissal::Cancelled]
+            .into_iter()
+            .find(|how| *how as u32 <= number)
     }
 
     pub(crate) fn is_settled(&self) -> bool {
@@ -432,13 +566,15 @@ impl Entries {
     /// without an outcome is none, because nothing would be undone.
     pub(crate) fn doubts(&self, has_succeeded: bool) -> Vec<String> {
         let is_in_doubt = |begun: &&Entry| {
-            let of = |kind| self.get(&begun.path(), kind).map(Entry::outcome);
             // A child that has not succeeded has undone itself.
             begun.has_undo
-                && !matches!(of(EntryKind::Delivered), Some(Err(_)))
-                && of(EntryKind::Outcome).map_or(!has_succeeded, |outcome| {
-                    outcome.is_err_and(|error| StepFailed::of(&error).is_some())
-                })
+                && !matches!(self.delivered(&begun.path()).map(Entry::outcome), Some(Err(_)))
+                && self
+                    .get(&begun.path(), EntryKind::Outcome)
+                    .map(Entry::outcome)
+                    .map_or(!has_succeeded, |outcome| {
+                        outcome.is_err_and(|error| StepFailed::of(&error).is_some())
+                    })
         };
         self.of_kind(EntryKind::Begun).filter(is_in_doubt).map(|begun| begun.path().to_string()).collect()
     }
@@ -450,12 +586,11 @@ impl Entries {
         all
     }
 
-    /// Iterates over the beginnings of the children whose outcome has not come.
-    pub(crate) fn open_children(&self) -> impl Iterator<Item = &Entry> {
-        let is_open = |begun: &&Entry| {
-            !begun.other.is_empty() && self.get(&begun.path(), EntryKind::Delivered).is_none()
-        };
-        self.of_kind(EntryKind::Begun).filter(is_open)
+    /// Iterates over the children whose outcome has not come.
+    pub(crate) fn open_children(&self) -> impl Iterator<Item = JobId> {
+        self.of_kind(EntryKind::Begun)
+            .filter(|begun| self.delivered(&begun.path()).is_none())
+            .filter_map(Entry::child)
     }
 
     /// Iterates over the requests for places that were not given up, each with true if it was granted.
@@ -466,28 +601,5 @@ impl Entries {
     pub(crate) fn place_of(&self, path: &StepPath) -> Option<(&Entry, bool)> {
         let asked = self.get(path, EntryKind::Asked).filter(|_| self.asking.contains(path))?;
         Some((asked, self.number(path, EntryKind::Granted) == asked.number))
-    }
-
-    /// Forgets that the job has ended with this error. Returns the entries that are gone.
-    pub(crate) fn forget_failure(&mut self, error: &Error) -> Vec<Entry> {
-        let is_failed = |entry: &Entry| {
-            entry.kind() == EntryKind::Outcome
-                && StepFailed::of(error).is_some()
-                && entry.outcome().is_err_and(|own| own.data() == error.data())
-        };
-        let mut gone = std::mem::take(&mut self.of_job);
-        for entries in self.steps.values_mut() {
-            let of = |kind| entries.iter().find(|entry| entry.kind() == kind);
-            // A child that was cancelled for that failure has a failed step, or none yet.
-            let is_of_ending = of(EntryKind::Delivered).is_some_and(|entry| entry.outcome().is_err())
-                && of(EntryKind::Outcome).is_none_or(|entry| {
-                    entry.outcome().is_err_and(|own| own.message().contains("JobCancelled"))
-                });
-            if entries.iter().any(is_failed) || is_of_ending {
-                let kinds = [EntryKind::Outcome, EntryKind::Attempt, EntryKind::Delivered];
-                gone.extend(entries.extract_if(.., |entry| kinds.contains(&entry.kind())));
-            }
-        }
-        gone
     }
 }

@@ -1,6 +1,7 @@
 //! The journal of one run: what its steps, its turns and its dispatcher share, and what they wait for.
 
 use std::collections::{HashMap, hash_map};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use quark_core::{Error, Result};
 use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
 
-use super::entries::{Entries, Entry, Mark, StepPath};
+use super::entries::{Entries, Entry, EntryKind, Mark, StepPath};
 use super::open_steps::{Activity, Level, OpenSteps, Rest, Wait};
 use super::pace::{Slow, Stopwatches};
 use super::places::Places;
@@ -25,7 +26,7 @@ pub(crate) struct Journal {
     inner: Mutex<Inner>,
     places: Places,
     calls: OnceLock<CallCounter>,
-    /// Set once this run has created the journal.
+    /// Set once this run has begun its first step.
     opened: OnceCell<()>,
     /// While the run only waits: a number that is new each time it begins to.
     rest: watch::Sender<Option<u64>>,
@@ -36,9 +37,22 @@ pub(crate) struct Journal {
     /// Apart from `changed`, so that no step wakes the task that waits for it.
     got_verdict: Notify,
     step_cancelled: Notify,
-    /// Has the run look whether its job is still stored, and has events.
+    /// Has the run look whether its job is still its own, and has news.
     doubt: Notify,
     taking_place: tokio::sync::Mutex<()>,
+    /// The number of reads of news that have begun.
+    reads: AtomicU64,
+    /// Locked during such a read. It has the number of the last one that has succeeded.
+    reading: tokio::sync::Mutex<u64>,
+}
+
+/// How far a run has read what others have told its job.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct News {
+    /// See [`JobRow::news`](crate::storage::jobs::JobRow::news).
+    pub(crate) count: u64,
+    /// That of the last entry; `None` until the run knows the entries of earlier ones.
+    pub(crate) position: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,15 +74,17 @@ struct Inner {
     stopwatches: Stopwatches,
     /// The steps whose error has had to wait for steps with an undo.
     held_errors: Vec<u64>,
-    /// For each step, the number of its entries that are on their way to the store.
-    undecided: HashMap<StepPath, u32>,
+    /// For each step, its entries that are on their way to the store.
+    undecided: HashMap<StepPath, Vec<Entry>>,
+    /// See [`Journal::name_cause`].
+    causes: Vec<String>,
+    news: News,
     /// The store may have entries that are not here.
     is_unsure: bool,
     verdict: Option<Error>,
     began_with_verdict: bool,
-    may_be_dropped: bool,
-    /// A test clock also stands still until the run has taken its events.
-    events: Option<WorkGuard>,
+    /// A test clock also stands still until the run has looked for news.
+    look: Option<WorkGuard>,
     is_used: bool,
     leaves_at_first_step: bool,
     counted_calls: (u32, u32),
@@ -124,44 +140,30 @@ impl Inner {
     }
 
     fn offer(&mut self, entry: &Entry) {
-        *self.undecided.entry(entry.path()).or_default() += 1;
+        self.undecided.entry(entry.path()).or_default().push(entry.clone());
     }
 }
 
 impl Journal {
-    /// Waits for a place. `is_used` if the store has a journal already.
+    /// Waits for a place. `is_used` if the job is known to have steps.
     pub(crate) async fn new(places: Places, is_used: bool) -> Arc<Self> {
         let (place, work) = (places.take().await, Some(places.alarm().work()));
-        let (
-            calls,
-            opened,
-            rest,
-            state_changed,
-            decided,
-            changed,
-            got_verdict,
-            step_cancelled,
-            doubt,
-            taking_place,
-        ) = Default::default();
-        let (inner, stage) = (
-            Mutex::new(Inner { is_used, is_unsure: is_used, place, work, ..Inner::default() }),
-            watch::Sender::new(Stage::Running),
-        );
         Arc::new(Self {
-            inner,
+            inner: Mutex::new(Inner { is_used, is_unsure: is_used, place, work, ..Inner::default() }),
             places,
-            calls,
-            opened,
-            rest,
-            stage,
-            state_changed,
-            decided,
-            changed,
-            got_verdict,
-            step_cancelled,
-            doubt,
-            taking_place,
+            calls: OnceLock::new(),
+            opened: OnceCell::new(),
+            rest: watch::Sender::default(),
+            stage: watch::Sender::new(Stage::Running),
+            state_changed: Notify::new(),
+            decided: Notify::new(),
+            changed: Notify::new(),
+            got_verdict: Notify::new(),
+            step_cancelled: Notify::new(),
+            doubt: Notify::new(),
+            taking_place: tokio::sync::Mutex::default(),
+            reads: AtomicU64::new(0),
+            reading: tokio::sync::Mutex::default(),
         })
     }
 
@@ -213,9 +215,14 @@ impl Journal {
     // ---- Entries -------------------------------------------------------------------------------------------------
 
     /// Takes the entries of earlier runs.
-    pub(crate) fn load(&self, entries: Entries) {
+    pub(crate) fn load(&self, mut entries: Entries, news: News) {
         self.change(|inner| {
             inner.began_with_verdict = entries.verdict().is_some();
+            // What it was told meanwhile.
+            let told = [EntryKind::Verdict, EntryKind::Dismissed]
+                .map(|kind| inner.entries.get(&StepPath::default(), kind));
+            told.into_iter().flatten().for_each(|entry| entries.add(entry.clone()));
+            (inner.news, inner.is_used) = (news, inner.is_used || entries.len() > 0);
             inner.verdict = entries.verdict().or(inner.verdict.take());
             inner.way.expect(&entries);
             inner.open.paths().for_each(|(path, _)| inner.way.reach(path, false));
@@ -223,7 +230,12 @@ impl Journal {
         });
     }
 
-    /// Has the first caller create the journal, and the others wait for that.
+    /// Stands for that if there are none.
+    pub(crate) fn load_nothing(&self) {
+        self.lock().news.position = Some(0);
+    }
+
+    /// Has the first caller do what precedes the first step, and the others wait for that.
     pub(crate) async fn open(&self, create: impl Future<Output = Result<()>>) -> Result<()> {
         self.opened.get_or_try_init(|| create).await.copied()
     }
@@ -261,14 +273,20 @@ impl Journal {
         })
     }
 
+    /// Returns the entries that are on their way.
+    pub(crate) fn undecided(&self) -> Vec<Entry> {
+        self.lock().undecided.values().flatten().cloned().collect()
+    }
+
     /// `is_stored` is `None` if only the next run can find that out.
     pub(crate) fn decide(&self, entry: Entry, is_stored: Option<bool>) {
         self.change(|inner| {
             let path = entry.path();
-            if let hash_map::Entry::Occupied(mut count) = inner.undecided.entry(path.clone()) {
-                *count.get_mut() -= 1;
-                if *count.get() == 0 {
-                    count.remove();
+            if let hash_map::Entry::Occupied(mut offered) = inner.undecided.entry(path.clone()) {
+                let place = offered.get().iter().position(|other| other.kind() == entry.kind());
+                offered.get_mut().swap_remove(place.unwrap_or_default());
+                if offered.get().is_empty() {
+                    offered.remove();
                 }
             }
             inner.is_unsure |= is_stored.is_none();
@@ -311,14 +329,44 @@ impl Journal {
         signal.unwrap_or_default().notified().await;
     }
 
-    /// Records that a commit which drops the actor's jobs is being made, or has ended.
-    pub(crate) fn set_may_be_dropped(&self, may_be: bool) {
-        self.change(|inner| inner.may_be_dropped = may_be);
+    /// Waits until a step has begun, in this run or in an earlier one.
+    pub(crate) async fn first_step(&self) {
+        self.until(&self.changed, |inner| inner.is_used).await;
     }
 
-    /// Waits for the end of such a commit, which goes by what the job had begun before it.
-    pub(crate) async fn outwait_drop(&self) {
-        self.until(&self.changed, |inner| !inner.may_be_dropped).await;
+    // ---- News ----------------------------------------------------------------------------------------------------
+
+    pub(crate) fn news(&self) -> News {
+        self.lock().news
+    }
+
+    /// Has `read` look for news, unless another look has begun since this call. Returns what it returns; true without it.
+    pub(crate) async fn read_news(&self, read: impl Future<Output = Result<bool>>) -> Result<bool> {
+        let begun = self.reads.load(Ordering::Acquire);
+        let mut last = self.reading.lock().await;
+        if *last > begun {
+            return Ok(true);
+        }
+        let number = self.reads.fetch_add(1, Ordering::AcqRel) + 1;
+        let is_held = read.await?;
+        if is_held {
+            *last = number;
+        }
+        Ok(is_held)
+    }
+
+    /// Takes what others have told the job. With `read`, that is all up to there.
+    pub(crate) fn take_news(&self, entries: Vec<Entry>, read: Option<News>) {
+        self.change(|inner| {
+            let is_running = *self.stage.borrow() < Stage::Left;
+            for entry in entries.into_iter().filter(|entry| is_running || entry.path().depth() == 0) {
+                let path = entry.path();
+                inner.entries.add(entry);
+                inner.open.wake(&path).inspect(|signal| signal.notify_one());
+            }
+            inner.verdict = inner.verdict.take().or(inner.entries.verdict());
+            inner.news = read.filter(|_| is_running).unwrap_or(inner.news);
+        });
     }
 
     // ---- The verdict ---------------------------------------------------------------------------------------------
@@ -550,6 +598,33 @@ impl Journal {
         }
     }
 
+    /// Records that the job's code gets the failure of a step.
+    pub(crate) fn give_failure(&self, path: &StepPath) {
+        let mut inner = self.lock();
+        if !inner.entries.is_handled(path) {
+            inner.way.give_failure(path.clone());
+        }
+    }
+
+    /// Returns the steps whose failures the job's code has gone on from by beginning this one.
+    pub(crate) fn take_handled(&self, step: &StepPath) -> Vec<StepPath> {
+        self.lock().way.take_handled(step)
+    }
+
+    /// Records that the job's code ends with an error whose cause is the failure of the step with this name.
+    pub(crate) fn name_cause(&self, step: String) {
+        self.lock().causes.push(step);
+    }
+
+    /// Returns the entries that say so, for the failures that count as handled.
+    pub(crate) fn causes(&self) -> Vec<Entry> {
+        let Inner { entries, causes, .. } = &*self.lock();
+        let handled =
+            entries.of_kind(EntryKind::Handled).map(Entry::path).filter(|path| entries.is_handled(path));
+        let named = handled.filter(|path| causes.contains(&path.to_string()));
+        named.map(|path| entries.with_other_handling(&path)).collect()
+    }
+
     /// Expects none of the stored steps any more, because a branch has been cut short.
     pub(crate) fn excuse_all(&self) {
         self.lock().way.excuse(&StepPath::default());
@@ -683,9 +758,10 @@ impl Journal {
         self.places.alarm().work()
     }
 
-    pub(crate) fn doubt(&self, has_events: bool) {
-        if has_events && *self.stage.borrow() < Stage::Closed {
-            self.lock().events = Some(self.work());
+    /// Has the run look at its row. A test clock waits for that if it `may_have_news`.
+    pub(crate) fn doubt(&self, may_have_news: bool) {
+        if may_have_news && *self.stage.borrow() < Stage::Closed {
+            self.lock().look = Some(self.work());
         }
         self.doubt.notify_one();
     }
@@ -693,12 +769,12 @@ impl Journal {
     /// Waits for a [doubt](Self::doubt). Returns the guard for the look that follows.
     pub(crate) async fn doubted(&self) -> Option<WorkGuard> {
         self.doubt.notified().await;
-        self.lock().events.take()
+        self.lock().look.take()
     }
 
     pub(crate) fn close(&self) {
         self.change(|inner| {
-            inner.events = None;
+            inner.look = None;
             self.reach(Stage::Closed);
         });
     }
@@ -710,7 +786,7 @@ impl Journal {
     /// Gives back what the run has held. Its host may keep the journal for longer.
     pub(crate) fn release(&self) {
         let mut inner = self.lock();
-        (inner.is_over, inner.place, inner.events) = (true, None, None);
+        (inner.is_over, inner.place, inner.look) = (true, None, None);
         self.let_clock_go(&mut inner);
         (inner.entries, inner.way) = Default::default();
         self.reach(Stage::Closed);

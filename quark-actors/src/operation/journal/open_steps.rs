@@ -51,6 +51,8 @@ pub(crate) struct Rest {
     pub(crate) until: Option<SystemTime>,
     /// The states that its conditions have seen, each once.
     pub(crate) seen: Vec<Option<StoredState>>,
+    /// The first of the steps that wait.
+    pub(crate) step: Option<StepPath>,
     pub(crate) holds_thread: bool,
 }
 
@@ -287,6 +289,7 @@ impl OpenSteps {
             let rest: &mut Rest = found.get_or_insert_default();
             rest.until = rest.until.into_iter().chain(wait.until).min();
             rest.seen.extend(wait.seen.clone().filter(|seen| !rest.seen.contains(seen)));
+            rest.step.get_or_insert_with(|| step.path.clone());
             rest.holds_thread |= wait.holds_thread;
         }
         found

@@ -1,96 +1,68 @@
-//! The rows of one job's journal. Their ids and times are stored, so they are frozen. No I/O or clocks.
+//! The changes of one job's journal, and the ids that follow from its steps. Those are stored, so they are frozen. No I/O or clocks.
 
-use std::sync::LazyLock;
-use std::time::SystemTime;
-
-use bytes::Bytes;
-use prost::Message as _;
 use quark_core::Text;
 
 use super::entries::{Entry, EntryKind, StepPath};
 use crate::limit::Numbers;
 use crate::operation::digest;
-use crate::operation::job::{JobId, PlaceEvent, PlaceEventKind};
-use crate::storage::commit::RowChange;
-use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
-use crate::storage::{ActorKey, from_millis};
-
-/// The due time of a job that has a journal, and of a journal that waits without an end: 1 January 9000.
-pub(crate) static NEVER: LazyLock<SystemTime> = LazyLock::new(|| from_millis(221_845_392_000_000));
-/// That of such a job while it is suspended, and watches the state.
-pub(crate) static WATCHING: LazyLock<SystemTime> = LazyLock::new(|| from_millis(221_845_392_001_000));
-/// That of a journal whose job has ended.
-pub(crate) static KEPT: LazyLock<SystemTime> = LazyLock::new(|| from_millis(221_845_392_002_000));
+use crate::operation::job::{PlaceEvent, PlaceEventKind};
+use crate::storage::commit::{Condition, RowChange};
+use crate::storage::jobs::{EntryKey, JobChange, JobCondition, JobId};
+use crate::storage::queues::MessageId;
 
 /// Returns what a suspended job remembers of the state that it has seen.
 pub(crate) fn state_digest(state: &[u8]) -> Vec<u8> {
     digest(state).to_be_bytes().into()
 }
 
-/// Makes the journal of a job due at this time, if there is one.
-pub(crate) fn due_at(job: MessageId, due: SystemTime) -> RowChange {
-    let progress = Progress { version: fastrand::u64(1..1 << 63), due, note: Bytes::new() };
-    RowChange::Update { queue: Queue::journal(job), id: id_of(job, &["head"]), progress }
-}
+#[derive(Clone, Copy)]
+pub(crate) struct JournalRows<'a>(&'a JobId);
 
-/// Returns the body of the job's message, from that of its head.
-pub(crate) fn job_in_head(head: Bytes) -> Bytes {
-    Entry::decode(head).ok().and_then(|entry| entry.outcome().ok()).unwrap_or_default()
-}
-
-fn id_of(job: MessageId, names: &[&str]) -> MessageId {
-    MessageId(digest(format!("{job}\n{}", names.join("\n")).as_bytes()))
-}
-
-#[derive(Clone)]
-pub(crate) struct JournalRows {
-    actor: ActorKey,
-    job: MessageId,
-    /// That of the job.
-    sender: Queue,
-}
-
-impl JournalRows {
-    pub(crate) fn new(actor: ActorKey, job: MessageId, sender: Queue) -> Self {
-        Self { actor, job, sender }
+impl<'a> JournalRows<'a> {
+    pub(crate) fn of(job: &'a JobId) -> Self {
+        Self(job)
     }
 
-    pub(crate) fn queue(&self) -> Queue {
-        Queue::journal(self.job)
+    /// Adds an entry of the job's own. Of those with a number, only the highest is kept.
+    pub(crate) fn added(self, entry: &Entry) -> RowChange {
+        self.added_after(entry, i64::MAX.unsigned_abs())
     }
 
-    /// Creates the journal with the body of the job's message, unless there is one.
-    pub(crate) fn opened(&self, job: Bytes) -> RowChange {
-        let head = Entry::with_outcome(&StepPath::default(), EntryKind::Head, Ok(job));
-        self.append(id_of(self.job, &["head"]), &head)
+    /// The same for a run that has read so much news, and wants to know whether there is more.
+    pub(crate) fn added_after(self, entry: &Entry, news_read: u64) -> RowChange {
+        RowChange::job(self.0, JobChange::Add { entry: entry.stored(), news_read })
     }
 
-    /// Adds an entry. Of those with a number, only the last is kept.
-    pub(crate) fn added(&self, entry: &Entry) -> Vec<RowChange> {
-        let earlier = (entry.number() > 1).then(|| self.removal(self.id_at(entry, entry.number() - 1)));
-        earlier.into_iter().chain([self.append(self.entry_id(entry), entry)]).collect()
+    /// Adds an entry from outside of the job, which wakes it.
+    pub(crate) fn news(self, entry: &Entry) -> RowChange {
+        RowChange::job(self.0, JobChange::Tell { entry: entry.stored(), retries: None })
     }
 
-    pub(crate) fn removed(&self, entry: &Entry) -> RowChange {
-        self.removal(self.entry_id(entry))
+    pub(crate) fn removed(self, key: EntryKey) -> RowChange {
+        RowChange::job(self.0, JobChange::Remove(key))
+    }
+
+    /// Returns the condition that the journal has no such entry with at least this number.
+    pub(crate) fn lacks(self, key: EntryKey, number: u32) -> Condition {
+        Condition::Job(JobCondition::NoEntry(self.0.message(), key, number))
     }
 
     /// Returns the operation id of a step. Other services remember it across an update.
-    pub(crate) fn step_id(&self, path: &StepPath) -> Text {
-        id_of(self.job, &["step", path.as_str()]).to_string().into()
+    pub(crate) fn step_id(self, path: &StepPath) -> Text {
+        self.id_of("step", path).to_string().into()
     }
 
     /// Returns the id of the child that a step starts.
-    pub(crate) fn child_id(&self, path: &StepPath) -> MessageId {
-        id_of(self.job, &["child", path.as_str()])
+    pub(crate) fn child_id(self, path: &StepPath) -> MessageId {
+        self.id_of("child", path)
     }
 
     /// Returns what a limit is told about the place of an entry.
-    pub(crate) fn told(&self, place: &Entry, kind: PlaceEventKind, numbers: Option<Numbers>) -> RowChange {
-        let ticket = id_of(self.job, &[&format!("place {}", place.number()), place.path().as_str()]);
+    pub(crate) fn told(self, place: &Entry, kind: PlaceEventKind, numbers: Option<Numbers>) -> RowChange {
+        let ticket = self.id_of(&format!("place {}", place.number()), &place.path());
         let mut event = PlaceEvent::new(ticket, kind, numbers);
         if kind == PlaceEventKind::Ask {
-            event.job = JobId::new(self.actor.clone(), self.job).to_string();
+            event.job = self.0.to_string();
             event.grant =
                 Some(Entry::of_place(&place.path(), EntryKind::Granted, place.number(), place.other()));
         }
@@ -99,7 +71,7 @@ impl JournalRows {
 
     /// Returns the entry that gives a place up, and what tells its limit.
     pub(crate) fn freed(
-        &self,
+        self,
         asked: &Entry,
         is_granted: bool,
         numbers: Option<Numbers>,
@@ -111,33 +83,7 @@ impl JournalRows {
         )
     }
 
-    pub(crate) fn entry_id(&self, entry: &Entry) -> MessageId {
-        self.id_at(entry, entry.number())
-    }
-
-    fn id_at(&self, entry: &Entry, number: u32) -> MessageId {
-        id_of(self.job, &[&format!("entry {} {number}", entry.kind() as i32), entry.path().as_str()])
-    }
-
-    fn append(&self, id: MessageId, entry: &Entry) -> RowChange {
-        let message =
-            StoredMessage { id, ..StoredMessage::new(self.sender.clone(), entry.encode_to_vec().into()) };
-        RowChange::Append { to: self.actor.clone(), queue: self.queue(), message }
-    }
-
-    fn removal(&self, id: MessageId) -> RowChange {
-        RowChange::Remove { queue: self.queue(), id }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_ids_of_steps_never_change() {
-        let rows = JournalRows::new(ActorKey::new("Order", "7"), MessageId(1), Queue::OUTSIDE);
-        let path = StepPath::default().with("pay").unwrap().with("charge").unwrap();
-        assert_eq!(rows.step_id(&path), "e0c78c8f2fe259a7d6c99bb301b1944b");
+    fn id_of(self, what: &str, path: &StepPath) -> MessageId {
+        MessageId(digest(format!("{}\n{what}\n{}", self.0.message(), path.as_str()).as_bytes()))
     }
 }

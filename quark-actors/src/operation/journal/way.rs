@@ -6,7 +6,7 @@
 //! 3. **A cancellation counts only if the code around the step goes on.** One that follows from a failure, or leads to one, must not
 //!    hold up the next attempt.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::entries::{Entries, Mark, StepPath};
@@ -23,6 +23,10 @@ pub(super) struct Way {
     passed: usize,
     /// The steps whose cancellation is yet to be stored, each with the place where it has begun.
     cancelled: Vec<(Level, StepPath, Mark)>,
+    /// The steps whose failures the job's code has got since it last began a new step.
+    failures: Vec<StepPath>,
+    /// For new steps, those that have preceded them. They are yet to be stored as handled.
+    handled: BTreeMap<StepPath, Vec<StepPath>>,
     /// The run comes to no further step.
     is_over: bool,
 }
@@ -36,6 +40,17 @@ impl Way {
         self.ahead.remove(path);
         self.passed += usize::from(is_stored);
         self.is_over = false;
+        if !is_stored && !self.failures.is_empty() {
+            self.handled.insert(path.clone(), std::mem::take(&mut self.failures));
+        }
+    }
+
+    pub(super) fn give_failure(&mut self, path: StepPath) {
+        self.failures.push(path);
+    }
+
+    pub(super) fn take_handled(&mut self, step: &StepPath) -> Vec<StepPath> {
+        self.handled.remove(step).unwrap_or_default()
     }
 
     /// Expects none of the steps within this one any more.

@@ -269,7 +269,7 @@ fn a_conflict_reports_the_unsaved_state_and_ends_all_writes() {
 }
 
 fn with_rows(state: &'static str) -> Change {
-    let clear = RowChange::Clear { queue: Queue::JOBS, sender: None };
+    let clear = RowChange::Clear { queue: Queue::ASIDE, sender: None };
     Change { rows: Rows::new(Vec::new(), vec![clear]), ..set(state) }
 }
 

@@ -1,6 +1,7 @@
 //! An in-memory store, for tests.
 
 mod items;
+mod jobs;
 mod queues;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -11,14 +12,20 @@ use std::time::SystemTime;
 use quark_core::{BoxFuture, Result, Text};
 
 use self::items::Items;
+use self::jobs::Jobs;
 use self::queues::Queues;
 use super::by_commits::ByCommits;
 use super::commit::{
-    Commit, CommitStore, Condition, Found, Outcome, RecordChange, RowChange, StateChange, TOMBSTONE_LIFETIME,
-    expired,
+    Commit, CommitStore, Condition, Findings, Found, Outcome, RecordChange, RowChange, StateChange,
+    TOMBSTONE_LIFETIME, expired,
 };
 use super::items::{ItemPage, ItemStore, Span};
-use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
+use super::jobs::{
+    JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, JobTables as _, StoredEntry, WholeJob,
+};
+use super::queues::{
+    DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
+};
 use super::{
     ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, StoreOptions, Tag,
     forward, new_store_id,
@@ -48,6 +55,7 @@ struct Tables {
     /// The reminders that were not set aside, by partition and time.
     due: BTreeSet<(u16, SystemTime, ActorKey, Text)>,
     queues: Queues,
+    jobs: Jobs,
     items: HashMap<ActorKey, Items>,
 }
 
@@ -69,28 +77,30 @@ impl Tables {
         if let Some(change) = &commit.record {
             self.replace(actor, change, found, now);
         }
-        let mut is_behind = false;
+        let mut findings = Findings::default();
         for row in commit.rows.iter().cloned() {
             match row {
                 RowChange::Reminder(change) => self.change(actor, change),
                 RowChange::Append { to, queue, message } => {
-                    is_behind |= !self.queues.append(&to, &queue, message);
+                    findings.is_behind |= !self.queues.append(&to, &queue, message);
                 }
-                RowChange::UpdateIfBehind { .. } if !is_behind => {}
-                RowChange::Update { queue, id, progress }
-                | RowChange::UpdateIfBehind { queue, id, progress } => {
+                RowChange::Update { queue, id, progress } => {
                     self.queues.update(actor, &queue, id, progress);
                 }
                 RowChange::Remove { queue, id } => self.queues.remove(actor, &queue, id),
                 RowChange::Clear { queue, sender } => self.queues.clear(actor, &queue, sender.as_ref()),
                 RowChange::Key(key) => self.queues.set_key(actor, key),
+                RowChange::Job(id, change) => {
+                    let Ok(effect) = self.jobs.apply(&id, &change);
+                    findings.add(effect);
+                }
                 RowChange::Items(write) => {
                     let items = Items::written(self.items.remove(actor), write);
                     self.items.insert(actor.clone(), items);
                 }
             }
         }
-        commit.stored(is_behind)
+        commit.stored(findings)
     }
 
     fn holds(&self, actor: &ActorKey, condition: &Condition, time: SystemTime) -> bool {
@@ -106,6 +116,7 @@ impl Tables {
                 self.queues.key(actor, name).is_none_or(|key| key.until < *now)
             }
             Condition::Before(end) => time <= *end,
+            Condition::Job(condition) => self.jobs.holds(actor, condition) == Ok(true),
         }
     }
 
@@ -280,6 +291,10 @@ impl CommitStore for MemoryStore {
         Some(self)
     }
 
+    fn jobs(&self) -> Option<&dyn JobStore> {
+        Some(self)
+    }
+
     fn queues(&self) -> Option<&dyn QueueStore> {
         Some(self)
     }
@@ -288,6 +303,38 @@ impl CommitStore for MemoryStore {
 impl ItemStore for MemoryStore {
     fn read_items(&self, actor: ActorKey, span: Span) -> BoxFuture<'static, Result<ItemPage>> {
         self.run(move |tables| tables.items.get(&actor).map(|items| items.read(&span)).unwrap_or_default())
+    }
+}
+
+impl JobStore for MemoryStore {
+    fn load_job(
+        &self,
+        actor: ActorKey,
+        id: Option<MessageId>,
+    ) -> BoxFuture<'static, Result<Option<WholeJob>>> {
+        self.run(move |tables| tables.jobs.load(actor, id))
+    }
+
+    fn find_jobs(
+        &self,
+        query: JobQuery,
+        after: Option<JobCursor>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<JobRow>>> {
+        self.run(move |tables| tables.jobs.find(&query, after.as_ref(), most))
+    }
+
+    fn read_entries(
+        &self,
+        job: JobId,
+        after: u64,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(u64, StoredEntry)>>> {
+        self.run(move |tables| tables.jobs.entries(&job, after, most))
+    }
+
+    fn count_jobs(&self, _with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {
+        self.run(|tables| tables.jobs.count())
     }
 }
 

@@ -1,19 +1,20 @@
-//! Turns commits into the arguments of `quark.commit_9`, and its verdicts into outcomes. `schema.sql` declares the types
-//! whose fields are listed here. No I/O.
+//! Turns commits into the arguments of `quark.commit_10` or `quark.commit_with_jobs_10`, and the verdicts into outcomes.
+//! `schema.sql` declares the types whose fields are listed here. No I/O.
 
 use std::collections::{BTreeMap, HashSet};
 
 use quark_core::Result;
 use quark_core::postgres::{Parameter, PostgresError, Records, Row};
 
-use super::entries::Entries;
+use super::job_batch::{JobBatch, JobPart};
 use super::rows::{field, reminder_body};
-use crate::storage::commit::{Commit, Condition, Head, Outcome, RowChange, StateChange, expired};
+use crate::storage::commit::{Commit, Condition, Findings, Head, Outcome, RowChange, StateChange, expired};
 use crate::storage::items::{Generation, ItemWrite};
 use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, ReminderChange, Tag, to_millis};
 
-pub(super) const COMMIT: &str = "quark.commit_9($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)";
+const COMMIT_WITH_JOBS: &str = "quark.commit_with_jobs_10($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)";
+const COMMIT: &str = "quark.commit_10($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)";
 
 /// What of an actor a commit compares or changes.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -22,6 +23,7 @@ enum Part<'a> {
     Record,
     Key(&'a str),
     Queue(&'a Queue),
+    Jobs(JobPart<'a>),
 }
 
 /// Returns the number of leading commits that one call can decide. The function checks all of them before it changes anything, so
@@ -33,12 +35,14 @@ pub(super) fn decidable(commits: &[&Commit]) -> usize {
             Condition::ReminderDue { .. } => Some(Part::Record),
             Condition::KeyIsFree { name, .. } => Some(Part::Key(name)),
             Condition::Message { queue, .. } => Some(Part::Queue(queue)),
-            Condition::Before(_) => None,
+            Condition::Before(_) | Condition::Job(_) => None,
         });
+        let compared = compared.chain(JobPart::compared_by(commit).map(Part::Jobs));
         // Another actor's messages are concurrent with the receiver's commits.
         let changes = commit.rows.iter().filter_map(|row| match (row, queue_of(commit, row)) {
             (_, Some((to, queue))) => (*to == commit.actor).then_some(Part::Queue(queue)),
             (RowChange::Key(key), _) => Some(Part::Key(&key.name)),
+            (RowChange::Job(..), _) => None,
             _ => Some(Part::Record),
         });
         let changes = changes.chain(commit.record.as_ref().map(|_| Part::Record));
@@ -48,6 +52,7 @@ pub(super) fn decidable(commits: &[&Commit]) -> usize {
             return at;
         }
         changed.extend(changes.map(|part| (&commit.actor, part)));
+        changed.extend(JobPart::changed_by(commit).map(|(actor, part)| (actor, Part::Jobs(part))));
     }
     commits.len()
 }
@@ -56,7 +61,6 @@ fn queue_of<'a>(commit: &'a Commit, row: &'a RowChange) -> Option<(&'a ActorKey,
     match row {
         RowChange::Append { to, queue, .. } => Some((to, queue)),
         RowChange::Update { queue, .. }
-        | RowChange::UpdateIfBehind { queue, .. }
         | RowChange::Remove { queue, .. }
         | RowChange::Clear { queue, .. } => Some((&commit.actor, queue)),
         _ => None,
@@ -76,7 +80,7 @@ fn is_implied(commit: &Commit, condition: &Condition) -> bool {
         Condition::KeyIsFree { name, .. } => {
             commit.rows.iter().any(|row| matches!(row, RowChange::Key(key) if key.name == *name))
         }
-        Condition::ReminderDue { .. } | Condition::Message { .. } => false,
+        Condition::ReminderDue { .. } | Condition::Message { .. } | Condition::Job(_) => false,
     }
 }
 
@@ -122,9 +126,7 @@ pub(super) struct Batch<'a> {
     reminders: Records,
     items: Records,
     queues: Records,
-    /// The updates that apply if their queue is behind.
-    if_behind: Records,
-    entries: Entries,
+    jobs: JobBatch,
     /// The number of leading conditions that are not [implied](is_implied).
     to_look_up: i32,
     /// The number of leading keys that are [new](is_new).
@@ -140,9 +142,9 @@ pub(super) struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// The commits must be [`decidable`] together. `entries` are those of them that take the shorter way.
-    pub(super) fn new(commits: &'a [&'a Commit], entries: Entries) -> Self {
-        let mut batch = Self { commits, entries, ..Self::default() };
+    /// The commits must be [`decidable`] together. With `may_shorten`, those that only add an entry take the shorter way.
+    pub(super) fn new(commits: &'a [&'a Commit], may_shorten: bool) -> Self {
+        let mut batch = Self { commits, jobs: JobBatch::new(commits, may_shorten), ..Self::default() };
         // Sorted, because the server locks actors and queues in their order.
         let mut actors = BTreeMap::<&ActorKey, Locked<'_>>::new();
         let mut queues = BTreeMap::<_, QueueChanges<'_>>::new();
@@ -150,7 +152,7 @@ impl<'a> Batch<'a> {
         let mut keys = BTreeMap::new();
         let mut implied = Vec::new();
         for (at, commit) in commits.iter().enumerate() {
-            if batch.entries.has(at) {
+            if batch.jobs.is_shortened(at) {
                 continue;
             }
             let actor = &commit.actor;
@@ -173,6 +175,7 @@ impl<'a> Batch<'a> {
                         actors.entry(actor).or_default().generation = Some(&write.generation);
                         batch.add_items(actor, write);
                     }
+                    RowChange::Job(job, _) => drop(actors.entry(job.actor()).or_default()),
                     _ => {}
                 }
                 if let Some(queue) = queue_of(commit, row) {
@@ -182,6 +185,7 @@ impl<'a> Batch<'a> {
         }
         batch.to_look_up = batch.origin_of_condition.len() as i32;
         implied.into_iter().for_each(|(at, place)| batch.add_condition(at, place));
+        batch.origin_of_condition.extend(batch.jobs.origin_of_conditions());
         actors.into_iter().for_each(|(actor, locked)| batch.add_actor(actor, &locked));
         batch.new_keys = keys.keys().filter(|(is_old, ..)| !is_old).count() as i32;
         keys.into_iter().for_each(|((_, actor, _), key)| batch.add_key(actor, key));
@@ -189,8 +193,26 @@ impl<'a> Batch<'a> {
         batch
     }
 
-    /// Returns the values for [`COMMIT`]. Earlier formats take the same without the last five.
-    pub(super) fn values<'b>(&'b self, cluster: &'b &str, expires: &'b i64) -> [&'b dyn Parameter; 14] {
+    /// Returns the call of the function that decides, and its values.
+    pub(super) fn call<'b>(
+        &'b self,
+        cluster: &'b &str,
+        expires: &'b i64,
+    ) -> (&'static str, Vec<&'b dyn Parameter>) {
+        let (function, more): (_, [&dyn Parameter; 3]) = match self.jobs.is_empty() {
+            true => (COMMIT, [&self.to_look_up, &self.new_keys, &self.before]),
+            false => (COMMIT_WITH_JOBS, self.jobs.values()),
+        };
+        (function, [&self.common_values(cluster, expires)[..], &more].concat())
+    }
+
+    /// Returns the columns of `quark.turn` after the first.
+    pub(super) fn turn<'b>(&'b self, cluster: &'b &str, expires: &'b i64) -> Vec<&'b dyn Parameter> {
+        [&self.common_values(cluster, expires)[..], &self.jobs.values()[..2]].concat()
+    }
+
+    /// Returns the values with which all commit functions begin.
+    fn common_values<'b>(&'b self, cluster: &'b &str, expires: &'b i64) -> [&'b dyn Parameter; 9] {
         [
             cluster,
             expires,
@@ -201,11 +223,6 @@ impl<'a> Batch<'a> {
             &self.reminders,
             &self.items,
             &self.queues,
-            self.entries.records(),
-            &self.to_look_up,
-            &self.new_keys,
-            &self.before,
-            &self.if_behind,
         ]
     }
 
@@ -238,11 +255,11 @@ impl<'a> Batch<'a> {
 
     fn add_condition(&mut self, commit: usize, place: usize) {
         let (actor, condition) = (&self.commits[commit].actor, &self.commits[commit].conditions[place]);
-        self.origin_of_condition.push((commit, place));
         if let Condition::Before(end) = condition {
             self.before = self.before.into_iter().chain([to_millis(*end)]).min();
         }
         let (kind, name, at, message) = match condition {
+            Condition::Job(_) => return,
             Condition::Before(end) => ("before", "", Some(*end), None),
             Condition::ReminderDue { name, due } => ("reminder is due", name.as_str(), Some(*due), None),
             Condition::KeyIsFree { name, now } => ("key is free", name.as_str(), Some(*now), None),
@@ -251,6 +268,7 @@ impl<'a> Batch<'a> {
                 (kind, queue.name(), None, Some((id.0.to_be_bytes(), version.cast_signed())))
             }
         };
+        self.origin_of_condition.push((commit, place));
         self.conditions.push(&[
             &actor.actor_type.as_str(),
             &actor.actor_id.as_str(),
@@ -300,27 +318,17 @@ impl<'a> Batch<'a> {
     fn add_queue(&mut self, actor: &ActorKey, queue: &Queue, changes: QueueChanges<'_>) {
         self.senders_of_queue.push(changes.senders);
         let nth = self.senders_of_queue.len() as i32;
-        let add = |queues: &mut Records, rows: &[&RowChange]| {
-            let mut changes = Records::default();
-            rows.iter().for_each(|row| add_message_change(&mut changes, row));
-            queues.push(&[
-                &nth,
-                &actor.actor_type.as_str(),
-                &actor.actor_id.as_str(),
-                &i32::from(actor.partition()),
-                &queue.name().as_bytes(),
-                &queue.is_for_turns(),
-                &changes,
-            ]);
-        };
-        match changes.rows[..] {
-            [append, update @ RowChange::UpdateIfBehind { .. }] => {
-                add(&mut self.queues, &[append]);
-                add(&mut self.if_behind, &[update]);
-            }
-            // The server calls each queue with several changes behind.
-            _ => add(&mut self.queues, &changes.rows),
-        }
+        let mut messages = Records::default();
+        changes.rows.iter().for_each(|row| add_message_change(&mut messages, row));
+        self.queues.push(&[
+            &nth,
+            &actor.actor_type.as_str(),
+            &actor.actor_id.as_str(),
+            &i32::from(actor.partition()),
+            &queue.name().as_bytes(),
+            &queue.is_for_turns(),
+            &messages,
+        ]);
     }
 
     /// Returns the outcomes in the order of the batch. Without entries, one at least is there. A commit without one was left out, and
@@ -328,20 +336,25 @@ impl<'a> Batch<'a> {
     pub(super) fn outcomes(&self, answer: &[Row]) -> Result<Vec<Option<Outcome>>> {
         let unreadable = || PostgresError::unreadable("verdict");
         let mut outcomes = vec![None; self.commits.len()];
-        let mut is_behind: Vec<_> = (0..self.commits.len()).map(|at| self.entries.has(at)).collect();
+        let mut findings = vec![Findings::default(); self.commits.len()];
         let (mut is_stored, mut left) = (false, Vec::new());
         for verdict in field::<Vec<&str>>(answer.first().ok_or_else(unreadable)?, 0)? {
             let mut fields = verdict.splitn(3, ',');
             let (verdict, nth, found) = (fields.next(), fields.next(), fields.next());
             let nth = nth.and_then(|nth| nth.parse().ok()).unwrap_or(0_usize).wrapping_sub(1);
             let of_actor = || self.commit_of_actor.get(nth).copied().flatten().ok_or_else(unreadable);
+            let of_change = || self.jobs.commit_of_change(nth).ok_or_else(unreadable);
+            let of_entry = || self.jobs.commit_of_entry(nth).ok_or_else(unreadable);
             match verdict.unwrap_or_default() {
                 "stored" => is_stored = true,
                 "behind" => {
                     let senders = self.senders_of_queue.get(nth).ok_or_else(unreadable)?;
-                    senders.iter().for_each(|at| is_behind[*at] = true);
+                    senders.iter().for_each(|at| findings[*at].is_behind = true);
                 }
-                "left" => left.push(self.entries.commit_of(nth).ok_or_else(unreadable)?),
+                "job behind" => findings[of_change()?].is_behind = true,
+                "job news" => findings[of_change()?].has_news = true,
+                "entry news" => findings[of_entry()?].has_news = true,
+                "left" => left.push(of_entry()?),
                 "expired" => return Err(expired()),
                 "stored before" => outcomes[of_actor()?] = Some(Outcome::Stored),
                 "other tag" => {
@@ -360,7 +373,7 @@ impl<'a> Batch<'a> {
         }
         match (is_stored, outcomes.iter().any(Option::is_some)) {
             (true, false) => {
-                let outcome = |at| (!left.contains(&at)).then(|| self.commits[at].stored(is_behind[at]));
+                let outcome = |at| (!left.contains(&at)).then(|| self.commits[at].stored(findings[at]));
                 Ok((0..self.commits.len()).map(outcome).collect())
             }
             (false, true) => Ok(outcomes),
@@ -374,12 +387,10 @@ fn add_message_change(changes: &mut Records, row: &RowChange) {
         RowChange::Append { message, .. } => {
             ("append", Some(message.id), Some(&message.sender), Some(&message.progress), Some(message))
         }
-        RowChange::Update { id, progress, .. } | RowChange::UpdateIfBehind { id, progress, .. } => {
-            ("update", Some(*id), None, Some(progress), None)
-        }
+        RowChange::Update { id, progress, .. } => ("update", Some(*id), None, Some(progress), None),
         RowChange::Remove { id, .. } => ("remove", Some(*id), None, None, None),
         RowChange::Clear { sender, .. } => ("clear", None, sender.as_ref(), None, None),
-        RowChange::Key(_) | RowChange::Reminder(_) | RowChange::Items(_) => return,
+        RowChange::Key(_) | RowChange::Reminder(_) | RowChange::Items(_) | RowChange::Job(..) => return,
     };
     changes.push(&[
         &action,

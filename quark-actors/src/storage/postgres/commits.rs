@@ -8,8 +8,7 @@ use quark_core::postgres::Access;
 use quark_core::{Delivered, Error, ErrorKind, Result};
 use tokio::sync::{Semaphore, oneshot};
 
-use super::batch::{Batch, COMMIT, decidable};
-use super::entries::Entries;
+use super::batch::{Batch, decidable};
 use super::links::{Links, WRITERS};
 use crate::storage::batches::{MAX_BATCH, MAX_BATCH_BYTES};
 use crate::storage::commit::{Commit, Outcome};
@@ -87,14 +86,9 @@ impl Commits {
                 return results.into_iter().flatten().collect();
             }
             // The shorter way may decide nothing, so it is tried once.
-            let entries =
-                if std::mem::take(&mut is_first) { Entries::among(&sent) } else { Entries::default() };
-            let (batch, cluster) = (Batch::new(&sent, entries), self.cluster.as_str());
-            let error = match self
-                .links
-                .write(Access::DurableWrite, COMMIT, &batch.values(&cluster, &expires))
-                .await
-            {
+            let (batch, cluster) = (Batch::new(&sent, std::mem::take(&mut is_first)), self.cluster.as_str());
+            let (function, values) = batch.call(&cluster, &expires);
+            let error = match self.links.write(Access::DurableWrite, function, &values).await {
                 Ok(verdicts) => match batch.outcomes(&verdicts) {
                     Ok(outcomes) => {
                         open.iter().zip(outcomes).for_each(|(at, outcome)| results[*at] = outcome.map(Ok));

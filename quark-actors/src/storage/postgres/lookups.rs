@@ -133,6 +133,43 @@ impl Lookup for QueueLookup {
     }
 }
 
+/// Asks for the job with this id or, if that is empty, for the first.
+pub(super) struct JobLookup(pub(super) Vec<u8>);
+
+impl Lookup for JobLookup {
+    const SQL: &str = "SELECT found.*, nth::int4
+        FROM unnest($2, $3, $4) WITH ORDINALITY q (type, id, job, nth), quark.read_job_10($1, q.type, q.id, q.job) found";
+    const BYTES: usize = PAGE_BYTES / 16;
+
+    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
+        vec![column(batch, |(_, Self(id))| &id[..])]
+    }
+}
+
+pub(super) struct EntryLookup {
+    pub(super) job: [u8; 16],
+    pub(super) after: u64,
+    pub(super) most: usize,
+}
+
+impl Lookup for EntryLookup {
+    const SQL: &str = "SELECT page.*, nth::int4
+        FROM unnest($2, $3, $4, $5, $6, $7) WITH ORDINALITY q (type, id, job, after, most, room, nth),
+        quark.read_entries_10($1, type, id, job, after, most, room) page";
+    const BYTES: usize = PAGE_BYTES / 16;
+
+    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
+        // The pages share the room, and each has one entry at least.
+        let room = signed(MAX_LIST_BYTES / batch.len());
+        vec![
+            column(batch, |(_, lookup)| &lookup.job[..]),
+            column(batch, |(_, lookup)| signed(lookup.after)),
+            column(batch, |(_, lookup)| signed(lookup.most)),
+            column(batch, |_| room),
+        ]
+    }
+}
+
 fn column<'a, L, T: Send + 'a>(batch: &'a [L], value: impl Fn(&'a L) -> T) -> Column<'a>
 where
     Vec<T>: Parameter,

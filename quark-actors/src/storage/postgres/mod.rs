@@ -2,7 +2,8 @@
 
 mod batch;
 mod commits;
-mod entries;
+mod job_batch;
+mod jobs;
 mod links;
 mod lookups;
 mod rows;
@@ -18,12 +19,14 @@ use quark_core::{BoxFuture, Delivered, PostgresUrl, Result, Text};
 use self::commits::Commits;
 use self::links::{Links, WRITERS};
 use self::lookups::{
-    ActorLookup, DueLookup, ItemLookup, KeyLookup, Lookups, NamesLookup, QueueLookup, ReminderLookup,
+    ActorLookup, DueLookup, EntryLookup, ItemLookup, JobLookup, KeyLookup, Lookups, NamesLookup, QueueLookup,
+    ReminderLookup,
 };
 use self::upkeep::Upkeep;
 use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, TransactionStore, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
+use super::jobs::JobStore;
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
@@ -34,8 +37,8 @@ use super::{
 pub(super) static STORE_PART: PostgresPart = PostgresPart {
     name: "store",
     schema: include_str!("schema.sql"),
-    migrations: &[(9, include_str!("migrations/3_to_9.sql"))],
-    oldest: 9,
+    migrations: &[(9, include_str!("migrations/3_to_9.sql")), (10, include_str!("migrations/9_to_10.sql"))],
+    oldest: 10,
     oldest_server: 14,
 };
 
@@ -73,6 +76,8 @@ struct Inner {
     names: Arc<Lookups<NamesLookup>>,
     due: Arc<Lookups<DueLookup>>,
     queues: Arc<Lookups<QueueLookup>>,
+    jobs: Arc<Lookups<JobLookup>>,
+    entries: Arc<Lookups<EntryLookup>>,
     upkeep: Arc<Upkeep>,
     /// The id of the store, once a commit has joined a transaction.
     id: tokio::sync::OnceCell<String>,
@@ -92,6 +97,8 @@ impl PostgresStore {
             names: Lookups::new(links.clone(), cluster),
             due: Lookups::new(links.clone(), cluster),
             queues: Lookups::new(links.clone(), cluster),
+            jobs: Lookups::new(links.clone(), cluster),
+            entries: Lookups::new(links.clone(), cluster),
             upkeep: Arc::new(Upkeep::new(links.clone())),
             id: tokio::sync::OnceCell::new(),
             cluster: cluster.to_owned(),
@@ -155,6 +162,10 @@ impl CommitStore for PostgresStore {
 
     fn batches_at_once(&self) -> Option<usize> {
         Some(WRITERS)
+    }
+
+    fn jobs(&self) -> Option<&dyn JobStore> {
+        Some(self)
     }
 
     fn queues(&self) -> Option<&dyn QueueStore> {

@@ -8,14 +8,15 @@
 --   item       An entry of a log or a map, under that number.
 --   reminder   A call that is due at a time.
 --   answer     The remembered answer of a call with a key.
---   queue      The messages of one sender to the actor, its jobs, a job's journal, or what was set aside. It exists while it has
---              messages.
+--   queue      The messages of one sender to the actor, or those that were set aside. It exists while it has messages.
 --   message    A message, under the `number` of its queue, in the order of `place`.
+--   job        A job, from its start until it is forgotten.
+--   entry      What a step of a job has stored, or others have told the job, under the number of its `journal`.
 --   cleared, discarded   Messages and items that are gone, and that `sweep_4` has yet to delete.
 --   turn       A commit that waits for the end of an application's transaction.
 --
--- Silos write with `commit_9`. Applications use what has no number in its name: the views `states` and `jobs`, and the functions
--- `enqueue`, `start` and `state_index`.
+-- Silos write with `commit_10` and `commit_with_jobs_10`. Applications use what has no number in its name: the views `states`, `jobs` and
+-- `steps`, and the functions `enqueue`, `start` and `state_index`.
 --
 -- The number in a name is the format that has brought it. Silos of two releases share a database, so a function or a type that was
 -- released never changes; its successor gets a new name.
@@ -67,6 +68,44 @@ CREATE TABLE quark.message (
     PRIMARY KEY (queue, place), UNIQUE (id, queue)
 ) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
 
+-- What is empty is null. An actor's jobs at the `stage` 'ordered' run one after another, by `number`; the others are 'delayed' or
+-- 'ended'. `version` is the claim of the silo `holder`. `news` counts what others have told the job, and `verdict` is its value when
+-- the job was told to end. Without news that it has not read, the job is `due` when it `wakes`; one that has ended is forgotten then.
+CREATE TABLE quark.job (
+    journal int8 NOT NULL, number int8 NOT NULL, sent int8 NOT NULL, version int8 NOT NULL DEFAULT 0,
+    news int8 NOT NULL DEFAULT 0, news_read int8 NOT NULL DEFAULT 0, verdict int8, wakes int8, retry_at int8, began int8, ended int8,
+    attempts int8 NOT NULL DEFAULT 0, retries int8 NOT NULL DEFAULT 0,
+    due int8 GENERATED ALWAYS AS (CASE
+        WHEN stage = 'ended' THEN wakes
+        WHEN verdict IS NOT NULL AND NOT was_claimed THEN 0
+        WHEN stage = 'delayed' THEN wakes
+        WHEN NOT is_first THEN NULL
+        WHEN verdict > news_read THEN 0
+        WHEN news > news_read THEN coalesce(retry_at, 0)
+        ELSE wakes END) STORED,
+    part int4 NOT NULL, priority int4 NOT NULL,
+    is_first bool NOT NULL, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false, has_undos bool NOT NULL DEFAULT false,
+    is_problem bool NOT NULL DEFAULT false,
+    job bytea NOT NULL, cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
+    stage text COLLATE "C" NOT NULL, status text COLLATE "C" NOT NULL DEFAULT 'queued',
+    method text NOT NULL, encoding text NOT NULL, sender text NOT NULL, parent text, holder text, waits_for text, replaced_by text,
+    error text, watched bytea, note bytea, body bytea NOT NULL, arguments bytea NOT NULL, result bytea,
+    PRIMARY KEY (job, cluster, type, id)
+) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
+-- The first two conditions always hold. Only the statements that an index is for have them, so no other can take it.
+CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WHERE number > 0;
+CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WHERE status <> '';
+CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), number) WHERE is_problem;
+CREATE INDEX job_due ON quark.job (cluster, part, due, number) WHERE due IS NOT NULL;
+
+-- `key` is the `key_1` of `kind` and `name`.
+CREATE TABLE quark.entry (
+    journal int8 NOT NULL, position int8 NOT NULL, number int8 NOT NULL, sent int8 NOT NULL, due int8,
+    key bytea NOT NULL, kind text NOT NULL, name text NOT NULL, error text, note bytea, value bytea,
+    PRIMARY KEY (key, journal)
+);
+CREATE INDEX entry_order ON quark.entry (journal, position) WHERE position > 0;
+
 -- The entries of logs and maps.
 CREATE TABLE quark.item (items int8 NOT NULL, key bytea NOT NULL, value bytea NOT NULL, PRIMARY KEY (items, key));
 
@@ -74,7 +113,7 @@ CREATE TABLE quark.item (items int8 NOT NULL, key bytea NOT NULL, value bytea NO
 CREATE TABLE quark.cleared (queue int8 PRIMARY KEY, front int8 NOT NULL);
 CREATE TABLE quark.discarded (items int8 NOT NULL, low bytea NOT NULL, high bytea, front bytea NOT NULL, PRIMARY KEY (items, low));
 
--- Gives out the numbers of queues and items, places and ranks.
+-- Gives out the numbers of queues, items, jobs and entries, places and ranks.
 CREATE SEQUENCE quark.numbers;
 
 ---------------------------------------------------------------- The arguments of a commit
@@ -103,17 +142,40 @@ CREATE TYPE quark.message_change_4 AS (action text, id bytea, sender bytea, sent
 CREATE TYPE quark.queue_change_4 AS (
     nth int4, type text, id text, part int4, name bytea, is_for_turns bool, changes quark.message_change_4[]);
 
--- An entry for the journal of a job. `jobs` and `journal` are the names of two queues. The fields after them are those of the entry's
--- message.
-CREATE TYPE quark.entry_8 AS (
-    type text, id text, part int4, job_id bytea, job_version int8, jobs bytea, journal bytea,
-    message_id bytea, sender bytea, sent int8, version int8, due int8, note bytea, body bytea);
+-- `kind` is 'version' or 'news', which `job` must have as `number`; 'no entry' with `key` and at least that number; or 'no undos'.
+CREATE TYPE quark.job_condition_10 AS (type text, id text, kind text, job bytea, number int8, key bytea);
+
+CREATE TYPE quark.job_start_10 AS (
+    part int4, sender text, sent int8, method text, encoding text, parent text, priority int4, arguments bytea, body bytea,
+    delayed_until int8);
+
+-- Without a `result`, the job keeps its own.
+CREATE TYPE quark.job_state_10 AS (
+    version int8, stage text, status text, holder text, was_claimed bool, is_delayed bool, has_undos bool, is_problem bool, news_read int8,
+    wakes int8, retry_at int8, watched bytea, began int8, ended int8, attempts int8, retries int8, waits_for text, error text,
+    replaced_by text, note bytea, result bytea);
+
+CREATE TYPE quark.job_entry_10 AS (key bytea, kind text, name text, number int8, sent int8, due int8, error text, note bytea, value bytea);
+
+-- An `action` has the fields that are named here. An array has one element at most.
+--
+--   'start'                       starts
+--   'tell'                        entries; `number`, if any, is the job's retries as the sender has read them
+--   'retry'                       the job's retries as `number`, and its new `version`
+--   'update', 'update if first'   states
+--   'add'                         entries; `number` is the news that the run has read. For `add_entries_10`, the job's `version`
+--   'remove'                      the `key` of the entry
+--   'wake', 'forget'
+CREATE TYPE quark.job_change_10 AS (
+    type text, id text, job bytea, action text, number int8, version int8, key bytea,
+    starts quark.job_start_10[], states quark.job_state_10[], entries quark.job_entry_10[]);
 
 -- The commits of atomic methods. A row lasts only as long as its transaction. One without a `store` keeps the method from committing
--- by itself. The others have the arguments of `commit_5`, and the id of the store that they are meant for.
+-- by itself. The others have the arguments of a commit, and the id of the store that they are meant for.
 CREATE UNLOGGED TABLE quark.turn (
     store text, cluster text, expires int8, may_be_new bool, actors quark.actor_change_4[], conditions quark.condition_4[],
-    keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[], queues quark.queue_change_4[]
+    keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[], queues quark.queue_change_4[],
+    job_conditions quark.job_condition_10[], job_changes quark.job_change_10[]
 ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off);
 
 ---------------------------------------------------------------- Functions
@@ -268,6 +330,91 @@ AS $$ BEGIN
     ORDER BY p.n LIMIT most;
 END $$;
 
+-- Returns a job of an actor; without `its_id`, the first of its order.
+CREATE OR REPLACE FUNCTION quark.read_job_10(cl text, a_type text, a_id text, its_id bytea) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    IF its_id = '' THEN
+        RETURN QUERY SELECT * FROM quark.jobs_of_actor_10(cl, a_type, a_id, 'ordered', 0, 1);
+    ELSE
+        RETURN QUERY SELECT * FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id;
+    END IF;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.jobs_of_actor_10(cl text, a_type text, a_id text, its_stage text, after int8, most int8)
+RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT * FROM quark.job
+    WHERE cluster = cl AND type = a_type AND id = a_id AND stage = its_stage AND number > 0 AND number > after ORDER BY number LIMIT most;
+END $$;
+
+-- Returns the jobs after the one that is named: those of its type with ids below `end_id` or, without that, those of all types.
+CREATE OR REPLACE FUNCTION quark.jobs_of_actors_10(cl text, a_type text, a_id text, its_stage text, after int8, end_id text, most int8)
+RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    IF end_id IS NULL THEN
+        RETURN QUERY SELECT * FROM quark.job
+        WHERE cluster = cl AND (type, id, stage, number) > (a_type, a_id, its_stage, after) AND number > 0
+        ORDER BY type, id, stage, number LIMIT most;
+    ELSE
+        RETURN QUERY SELECT * FROM quark.job
+        WHERE cluster = cl AND type = a_type AND (id, stage, number) > (a_id, its_stage, after) AND id < end_id AND number > 0
+        ORDER BY id, stage, number LIMIT most;
+    END IF;
+END $$;
+
+-- Returns the jobs of these partitions that are due by `until`, in the partition `a_part` only those after the one that is named.
+CREATE OR REPLACE FUNCTION quark.due_jobs_10(cl text, parts int4[], until int8, a_part int4, its_due int8, its_number int8, most int8)
+RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT j.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
+        SELECT * FROM quark.job WHERE cluster = cl AND part = p.part AND due <= until
+            AND (due, number) > (CASE WHEN p.part = a_part THEN its_due ELSE -1 END, its_number)
+        ORDER BY due, number LIMIT most) j
+    ORDER BY p.n LIMIT most;
+END $$;
+
+-- Returns the newest jobs of each type, or of one, before the one that is named. `class` is a status, or 'problem'.
+CREATE OR REPLACE FUNCTION quark.newest_jobs_10(cl text, class text, only_type text, since int8, its_number int8, most int8)
+RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$
+DECLARE a_type text := '';
+BEGIN
+    LOOP
+        a_type := CASE WHEN only_type <> '' THEN nullif(only_type, a_type)
+            WHEN class = 'problem' THEN (SELECT type FROM quark.job WHERE is_problem AND cluster = cl AND type > a_type ORDER BY type LIMIT 1)
+            ELSE (SELECT type FROM quark.job WHERE status <> '' AND status = class AND cluster = cl AND type > a_type ORDER BY type LIMIT 1)
+            END;
+        EXIT WHEN a_type IS NULL;
+        IF class = 'problem' THEN
+            RETURN QUERY SELECT * FROM quark.job
+            WHERE is_problem AND cluster = cl AND type = a_type AND (coalesce(ended, sent), number) < (since, its_number)
+            ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT most;
+        ELSE
+            RETURN QUERY SELECT * FROM quark.job
+            WHERE status <> '' AND status = class AND cluster = cl AND type = a_type AND (coalesce(ended, sent), number) < (since, its_number)
+            ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT most;
+        END IF;
+    END LOOP;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.read_entries_10(cl text, a_type text, a_id text, its_id bytea, after int8, most int8, room int8)
+RETURNS SETOF quark.entry LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$
+DECLARE its_journal int8 := (SELECT journal FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id); e quark.entry;
+BEGIN
+    FOR e IN SELECT * FROM quark.entry WHERE journal = its_journal AND position > 0 AND position > after ORDER BY position LIMIT most LOOP
+        RETURN NEXT e;
+        room := room - coalesce(octet_length(e.value), 0) - coalesce(octet_length(e.note), 0);
+        EXIT WHEN room <= 0;
+    END LOOP;
+END $$;
+
 ---------------------------------------------------------------- The commit
 
 -- A commit expects a tag, may have conditions, and changes rows of its actor. It may also append to the queues of others. The functions
@@ -277,7 +424,7 @@ END $$;
 --   2. They compare the tags and check the conditions. If one fails, they change nothing, and the caller sends the others again.
 --   3. They write each kind of row with the function for that kind. The last of them locks the queues.
 --
--- `commit_4` does just that. `commit_9` takes shorter ways while all is as expected; otherwise it undoes them, and `commit_4` decides.
+-- `commit_in_full_10` does just that. `commit_10` takes shorter ways while all is as expected; otherwise it undoes them, and `commit_in_full_10` decides.
 --
 -- Callers sort the actors and the queues, and all formats lock them in that order, so there is no deadlock.
 --
@@ -297,7 +444,7 @@ END $$;
 --   'unmet'           Nothing is stored, because the `nth` condition does not hold.
 --
 -- `may_be_new` is false if each actor is expected to have a tag, and so a row. The settings also hold in the functions that it calls.
-CREATE OR REPLACE FUNCTION quark.commit_4(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
+CREATE OR REPLACE FUNCTION quark.commit_in_full_10(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
     conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
     queues quark.queue_change_4[])
 RETURNS TABLE (verdict text, nth int4, found_tag int8, found_silo text, has_state bool) LANGUAGE plpgsql
@@ -345,52 +492,37 @@ BEGIN
     RETURN NEXT;
 END $$;
 
--- The commit of silos. It takes the arguments of `commit_4`, and these:
+-- The commit of silos. It takes the arguments of `commit_in_full_10`, and these:
 --
---   entries      Commits that only add an entry to a journal.
 --   to_look_up   The conditions after so many are about the time, or require that one of the first `new_keys` is free.
 --   before       The earliest time of those conditions.
---   if_behind    Each updates one message, if the verdict about its `nth` queue is 'behind'.
---
--- There is one more verdict:
---
---   'left'       The `nth` of the `entries` is not stored. The caller sends it again among the other arguments, which tells why.
 --
 -- Verdicts are texts `verdict,nth,found_tag,has_state,found_silo` that end before their first null. A function that returns rows would
 -- take the server longer to plan and to call.
-CREATE OR REPLACE FUNCTION quark.commit_9(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
+CREATE OR REPLACE FUNCTION quark.commit_10(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
     conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
-    queues quark.queue_change_4[], entries quark.entry_8[], to_look_up int4, new_keys int4, before int8, if_behind quark.queue_change_4[])
+    queues quark.queue_change_4[], to_look_up int4, new_keys int4, before int8)
 RETURNS text[] LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 SET lock_timeout = '4s'
 AS $$
-DECLARE is_usual bool := quark.now_1() <= expires; verdicts text[] := '{stored}'; behind int4[] := '{}'; stored int4[] := '{}'; n int4;
+DECLARE is_usual bool := quark.now_1() <= expires; verdicts text[] := '{stored}'; n int4;
 BEGIN
     PERFORM quark.prepare_transaction_4();
     IF is_usual AND cardinality(actors) > 0 THEN
         is_usual := quark.write_actors_8(cl, may_be_new, actors, conditions[:to_look_up], before, keys[:new_keys]);
     END IF;
-    IF is_usual THEN
-        IF cardinality(keys) > new_keys THEN PERFORM quark.write_keys_4(cl, keys[new_keys + 1:]); END IF;
-        IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders_4(cl, reminders); END IF;
-        IF cardinality(items) > 0 THEN PERFORM quark.write_items_4(cl, items); END IF;
-        IF cardinality(queues) > 0 THEN behind := quark.write_queues_7(cl, queues); END IF;
-        -- After those, because no lock may be waited for after theirs.
-        IF cardinality(entries) > 0 THEN stored := quark.append_entries_8(cl, entries); END IF;
-        FOREACH n IN ARRAY behind LOOP
+    IF NOT is_usual THEN
+        RETURN ARRAY(SELECT concat_ws(',', verdict, nth, found_tag, CASE WHEN found_tag IS NOT NULL THEN has_state END, found_silo)
+            FROM quark.commit_in_full_10(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues));
+    END IF;
+    IF cardinality(keys) > new_keys THEN PERFORM quark.write_keys_4(cl, keys[new_keys + 1:]); END IF;
+    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders_4(cl, reminders); END IF;
+    IF cardinality(items) > 0 THEN PERFORM quark.write_items_4(cl, items); END IF;
+    IF cardinality(queues) > 0 THEN
+        FOREACH n IN ARRAY quark.write_queues_7(cl, queues) LOOP
             verdicts := array_append(verdicts, concat('behind,', n));
         END LOOP;
-    ELSE
-        SELECT array_agg(concat_ws(',', verdict, nth, found_tag, CASE WHEN found_tag IS NOT NULL THEN has_state END, found_silo)),
-            array_agg(nth) FILTER (WHERE verdict = 'behind')
-        INTO verdicts, behind FROM quark.commit_4(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues);
-    END IF;
-    IF cardinality(behind) > 0 AND cardinality(if_behind) > 0 THEN
-        PERFORM quark.update_messages_7(cl, ARRAY(SELECT q FROM unnest(if_behind) q WHERE q.nth = ANY (behind)));
-    END IF;
-    IF cardinality(stored) < cardinality(entries) THEN
-        verdicts := verdicts || ARRAY(SELECT concat('left,', nth) FROM generate_subscripts(entries, 1) nth WHERE nth <> ALL (stored));
     END IF;
     RETURN verdicts;
 END $$;
@@ -707,7 +839,7 @@ BEGIN
     END IF;
 END $$;
 
--- The shorter way of `commit_9`. Most commits of a job append to one queue or update one message, and those take one statement for the
+-- The shorter way of `commit_10`. Most commits of a job append to one queue or update one message, and those take one statement for the
 -- whole batch. Returns the places of the queues in which an appended message may not be the first.
 CREATE OR REPLACE FUNCTION quark.write_queues_7(cl text, queues quark.queue_change_4[]) RETURNS int4[] LANGUAGE plpgsql AS $$
 DECLARE
@@ -782,39 +914,209 @@ RETURNS quark.queue_change_4[] LANGUAGE plpgsql AS $$ BEGIN
     RETURN queues;
 END $$;
 
--- A step's commit appends an entry to a journal, if its job is still the first of its queue and has the same version. That makes no
--- condition of another commit false. So it needs no lock of its actor, which may have no row: it locks the rows that it depends on.
+---------------------------------------------------------------- The commit: jobs
+
+-- The commit with jobs. It takes the arguments of `commit_in_full_10`, whose `actors` also have each actor whose jobs change, and these:
 --
--- Returns the places of the entries that it has stored. It leaves out each for which anything is not as expected.
+--   job_conditions   They are counted after `conditions`.
+--   job_changes      They are applied in their order.
+--   entries          Commits that only add an entry to a job that has a version.
 --
--- It waits for no lock, so the order of its locks does not matter. A row that has changed since the statement began is checked again
--- when it is locked, and is not found by its new `ctid`.
-CREATE OR REPLACE FUNCTION quark.append_entries_8(cl text, entries quark.entry_8[]) RETURNS int4[] LANGUAGE plpgsql AS $$
-DECLARE stored int4[];
+-- It returns what `commit_10` does. With 'stored', there may be more verdicts:
+--
+--   'left'          The `nth` of the `entries` is not stored. The caller sends it again among the `job_changes`, which tells why.
+--   'job behind'    The `nth` of the `job_changes` is a start that has not made its job first.
+--   'job news'      It adds an entry to a job with news that the run has not read.
+--   'entry news'    The same for the `nth` of the `entries`.
+--
+-- Jobs are locked only under the lock of their actor, or without waiting. So their order cannot cause a deadlock.
+CREATE OR REPLACE FUNCTION quark.commit_with_jobs_10(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
+    conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
+    queues quark.queue_change_4[], job_conditions quark.job_condition_10[], job_changes quark.job_change_10[], entries quark.job_change_10[])
+RETURNS text[] LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+SET lock_timeout = '4s'
+AS $$
+DECLARE
+    a quark.actor_change_4; changed quark.actor_change_4[] := '{}'; has_blanks bool := false; mismatched int4[] := '{}';
+    unmet int4[] := '{}'; verdicts text[] := '{stored}'; n int4;
+BEGIN
+    PERFORM quark.prepare_transaction_4();
+    IF quark.now_1() > expires THEN
+        RETURN '{expired}';
+    END IF;
+
+    FOREACH a IN ARRAY actors LOOP
+        IF a.action <> 'lock' OR a.life IS NOT NULL THEN changed := changed || a; END IF;
+    END LOOP;
+    IF may_be_new THEN has_blanks := quark.add_blanks_4(cl, actors); END IF;
+    IF cardinality(changed) > 0 THEN mismatched := quark.lock_actors_4(cl, actors); END IF;
+    IF cardinality(conditions) > 0 THEN unmet := quark.check_conditions_4(cl, conditions); END IF;
+    IF cardinality(job_conditions) > 0 THEN unmet := unmet || quark.check_jobs_10(cl, job_conditions, cardinality(conditions)); END IF;
+
+    IF cardinality(mismatched) + cardinality(unmet) > 0 THEN
+        IF has_blanks THEN PERFORM quark.remove_blanks_4(cl, actors); END IF;
+        RETURN ARRAY(
+            SELECT concat_ws(',', CASE WHEN s.tag = c.tag THEN 'stored before' ELSE 'other tag' END, c.ordinality, s.tag,
+                CASE WHEN s.tag IS NOT NULL THEN s.data IS NOT NULL END, s.silo)
+            FROM unnest(actors) WITH ORDINALITY c
+                LEFT JOIN LATERAL (SELECT * FROM quark.actor WHERE cluster = cl AND type = c.type AND id = c.id OFFSET 0) s ON true
+            WHERE c.ordinality = ANY (mismatched)
+            UNION ALL SELECT concat('unmet,', unnest(unmet)));
+    END IF;
+
+    IF cardinality(changed) > 0 THEN PERFORM quark.write_actors_4(cl, changed); END IF;
+    IF has_blanks THEN PERFORM quark.remove_blanks_4(cl, actors); END IF;
+    IF cardinality(keys) > 0 THEN PERFORM quark.write_keys_4(cl, keys); END IF;
+    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders_4(cl, reminders); END IF;
+    IF cardinality(items) > 0 THEN PERFORM quark.write_items_4(cl, items); END IF;
+    IF cardinality(job_changes) > 0 THEN verdicts := verdicts || quark.write_jobs_10(cl, job_changes); END IF;
+    IF cardinality(queues) > 0 THEN
+        FOREACH n IN ARRAY quark.write_queues_7(cl, queues) LOOP
+            verdicts := array_append(verdicts, concat('behind,', n));
+        END LOOP;
+    END IF;
+    -- Last, because no lock may be waited for after theirs.
+    IF cardinality(entries) > 0 THEN verdicts := verdicts || quark.add_entries_10(cl, entries); END IF;
+    RETURN verdicts;
+END $$;
+
+-- Locks the jobs, and returns the places of the conditions that do not hold, counted from `before` on.
+CREATE OR REPLACE FUNCTION quark.check_jobs_10(cl text, conditions quark.job_condition_10[], before int4) RETURNS int4[] LANGUAGE plpgsql AS $$
+DECLARE c quark.job_condition_10; j record; holds bool; unmet int4[] := '{}';
+BEGIN
+    FOR n IN 1..cardinality(conditions) LOOP
+        c := conditions[n];
+        IF c.kind = 'no undos' THEN
+            holds := (SELECT number FROM quark.job
+                WHERE cluster = cl AND type = c.type AND id = c.id AND stage IN ('delayed', 'ordered') AND number > 0 AND has_undos
+                ORDER BY stage, number LIMIT 1) IS NULL;
+        ELSE
+            SELECT journal, version, news INTO j FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
+            IF c.kind = 'no entry' THEN
+                -- A statement of its own, which sees what was added while the lock was waited for.
+                holds := NOT EXISTS (SELECT FROM quark.entry WHERE key = quark.key_1(c.key) AND journal = j.journal AND number >= c.number);
+            ELSIF c.kind = 'is absent' THEN
+                holds := NOT FOUND;
+            ELSE
+                holds := c.number = CASE c.kind WHEN 'version' THEN j.version ELSE j.news END;
+            END IF;
+        END IF;
+        IF holds IS NOT TRUE THEN unmet := unmet || (before + n); END IF;
+    END LOOP;
+    RETURN unmet;
+END $$;
+
+-- Returns the id of the job with the lowest number in an actor's order.
+CREATE OR REPLACE FUNCTION quark.front_job_10(cl text, a_type text, a_id text) RETURNS bytea LANGUAGE plpgsql AS $$ BEGIN
+    RETURN (SELECT job FROM quark.job WHERE cluster = cl AND type = a_type AND id = a_id AND stage = 'ordered' AND number > 0
+        ORDER BY number LIMIT 1);
+END $$;
+
+-- Adds an entry to a job that is locked, unless it has the key with at least that number. Returns true if it has added it.
+CREATE OR REPLACE FUNCTION quark.add_entry_10(its_journal int8, e quark.job_entry_10) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+    -- Positions are given out under the lock, so they become visible in order.
+    INSERT INTO quark.entry AS old
+    VALUES (its_journal, nextval('quark.numbers'), e.number, e.sent, e.due, quark.key_1(e.key), e.kind, e.name, e.error, e.note, e.value)
+    ON CONFLICT (key, journal) DO UPDATE SET (position, number, sent, due, error, note, value) =
+        (excluded.position, e.number, e.sent, e.due, e.error, e.note, e.value)
+    WHERE old.number < e.number;
+    RETURN FOUND;
+END $$;
+
+-- Applies the changes of jobs whose actors are locked. Returns the verdicts about them.
+CREATE OR REPLACE FUNCTION quark.write_jobs_10(cl text, changes quark.job_change_10[]) RETURNS text[] LANGUAGE plpgsql AS $$
+DECLARE
+    c quark.job_change_10; b quark.job_start_10; s quark.job_state_10; e quark.job_entry_10; j record;
+    n int4 := 0; is_front bool; joins bool; next_job bytea; verdicts text[] := '{}';
+BEGIN
+    FOREACH c IN ARRAY changes LOOP
+        n := n + 1;
+        IF c.action = 'start' THEN
+            b := c.starts[1];
+            is_front := b.delayed_until IS NULL AND quark.front_job_10(cl, c.type, c.id) IS NULL;
+            INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, parent, priority, arguments,
+                body, is_first, is_delayed, stage, wakes)
+            VALUES (nextval('quark.numbers'), nextval('quark.numbers'), c.job, cl, c.type, c.id, b.part, b.sender, b.sent, b.method, b.encoding,
+                b.parent, b.priority, b.arguments, b.body, is_front, b.delayed_until IS NOT NULL,
+                CASE WHEN b.delayed_until IS NULL THEN 'ordered' ELSE 'delayed' END, coalesce(b.delayed_until, 0))
+            ON CONFLICT DO NOTHING;
+            IF NOT (FOUND AND is_front) THEN verdicts := array_append(verdicts, concat('job behind,', n)); END IF;
+            CONTINUE;
+        END IF;
+
+        SELECT journal, stage, is_first, news, retries INTO j FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
+        CONTINUE WHEN NOT FOUND OR c.action = 'update if first' AND NOT j.is_first;
+        s := c.states[1]; e := c.entries[1];
+        CASE c.action
+        WHEN 'update', 'update if first' THEN
+            joins := s.stage = 'ordered' AND j.stage <> 'ordered';
+            is_front := CASE WHEN joins THEN quark.front_job_10(cl, c.type, c.id) IS NULL ELSE j.is_first AND s.stage = 'ordered' END;
+            UPDATE quark.job SET is_first = is_front, number = CASE WHEN joins THEN nextval('quark.numbers') ELSE number END,
+                version = s.version, stage = s.stage, status = s.status, holder = s.holder, was_claimed = s.was_claimed,
+                is_delayed = s.is_delayed, has_undos = s.has_undos, is_problem = s.is_problem, news_read = s.news_read, wakes = s.wakes,
+                retry_at = s.retry_at, watched = s.watched, began = s.began, ended = s.ended, attempts = s.attempts, retries = s.retries,
+                waits_for = s.waits_for, error = s.error, replaced_by = s.replaced_by, note = s.note, result = coalesce(s.result, result)
+            WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
+        WHEN 'add' THEN
+            IF j.news > c.number THEN verdicts := array_append(verdicts, concat('job news,', n)); END IF;
+            IF quark.add_entry_10(j.journal, e) AND e.key = 'verdict ' THEN
+                UPDATE quark.job SET verdict = 0 WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
+            END IF;
+        WHEN 'tell' THEN
+            CONTINUE WHEN j.stage = 'ended' AND e.kind <> 'child' OR c.number <> j.retries;
+            CONTINUE WHEN NOT quark.add_entry_10(j.journal, e);
+            UPDATE quark.job SET news = news + 1, verdict = CASE WHEN e.key = 'verdict ' THEN news + 1 ELSE verdict END
+            WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
+        WHEN 'wake' THEN
+            UPDATE quark.job SET news = news + 1 WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
+        WHEN 'retry' THEN
+            CONTINUE WHEN j.stage <> 'ended' OR c.number <> j.retries;
+            DELETE FROM quark.entry WHERE key = 'verdict ' AND journal = j.journal;
+            is_front := quark.front_job_10(cl, c.type, c.id) IS NULL;
+            UPDATE quark.job SET is_first = is_front, number = nextval('quark.numbers'), version = c.version, stage = 'ordered',
+                status = 'queued', is_delayed = false, is_problem = false, verdict = NULL, wakes = 0, retry_at = NULL, ended = NULL,
+                retries = retries + 1
+            WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
+        WHEN 'remove' THEN
+            DELETE FROM quark.entry WHERE key = quark.key_1(c.key) AND journal = j.journal AND c.key <> 'verdict ';
+        WHEN 'forget' THEN
+            DELETE FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
+            -- The order picks the index. No entry changes while its job is locked.
+            DELETE FROM quark.entry WHERE ctid = ANY (ARRAY(
+                SELECT ctid FROM quark.entry WHERE journal = j.journal AND position > 0 ORDER BY position));
+        END CASE;
+
+        IF j.is_first AND (c.action = 'forget' OR s.stage <> 'ordered') THEN
+            next_job := quark.front_job_10(cl, c.type, c.id);
+            CONTINUE WHEN next_job IS NULL;
+            UPDATE quark.job SET is_first = true WHERE job = next_job AND cluster = cl AND type = c.type AND id = c.id;
+        END IF;
+    END LOOP;
+    RETURN verdicts;
+END $$;
+
+-- The commits of steps, in one statement. They need no lock of their actors, which may have no rows: whatever depends on the entries
+-- or the version of a job locks that job. Each entry whose job is locked, or has another version, gets the verdict 'left'.
+CREATE OR REPLACE FUNCTION quark.add_entries_10(cl text, changes quark.job_change_10[]) RETURNS text[] LANGUAGE plpgsql AS $$
+DECLARE verdicts text[];
 BEGIN
     WITH held AS MATERIALIZED (
-        SELECT e.*, target.* FROM unnest(entries) WITH ORDINALITY e, LATERAL (
-            SELECT number, front FROM quark.queue
-            WHERE cluster = cl AND part = e.part AND type = e.type AND id = e.id AND key = quark.key_1(e.jobs)
-            FOR NO KEY UPDATE SKIP LOCKED
-        ) queue_of_job, LATERAL (
-            SELECT FROM quark.message
-            WHERE id = e.job_id AND queue + 0 = queue_of_job.number AND version = e.job_version AND place + 0 = queue_of_job.front
-            FOR NO KEY UPDATE SKIP LOCKED
-        ) job, LATERAL (
-            SELECT ctid AS its_row, number FROM quark.queue
-            WHERE cluster = cl AND part = e.part AND type = e.type AND id = e.id AND key = quark.key_1(e.journal)
-            FOR NO KEY UPDATE SKIP LOCKED
-        ) target
-        WHERE NOT EXISTS (SELECT FROM quark.message WHERE id = e.message_id AND queue + 0 = target.number OFFSET 0)
-    ), counted AS (
-        UPDATE quark.queue s SET length = length + 1 FROM held WHERE s.ctid = its_row RETURNING held.*
-    ), appended AS (
-        -- Places are given out under the lock, so they become visible in order.
-        INSERT INTO quark.message
-        SELECT number, nextval('quark.numbers'), sent, version, due, message_id, nullif(sender, journal), note, body FROM counted)
-    SELECT ARRAY(SELECT ordinality FROM counted) INTO stored;
-    RETURN stored;
+        SELECT c.ordinality AS nth, c.entries[1] AS e, j.journal, j.news > c.number AS has_news
+        FROM unnest(changes) WITH ORDINALITY c LEFT JOIN LATERAL (
+            SELECT journal, news FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.version
+            FOR NO KEY UPDATE SKIP LOCKED) j ON true
+    ), added AS (
+        INSERT INTO quark.entry AS old
+        SELECT journal, nextval('quark.numbers'), (e).number, (e).sent, (e).due, quark.key_1((e).key), (e).kind, (e).name, (e).error, (e).note,
+            (e).value
+        FROM held WHERE journal IS NOT NULL
+        ON CONFLICT (key, journal) DO UPDATE SET (position, number, sent, due, error, note, value) =
+            (excluded.position, excluded.number, excluded.sent, excluded.due, excluded.error, excluded.note, excluded.value)
+        WHERE old.number < excluded.number)
+    SELECT ARRAY(SELECT concat(CASE WHEN has_news THEN 'entry news,' ELSE 'left,' END, nth) FROM held WHERE has_news IS NOT FALSE)
+    INTO verdicts;
+    RETURN verdicts;
 END $$;
 
 ---------------------------------------------------------------- The sweep
@@ -897,14 +1199,14 @@ CREATE OR REPLACE FUNCTION quark.job_id_6(a_type text, a_id text, message bytea)
 $$;
 
 -- Returns the id of the message, or that of the first one with its key.
-CREATE OR REPLACE FUNCTION quark.hand_in_6(is_tracked bool, cl text, a_type text, a_id text, method text, arguments jsonb, its_key text,
+CREATE OR REPLACE FUNCTION quark.hand_in_10(is_tracked bool, cl text, a_type text, a_id text, method text, arguments jsonb, its_key text,
     encoded bytea, its_encoding text, traceparent text)
 RETURNS bytea LANGUAGE plpgsql AS $$
 DECLARE
     payload bytea := coalesce(encoded, convert_to(arguments::text, 'UTF8'));
     its_id bytea := uuid_send(gen_random_uuid());
     its_name bytea := convert_to('quark.sql ' || method || E'\n' || its_key, 'UTF8');
-    digest bytea; known bytea;
+    digest bytea; known bytea; key_field bytea := '';
 BEGIN
     PERFORM quark.check_name_6('type', a_type), quark.check_name_6('id', a_id), quark.check_name_6('method', method),
         quark.check_name_6('encoding', its_encoding), quark.check_name_6('key', coalesce(its_key, '-'));
@@ -934,12 +1236,15 @@ BEGIN
             END IF;
             RETURN substr(known, 1, 16);
         END IF;
+        -- A job keeps its key while it has not ended, and then for the 72 hours in the third field.
+        key_field := quark.field_6(13, quark.field_6(1, its_name) || quark.field_6(2, its_id || digest) || '\x1880a8cc7b'::bytea);
     END IF;
 
     INSERT INTO quark.message VALUES (quark.intake_6(cl), nextval('quark.numbers'), quark.now_1(), 0, 0, its_id,
         convert_to(a_type, 'UTF8'), convert_to(a_id, 'UTF8'),
         quark.field_6(1, convert_to(method, 'UTF8')) || quark.field_6(2, payload) || quark.field_6(3, convert_to(its_encoding, 'UTF8'))
-            || quark.field_6(6, convert_to(left(traceparent, 256), 'UTF8')) || CASE WHEN is_tracked THEN '\x5001'::bytea ELSE '' END);
+            || quark.field_6(6, convert_to(left(traceparent, 256), 'UTF8')) || CASE WHEN is_tracked THEN '\x5001'::bytea ELSE '' END
+            || key_field);
     RETURN its_id;
 END $$;
 
@@ -947,13 +1252,13 @@ END $$;
 CREATE OR REPLACE FUNCTION quark.enqueue(type text, id text, method text, arguments jsonb DEFAULT '[]', key text DEFAULT NULL,
     cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
-    PERFORM quark.hand_in_6(false, cluster, type, id, method, arguments, key, encoded, encoding, traceparent);
+    PERFORM quark.hand_in_10(false, cluster, type, id, method, arguments, key, encoded, encoding, traceparent);
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.start(type text, id text, method text, arguments jsonb DEFAULT '[]', key text DEFAULT NULL,
     cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL)
 RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
-    RETURN quark.job_id_6(type, id, quark.hand_in_6(true, cluster, type, id, method, arguments, key, encoded, encoding, traceparent));
+    RETURN quark.job_id_6(type, id, quark.hand_in_10(true, cluster, type, id, method, arguments, key, encoded, encoding, traceparent));
 END $$;
 
 REVOKE EXECUTE ON FUNCTION quark.enqueue, quark.start FROM PUBLIC;
@@ -964,15 +1269,17 @@ AS $$ BEGIN
     RETURN (SELECT place FROM quark.message WHERE queue = quark.intake_6(cl) ORDER BY place LIMIT 1) IS NOT NULL;
 END $$;
 
--- Moves the oldest rows of the intake to their receivers, and returns those. Rows are deleted, and not passed by a cursor, so a
--- transaction that commits late is not missed. One silo does it at a time, which keeps the order.
-CREATE OR REPLACE FUNCTION quark.admit_6(cl text) RETURNS TABLE (a_type text, a_id text) LANGUAGE plpgsql
+-- Moves the oldest rows of the intake, or only those for one actor, to their receivers, and returns these. Rows are deleted, and not
+-- passed by a cursor, so a transaction that commits late is not missed. One silo does it at a time, which keeps the order.
+CREATE OR REPLACE FUNCTION quark.admit_10(cl text, only_type text, only_id text) RETURNS TABLE (a_type text, a_id text) LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET lock_timeout = '4s'
 AS $$
 DECLARE taken tid[] := '{}'; room int8 := 4194304; one record; queues quark.queue_change_4[];
 BEGIN
     PERFORM pg_advisory_xact_lock(quark.intake_6(cl));
-    FOR one IN SELECT ctid, octet_length(body) AS size FROM quark.message WHERE queue = quark.intake_6(cl) ORDER BY place LIMIT 256 LOOP
+    FOR one IN SELECT ctid, octet_length(body) AS size FROM quark.message WHERE queue = quark.intake_6(cl)
+        AND (only_type IS NULL OR sender = convert_to(only_type, 'UTF8') AND note = convert_to(only_id, 'UTF8')) ORDER BY place LIMIT 256
+    LOOP
         taken := taken || one.ctid; room := room - one.size;
         EXIT WHEN room <= 0;
     END LOOP;
@@ -986,7 +1293,7 @@ BEGIN
         SELECT (0, type, id, get_byte(hash, 3) << 2 | (get_byte(hash, 2) >> 6), 'transactions', true, changes)::quark.queue_change_4
         FROM receivers ORDER BY type COLLATE "C", id COLLATE "C")
     INTO queues;
-    PERFORM FROM quark.commit_4(cl, 9223372036854775807, false, '{}', '{}', '{}', '{}', '{}', queues);
+    PERFORM FROM quark.commit_in_full_10(cl, 9223372036854775807, false, '{}', '{}', '{}', '{}', '{}', queues);
     RETURN QUERY SELECT q.type, q.id FROM unnest(queues) q;
 END $$;
 
@@ -1028,31 +1335,30 @@ BEGIN
     INSERT INTO quark.turn SELECT turn.*;
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.commit_turn_6() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.commit_turn_10() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
+DECLARE is_stored bool := true;
+BEGIN
     IF NEW.store IS NULL THEN
         IF current_setting('quark.turn', true) IS DISTINCT FROM 'ended' THEN
             RAISE invalid_transaction_termination USING
                 MESSAGE = 'an atomic method must not commit, or set all constraints to immediate: its turn commits for it';
         END IF;
-    ELSIF NOT EXISTS (
-        SELECT FROM quark.commit_5(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions, NEW.keys, NEW.reminders, NEW.items,
-            NEW.queues) WHERE verdict = 'stored'
-    ) THEN
+    ELSIF cardinality(NEW.job_conditions) + cardinality(NEW.job_changes) > 0 THEN
+        is_stored := 'stored' = ANY (quark.commit_with_jobs_10(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
+            NEW.keys, NEW.reminders, NEW.items, NEW.queues, NEW.job_conditions, NEW.job_changes, '{}'));
+    ELSE
+        is_stored := EXISTS (SELECT FROM quark.commit_joined_10(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
+            NEW.keys, NEW.reminders, NEW.items, NEW.queues) WHERE verdict = 'stored');
+    END IF;
+    IF NOT is_stored THEN
         RAISE SQLSTATE 'QK002' USING MESSAGE = 'the turn is outdated, and was rolled back';
     END IF;
     DELETE FROM quark.turn WHERE ctid = NEW.ctid;
     RETURN NULL;
 END $$;
 
-IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'quark.turn'::regclass AND tgname = 'commit_turn') THEN
-    CREATE CONSTRAINT TRIGGER commit_turn AFTER INSERT ON quark.turn DEFERRABLE INITIALLY DEFERRED
-    FOR EACH ROW EXECUTE FUNCTION quark.commit_turn_6();
-    -- Also in a session that has switched triggers off, which would commit the application's rows alone.
-    ALTER TABLE quark.turn ENABLE ALWAYS TRIGGER commit_turn;
-END IF;
-
--- The commit of such a turn. It takes and returns the same as `commit_4`, and first tries `replace_states_5`.
-CREATE OR REPLACE FUNCTION quark.commit_5(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
+-- The commit of such a turn. It takes and returns the same as `commit_in_full_10`, and first tries `replace_states_5`.
+CREATE OR REPLACE FUNCTION quark.commit_joined_10(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
     conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
     queues quark.queue_change_4[])
 RETURNS TABLE (verdict text, nth int4, found_tag int8, found_silo text, has_state bool) LANGUAGE plpgsql
@@ -1071,7 +1377,7 @@ BEGIN
         END;
     END IF;
     IF NOT is_usual THEN
-        RETURN QUERY SELECT * FROM quark.commit_4(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues);
+        RETURN QUERY SELECT * FROM quark.commit_in_full_10(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues);
         RETURN;
     END IF;
 
@@ -1091,7 +1397,7 @@ END $$;
 
 ---------------------------------------------------------------- Queries of applications
 
--- The two views and `state_index` are a released interface. A view that exists is left alone: to replace it, an update would have to
+-- The views and `state_index` are a released interface. A view that exists is left alone: to replace it, an update would have to
 -- wait for the transactions that have read it.
 
 IF to_regclass('quark.states') IS NULL THEN
@@ -1101,47 +1407,25 @@ IF to_regclass('quark.states') IS NULL THEN
     FROM quark.actor WHERE data IS NOT NULL;
 END IF;
 
--- Returns a field of a Protocol Buffers message that has only numbers and bytes; null if it is missing, or a number.
-CREATE OR REPLACE FUNCTION quark.read_field_6(message bytea, number int4) RETURNS bytea LANGUAGE plpgsql IMMUTABLE STRICT AS $$
-DECLARE at int4 := 0; pair numeric[]; factor numeric;
-BEGIN
-    WHILE at < octet_length(message) LOOP
-        pair := '{0, 0}';
-        FOR n IN 1..2 LOOP
-            factor := 1;
-            LOOP
-                pair[n] := pair[n] + factor * (get_byte(message, at) & 127); factor := factor * 128; at := at + 1;
-                EXIT WHEN get_byte(message, at - 1) < 128;
-            END LOOP;
-        END LOOP;
-        IF pair[1] = number * 8 + 2 THEN
-            RETURN substr(message, at + 1, pair[2]::int4);
-        ELSIF pair[1] % 8 = 2 THEN
-            at := at + pair[2];
-        END IF;
-    END LOOP;
-    RETURN NULL;
-END $$;
-
--- A text of PostgreSQL cannot have the character NUL, so that becomes U+FFFD.
-CREATE OR REPLACE FUNCTION quark.text_6(utf8 bytea) RETURNS text LANGUAGE sql IMMUTABLE STRICT AS $$
-    SELECT convert_from(decode(replace(regexp_replace(encode(utf8, 'hex'), '(..)', E'\\1 ', 'g'), '00 ', 'efbfbd'), 'hex'), 'UTF8')
-$$;
-
--- The fields are those of `Body`, `History` and `JobRecord`. The due time of a record has its status.
-IF to_regclass('quark.jobs') IS NULL THEN
-    CREATE VIEW quark.jobs AS
-    SELECT q.cluster, q.type, q.id, quark.job_id_6(q.type, q.id, m.id) AS job,
-        convert_from(quark.read_field_6(m.body, 1), 'UTF8') AS method,
-        CASE WHEN quark.read_field_6(m.note, 5) IS NOT NULL THEN 'running' WHEN m.due > 0 THEN 'waiting' ELSE 'queued' END AS status,
-        NULL::timestamptz AS ended, quark.text_6(quark.read_field_6(m.note, 4)) AS error
-    FROM quark.queue q JOIN quark.message m ON m.queue = q.number WHERE q.name = 'jobs'
-    UNION ALL
-    SELECT q.cluster, q.type, q.id, quark.job_id_6(q.type, q.id, m.id),
-        convert_from(quark.read_field_6(quark.read_field_6(m.body, 18), 1), 'UTF8'),
-        (ARRAY['done', 'refused', 'failed', 'cancelled'])[q.due % 100 - 2],
-        to_timestamp(m.sent / 1000.0), quark.text_6(quark.read_field_6(quark.read_field_6(m.body, 23), 2))
-    FROM quark.queue q JOIN quark.message m ON m.queue = q.number WHERE substr(q.name, 1, 6) = 'ended-' AND position('/' IN q.name) = 0;
+-- One row for each step and wait. `quark.jobs` is created by `finish_format_10`. The conditions that always hold let a query use the indexes.
+IF to_regclass('quark.steps') IS NULL THEN
+    CREATE VIEW quark.steps AS
+    SELECT j.cluster, j.type, j.id, quark.job_id_6(j.type, j.id, j.job) AS job, replace(s.name, E'\n', '/') AS step,
+        CASE WHEN s.ended IS NOT NULL THEN CASE WHEN s.error IS NULL THEN 'done' ELSE 'failed' END
+            WHEN s.wait_ends <= least(j.ended, (date_part('epoch', now()) * 1000)::int8) THEN 'done'
+            WHEN j.ended IS NOT NULL THEN 'cancelled' ELSE 'waiting' END AS status,
+        CASE WHEN j.encoding = 'json' THEN quark.json_1(nullif(s.result, '')) END AS result,
+        CASE WHEN s.ended IS NULL THEN s.last_error ELSE s.error END AS error, coalesce(s.attempts, 0) AS attempts, s.child,
+        to_timestamp(s.began / 1000.0) AS began, to_timestamp(s.ended / 1000.0) AS ended,
+        CASE WHEN s.ended IS NULL THEN to_timestamp(coalesce(s.wait_ends, s.next_attempt) / 1000.0) END AS due
+    FROM quark.job j, LATERAL (
+        SELECT name, min(sent) AS began, max(sent) FILTER (WHERE kind = 'outcome') AS ended,
+            (array_agg(value) FILTER (WHERE kind = 'outcome'))[1] AS result, max(error) FILTER (WHERE kind = 'outcome') AS error,
+            max(error) FILTER (WHERE kind = 'attempt') AS last_error, max(number) FILTER (WHERE kind = 'attempt') AS attempts,
+            max(due) FILTER (WHERE kind = 'attempt') AS next_attempt, max(due) FILTER (WHERE kind = 'wait') AS wait_ends,
+            convert_from((array_agg(value) FILTER (WHERE kind = 'begun'))[1], 'UTF8') AS child
+        FROM quark.entry WHERE journal = j.journal AND position > 0 AND name <> '' GROUP BY name) s
+    WHERE j.number > 0;
 END IF;
 
 -- Returns the statement that creates an index for `state->>'field'` of `quark.states`, or for `state->'field'`. It is not run here,
@@ -1152,17 +1436,64 @@ RETURNS text LANGUAGE sql STRICT AS $$
         ' WHERE type = %L AND data IS NOT NULL', name, CASE WHEN as_json THEN '->' ELSE '->>' END, field, type)
 $$;
 
----------------------------------------------------------------- Names that silos look for
+---------------------------------------------------------------- Formats
 
--- These functions do nothing. One that exists is left alone, because silos of an earlier format may still call it.
+-- Does for format 10 what silos of earlier formats could not run beside. They keep jobs in queues.
+CREATE OR REPLACE FUNCTION quark.finish_format_10() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE old regprocedure;
+BEGIN
+    UPDATE quark.format SET format = 10 WHERE part = 'store' AND format < 10;
+
+    IF FOUND THEN
+        ALTER TABLE quark.turn ADD COLUMN job_conditions quark.job_condition_10[], ADD COLUMN job_changes quark.job_change_10[];
+        DROP TRIGGER IF EXISTS commit_turn ON quark.turn;
+    END IF;
+    CREATE CONSTRAINT TRIGGER commit_turn AFTER INSERT ON quark.turn DEFERRABLE INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION quark.commit_turn_10();
+    -- Also in a session that has switched triggers off, which would commit the application's rows alone.
+    ALTER TABLE quark.turn ENABLE ALWAYS TRIGGER commit_turn;
+
+    CREATE OR REPLACE VIEW quark.jobs AS
+    SELECT cluster, type, id, quark.job_id_6(type, id, job) AS job, method COLLATE "C", status COLLATE "default",
+        to_timestamp(ended / 1000.0) AS ended, error,
+        CASE WHEN encoding = 'json' THEN quark.json_1(nullif(arguments, '')) END AS arguments,
+        CASE WHEN encoding = 'json' THEN quark.json_1(nullif(result, '')) END AS result,
+        to_timestamp(sent / 1000.0) AS sent, to_timestamp(began / 1000.0) AS began, attempts, parent, waits_for,
+        CASE WHEN status = 'waiting' THEN to_timestamp(wakes / 1000.0) END AS due, holder AS silo
+    FROM quark.job WHERE number > 0 AND status <> '';
+
+    FOR old IN SELECT oid FROM pg_proc WHERE pronamespace = 'quark'::regnamespace
+        AND proname ~ '^(commit_[1-9]|(commit_turn|admit|hand_in|read_field|text)_6|append_entries_8|sweep_1)$'
+    LOOP
+        EXECUTE format('DROP FUNCTION %s', old);
+    END LOOP;
+    DROP TYPE IF EXISTS quark.entry_8;
+END $$;
+
+-- The first silo of format 10 calls this before it converts the jobs. It ends the commits of earlier silos, and waits for those that
+-- are under way. It has its owner's rights, because the role of a silo need not be able to change the schema.
+CREATE OR REPLACE FUNCTION quark.fence_10() RETURNS void LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET lock_timeout = '4s'
+AS $$ BEGIN
+    IF NOT has_table_privilege(coalesce(nullif(current_setting('role'), 'none'), session_user), 'quark.actor', 'UPDATE') THEN
+        RAISE insufficient_privilege USING MESSAGE = 'only the role of a silo may convert the schema quark';
+    END IF;
+    PERFORM pg_advisory_xact_lock(1903518066, 0);
+    IF (SELECT format FROM quark.format WHERE part = 'store') < 10 THEN
+        PERFORM quark.finish_format_10();
+    END IF;
+    LOCK TABLE quark.actor, quark.queue IN SHARE MODE;
+END $$;
+
+IF (SELECT format FROM quark.format WHERE part = 'store') >= 10 AND to_regclass('quark.jobs') IS NULL THEN
+    PERFORM quark.finish_format_10();
+END IF;
+
+-- The signs of the formats, which do nothing. The script of Quark 0.2.0 tries to add each format whose sign is missing.
 DECLARE name text;
 BEGIN
-    FOREACH name IN ARRAY ARRAY[
-        -- The signs of the formats. The script of Quark 0.2.0 tries to add each format whose sign is missing.
-        'store_format_4', 'store_format_5', 'store_format_6', 'store_format_7', 'store_format_8', 'store_format_9',
-        -- Silos of Quark 0.2.0 never call these, but do not start without the privilege to.
-        'sweep_1', 'commit_3', 'commit_7', 'commit_8'
-    ] LOOP
+    FOR number IN 4..10 LOOP
+        name := 'store_format_' || number;
         IF to_regproc('quark.' || name) IS NULL THEN
             EXECUTE format('CREATE FUNCTION quark.%I() RETURNS void LANGUAGE sql AS %L', name, '');
         END IF;

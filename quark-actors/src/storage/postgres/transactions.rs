@@ -6,7 +6,6 @@ use quark_core::postgres::{Access, Parameter, record_literal};
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 
 use super::batch::Batch;
-use super::entries::Entries;
 use super::{PostgresStore, rows};
 use crate::storage::commit::{Commit, TransactionStore};
 use crate::storage::queues::{MessageId, Queue, StoredMessage};
@@ -28,10 +27,18 @@ impl TransactionStore for PostgresStore {
         })
     }
 
-    fn admit(&self) -> BoxFuture<'static, Result<Vec<ActorKey>>> {
+    fn admit(&self, only: Option<ActorKey>) -> BoxFuture<'static, Result<Vec<ActorKey>>> {
         self.run(|store| async move {
-            let (sql, cluster) = ("SELECT * FROM quark.admit_6($1)", store.cluster.as_str());
-            store.links.write(Access::DurableWrite, sql, &[&cluster]).await?.iter().map(rows::actor).collect()
+            let (sql, cluster) = ("SELECT * FROM quark.admit_10($1, $2, $3)", store.cluster.as_str());
+            let (of, id) =
+                only.as_ref().map(|actor| (actor.actor_type.as_str(), actor.actor_id.as_str())).unzip();
+            store
+                .links
+                .write(Access::DurableWrite, sql, &[&cluster, &of, &id])
+                .await?
+                .iter()
+                .map(rows::actor)
+                .collect()
         })
     }
 
@@ -54,8 +61,8 @@ impl TransactionStore for PostgresStore {
         let text = self.run(move |store| async move {
             let id = store.id.get_or_try_init(|| store.links.prepare()).await?.as_str();
             let (commits, cluster, expires) = ([&commit], store.cluster.as_str(), to_millis(expires));
-            let batch = Batch::new(&commits, Entries::default());
-            let [values @ .., _, _, _, _, _] = batch.values(&cluster, &expires);
+            let batch = Batch::new(&commits, false);
+            let values = batch.turn(&cluster, &expires);
             Ok(record_literal(&[&[&id as &dyn Parameter][..], &values].concat()))
         });
         Box::pin(async move { with.commit(text.await?).await?.map_or(Ok(true), judged) })

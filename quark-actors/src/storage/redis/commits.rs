@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use quark_core::{RedisCommand, RedisValue, Result};
 
+use super::job_steps::{self, JobStep};
 use super::script::{Part, Script, Table, flag, text};
 use super::{format, items, mail_format};
 use crate::storage::commit::{
@@ -40,7 +41,7 @@ pub(super) fn replace(cluster: &str, commit: &Commit, expires: SystemTime) -> Op
 #[derive(Clone, Copy)]
 pub(super) struct Setup<'a> {
     pub(super) cluster: &'a str,
-    /// Messages for other partitions go to outboxes.
+    /// Messages and changes of jobs for other partitions go to outboxes.
     pub(super) has_outboxes: bool,
     /// A `WAIT` follows.
     pub(super) has_replicas: bool,
@@ -109,6 +110,7 @@ impl Steps<'_> {
                 self.on_entry(Table::Answers, Part::Keys, "is_free", name, &[millis(*now)]);
             }
             Condition::Before(end) => self.script.step(Part::Before, "is_before", [millis(*end)]),
+            Condition::Job(condition) => job_steps::add_condition(&mut self.script, self.actor, condition),
         }
     }
 
@@ -146,17 +148,11 @@ impl Steps<'_> {
                 self.on_entry(Table::Reminders, Part::Reminders, "reminder", &reminder.name, &row);
             }
             RowChange::Append { to, queue, message } if has_outboxes && to.partition() != self.partition => {
-                let (target, parcel) =
-                    (mail_format::hex(to.partition()), mail_format::parcel(to, queue, message));
-                let arguments = [self.table(Table::Mail), target.into(), parcel.into()];
-                self.script.step(Part::Post, "post", arguments);
+                self.post(to, mail_format::parcel(to, queue, message).into());
             }
             RowChange::Append { to, queue, message } => append(&mut self.script, to, queue, message),
             RowChange::Update { queue, id, progress } => {
                 self.on_queue(Part::Update, "update", queue, &updated(*id, progress));
-            }
-            RowChange::UpdateIfBehind { queue, id, progress } => {
-                self.on_queue(Part::Behind, "update_if_behind", queue, &updated(*id, progress));
             }
             RowChange::Remove { queue, id } => self.on_queue(Part::Message, "remove", queue, &[text(id)]),
             RowChange::Clear { queue, sender } => {
@@ -171,7 +167,19 @@ impl Steps<'_> {
                 self.script.step(Part::Keys, "sweep", [answers, text(2)]);
             }
             RowChange::Items(write) => self.items(write),
+            RowChange::Job(id, change) if has_outboxes && id.actor().partition() != self.partition => {
+                self.post(id.actor(), JobStep::new(id, change).parcel());
+            }
+            RowChange::Job(id, change) => {
+                JobStep::new(id, change).add_to(&mut self.script).expect("a new step is known");
+            }
         }
+    }
+
+    /// Adds the step that puts something into the outbox for an actor.
+    fn post(&mut self, to: &ActorKey, parcel: Bytes) {
+        let arguments = [self.table(Table::Mail), mail_format::hex(to.partition()).into(), parcel];
+        self.script.step(Part::Post, "post", arguments);
     }
 
     fn items(&mut self, write: &ItemWrite) {
@@ -238,6 +246,7 @@ pub(super) fn outcome(commit: &Commit, value: &RedisValue) -> Result<Result<Outc
     let parts = match value {
         RedisValue::Integer(1) => return Ok(Ok(Outcome::Stored)),
         RedisValue::Integer(2) => return Ok(Ok(Outcome::StoredAtFront)),
+        RedisValue::Integer(3) => return Ok(Ok(Outcome::StoredWithNews)),
         RedisValue::List(parts) => parts,
         _ => return Err(Unknown::Answer),
     };

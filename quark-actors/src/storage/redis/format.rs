@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! <cluster>:store                  "<format> <id of the store>"
+//! <cluster>:conversion:{…}         while the jobs of format 1 are converted: the time in ms at which that has begun
 //! <cluster>:{1a3}:state:Cart:ann   hash: meta "<tag> <encoding> <schema> <written ms> <silo>", data
 //! <cluster>:{1a3}:mark:Cart:bob    "<tag> <silo>" of an actor without a state; expires. A record takes precedence
 //! <cluster>:{1a3}:actors           sorted set: "Cart:ann" with the score 0, for lists
@@ -12,7 +13,7 @@
 //! ```
 //!
 //! `1a3` is the partition of the actor. The braces make it the hash tag in a Redis Cluster. [`mail_format`](super::mail_format)
-//! has the forms of messages and keys, [`items`](super::items) those of collections.
+//! has the forms of messages and keys, [`items`](super::items) those of collections, and [`job_format`](super::job_format) those of jobs.
 
 use std::time::Duration;
 
@@ -22,11 +23,16 @@ use quark_core::Text;
 use crate::storage::names::{escape, unescape};
 use crate::storage::{ActorKey, Record, Reminder, Tag, from_millis, to_millis};
 
-/// The format of the keys and records. A newer format is refused.
-pub(super) const FORMAT: u32 = 1;
+/// The format of the keys and records. A newer format is refused. Format 1 has jobs in queues.
+pub(super) const FORMAT: u32 = 2;
 
 pub(super) fn store_key(cluster: &str) -> String {
     format!("{cluster}:store")
+}
+
+/// It is in the slot of the [`store_key`].
+pub(super) fn conversion_key(cluster: &str) -> String {
+    format!("{cluster}:conversion:{{{}}}", store_key(cluster))
 }
 
 pub(super) fn record_key(cluster: &str, actor: &ActorKey) -> String {

@@ -12,7 +12,8 @@
 //!   confirm                   empty; written for the sake of WAIT
 //!   posted                    the last number given to a message in an outbox
 //!   o:<partition><number>     a message in the outbox for that partition: "<type> <id> <name of the queue> <id> <sent ms>
-//!                             <sender> <size of the progress> <version> <due ms> <note><body>"
+//!                             <sender> <size of the progress> <version> <due ms> <note><body>"; or a space and a
+//!                             [change of a job](super::job_steps::JobStep)
 //!   h:<partition>             the highest number that has come from there
 //! <cluster>:{1a3}:mail-index, a sorted set with the score 0
 //!   q:Cart:ann:<name>                     for lists

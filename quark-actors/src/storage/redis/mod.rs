@@ -5,8 +5,12 @@ mod checks;
 mod claims;
 mod commits;
 mod connection;
+mod conversion;
 mod format;
 mod items;
+mod job_format;
+mod job_steps;
+mod jobs;
 mod listing;
 mod mail_format;
 mod queues;
@@ -26,13 +30,19 @@ use quark_core::{
 use self::checks::Checks;
 use self::commits::{Setup, Unknown};
 use self::connection::LazyConnection;
+use self::jobs::Jobs;
 use self::queues::Queues;
 use self::relay::Relay;
 use self::sweeper::Sweeper;
 use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
-use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
+use super::jobs::{
+    Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, StoredEntry, WholeJob,
+};
+use super::queues::{
+    DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
+};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, PARTITIONS, Record, Reminder, ReminderChange, ReminderStore,
     STORAGE, Store, StoreOptions, Tag, forward, from_millis,
@@ -115,6 +125,10 @@ impl CommitStore for RedisStore {
         Some(self)
     }
 
+    fn jobs(&self) -> Option<&dyn JobStore> {
+        Some(self)
+    }
+
     fn queues(&self) -> Option<&dyn QueueStore> {
         Some(self)
     }
@@ -148,6 +162,59 @@ impl CommitStore for RedisStore {
 impl ItemStore for RedisStore {
     fn read_items(&self, actor: ActorKey, span: Span) -> BoxFuture<'static, Result<ItemPage>> {
         self.run(|store| async move { items::read(&store.cluster, &store.reads, &actor, span).await })
+    }
+}
+
+impl JobStore for RedisStore {
+    fn load_job(
+        &self,
+        actor: ActorKey,
+        id: Option<MessageId>,
+    ) -> BoxFuture<'static, Result<Option<WholeJob>>> {
+        self.run(move |store| async move { store.job_reads().load(actor, id).await })
+    }
+
+    fn find_jobs(
+        &self,
+        query: JobQuery,
+        after: Option<JobCursor>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<JobRow>>> {
+        self.run(move |store| async move { store.job_reads().find(&query, after, most).await })
+    }
+
+    fn read_entries(
+        &self,
+        job: JobId,
+        after: u64,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(u64, StoredEntry)>>> {
+        self.run(move |store| async move { store.job_reads().entries(&job, after, most).await })
+    }
+
+    fn count_jobs(&self, _with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {
+        self.run(move |store| async move { store.job_reads().count().await })
+    }
+
+    fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {
+        self.run(|store| async move { conversion::stage(&store.cluster, &store.reads).await })
+    }
+
+    fn fence(&self) -> BoxFuture<'static, Result<()>> {
+        self.run(|store| async move {
+            let wait =
+                conversion::fence(&store.cluster, &store.writes, store.replicas, store.now().await?).await?;
+            if !wait.is_zero() {
+                tracing::warn!(target: quark_core::HANDLER, ?wait, "the jobs of an earlier release are converted once none of its silos can write any more");
+            }
+            tokio::time::sleep(wait).await;
+            let Some(relay) = &store.relay else { return Ok(()) };
+            relay.empty_all().await.map_err(|problem| store.checks.problem(&problem))
+        })
+    }
+
+    fn end_conversion(&self) -> BoxFuture<'static, Result<()>> {
+        self.run(|store| async move { conversion::end(&store.cluster, &store.writes, store.replicas).await })
     }
 }
 
@@ -269,6 +336,10 @@ impl ReminderStore for RedisStore {
 impl Inner {
     fn queues(&self) -> Queues<'_> {
         Queues::new(&self.cluster, &self.reads)
+    }
+
+    fn job_reads(&self) -> Jobs<'_> {
+        Jobs::new(&self.cluster, &self.reads)
     }
 
     /// Returns entries of an index, with those of all partitions in one order.

@@ -12,7 +12,9 @@ use quark_core::RedisCommand;
 
 use super::format;
 use super::items::{ITEM_INDEX, ITEMS};
+use super::job_format::{self, JOB_INDEX, JOBS};
 use super::mail_format::{ANSWER_ENDS, ANSWERS, MAIL, MAIL_INDEX};
+use crate::storage::jobs::JobId;
 
 macro_rules! parts {
     ($($part:ident: $file:literal $(needs $($needed:ident),+)?;)+) => {
@@ -24,7 +26,7 @@ macro_rules! parts {
 
         impl Part {
             /// Returns a bit for this part, and for each that it needs.
-            fn bits(self) -> u32 {
+            fn bits(self) -> u64 {
                 match self { $(Self::$part => (1 << self as u32) $($(| Self::$needed.bits())+)?),+ }
             }
         }
@@ -44,8 +46,12 @@ parts! {
     Front: "front" needs Queue;
     Message: "message" needs Front;
     Update: "update" needs Front;
-    Behind: "behind" needs Update;
     Clear: "clear" needs Front;
+    Job: "job";
+    JobRow: "job_row" needs Job;
+    JobEntry: "job_entry" needs JobRow;
+    JobNews: "job_news" needs JobEntry;
+    JobOrder: "job_order" needs JobEntry;
     Post: "post";
     Confirm: "confirm";
     Before: "before";
@@ -64,6 +70,10 @@ parts! {
     Take: "take";
     Targets: "targets";
     Forget: "forget";
+    ReadJob: "read_job";
+    ReadEntries: "read_entries";
+    NewestJobs: "newest_jobs";
+    CountJobs: "count_jobs";
 }
 
 /// The parts without comments and indentation.
@@ -87,6 +97,7 @@ pub(super) enum Table {
     Mail,
     Answers,
     Items,
+    Jobs,
 }
 
 impl Table {
@@ -97,22 +108,32 @@ impl Table {
             Self::Mail => &[MAIL, MAIL_INDEX],
             Self::Answers => &[ANSWERS, ANSWER_ENDS],
             Self::Items => &[ITEMS, ITEM_INDEX],
+            Self::Jobs => &[JOBS, JOB_INDEX],
         }
     }
 }
 
 pub(super) struct Script<'a> {
     cluster: &'a str,
-    parts: u32,
+    parts: u64,
     keys: Vec<String>,
     /// The place of each table's first key in `KEYS`.
     tables: HashMap<(u16, Table), Bytes>,
+    /// The same for the keys of each job.
+    jobs: HashMap<JobId, Bytes>,
     arguments: Vec<Bytes>,
 }
 
 impl<'a> Script<'a> {
     pub(super) fn new(cluster: &'a str, last: Part, keys: Vec<String>) -> Self {
-        Self { cluster, parts: last.bits(), keys, tables: HashMap::new(), arguments: Vec::new() }
+        Self {
+            cluster,
+            parts: last.bits(),
+            keys,
+            tables: HashMap::new(),
+            jobs: HashMap::new(),
+            arguments: Vec::new(),
+        }
     }
 
     /// Begins a script whose first keys are those of a table.
@@ -129,6 +150,16 @@ impl<'a> Script<'a> {
             self.keys.extend(
                 table.names().iter().map(|name| format::partition_key(self.cluster, partition, name)),
             );
+            place
+        });
+        place.clone()
+    }
+
+    /// The same for the keys of a job's own.
+    pub(super) fn job_keys(&mut self, id: &JobId) -> Bytes {
+        let place = self.jobs.entry(id.clone()).or_insert_with(|| {
+            let place = text(self.keys.len() + 1);
+            self.keys.extend(job_format::own_keys(self.cluster, id));
             place
         });
         place.clone()

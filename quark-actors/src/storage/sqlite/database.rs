@@ -4,18 +4,18 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use quark_core::{Delivered, Error, Result};
+use quark_core::{Delivered, Error, ErrorKind, Result};
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
-use super::file_system;
 use super::parts::Parts;
 use super::schema::{ADDITIONS, CREATE_REMINDER, CREATE_STATE, CREATE_STORE, FORMAT};
+use super::{conversion, file_system};
 use crate::storage::{KnownId, STORAGE, check_format, new_store_id, unavailable};
 
 /// How long an operation waits while other processes write.
 const LOCK_LIMIT: Duration = Duration::from_secs(5);
 /// More than the store has.
-const CACHED_STATEMENTS: usize = 96;
+const CACHED_STATEMENTS: usize = 128;
 
 /// The location of the database, shared by all its connections.
 pub(super) struct DatabaseFile {
@@ -82,6 +82,32 @@ impl Database {
     /// Returns true if an earlier operation has opened the file.
     pub(super) fn is_open(&self) -> bool {
         self.open.is_some()
+    }
+
+    /// Leaves the file to others until the next operation.
+    pub(super) fn close(&mut self) {
+        self.open = None;
+    }
+
+    /// Gives the file the newest format.
+    ///
+    /// # Errors
+    /// `INCOMPATIBLE` while another process has it open; `STORAGE_UNAVAILABLE`.
+    pub(super) fn raise_format(&mut self) -> Result<()> {
+        self.close();
+        let (DatabaseFile { path, url, .. }, began) = (&*self.file, Instant::now());
+        loop {
+            match connect(path, false).and_then(conversion::fence) {
+                Ok(()) => return Ok(()),
+                Err(error) if !is_locked(&error) => return Err(unavailable(url, &problem(&error, path))),
+                Err(_) if began.elapsed() < LOCK_LIMIT => pause(),
+                Err(_) => {
+                    let problem = "has the format of an earlier release of Quark, and cannot be converted while another process has it \
+                        open; stop all silos and commands that use it, make a backup, and start this silo again";
+                    return Err(Error::new(ErrorKind::Incompatible, unavailable(url, problem).message()));
+                }
+            }
+        }
     }
 
     /// Runs a query. Returns `None` if the store was not created yet.

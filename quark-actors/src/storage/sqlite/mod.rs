@@ -1,8 +1,10 @@
 //! The store in a SQLite file, which several processes on one machine can share.
 
+mod conversion;
 mod database;
 mod file_system;
 mod items;
+mod jobs;
 mod keys;
 mod lock;
 mod parts;
@@ -20,14 +22,20 @@ use std::time::SystemTime;
 use quark_core::{BoxFuture, Result, Text};
 use rusqlite::Connection;
 
-use self::database::DatabaseFile;
+use self::database::{Database, DatabaseFile};
+use self::jobs::Jobs;
 use self::lock::ProcessLock;
 use self::queues::Messages;
 use self::threads::{QUEUE, Threads};
 use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
-use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
+use super::jobs::{
+    Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, StoredEntry, WholeJob,
+};
+use super::queues::{
+    DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
+};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
     StoreOptions, Tag, forward,
@@ -106,6 +114,10 @@ impl CommitStore for SqliteStore {
         Some(self)
     }
 
+    fn jobs(&self) -> Option<&dyn JobStore> {
+        Some(self)
+    }
+
     fn queues(&self) -> Option<&dyn QueueStore> {
         Some(self)
     }
@@ -138,6 +150,55 @@ impl CommitStore for SqliteStore {
 impl ItemStore for SqliteStore {
     fn read_items(&self, actor: ActorKey, span: Span) -> BoxFuture<'static, Result<ItemPage>> {
         self.query_table("life", move |connection, cluster| items::read(connection, cluster, &actor, &span))
+    }
+}
+
+impl JobStore for SqliteStore {
+    fn load_job(
+        &self,
+        actor: ActorKey,
+        id: Option<MessageId>,
+    ) -> BoxFuture<'static, Result<Option<WholeJob>>> {
+        self.query_table("job", move |connection, cluster| Jobs::new(connection, cluster).load(&actor, id))
+    }
+
+    fn find_jobs(
+        &self,
+        query: JobQuery,
+        after: Option<JobCursor>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<JobRow>>> {
+        self.query_table("job", move |connection, cluster| {
+            Jobs::new(connection, cluster).find(&query, after.as_ref(), most)
+        })
+    }
+
+    fn read_entries(
+        &self,
+        job: JobId,
+        after: u64,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(u64, StoredEntry)>>> {
+        self.query_table("job", move |connection, cluster| {
+            Jobs::new(connection, cluster).entries(&job, after, most)
+        })
+    }
+
+    fn count_jobs(&self, with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {
+        self.query_table("job", move |connection, cluster| Jobs::new(connection, cluster).count(with_ended))
+    }
+
+    fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {
+        self.query(conversion::stage)
+    }
+
+    fn fence(&self) -> BoxFuture<'static, Result<()>> {
+        let threads = self.threads.clone();
+        // The connections of this store would count as those of others.
+        Box::pin(async move {
+            threads.close_writer().await?;
+            threads.read(Database::raise_format).await
+        })
     }
 }
 

@@ -1,7 +1,7 @@
 //! The table definitions. They are frozen: files of every release stay readable.
 
-/// The format of the tables. A newer format is refused.
-pub(super) const FORMAT: u32 = 1;
+/// The format of the tables. A newer format is refused. Format 1 has jobs in queues, and may lack the [additions](ADDITIONS).
+pub(super) const FORMAT: u32 = 2;
 
 /// Format and id of the store. This table stays the same in all formats.
 pub(super) const CREATE_STORE: &str =
@@ -125,11 +125,44 @@ END";
 const CREATE_QUEUE_TIME: &str =
     "CREATE INDEX queue_time ON queue (cluster, part, due_ms, type, id, name) WHERE name <> 'aside'";
 
+/// The jobs, with the columns of [`JobRow`](crate::storage::jobs::JobRow). `stage`, `due_ms` and `since_ms` follow from the others. A
+/// job's values and entries are under its `journal`. The values have a table of their own, because SQLite writes a row as a whole.
+const CREATE_JOB: &str = "CREATE TABLE job (
+    journal INTEGER PRIMARY KEY,
+    cluster TEXT NOT NULL, type TEXT NOT NULL, id TEXT NOT NULL, job TEXT NOT NULL, part INTEGER NOT NULL,
+    sender TEXT NOT NULL, sent_ms INTEGER NOT NULL, method TEXT NOT NULL, encoding TEXT NOT NULL, parent TEXT NOT NULL,
+    priority INTEGER NOT NULL,
+    number INTEGER NOT NULL, is_first INTEGER NOT NULL, news INTEGER NOT NULL, verdict INTEGER,
+    version INTEGER NOT NULL, status TEXT NOT NULL, holder TEXT NOT NULL, was_claimed INTEGER NOT NULL, is_delayed INTEGER NOT NULL,
+    has_undos INTEGER NOT NULL, is_problem INTEGER NOT NULL, news_read INTEGER NOT NULL, wakes_ms INTEGER, retry_at_ms INTEGER,
+    watched BLOB NOT NULL, began_ms INTEGER, ended_ms INTEGER, attempts INTEGER NOT NULL, retries INTEGER NOT NULL,
+    waits_for TEXT NOT NULL, error TEXT NOT NULL, replaced_by TEXT NOT NULL, note BLOB NOT NULL,
+    stage TEXT NOT NULL, due_ms INTEGER, since_ms INTEGER NOT NULL
+) STRICT;
+CREATE UNIQUE INDEX job_id ON job (cluster, type, id, job);
+CREATE INDEX job_order ON job (cluster, type, id, stage, number);
+CREATE INDEX job_due ON job (cluster, part, due_ms, type, id, job) WHERE due_ms IS NOT NULL;
+CREATE INDEX job_status ON job (cluster, type, status, since_ms, id, job);
+CREATE INDEX job_problem ON job (cluster, type, since_ms, id, job) WHERE is_problem;
+CREATE TABLE job_value (journal INTEGER PRIMARY KEY, arguments BLOB NOT NULL, body BLOB NOT NULL, result BLOB NOT NULL) STRICT;
+CREATE TABLE entry (
+    position INTEGER PRIMARY KEY AUTOINCREMENT,
+    journal INTEGER NOT NULL, kind TEXT NOT NULL, name TEXT NOT NULL, number INTEGER NOT NULL, sent_ms INTEGER NOT NULL, due_ms INTEGER,
+    error TEXT NOT NULL, note BLOB NOT NULL, value BLOB NOT NULL
+) STRICT;
+CREATE INDEX entry_order ON entry (journal);
+CREATE UNIQUE INDEX entry_key ON entry (journal, kind, name);
+CREATE TRIGGER job_deleted AFTER DELETE ON job BEGIN
+    DELETE FROM job_value WHERE journal = old.journal;
+    DELETE FROM entry WHERE journal = old.journal;
+END";
+
 /// The tables and indexes that Quark 0.1.0 neither creates nor reads, with their statements.
-pub(super) const ADDITIONS: [(&str, &str); 5] = [
+pub(super) const ADDITIONS: [(&str, &str); 6] = [
     ("mark", CREATE_MARK),
     ("queue", CREATE_QUEUE),
     ("answer", CREATE_ANSWER),
     ("life", CREATE_LIFE),
     ("queue_time", CREATE_QUEUE_TIME),
+    ("job", CREATE_JOB),
 ];

@@ -4,11 +4,14 @@ use std::time::SystemTime;
 
 use rusqlite::{Connection, OptionalExtension as _, Row, params};
 
+use super::jobs::Jobs;
 use super::queues::Messages;
 use super::{items, keys, reminders};
 use crate::storage::commit::{
-    Commit, Condition, Found, Head, Outcome, RecordChange, RowChange, StateChange, TOMBSTONE_LIFETIME,
+    Commit, Condition, Findings, Found, Head, Outcome, RecordChange, RowChange, StateChange,
+    TOMBSTONE_LIFETIME,
 };
+use crate::storage::jobs::JobTables as _;
 use crate::storage::{ActorKey, Record, Tag, from_millis, to_millis};
 
 const LOAD: &str = "SELECT type, id, tag, encoding, schema, written_ms, silo, data FROM state
@@ -55,22 +58,25 @@ pub(super) fn commit(
     if let Some(change) = &commit.record {
         replace(connection, cluster, actor, change, has_state, now)?;
     }
-    let (messages, mut is_behind) = (|actor, queue| Messages::new(connection, cluster, actor, queue), false);
+    let messages = |actor, queue| Messages::new(connection, cluster, actor, queue);
+    let mut findings = Findings::default();
     for row in &commit.rows {
         match row {
             RowChange::Reminder(change) => reminders::change(connection, cluster, actor, change)?,
-            RowChange::Append { to, queue, message } => is_behind |= !messages(to, queue).append(message)?,
-            RowChange::UpdateIfBehind { .. } if !is_behind => {}
-            RowChange::Update { queue, id, progress } | RowChange::UpdateIfBehind { queue, id, progress } => {
+            RowChange::Append { to, queue, message } => {
+                findings.is_behind |= !messages(to, queue).append(message)?;
+            }
+            RowChange::Update { queue, id, progress } => {
                 messages(actor, queue).update(*id, progress)?;
             }
             RowChange::Remove { queue, id } => messages(actor, queue).remove(*id)?,
             RowChange::Clear { queue, sender } => messages(actor, queue).clear(sender.as_ref())?,
             RowChange::Key(key) => keys::set(connection, cluster, actor, key)?,
             RowChange::Items(write) => items::write(connection, cluster, actor, write)?,
+            RowChange::Job(id, change) => findings.add(Jobs::new(connection, cluster).apply(id, change)?),
         }
     }
-    Ok(commit.stored(is_behind))
+    Ok(commit.stored(findings))
 }
 
 fn holds(
@@ -90,6 +96,7 @@ fn holds(
         }
         Condition::KeyIsFree { name, now } => keys::is_free(connection, cluster, actor, name, *now),
         Condition::Before(end) => Ok(time <= *end),
+        Condition::Job(condition) => Jobs::new(connection, cluster).holds(actor, condition),
     }
 }
 

@@ -4,7 +4,7 @@ use quark_actors::Refusal as _;
 use quark_actors::jobs::{JobError, JobStatus};
 use quark_actors::storage::queues::Queue;
 
-use super::operations::{CRASHES, cancels_jobs};
+use super::operations::{CRASHES, cancels_jobs, is_own, may_delete};
 use super::runs::ROUND_TRIP;
 use super::steps::new_outcomes;
 use crate::actor::Declined;
@@ -35,8 +35,7 @@ fn may_be_cancelled(model: &Model, job: LetterId) -> bool {
     let letter = &model.ledger().letters[&job];
     let is_late =
         |began| began + JOB_TIMEOUT <= model.time() + ROUND_TRIP || model.runs().has_unsure_clocks();
-    letter.was_told
-        || letter.has_come_back
+    letter.cancelled.is_some()
         || letter.departure.is_some()
         || flows::has_timeout(model, job) && letter.first_job_since.is_some_and(is_late)
 }
@@ -59,11 +58,8 @@ pub(super) fn one_record(model: &Model, event: &Event) -> Option<String> {
     if let Some(changed) = known.find(|old| write.records.get(&old.job()) != Some(old)) {
         return Some(format!("{changed:?} has changed"));
     }
-    // One that is dropped gets its record later.
-    let may_drop = write.after.state.is_none() && model.deletions(write.actor).next().is_some()
-        || cancels_jobs(model, write);
     let is_gone = |id| write.mail.iter().all(|it| it.id != id) && !write.records.contains_key(&id);
-    let lost = ledger.waiting().find(|job| job.has_journal && is_gone(job.id) && !may_drop)?;
+    let lost = ledger.waiting().find(|job| job.has_journal && is_gone(job.id))?;
     Some(format!("{lost:?} has left no record"))
 }
 
@@ -80,17 +76,20 @@ pub(super) fn cancelled_for_a_reason(model: &Model, event: &Event) -> Option<Str
     };
     let wronged = write.mail.iter().find(|job| {
         let letter = &ledger.letters[&job.letter];
-        if job.is_cancelled && letter.cancelled.is_none() {
-            return !(job.is_told && (letter.is_unwanted || cancels_jobs(model, write)));
+        if job.is_dismissed && letter.dismissed.is_none() {
+            let is_dropped = may_delete(model, write) && is_own(model, job);
+            return job.actor != write.actor || !(is_dropped || cancels_jobs(model, write));
         }
-        job.is_told && !letter.was_told && !matches!(letter.author, Author::Parent(parent) if may_end(parent))
+        let is_wanted =
+            letter.is_unwanted || matches!(letter.author, Author::Parent(parent) if may_end(parent));
+        job.is_cancelled && letter.cancelled.is_none() && !is_wanted
     });
     if let Some(job) = wronged {
         return Some(format!("{job:?} is cancelled"));
     }
     ended(model, write).find_map(|(job, record)| {
         let is_right = match record.status() {
-            // One that has not reached its actor's jobs ends in the commit that cancels them.
+            // A job may end in the commit that cancels it.
             JobStatus::Cancelled => may_be_cancelled(model, job) || cancels_jobs(model, write),
             _ => ledger.letters[&job].departure.is_none() || model.has_verdict(job),
         };
@@ -101,13 +100,13 @@ pub(super) fn cancelled_for_a_reason(model: &Model, event: &Event) -> Option<Str
 pub(super) fn nothing_begins_after_a_cancellation(model: &Model, event: &Event) -> Option<String> {
     match event {
         &Event::Cancelled { letter } => {
-            let is_stored = model.ledger().letters[&letter].cancelled.is_some()
+            let is_stored = model.ledger().waiting().any(|job| job.letter == letter && job.has_verdict)
                 || model.ledger().letters[&letter].departure.is_some()
                 || record_of(model, letter).is_some();
             (!is_stored).then(|| "the store knows nothing of it".into())
         }
         Event::Written(write) => {
-            let is_cancelled = |job| model.ledger().find(job).is_some_and(|job| job.is_cancelled);
+            let is_cancelled = |job| model.ledger().find(job).is_some_and(|job| job.has_verdict);
             let (_, entry) = model
                 .journals()
                 .added(write)
@@ -146,11 +145,11 @@ pub(super) fn the_stored_outcome_is_told(model: &Model, event: &Event) -> Option
 
 pub(super) fn no_child_is_left(model: &Model, event: &Event) -> Option<String> {
     let Event::Written(write) = event else { return None };
-    write.journals.iter().filter(|journal| journal.is_kept).find_map(|journal| {
+    write.journals.iter().filter(|journal| journal.has_ended).find_map(|journal| {
         let (parent, _) = model.ledger().letter_of(journal.job)?;
         let child = write.mail.iter().find(|job| {
             let letter = &model.ledger().letters[&job.letter];
-            letter.author == Author::Parent(parent) && !job.is_told && !letter.was_told
+            letter.author == Author::Parent(parent) && !job.has_verdict
         })?;
         Some(format!("{child:?} goes on"))
     })

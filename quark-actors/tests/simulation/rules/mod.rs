@@ -90,7 +90,6 @@ pub(crate) const RULES: &[(&str, Rule)] = &[
     ("the turn of a step is stored with its entry, once", steps::turns_take_effect_once),
     ("only the holder of the claim stores entries", steps::only_the_holder_stores_entries),
     ("an entry stays as long as its job", steps::entries_stay),
-    ("no journal is without its job or its record", steps::no_journal_is_left),
     ("a step that the job's code has cancelled stays cancelled", ways::cancelled_steps_stay_cancelled),
     ("only a deploy makes a run skip a step", ways::only_a_deploy_skips_steps),
     ("a wait begins again only after its timeout and a failure around it", ways::only_timeouts_are_renewed),

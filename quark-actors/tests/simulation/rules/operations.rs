@@ -35,7 +35,7 @@ fn status(model: &Model, write: &Write, letter: LetterId) -> Option<JobStatus> {
     Some(write.records.get(&model.ledger().letters[&letter].id?)?.status())
 }
 
-/// Returns true if the job is still there after the write, and has no key of a cancellation.
+/// Returns true if the job is still there after the write, and is not cancelled.
 fn escapes_cancellation(write: &Write, letter: LetterId) -> bool {
     write.mail.iter().any(|it| it.letter == letter && it.queue != Queue::ASIDE && !it.is_cancelled)
 }
@@ -50,7 +50,7 @@ fn gives_up(model: &Model, write: &Write, id: LetterId) -> bool {
     !waits(&write.mail, id) && has(&write.mail, instead().unwrap_or(id))
 }
 
-fn is_own(model: &Model, queued: &Queued) -> bool {
+pub(super) fn is_own(model: &Model, queued: &Queued) -> bool {
     let author = model.ledger().letters[&queued.letter].author;
     matches!(author, Author::Turn(turn) if model.turn(turn).actor == queued.actor)
 }
@@ -60,7 +60,7 @@ fn has_offered(model: &Model, turn: TurnId, kind: OfferKind) -> bool {
 }
 
 /// Returns true if the write may be a deletion, whose turn leaves no entries.
-fn may_delete(model: &Model, write: &Write) -> bool {
+pub(super) fn may_delete(model: &Model, write: &Write) -> bool {
     write.after.state.is_none() && model.deletions(write.actor).next().is_some()
 }
 
@@ -118,12 +118,7 @@ pub(super) fn sent_with_their_turn(model: &Model, event: &Event) -> Option<Strin
             }),
         }
         };
-        // A job that was dropped comes back for its steps with an undo.
-        let comes_back = || {
-            letter.id.is_some_and(|job| model.journals().record(job).is_none())
-                && model.journals().is_unsettled(*id)
-        };
-        let is_right = has(&ledger.mail, *id) || comes_back() || !letter.was_queued() && is_wanted();
+        let is_right = has(&ledger.mail, *id) || !letter.was_queued() && is_wanted();
         if !is_right || has(&write.mail[..index], *id) || *actor != letter.to {
             return Some(format!("letter {id} is there twice, again, or without its cause"));
         }
@@ -164,7 +159,8 @@ pub(super) fn take_effect_once(model: &Model, event: &Event) -> Option<String> {
         let is_done = ended.contains(&id) || letter.turns.iter().any(leaves_no_entry) || has_returned;
         // JOBS.md: "A turn that deletes the actor is the last one, too."
         let is_dropped = may_delete(model, write) && (is_own(model, queued) || runs.next().is_some())
-            || letter.is_job && cancels_jobs(model, write);
+            || letter.is_job && cancels_jobs(model, write)
+            || queued.is_dismissed;
         queued.actor != write.actor || !(is_done || is_dropped) || has(&write.mail, id)
     })?;
     Some(format!("{lost:?} is gone"))
@@ -221,7 +217,8 @@ pub(super) fn own_letters_end_with_the_actor(model: &Model, event: &Event) -> Op
         return None;
     }
     let mut own = model.ledger().mail.iter().filter(|it| it.actor == write.actor && is_own(model, it));
-    own.find(|queued| has(&write.mail, queued.letter)).map(|kept| format!("{kept:?} is still there"))
+    let stays = |letter| write.mail.iter().any(|it| it.letter == letter && !it.is_dismissed);
+    own.find(|queued| stays(queued.letter)).map(|kept| format!("{kept:?} is still there"))
 }
 
 pub(super) fn keep_their_order(model: &Model, event: &Event) -> Option<String> {
@@ -237,7 +234,7 @@ pub(super) fn keep_their_order(model: &Model, event: &Event) -> Option<String> {
     // `cancel_jobs()` takes jobs from any place.
     let is_cancelled = |queued: &Queued| {
         model.ledger().letters[&queued.letter].is_job
-            && !has(&write.mail, queued.letter)
+            && !escapes_cancellation(write, queued.letter)
             && cancels_jobs(model, write)
     };
     let is_undo = |queued: &Queued| queued.queue.name().starts_with("undos-");
@@ -284,7 +281,8 @@ pub(super) fn only_the_holder_of_a_job_stores(model: &Model, event: &Event) -> O
         let is_overtaken = model.actor(write.actor).ever_stored.iter().any(|change| {
             matches!(model.change(*change).effect, Effect::JobTurn { letter: of, run: other, attempt: later, .. } if of == letter && other != run && later > attempt)
         });
-        (first != Some(letter) || is_overtaken).then(|| format!("run {run} does not hold job {letter}"))
+        let is_dismissed = model.ledger().waiting().any(|it| it.letter == letter && it.is_dismissed && !it.has_undos);
+        (first != Some(letter) || is_overtaken || is_dismissed).then(|| format!("run {run} does not hold job {letter}"))
     })
 }
 

@@ -147,9 +147,10 @@ pub(super) fn one_job_at_a_time(model: &Model, event: &Event) -> Option<String> 
     Some(format!("it runs beside {other:?}"))
 }
 
-/// Returns how the letter of a run has left its queue.
+/// Returns how the letter of a run has left its queue, or how its actor has dismissed it.
 fn departure(start: Start<'_>) -> Option<&Departure> {
-    start.model.ledger().letters[&start.letter()?].departure.as_ref()
+    let letter = &start.model.ledger().letters[&start.letter()?];
+    letter.dismissed.as_ref().filter(|_| !start.must_settle()).or(letter.departure.as_ref())
 }
 
 pub(super) fn not_after_its_queue(model: &Model, event: &Event) -> Option<String> {

@@ -250,15 +250,16 @@ pub(super) fn turns_take_effect_once(model: &Model, event: &Event) -> Option<Str
 }
 
 pub(super) fn only_the_holder_stores_entries(model: &Model, event: &Event) -> Option<String> {
+    if let Event::Told { actor, journals } = event {
+        let (_, stray) = model.journals().new_in(*actor, journals).find(|(_, entry)| !entry.is_event())?;
+        return Some(format!("{stray:?} is added by another actor"));
+    }
     let Event::Written(write) = event else { return None };
     let ledger = model.ledger();
     let first = ledger.mail.iter().find(|it| it.actor == write.actor && it.queue == Queue::JOBS);
     let (_, stray) = model.journals().added(write).find(|(job, entry)| {
-        // A job that was dropped, waits behind others after that, or pauses, takes no events and frees no places itself.
-        let is_away =
-            ledger.letter_of(*job).is_some_and(|(_, it)| it.has_come_back || it.departure.is_some());
-        let pauses = first.is_some_and(|first| first.id == *job && first.is_pausing);
-        if (is_away || pauses) && (entry.is_event() || entry.frees_place()) {
+        // A job that pauses frees no places itself.
+        if entry.frees_place() && first.is_some_and(|first| first.id == *job && first.is_pausing) {
             return false;
         }
         let Some(Queued { letter, claim: Some(claim), .. }) = first.filter(|first| first.id == *job) else {
@@ -292,9 +293,4 @@ pub(super) fn entries_stay(model: &Model, event: &Event) -> Option<String> {
         let lost = old.find(|old| !(after.entries.contains(old) || is_replaced(old)))?;
         Some(format!("{lost:?} is gone"))
     })
-}
-
-pub(super) fn no_journal_is_left(model: &Model, event: &Event) -> Option<String> {
-    let Event::Calm = event else { return None };
-    model.journals().orphans(&model.ledger().mail).next().map(|journal| format!("{journal:?} has no job"))
 }

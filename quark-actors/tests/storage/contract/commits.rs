@@ -36,6 +36,9 @@ impl Check<'_> {
         if let Some(items) = store.items() {
             check.items(items).await?;
         }
+        if let Some(jobs) = store.jobs() {
+            check.jobs(jobs).await?;
+        }
         Ok(())
     }
 }

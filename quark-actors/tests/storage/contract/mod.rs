@@ -1,4 +1,4 @@
-//! The rules of Quark's own stores: those of `check_store`, and those of commits, messages, keys and items.
+//! The rules of Quark's own stores: those of `check_store`, and those of commits, messages, keys, items and jobs.
 
 /// Returns an error with the broken rule unless the condition holds.
 macro_rules! ensure {
@@ -11,6 +11,7 @@ macro_rules! ensure {
 
 mod commits;
 mod items;
+mod jobs;
 mod keys;
 mod queues;
 

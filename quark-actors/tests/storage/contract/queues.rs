@@ -21,10 +21,8 @@ impl CheckCommits<'_> {
         let check = CheckQueues { commits: self, store };
         check.messages_arrive_with_their_commit_once_and_in_order().await?;
         check.a_message_behind_another_is_not_at_the_front().await?;
-        check.only_a_message_at_the_front_keeps_its_claim().await?;
         check.a_condition_sees_place_and_version().await?;
         check.one_refused_turn_leaves_the_others_of_its_batch_alone().await?;
-        check.an_entry_is_added_once_and_only_under_the_claim_of_its_job().await?;
         check.messages_move_and_are_cleared().await?;
         check.a_queue_is_due_with_its_first_message().await?;
         check.pages_are_bounded_and_pass_over_no_queue().await?;
@@ -236,37 +234,6 @@ impl CheckQueues<'_> {
         self.change(&bob, [one, two, three].iter().map(|queue| clear(queue, None)).collect()).await
     }
 
-    async fn only_a_message_at_the_front_keeps_its_claim(&self) -> Checked {
-        let ([ann, bob], jobs) = (["claims", "claims too"].map(|id| self.actor(id)), Queue::JOBS);
-        let claim = Progress { version: 7, note: "claim".into(), ..Progress::default() };
-        let claimed = |job: &StoredMessage| StoredMessage { progress: claim.clone(), ..job.clone() };
-        let starts = |actor, job: &StoredMessage| {
-            let update =
-                RowChange::UpdateIfBehind { queue: Queue::JOBS, id: job.id, progress: job.progress.clone() };
-            rows(actor, Vec::new(), vec![append(actor, &jobs, &claimed(job)), update])
-        };
-        let [one, two, three, four, five, other] = [(); 6].map(|()| message(&Queue::OUTSIDE, "job"));
-        self.commits.decides(&[(&starts(&ann, &one), Outcome::StoredAtFront)], "a first job").await?;
-        let batch = [(&starts(&ann, &two), Outcome::Stored), (&starts(&bob, &other), Outcome::StoredAtFront)];
-        self.commits.decides(&batch, "a second job beside a first").await?;
-        let batch = [(&starts(&ann, &three), Outcome::Stored), (&starts(&ann, &four), Outcome::Stored)];
-        self.commits.decides(&batch, "two jobs in one batch").await?;
-
-        // A store may take another way for a key that replaces one whose time is over.
-        let (name, now) = ("quark.test\nclaims", self.commits.now);
-        let key = |until| RowChange::Key(StoredKey { name: name.into(), until, body: Bytes::new() });
-        self.change(&ann, vec![key(now + MINUTES)]).await?;
-        let mut with_key = starts(&ann, &five);
-        with_key.conditions.push(Condition::KeyIsFree { name: name.into(), now: now + 2 * MINUTES });
-        with_key.rows.push(key(now + 3 * MINUTES));
-        self.commits.decides(&[(&with_key, Outcome::Stored)], "a job with an old key").await?;
-
-        self.holds(&ann, &jobs, &[&claimed(&one), &two, &three, &four, &five], "after new jobs").await?;
-        self.holds(&bob, &jobs, &[&claimed(&other)], "after a new job").await?;
-        self.change(&ann, vec![clear(&jobs, None), RowChange::Key(StoredKey::removed(name.into()))]).await?;
-        self.change(&bob, vec![clear(&jobs, None)]).await
-    }
-
     async fn a_condition_sees_place_and_version(&self) -> Checked {
         let (actor, queue) = (self.actor("conditions"), from("a"));
         let [one, mut two, three] = ["1", "2", "3"].map(|body| message(&queue, body));
@@ -297,42 +264,6 @@ impl CheckQueues<'_> {
         let batch = [(&take(&three, false), Outcome::Stored), (&take(&two, true), Outcome::Stored)];
         self.commits.decides(&batch, "commits for the last messages").await?;
         self.holds(&actor, &queue, &[], "after its last message").await
-    }
-
-    /// The commits of steps, for which a store may have a shorter way.
-    async fn an_entry_is_added_once_and_only_under_the_claim_of_its_job(&self) -> Checked {
-        let (actor, other, jobs) = (self.actor("entries"), self.actor("beside"), Queue::JOBS);
-        let [mut job, waiting] = ["job", "waiting"].map(|body| message(&Queue::OUTSIDE, body));
-        let [journal, next_journal] = [&job, &waiting].map(|job| Queue::journal(job.id));
-        let [head, one, two, three] = ["head", "1", "2", "3"].map(|body| message(&Queue::OUTSIDE, body));
-        let adds = |job: &StoredMessage, entry| {
-            rows(
-                &actor,
-                vec![is_there(&jobs, job, true)],
-                vec![append(&actor, &Queue::journal(job.id), entry)],
-            )
-        };
-        let first = [(&jobs, &job), (&jobs, &waiting), (&next_journal, &head)];
-        self.change(&actor, first.map(|(queue, message)| append(&actor, queue, message)).into()).await?;
-        self.commits.decides(&[(&adds(&job, &head), Outcome::StoredAtFront)], "a first entry").await?;
-        for _ in 0..2 {
-            self.commits.decides(&[(&adds(&job, &one), Outcome::Stored)], "an entry").await?;
-        }
-        self.commits
-            .decides(&[(&adds(&waiting, &one), Outcome::Unmet(0))], "an entry of a job that waits")
-            .await?;
-        let refused = rows(&other, vec![is_there(&jobs, &job, true)], Vec::new());
-        let batch = [(&refused, Outcome::Unmet(0)), (&adds(&job, &two), Outcome::Stored)];
-        self.commits.decides(&batch, "an entry beside a refusal").await?;
-        let (last, late) = (adds(&job, &three), adds(&job, &waiting));
-        let claim = rows(&actor, Vec::new(), vec![postpone(&jobs, &mut job, self.commits.now)]);
-        self.commits
-            .decides(&[(&last, Outcome::Stored), (&claim, Outcome::Stored)], "an entry before a claim")
-            .await?;
-        self.commits.decides(&[(&late, Outcome::Unmet(0))], "an entry after another claim").await?;
-        self.holds(&actor, &journal, &[&head, &one, &two, &three], "after its entries").await?;
-        self.holds(&actor, &next_journal, &[&head], "after a refused entry").await?;
-        self.change(&actor, [&jobs, &journal, &next_journal].map(|queue| clear(queue, None)).into()).await
     }
 
     /// The commits of ordinary turns, for which a store may have a shorter way.

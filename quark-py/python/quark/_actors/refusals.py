@@ -177,6 +177,15 @@ def first_verdict(error: BaseException) -> BaseException:
     return members[0] if members and are_verdicts else error
 
 
+def failed_steps_in(error: BaseException) -> List[str]:
+    """Returns the steps whose failures an error has as its causes or members. One that was merely being handled is no cause."""
+    errors = [error]
+    for one in errors:
+        causes = members_of(one) + ([] if one.__cause__ is None else [one.__cause__])
+        errors += [cause for cause in causes if all(cause is not seen for seen in errors)]
+    return [one.step for one in errors if isinstance(one, StepFailed)]
+
+
 def members_of(error: BaseException) -> List[BaseException]:
     """Returns the exceptions of a group, and none for any other."""
     # By name, because before Python 3.11 the class comes from a library.

@@ -46,6 +46,8 @@ class Level:
         self.began: Optional[float] = time.monotonic()
         self.timeout: Optional[float] = None
         self._is_finishing = False
+        #: Its code has ended with an error, or was interrupted.
+        self.has_failed = False
         #: The tasks that are in one of its steps or waits, in their order.
         self._tasks: "Dict[asyncio.Task[Any], None]" = {}
         #: The tasks that have been in one, and have not ended.
@@ -107,6 +109,7 @@ class Level:
         """Ends the steps that other tasks are in, and lets them begin no more. After a success, only what waits is ended, so that no
         work is lost.
         """
+        self.has_failed = not has_succeeded
         if not (self.unawaited or self._branches):
             self._is_finishing = True
             return
@@ -147,6 +150,15 @@ def in_job() -> bool:
     """
     view, level = _job_view(), running_step.get()
     return view is not None and view.job.actor_id is not None and (level is None or level.takes_steps)
+
+
+def needs_steps() -> bool:
+    """Same as `in_job`, but also true in a branch that outlives an interrupted run. Its steps fail, so it has no effect that the next
+    run would have again.
+    """
+    view, level = _job_view(), running_step.get()
+    is_left_over = view is not None and view.level is not None and view.level.has_failed
+    return in_job() or is_left_over and (level is None or level.takes_steps)
 
 
 def current_step() -> Optional[CurrentStep]:

@@ -11,6 +11,7 @@ import msgspec
 _NUMBER: Any = Annotated[int, msgspec.Meta(ge=0, lt=2**32)]
 _MILLIS: Any = Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
 _LARGE: Any = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
+_ID: Any = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
 _DATA: List[Any] = [("encoding", str), ("base64", Optional[bytes], None), ("damaged", bool, False)]
 _ITEM: List[Any] = [*_DATA, ("schema", _NUMBER), ("value", msgspec.Raw, None)]
 
@@ -25,8 +26,9 @@ _KINDS: Dict[str, List[Any]] = {
     "log": [("log", str), ("start", _LARGE)],
     "key": [*_ITEM, ("map", str), ("key", msgspec.Raw)],
     "map": [("map", str)],
+    "job": [("job", _ID), ("method", str, ""), ("status", str, ""), ("data", bytes)],
     "message": [
-        *[("message", Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]), ("queue", str), ("sender", str), ("sent_ms", _MILLIS)],
+        *[("message", _ID), ("queue", str), ("sender", str), ("sent_ms", _MILLIS)],
         *[("body", bytes), ("version", _LARGE), ("due_ms", _MILLIS), ("note", bytes)],
     ],
     "idempotency_key": [("idempotency_key", str), ("method", str), ("until_ms", _MILLIS), ("answer", bytes)],

@@ -11,6 +11,9 @@ from .._actors.jobs import JobInfo, StepInfo, job_info, step_infos
 from . import output, stores
 from .options import Options, add_cluster
 
+#: The characters of the arguments that `show` prints without `--json`.
+_LONGEST_ARGUMENTS = 500
+
 HELP = "show, cancel and retry jobs"
 DESCRIPTION = """\
 Reads and changes the jobs that silos with storage= keep, also while they run.
@@ -18,7 +21,7 @@ Reads and changes the jobs that silos with storage= keep, also while they run.
   quark jobs list [TYPE]    those that have not ended, and those that are remembered
   quark jobs show JOB       one job, with its steps and waits
   quark jobs cancel JOB     cancels it; it then sends the undos of its steps
-  quark jobs retry JOB      lets a job that has failed go on, at the step that has failed
+  quark jobs retry JOB      resumes a job at the steps that have failed; one that waits looks again
   quark jobs dismiss JOB    ends the alarm about a job that you have dealt with
 
 JOB is an id from the list. Silos notice a change within 10 s."""
@@ -37,7 +40,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("subject", metavar="TYPE | JOB", nargs="?", help="a type, as in Order, or the id of a job")
     stores.add_option(sub)
     sub.add_argument("--status", metavar="STATUS", choices=STATUSES, help=f"list only these: {', '.join(STATUSES)}")
-    sub.add_argument("--json", action="store_true", help="print lines of JSON; show has the results of steps")
+    sub.add_argument("--json", action="store_true", help="print lines of JSON; show has the arguments, and the results of steps")
     sub.add_argument("--force", action="store_true", help="retry a job that is older than its keys; its calls may take effect again")
     add_cluster(sub)
 
@@ -56,7 +59,7 @@ def run(options: Options) -> int:
         return 0
     job = jobs.job(options.subject)
     if options.action == "show":
-        _show(options, job_info(job.info(None)), job)
+        _show(options, job_info(job.info(None)), job, _quark.Catalog(store).story(options.subject)[1]["arguments"])
     elif options.action == "retry":
         job.retry(None, options.force)
         print("retried")
@@ -87,15 +90,15 @@ def _list(options: Options, pages: _quark.JobPages) -> None:
     _print_table(("JOB", "METHOD", "STATUS", "SENT", "ENDED", "ERROR"), rows, (1, 5))
 
 
-def _show(options: Options, job: JobInfo, handle: _quark.JobHandle) -> None:
-    steps = step_infos(handle.steps(None))
+def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, arguments: Tuple[str, bytes]) -> None:
+    steps, text = step_infos(handle.steps(None)), output.value_text(*arguments, None if options.json else _LONGEST_ARGUMENTS)
     if options.json:
-        print(_as_json({**job._asdict(), "steps": [step._asdict() for step in steps]}))
+        print(_as_json({**job._asdict(), "arguments": text, "steps": [step._asdict() for step in steps]}))
         return
-    facts = {**job._asdict(), "doubts": ", ".join(job.doubts)}
+    facts = {**job._asdict(), "doubts": ", ".join(job.doubts), "arguments": "" if text == "[]" else text}
     for name, value in facts.items():
         if value:
-            print(f"{name:<9}{output.printable(_time(value) if isinstance(value, datetime) else str(value))}")
+            print(f"{name:<10}{output.printable(_time(value) if isinstance(value, datetime) else str(value))}")
     if steps:
         print()
         _print_table(("STEP", "STATUS", "BEGAN", "ENDED", "DUE", "FAILURES", "CHILD OR ERROR"), map(_step_row, steps), (0, 6))

@@ -1,18 +1,22 @@
 """Text output for terminals, pipes and files."""
 
 import atexit
+import base64
+import contextlib
 import json
 import logging
 import os
 import shutil
 import sys
 import unicodedata
-from typing import Callable, List, Sequence, TextIO
+from typing import Callable, List, Optional, Sequence, TextIO
 
 #: Bars from one eighth to eight eighths of a character.
 _BLOCKS = "▏▎▍▌▋▊▉█"
 #: The width below which no column of names is shortened.
 _SHORTEST_NAME = 12
+#: The characters of a value that are shown by default.
+_LONGEST_VALUE = 10_000
 
 
 def prepare() -> None:
@@ -63,6 +67,21 @@ def printable(text: str, escape: Callable[[str], str] = lambda c: c.encode("unic
 def printable_lines(text: str, separator: str = "\n") -> str:
     """Same as `printable`, for a text that may have several lines."""
     return separator.join(map(printable, text.split("\n")))
+
+
+def value_text(encoding: str, data: bytes, longest: Optional[int] = _LONGEST_VALUE) -> str:
+    """Returns the beginning of a value as JSON, or else in Base64. JSON stays a text, because parsing could round its numbers."""
+    import msgspec  # Most commands start without it.
+
+    text = None
+    with contextlib.suppress(ValueError, TypeError, RecursionError, msgspec.DecodeError):
+        if encoding in ("json", ""):
+            text = data.decode()
+        elif encoding == "msgpack":
+            text = msgspec.json.encode(msgspec.msgpack.decode(data)).decode()
+    if text is None:
+        text = f"Base64: {base64.b64encode(data[:longest]).decode()}" if data else ""
+    return text if longest is None or len(text) <= longest else f"{text[:longest]}… ({len(data):,} bytes in all)"
 
 
 def write(data: bytes) -> None:

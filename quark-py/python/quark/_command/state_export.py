@@ -67,7 +67,7 @@ def reminders(store: _quark.Store, actor_type: Optional[str] = None) -> Iterator
 
 
 def export_lines(store: _quark.Store, warn: Warn, actor_type: Optional[str] = None) -> Iterator[bytes]:
-    """Returns the lines of each state and its collections, then of reminders, messages and keys. Warns of damaged data."""
+    """Returns the lines of each state and its collections, then of reminders, messages, jobs and keys. Warns of damaged data."""
     rows = _quark.Rows(store)
     for page in _record_pages(store, actor_type):
         listed = rows.collections([record[:2] for record in page])
@@ -87,7 +87,9 @@ def export_lines(store: _quark.Store, warn: Warn, actor_type: Optional[str] = No
             fields["problem"] = reminder.problem
         yield _line(fields, "arguments", reminder.arguments, f"the reminder {reminder.name}", warn)
     yield from _message_lines(rows, actor_type)
-    for (of, actor_id), (name, until, answer) in keys(rows, actor_type):
+    yield from _job_lines(rows, actor_type)
+    # The import of a job sets the key that it holds.
+    for (of, actor_id), (name, until, answer) in keys(rows, actor_type, with_held=False):
         method, _, key = name.partition("\n")
         yield msgspec.json.encode({"type": of, "id": actor_id, "idempotency_key": key, "method": method, "until_ms": until, "answer": answer})
 
@@ -139,12 +141,24 @@ def _message_lines(rows: _quark.Rows, actor_type: Optional[str]) -> Iterator[byt
         last = queues[-1][:2]
 
 
-def keys(rows: _quark.Rows, actor_type: Optional[str] = None) -> Iterator[Tuple[Tuple[str, str], Tuple[str, int, bytes]]]:
-    """Returns the actor, and the name, end and answer of each key."""
+def _job_lines(rows: _quark.Rows, actor_type: Optional[str]) -> Iterator[bytes]:
+    after = None
+    while True:
+        jobs, after = rows.jobs(actor_type or "", after)
+        for (of, actor_id), job, method, status, data in jobs:
+            yield msgspec.json.encode({"type": of, "id": actor_id, "job": job, "method": method, "status": status, "data": data})
+        if after is None:
+            return
+
+
+def keys(
+    rows: _quark.Rows, actor_type: Optional[str] = None, with_held: bool = True
+) -> Iterator[Tuple[Tuple[str, str], Tuple[str, int, bytes]]]:
+    """Returns the actor, and the name, end and answer of each key. `with_held` includes those of the jobs that have not ended."""
     after = None
     while found := rows.keys(after):
-        yield from (row for row in found if actor_type in (None, row[0][0]))
-        after = found[-1]
+        yield from ((actor, key) for actor, key, is_held in found if actor_type in (None, actor[0]) and (with_held or not is_held))
+        after = found[-1][:2]
 
 
 def _line(fields: Dict[str, Any], name: str, data: bytes, what: str, warn: Warn) -> bytes:

@@ -34,6 +34,9 @@ class Import:
         self._rows, self._records, self._replace = _quark.Rows(store), _quark.RecordImport(store, replace), replace
         self._written = self._kept = self._bytes = 0
         self._waiting: List[_Line] = []
+        #: The rows in which an earlier release has the jobs of the last actor. They are converted together.
+        self._old_jobs: List[_Line] = []
+        self._kept_jobs = 0
         #: The actor of the last state, and those of its collections that no line has named since it was replaced.
         self._unnamed: Tuple[Tuple[str, ...], List[str]] = ((), [])
 
@@ -56,8 +59,11 @@ class Import:
             if len(self._waiting) >= _MAX_LINES or self._bytes >= _MAX_BYTES:
                 self._flush()
             count()
-        self._flush()
+        self._flush(is_last=True)
         self._warn_of_unnamed()
+        if self._kept_jobs:
+            jobs = "1 job stays as it is" if self._kept_jobs == 1 else f"{self._kept_jobs} jobs stay as they are"
+            self._warn(f"{jobs}: an import never replaces a job that the store has, because its steps have taken effect")
         hint = "a log is replaced only as a whole, from its line with start" if self._replace else "--replace overwrites"
         return f"{self._written} imported" + (f", {self._kept} kept ({hint})" if self._kept else "")
 
@@ -65,18 +71,20 @@ class Import:
         text = error.message if isinstance(error, InvalidArgumentError) else error
         return ValueError(f"{where}: {text}; {self._written} imported")
 
-    def _flush(self) -> None:
-        lines, self._waiting, self._bytes = self._waiting, [], 0
-        records = [line for line in lines if line.kind not in ("message", "idempotency_key")]
+    def _flush(self, is_last: bool = False) -> None:
+        lines, held, self._waiting, self._bytes = self._waiting, self._old_jobs, [], 0
+        records = [line for line in lines if line.kind not in ("message", "job", "idempotency_key")]
         try:
             results, failure = self._records.write([line[1:] for line in records])
             for line, result in zip(records, results):
                 if result is not None:
                     self._count(line, *result)
             earlier = [line for line in lines if failure is None or line.number < records[failure[0]].number]
-            self._write_messages([line for line in earlier if line.kind == "message"])
+            self._write_messages([line for line in earlier if line.kind == "message"], is_last and failure is None)
+            self._write_jobs([line for line in earlier if line.kind == "job"])
             self._write_keys([line for line in earlier if line.kind == "idempotency_key"])
         except ValueError as error:
+            lines = held + lines
             raise self._failed(f"line {lines[0].number}" + " or a later one" * (len(lines) > 1), error) from None
         if failure is not None:
             raise self._failed(f"line {records[failure[0]].number}", failure[1])
@@ -92,12 +100,26 @@ class Import:
             named = getattr(line.fields, _COLLECTION[line.kind])
             self._unnamed = line.actor, [name for name in self._unnamed[1] if name != named]
 
-    def _write_messages(self, lines: List[_Line]) -> None:
+    def _write_messages(self, lines: List[_Line], is_last: bool) -> None:
         def row(one: Any) -> Any:
             return (one.type, one.id), one.queue, (one.message, one.sender, one.sent_ms, one.body, one.version, one.due_ms, one.note)
 
-        self._rows.import_messages([row(line.fields) for line in lines])
-        self._written += len(lines)
+        messages, old = [], list(self._old_jobs)
+        for line in lines:
+            (old if self._rows.has_old_jobs(line.actor, line.fields.queue) else messages).append(line)
+        self._rows.import_messages([row(line.fields) for line in messages])
+        self._written += len(messages)
+        # The next lines may have further rows of the last actor.
+        unfinished = None if is_last or not old else old[-1].actor
+        self._old_jobs = [line for line in old if line.actor == unfinished]
+        if whole := [row(line.fields) for line in old if line.actor != unfinished]:
+            self._kept_jobs += self._rows.import_old_jobs(whole)
+            self._written += len(whole)
+
+    def _write_jobs(self, lines: List[_Line]) -> None:
+        kept = self._rows.import_jobs([(line.actor, line.fields.job, line.fields.data) for line in lines]) if lines else 0
+        self._written += len(lines) - kept
+        self._kept_jobs += kept
 
     def _write_keys(self, lines: List[_Line]) -> None:
         def row(one: Any) -> Any:

@@ -11,7 +11,7 @@ from .. import _quark
 from .._actors.encoding import Method, State, own_method, reminder_method, shortened, turn_method
 from .._actors.interleaving import NO_TURN, Turn, View
 from .._actors.messages import enqueue_in_turn
-from .._actors.refusals import ArgumentsError, failure, first_verdict, is_own, own
+from .._actors.refusals import ArgumentsError, failed_steps_in, failure, first_verdict, is_own, own
 from .._actors.retries import Retry, RetryLater, is_final, sole_member
 from .._actors.step_levels import with_all_steps
 from .._runtime import logging, requests
@@ -362,7 +362,9 @@ class Runner:
         is_left_running: bool = False,
     ) -> Optional[Job]:
         """Ends a step that raised. With `is_left_running`, its thread still runs, so the state counts as changed."""
-        if job.is_job and getattr(running.get(), "level", None) is not None:
+        if job.is_job and (level := getattr(running.get(), "level", None)) is not None:
+            for cause in failed_steps_in(error):
+                level.steps.name_cause(cause)
             error = first_verdict(error)
         if job.drops_result and isinstance(later := sole_member(error), RetryLater):
             error, log = later, False

@@ -33,7 +33,7 @@ from pydantic_ai.durable_exec import JSON_CODEC, BaseDurabilityCapability, CallT
 from pydantic_ai.exceptions import ToolRetriesExceeded, ToolRetryError
 from pydantic_ai.tool_manager import ToolManager, ValidatedToolCall
 
-from .._actors.step_levels import in_job
+from .._actors.step_levels import needs_steps
 from .._actors.steps import step
 from .._values.messages import shortened
 from . import _stops as stops
@@ -75,7 +75,7 @@ class _DecidingManager(ToolManager[Any]):
 
     async def _decisions(self, options: dict[str, Any]) -> "Optional[_Decisions]":
         """Returns None for calls that a tool makes itself. They are not the model's, and their ids may differ."""
-        durability = BaseDurabilityCapability.from_run_context(self.ctx) if self.ctx and in_job() else None
+        durability = BaseDurabilityCapability.from_run_context(self.ctx) if self.ctx and needs_steps() else None
         if not (durability and self.ctx) or current_gate(durability.name):
             return None
         if not options.get("wrap_validation_errors", True):

@@ -22,7 +22,7 @@ from pydantic_ai.tool_manager import ToolManager
 from pydantic_ai.tools import AgentDepsT
 
 from .._actors.retries import Retry
-from .._actors.step_levels import current_level, in_job
+from .._actors.step_levels import current_level, needs_steps
 from .._actors.steps import sleep, step
 from .._runtime.clock import now
 from .._runtime.requests import operation_id
@@ -90,13 +90,13 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
 
     @property
     def in_durable_context(self) -> bool:
-        return in_job()
+        return needs_steps()
 
     def get_durable_operation_backend(self) -> DurableOperationBackend[Any]:
         return Backend(self.name, self._of_models, self._of_others, self._has_handler)
 
     async def wrap_run(self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
-        if not in_job():
+        if not needs_steps():
             return await handler()
         if asyncio.get_running_loop() is not getattr(current_level("QuarkDurability").actor.silo, "_loop", None):
             # A suspension would not reach the tasks of another loop.
@@ -121,12 +121,12 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
         return await self._decide_output("rejected", ctx, lambda: handler(output))
 
     async def _decide_output(self, word: str, ctx: RunContext[AgentDepsT], check: Callable[[], Awaitable[Any]]) -> Any:
-        if not in_job() or ctx.partial_output or current_gate(self.name):
+        if not needs_steps() or ctx.partial_output or current_gate(self.name):
             return await check()
         return await decide_output(self.name, word, ctx, check)
 
     async def before_tool_validate(self, ctx: RunContext[AgentDepsT], *, call: ToolCallPart, tool_def: ToolDefinition, args: RawToolArgs) -> RawToolArgs:
-        if in_job():
+        if needs_steps():
             changes_of(self.name).keep_rejected(call, ctx)
         return args
 
@@ -134,16 +134,16 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
         await sleep(self._name_for("pause"), max(seconds, 0))
 
     def get_default_run_id(self) -> Optional[str]:
-        return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{operation_id()} {self._name_for('id')}")) if in_job() else None
+        return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{operation_id()} {self._name_for('id')}")) if needs_steps() else None
 
     def get_default_conversation_id(self, run_id: str) -> Optional[str]:
-        return conversation_id_from_run_id(run_id) if in_job() else None
+        return conversation_id_from_run_id(run_id) if needs_steps() else None
 
     def get_run_clock(self) -> Optional[Callable[[], datetime]]:
-        return now if in_job() else None
+        return now if needs_steps() else None
 
     async def get_run_start_time(self, run_id: str) -> Optional[datetime]:
-        return await step(self._name_for("start"), now) if in_job() else None
+        return await step(self._name_for("start"), now) if needs_steps() else None
 
     def _name_for(self, purpose: str) -> str:
         return current_names().next(self.name, purpose)

@@ -1,6 +1,6 @@
 -- Brings the tables and types from format 3, that of Quark 0.1.1, to format 9. `schema.sql` explains them, and then adds the functions.
 --
--- Silos of 0.1.1 go on running: their functions stay, and `quark.format` still admits them. The conditions below are for the formats
+-- Silos of 0.1.1 go on running until `fence_10`: their functions stay, and `quark.format` still admits them. The conditions below are for the formats
 -- that no release had.
 
 IF NOT pg_has_role((SELECT relowner FROM pg_class WHERE oid = 'quark.queue'::regclass), 'USAGE') THEN
@@ -27,12 +27,6 @@ IF to_regtype('quark.actor_change_4') IS NULL THEN
     CREATE TYPE quark.message_change_4 AS (action text, id bytea, sender bytea, sent int8, version int8, due int8, note bytea, body bytea);
     CREATE TYPE quark.queue_change_4 AS (
         nth int4, type text, id text, part int4, name bytea, is_for_turns bool, changes quark.message_change_4[]);
-END IF;
-
-IF to_regtype('quark.entry_8') IS NULL THEN
-    CREATE TYPE quark.entry_8 AS (
-        type text, id text, part int4, job_id bytea, job_version int8, jobs bytea, journal bytea,
-        message_id bytea, sender bytea, sent int8, version int8, due int8, note bytea, body bytea);
 END IF;
 
 IF to_regclass('quark.turn') IS NULL THEN

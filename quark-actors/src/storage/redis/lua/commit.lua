@@ -19,4 +19,4 @@ for index = 0, conditions - 1 do
   if not holds then return {'unmet', index} end
 end
 while ARGV[at] do at = run(at) end
-return at_front and 2 or 1
+return has_news and 3 or at_front and 2 or 1

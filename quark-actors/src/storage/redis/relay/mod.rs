@@ -1,4 +1,5 @@
-//! Moves messages between the slots of a Redis Cluster, each once and in order.
+//! Moves messages between the slots of a Redis Cluster, each once and in order. A change of another actor's job travels as
+//! one of them.
 //!
 //! A commit puts a message for another partition into the *outbox* for that pair of partitions, with a growing number. Any number
 //! of relays may then do this at the same time, and stop at any point:
@@ -26,7 +27,7 @@ use super::format;
 use super::listing::first_of;
 use super::mail_format::{self, MAIL, MAIL_INDEX};
 use super::script::{Part, Script, Table};
-use crate::storage::commit::{Commit, RowChange};
+use crate::storage::commit::Commit;
 use crate::storage::health::REPORTED_FOR;
 
 /// How long a commit or a recovery waits for messages to arrive. The relay then goes on without it.
@@ -91,7 +92,7 @@ impl Relay {
         let (mut routes, mut patience) = (Routes::default(), PATIENCE);
         for commit in batch {
             for row in &commit.rows {
-                if let RowChange::Append { to, .. } = row
+                if let Some(to) = row.receiver()
                     && let (source, target) = (commit.actor.partition(), to.partition())
                     && source != target
                 {
@@ -113,6 +114,16 @@ impl Relay {
             join_all(routes.by_shard().map(|(_, outboxes)| this.recover_shard(outboxes))).await;
         });
         let _ = timeout(PATIENCE, recovery).await;
+    }
+
+    /// Same as [`recover`](Self::recover) for all partitions, however long it takes.
+    ///
+    /// # Errors
+    /// The [problem](Self::problem), if some messages may have stayed.
+    pub(super) async fn empty_all(&self) -> std::result::Result<(), String> {
+        let routes = self.survey(&Vec::from_iter(0..crate::storage::PARTITIONS)).await;
+        join_all(routes.by_shard().map(|(_, outboxes)| self.recover_shard(outboxes))).await;
+        self.problem().map_or(Ok(()), Err)
     }
 
     /// Returns a message if messages had to stay in their outboxes lately.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use quark_core::{RedisCommand, RedisValue};
 
+use super::super::job_steps::JobStep;
 use super::super::listing::items;
 use super::super::script::{Part, Script, Table, text};
 use super::super::{commits, mail_format};
@@ -87,9 +88,13 @@ impl Front {
         let mut script = Script::on(cluster, Part::Push, self.target, Table::Mail);
         script.arguments([mail_format::hex(self.source).into()]);
         for (entry, parcel) in self.entries.iter().zip(&self.parcels) {
-            let (to, queue, message) = mail_format::parse_parcel(parcel.clone())?;
             script.arguments([mail_format::parse_outbox_entry(entry)?.1]);
-            commits::append(&mut script, &to, &queue, &message);
+            if let Some(step) = JobStep::of_parcel(parcel) {
+                step.add_to(&mut script)?;
+            } else {
+                let (to, queue, message) = mail_format::parse_parcel(parcel.clone())?;
+                commits::append(&mut script, &to, &queue, &message);
+            }
         }
         Some(script.command())
     }

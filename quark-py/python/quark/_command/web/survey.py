@@ -14,14 +14,14 @@ _PAUSES = {True: (2.0, 3.0), False: (10.0, 50.0)}
 _ATTENTION = 60.0
 #: The seconds for which counts are kept.
 _MEMORY = 3600.0
-#: The number of jobs and queues that one read should bring.
+#: The number of queues that one read should bring.
 _LINES = 1000
 
 Totals = Dict[str, Dict[str, int]]
 
 
 class Survey:
-    """Reads all partitions again and again, on a thread. The longer a pass takes, the longer it then spares the store."""
+    """Reads the queues of all partitions again and again, on a thread. The longer a pass takes, the longer it then spares the store."""
 
     def __init__(self, catalog: _quark.Catalog) -> None:
         self._catalog = catalog

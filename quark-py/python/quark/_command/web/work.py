@@ -1,6 +1,5 @@
 """What the page reads from the store, and what it changes there. Each answer is one page of plain data."""
 
-import base64
 import contextlib
 import json
 import time
@@ -22,8 +21,6 @@ Answer = Dict[str, Any]
 PAGE = 50
 #: The number of steps on a page.
 STEPS = 200
-#: The number of characters that are shown of a value.
-_LONGEST = 10_000
 _LAST_TIME = (1 << 63) - 1
 
 
@@ -106,9 +103,10 @@ class Work:
         return {"survey": self._survey.look(), "types": self._catalog.totals(), "course": self._survey.course(query["type"])}
 
     def _jobs(self, query: Query) -> Answer:
-        survey, times = self._look(query), (query.number("from") or 0, query.number("to") or _LAST_TIME)
-        found, counts, last = self._catalog.jobs(query.actors(), query["status"], times, query.key("before", Tuple[int, str]), PAGE)
-        return {"survey": survey, "jobs": [json.loads(job) for job in found], "counts": counts, "next": last and json.dumps(last)}
+        times = (query.number("from") or 0, query.number("to") or _LAST_TIME)
+        before = query.key("before", Tuple[int, str])
+        found, counts, is_partial, last = self._catalog.jobs(query.actors(), query["status"], times, before, PAGE)
+        return {"jobs": [json.loads(job) for job in found], "counts": counts, "is_partial": is_partial, "next": last and json.dumps(last)}
 
     def _look(self, query: Query) -> Answer:
         """What is shown of a single id need not wait for the survey."""
@@ -119,8 +117,8 @@ class Work:
 
     def _job(self, query: Query) -> Answer:
         (job, story), first = self._catalog.story(query["id"]), query.number("step") or 0
-        steps = [{**step, "result": _text(*step["result"])} for step in story["steps"][first : first + STEPS]]
-        values = {name: _text(*story[name]) for name in ("arguments", "result")}
+        steps = [{**step, "result": output.value_text(*step["result"])} for step in story["steps"][first : first + STEPS]]
+        values = {name: output.value_text(*story[name]) for name in ("arguments", "result")}
         return {**json.loads(job), **story, **values, "steps": steps, "step_count": len(story["steps"]), "now": time.time()}
 
     def _messages(self, query: Query) -> Answer:
@@ -149,7 +147,7 @@ class Work:
     def _read(self, queue: Tuple[str, str, str], after: Optional[int], most: int) -> List[Answer]:
         found = ((position, due, Message(*row)) for position, due, row in self._catalog.messages(queue, after, most))
         return [
-            {**message._asdict(), "arguments": _text(message.encoding, message.arguments), "position": str(position), "due": due / 1000}
+            {**message._asdict(), "arguments": output.value_text(message.encoding, message.arguments), "position": str(position), "due": due / 1000}
             for position, due, message in found
         ]
 
@@ -160,7 +158,7 @@ class Work:
         fields = {"written": record.written, "silo": record.silo, "schema": record.schema, "bytes": len(record.data)}
         [collections] = _quark.Rows(self._store).collections([query.actor()])
         return {
-            "record": {**fields, "state": _text(record.encoding, record.data)},
+            "record": {**fields, "state": output.value_text(record.encoding, record.data)},
             "collections": [{"name": one.name, "positions": one.positions} for one in collections],
         }
 
@@ -185,7 +183,7 @@ class Work:
             while start < end and (page := rows.entries(actor, name, start)):
                 items[:0] = [(str(position), item) for position, item in reversed(page) if position < end]
                 start = page[-1][0] + 1
-        shown = [(key, _text(record.encoding, data)) for key, (_, data) in items]
+        shown = [(key, output.value_text(record.encoding, data)) for key, (_, data) in items]
         return {"is_log": collection.positions is not None, "items": shown, "next": items[-1][0] if has_more and items else None}
 
     # Changes
@@ -226,16 +224,3 @@ class Work:
 def _log(change: str) -> None:
     with contextlib.suppress(OSError):  # The change is made, also if nobody reads the output.
         print(output.printable(f"{time.strftime('%Y-%m-%d %H:%M:%S')} {change}"), flush=True)
-
-
-def _text(encoding: str, data: bytes) -> str:
-    """Returns the beginning of a value as JSON, or else in Base64. JSON stays a text, because parsing could round its numbers."""
-    text = None
-    with contextlib.suppress(ValueError, TypeError, RecursionError, msgspec.DecodeError):
-        if encoding in ("json", ""):
-            text = data.decode()
-        elif encoding == "msgpack":
-            text = msgspec.json.encode(msgspec.msgpack.decode(data)).decode()
-    if text is None:
-        text = f"Base64: {base64.b64encode(data[:_LONGEST]).decode()}" if data else ""
-    return text if len(text) <= _LONGEST else f"{text[:_LONGEST]}… ({len(data):,} bytes in all)"

@@ -16,7 +16,10 @@ pub struct JobId {
 }
 
 impl JobId {
-    pub(crate) fn new(actor: ActorKey, message: MessageId) -> Self {
+    /// Names a job by its actor and its message. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(actor: ActorKey, message: MessageId) -> Self {
         Self { actor, message }
     }
 

@@ -1,0 +1,137 @@
+//! A job with its entries, outside of a store: in an export, or on its way from the queues of an earlier release. Exports keep it, so its
+//! form is frozen.
+
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use prost::Message;
+
+use super::progress::{JobProgress, new_version};
+use super::stored::StoredJob;
+use crate::letter::Body;
+use crate::operation::journal::{Entries, Entry, EntryKind, JournalRows};
+use crate::rows::Rows;
+use crate::storage::commit::RowChange;
+use crate::storage::jobs::{JobChange, JobId, JobStatus, NewJob, StoredEntry};
+use crate::storage::queues::Queue;
+use crate::storage::{NEVER, from_millis, to_millis};
+
+/// The most entries in one commit, and the size after which it takes no further one.
+const PART: (usize, usize) = (1_000, 2 << 20);
+/// The version of a job that lacks entries. No other has it.
+const INCOMPLETE: u64 = 1;
+
+/// Times are Unix milliseconds.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct PortableJob {
+    #[prost(string, tag = "1")]
+    sender: String,
+    #[prost(int64, tag = "2")]
+    sent: i64,
+    #[prost(message, required, tag = "3")]
+    body: Body,
+    #[prost(message, required, tag = "4")]
+    progress: JobProgress,
+    #[prost(bytes = "bytes", tag = "5")]
+    result: Bytes,
+    #[prost(message, repeated, tag = "6")]
+    entries: Vec<TimedEntry>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct TimedEntry {
+    #[prost(int64, tag = "1")]
+    sent: i64,
+    #[prost(message, required, tag = "2")]
+    entry: Entry,
+}
+
+impl PortableJob {
+    pub(crate) fn new(job: &StoredJob, entries: Vec<(SystemTime, Entry)>) -> Self {
+        let start = &job.row().start;
+        Self {
+            sender: start.sender.name().to_owned(),
+            sent: to_millis(start.sent),
+            body: job.body().clone(),
+            progress: job.progress().clone(),
+            result: job.result().clone(),
+            entries: entries
+                .into_iter()
+                .map(|(sent, entry)| TimedEntry { sent: to_millis(sent), entry })
+                .collect(),
+        }
+    }
+
+    pub(crate) fn has_method(&self) -> bool {
+        !self.body.method.is_empty()
+    }
+
+    /// Returns the changes that give up its places in limits, unless it still has them with these later entries.
+    pub(crate) fn places_lost(&self, id: &JobId, later: &Entries) -> Vec<RowChange> {
+        let mut own = Entries::default();
+        self.entries.iter().for_each(|timed| own.add(timed.entry.clone()));
+        let is_lost = |asked: &&Entry| {
+            later.place_of(&asked.path()).is_none_or(|(now, _)| now.number() != asked.number())
+        };
+        let lost = own.places().map(|(asked, _)| asked).filter(is_lost);
+        lost.map(|asked| JournalRows::of(id).freed(asked, false, None).1).collect()
+    }
+
+    pub(crate) fn has_asked_limit(&self) -> bool {
+        self.entries.iter().any(|timed| timed.entry.kind() == EntryKind::Asked)
+    }
+
+    /// Returns the commits that store it. The first requires that it is absent. Until the last, it lacks entries and does not run.
+    pub(crate) fn commits(&self, id: &JobId) -> Vec<Rows> {
+        let job = StoredJob::new(
+            id.clone(),
+            Queue::named(&*self.sender),
+            from_millis(self.sent),
+            self.body.clone(),
+        );
+        let whole = job.with(self.restored(), new_version(), self.result.clone());
+        let key = whole.key().map(|key| RowChange::Key(key.held()));
+        let (mut parts, mut last) = (self.parts(id), vec![whole.written()]);
+        last.extend(key);
+        if parts.len() == 1 {
+            let start = RowChange::job(id, JobChange::Start(job.new_job()));
+            return vec![Rows::new(vec![job.is_absent()], [vec![start], parts.remove(0), last].concat())];
+        }
+        let progress = JobProgress { is_incomplete: true, was_claimed: true, ..JobProgress::default() };
+        let incomplete = job.with(progress, INCOMPLETE, Bytes::new());
+        let start =
+            RowChange::job(id, JobChange::Start(NewJob { delayed_until: Some(*NEVER), ..job.new_job() }));
+        let first = Rows::new(vec![job.is_absent()], vec![start, incomplete.written()]);
+        [first]
+            .into_iter()
+            .chain(parts.into_iter().chain([last]).map(|changes| incomplete.rows(changes)))
+            .collect()
+    }
+
+    /// Returns the progress in a new row. A job that waits looks again, because it may have missed what it waits for.
+    fn restored(&self) -> JobProgress {
+        let progress = JobProgress { news_read: 0, read_up_to: None, ..self.progress.clone() };
+        if progress.status().has_ended() {
+            return progress;
+        }
+        let has_verdict = self.entries.iter().any(|timed| timed.entry.kind() == EntryKind::Verdict);
+        let retry_at = progress.retry_at.filter(|_| !has_verdict && progress.status() == JobStatus::Waiting);
+        JobProgress { retry_at, wakes: retry_at.or(Some(0)), ..progress }
+    }
+
+    /// Returns the changes that add the entries, in one part or more.
+    fn parts(&self, id: &JobId) -> Vec<Vec<RowChange>> {
+        let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for TimedEntry { sent, entry } in &self.entries {
+            if part.len() == PART.0 || bytes > PART.1 {
+                parts.push(std::mem::take(&mut part));
+                bytes = 0;
+            }
+            bytes += entry.encoded_len();
+            let entry = StoredEntry { sent: from_millis(*sent), ..entry.stored() };
+            part.push(RowChange::job(id, JobChange::Add { entry, news_read: 0 }));
+        }
+        parts.push(part);
+        parts
+    }
+}

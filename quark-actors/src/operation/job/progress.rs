@@ -1,0 +1,121 @@
+//! All that changes in the row of a job. It is stored, so its form is frozen.
+
+use prost::Message;
+
+use crate::letter::StoredError;
+use crate::operation::history::History;
+use crate::storage::jobs::{JobState, JobStatus};
+use crate::storage::{from_millis, to_millis};
+
+/// The longest error in the column for people, in characters.
+const MAX_ERROR: usize = 2_000;
+
+/// The [note](JobState::note) of a job. Fields with the name of a column mean the same. Times are Unix milliseconds.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct JobProgress {
+    #[prost(message, required, tag = "1")]
+    pub(super) history: History,
+    #[prost(enumeration = "JobStatus", tag = "2")]
+    pub(super) status: i32,
+    #[prost(uint64, tag = "3")]
+    pub(super) news_read: u64,
+    #[prost(int64, optional, tag = "4")]
+    pub(super) wakes: Option<i64>,
+    #[prost(int64, optional, tag = "5")]
+    pub(super) retry_at: Option<i64>,
+    #[prost(int64, optional, tag = "6")]
+    pub(super) ended: Option<i64>,
+    #[prost(uint32, tag = "7")]
+    pub(super) retries: u32,
+    #[prost(string, tag = "8")]
+    pub(super) waits_for: String,
+    #[prost(bool, tag = "9")]
+    pub(super) was_claimed: bool,
+    #[prost(bool, tag = "10")]
+    pub(super) is_problem: bool,
+    /// As the job has ended with it. A retry keeps it until it has been carried out.
+    #[prost(message, optional, tag = "11")]
+    pub(super) error: Option<StoredError>,
+    /// See [`Entries::doubts`](crate::operation::journal::Entries::doubts).
+    #[prost(string, repeated, tag = "12")]
+    pub(super) doubts: Vec<String>,
+    #[prost(bool, tag = "13")]
+    pub(super) has_sent_undos: bool,
+    /// A handle, a parent, an `on_error` or a hook is told of its end.
+    #[prost(bool, tag = "14")]
+    pub(super) is_told: bool,
+    /// The time from which a job that has ended counts as forgotten.
+    #[prost(int64, optional, tag = "15")]
+    pub(super) kept_until: Option<i64>,
+    /// The number of its retries that have been carried out.
+    #[prost(uint32, tag = "16")]
+    pub(super) retries_done: u32,
+    /// When the last one was.
+    #[prost(int64, optional, tag = "17")]
+    pub(super) retried: Option<i64>,
+    /// It is being converted or imported, and lacks entries.
+    #[prost(bool, tag = "18")]
+    pub(super) is_incomplete: bool,
+    /// From the end of a run until the next claim: the position of the last entry that the run has read.
+    #[prost(uint64, optional, tag = "19")]
+    pub(super) read_up_to: Option<u64>,
+    /// The key of its start was still its own when it was retried.
+    #[prost(bool, tag = "20")]
+    pub(super) holds_key_again: bool,
+}
+
+impl JobProgress {
+    /// The columns count, because a start and a retry write no note.
+    pub(crate) fn of(state: &JobState) -> Self {
+        Self {
+            status: state.status as i32,
+            wakes: state.wakes.map(to_millis),
+            retry_at: state.retry_at.map(to_millis),
+            ended: state.ended.map(to_millis),
+            retries: state.retries,
+            is_problem: state.is_problem,
+            ..Self::decode(state.note.clone()).unwrap_or_default()
+        }
+    }
+
+    pub(crate) fn state(&self, version: u64) -> JobState {
+        let (history, cause) = (&self.history, self.error.clone().map(quark_core::Error::from));
+        let error = match &cause {
+            _ if !self.status().has_ended() => &history.problem,
+            Some(cause) => cause.message(),
+            None => "",
+        };
+        JobState {
+            version,
+            status: self.status(),
+            holder: history.claim.as_ref().map(|holder| (&holder.silo).into()).unwrap_or_default(),
+            was_claimed: self.was_claimed,
+            is_delayed: self.is_incomplete,
+            has_undos: history.has_undos,
+            is_problem: self.is_problem,
+            news_read: self.news_read,
+            wakes: self.wakes.map(from_millis),
+            retry_at: self.retry_at.map(from_millis),
+            watched: history.watched.clone().unwrap_or_default().into(),
+            began: history.began.map(from_millis),
+            ended: self.ended.map(from_millis),
+            attempts: history.attempts,
+            retries: self.retries,
+            waits_for: (&self.waits_for).into(),
+            error: error.chars().take(MAX_ERROR).collect(),
+            note: self.encode_to_vec().into(),
+            ..JobState::default()
+        }
+    }
+
+    /// Returns that of a job which has not ended, and runs again at once.
+    pub(super) fn due(&self, status: JobStatus, history: &History) -> Self {
+        let (status, history) = (status as i32, history.clone());
+        Self { status, history, wakes: Some(0), retry_at: None, waits_for: String::new(), ..self.clone() }
+    }
+}
+
+/// Returns a version that the job has not had.
+pub(super) fn new_version() -> u64 {
+    fastrand::u64(2..1 << 63)
+}

@@ -1,0 +1,363 @@
+//! A job as it was read from its row, and the rows that change it. They require that it still has that version.
+
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quark_core::Error;
+
+use super::progress::{JobProgress, new_version};
+use super::record::JobRecord;
+use super::verdicts::{self, cancellation};
+use crate::letter::{Body, Parent, StartKey};
+use crate::operation::history::History;
+use crate::operation::journal::{Dismissal, Entry, JournalRows, News, Rest, StepPath};
+use crate::operation::run::Ending;
+use crate::rows::Rows;
+use crate::step_failed::JobError;
+use crate::storage::commit::{Condition, RowChange};
+use crate::storage::jobs::{
+    JobChange, JobCondition, JobId, JobRow, JobStart, JobState, JobStatus, NewJob, WholeJob,
+};
+use crate::storage::queues::{Queue, StoredKey};
+use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
+
+#[derive(Clone)]
+pub(crate) struct StoredJob {
+    row: JobRow,
+    /// Without a method if it cannot be read.
+    body: Body,
+    progress: JobProgress,
+    result: Bytes,
+    /// That of its progress before a claim.
+    read_up_to: Option<u64>,
+}
+
+impl StoredJob {
+    /// Returns a job that is yet to be [started](Self::started). The epoch as `sent` stands for the time of that commit.
+    pub(crate) fn new(id: JobId, sender: Queue, sent: SystemTime, body: Body) -> Self {
+        let start = JobStart {
+            sender,
+            sent,
+            method: (&body.method).into(),
+            encoding: (&body.encoding).into(),
+            parent: body.parent.as_ref().map(|parent| (&parent.job).into()).unwrap_or_default(),
+            priority: 0,
+        };
+        let row = JobRow {
+            id,
+            start,
+            state: JobState::default(),
+            number: 0,
+            is_first: true,
+            news: 0,
+            verdict: None,
+        };
+        Self { progress: JobProgress::of(&row.state), row, body, result: Bytes::new(), read_up_to: None }
+    }
+
+    pub(crate) fn of(WholeJob { row, arguments, body, result }: WholeJob) -> Self {
+        let (method, encoding) = (row.start.method.to_string(), row.start.encoding.to_string());
+        let body =
+            Body::decode(body).map(|rest| Body { method, encoding, arguments, ..rest }).unwrap_or_default();
+        let progress = JobProgress::of(&row.state);
+        Self { read_up_to: progress.read_up_to, progress, row, body, result }
+    }
+
+    /// Returns a job from a list. Its body has only the method, the encoding and the parent.
+    pub(crate) fn listed(row: JobRow) -> Self {
+        let parent = Some(row.start.parent.to_string()).filter(|parent| !parent.is_empty());
+        let mut job =
+            Self::of(WholeJob { row, arguments: Bytes::new(), body: Bytes::new(), result: Bytes::new() });
+        job.body.parent = parent.map(|job| Box::new(Parent { job, ..Parent::default() }));
+        job
+    }
+
+    /// Returns the job as it is with this progress.
+    pub(super) fn with(&self, progress: JobProgress, version: u64, result: Bytes) -> Self {
+        let row = JobRow { state: progress.state(version), ..self.row.clone() };
+        Self { row, body: self.body.clone(), progress, result, read_up_to: self.read_up_to }
+    }
+
+    /// Returns a job whose entries have shown that it has steps. A key that it has used outside of them would be in its row.
+    pub(crate) fn with_steps(mut self) -> Self {
+        (self.progress.history.has_steps, self.progress.history.keys_until) = (true, None);
+        self
+    }
+
+    // ---- Queries -------------------------------------------------------------------------------------------------
+
+    pub(crate) fn id(&self) -> &JobId {
+        &self.row.id
+    }
+
+    pub(crate) fn actor(&self) -> &ActorKey {
+        self.row.id.actor()
+    }
+
+    pub(crate) fn row(&self) -> &JobRow {
+        &self.row
+    }
+
+    pub(crate) fn body(&self) -> &Body {
+        &self.body
+    }
+
+    pub(crate) fn method(&self) -> &str {
+        &self.row.start.method
+    }
+
+    pub(crate) fn status(&self) -> JobStatus {
+        self.row.state.status
+    }
+
+    pub(crate) fn history(&self) -> &History {
+        &self.progress.history
+    }
+
+    pub(super) fn progress(&self) -> &JobProgress {
+        &self.progress
+    }
+
+    pub(super) fn result(&self) -> &Bytes {
+        &self.result
+    }
+
+    pub(crate) fn journal(&self) -> JournalRows<'_> {
+        JournalRows::of(self.id())
+    }
+
+    /// Returns it as clients get it.
+    pub(crate) fn record(&self) -> JobRecord {
+        JobRecord::new(&self.row, self.body.clone(), &self.progress, self.result.clone())
+    }
+
+    /// Returns false once its time is over, and while it lacks entries.
+    pub(crate) fn is_known(&self, now: SystemTime) -> bool {
+        let is_over = self.status().has_ended()
+            && self.progress.kept_until.is_some_and(|until| from_millis(until) <= now);
+        !is_over && !self.progress.is_incomplete
+    }
+
+    /// Returns true if no run has read the entry at this position. After a crash, any may have been read.
+    pub(crate) fn is_unread(&self, position: u64) -> bool {
+        self.read_up_to.is_some_and(|read| position > read)
+    }
+
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.progress.is_incomplete
+    }
+
+    /// Returns true for a job that was cancelled before its first run. It ends without one, wherever it stands.
+    pub(crate) fn ends_at_once(row: &JobRow) -> bool {
+        row.verdict.is_some() && !row.state.was_claimed && !row.state.status.has_ended()
+    }
+
+    /// Returns the error of its last end, if it has been retried since, and that is yet to be carried out.
+    pub(crate) fn retried_after(&self) -> Option<Error> {
+        let is_retried = !self.status().has_ended() && self.progress.retries != self.progress.retries_done;
+        is_retried
+            .then(|| self.progress.error.clone().map_or_else(|| cancellation("was cancelled"), Error::from))
+    }
+
+    // ---- The start -----------------------------------------------------------------------------------------------
+
+    /// Returns the changes that add it behind the other jobs of its actor, unless it is there.
+    pub(crate) fn started(&self) -> Vec<RowChange> {
+        let start = RowChange::job(self.id(), JobChange::Start(self.new_job()));
+        [start].into_iter().chain(self.key().map(|key| RowChange::Key(key.held()))).collect()
+    }
+
+    /// The same for a job that has had attempts as a message, and must be absent.
+    pub(crate) fn started_with(&self, history: &History) -> Rows {
+        let mut rows = Rows::new(vec![self.is_absent()], self.started());
+        rows.push(self.update(&self.progress.due(JobStatus::Queued, history), new_version()));
+        rows
+    }
+
+    /// The same for a job that is [claimed](Self::claimed). Behind other jobs it is as if it had never been.
+    pub(crate) fn started_with_claim(&self) -> Vec<RowChange> {
+        let mut changes = self.started();
+        changes.push(RowChange::job(self.id(), JobChange::UpdateIfFirst(self.row.state.clone())));
+        changes
+    }
+
+    pub(super) fn new_job(&self) -> NewJob {
+        let rest = Body {
+            method: String::new(),
+            encoding: String::new(),
+            arguments: Bytes::new(),
+            ..self.body.clone()
+        };
+        let (start, arguments) = (self.row.start.clone(), self.body.arguments.clone());
+        NewJob { start, arguments, body: rest.encode_to_vec().into(), delayed_until: None }
+    }
+
+    pub(super) fn is_absent(&self) -> Condition {
+        Condition::Job(JobCondition::IsAbsent(self.id().message()))
+    }
+
+    /// Returns the key of its start, while it holds that. After its end, another job may have it.
+    pub(super) fn key(&self) -> Option<&StartKey> {
+        let holds_it = self.progress.retries == 0 || self.progress.holds_key_again;
+        self.body.key.as_deref().filter(|_| holds_it && !self.status().has_ended())
+    }
+
+    // ---- The rows of a run ---------------------------------------------------------------------------------------
+
+    /// Returns the rows that store a history with a claim, and the job as they leave it. It stays due, in case its holder dies.
+    pub(crate) fn claimed(&self, history: &History) -> (Rows, Self) {
+        let progress = JobProgress {
+            was_claimed: true,
+            read_up_to: None,
+            ..self.progress.due(JobStatus::Running, history)
+        };
+        let claimed = self.with(progress, new_version(), Bytes::new());
+        let mut rows = self.rows(vec![claimed.written()]);
+        if !self.progress.was_claimed {
+            // This spares its first run a look for entries.
+            rows.require(Condition::Job(JobCondition::News(self.id().message(), self.row.news)));
+        }
+        (rows, claimed)
+    }
+
+    /// Returns the rows for a commit of a job that goes on. A new history keeps the version, so that the claim stays.
+    pub(crate) fn held(&self, history: Option<&History>) -> Rows {
+        let update =
+            |history| self.update(&self.progress.due(JobStatus::Running, history), self.row.state.version);
+        self.rows(history.map(update).into_iter().collect())
+    }
+
+    /// Returns the rows that end a run, but not the job. `rest` is what a suspension waits for.
+    pub(crate) fn paused(&self, ending: &Ending, history: &History, news: News, rest: Option<&Rest>) -> Rows {
+        let waiting = || self.progress.due(JobStatus::Waiting, history);
+        let progress = match ending {
+            Ending::Repeat(due) => {
+                let due = Some(to_millis(*due));
+                JobProgress {
+                    wakes: due,
+                    retry_at: due,
+                    waits_for: "its next attempt".to_owned(),
+                    ..waiting()
+                }
+            }
+            Ending::Suspended(due) => JobProgress {
+                wakes: (*due < *NEVER).then(|| to_millis(*due)),
+                waits_for: rest
+                    .and_then(|rest| rest.step.as_ref())
+                    .map(ToString::to_string)
+                    .unwrap_or_default(),
+                ..waiting()
+            },
+            _ => self.progress.due(JobStatus::Queued, history),
+        };
+        self.replaced(&JobProgress { news_read: news.count, read_up_to: news.position, ..progress })
+    }
+
+    /// Returns the rows that carry out a retry, as far as the row is concerned. `key` is what the store has for the key of its start.
+    pub(crate) fn begun_anew(&self, key: Option<StoredKey>, now: SystemTime) -> Rows {
+        let held = self.body.key.as_deref().map(StartKey::held);
+        let key = key.zip(held).filter(|(key, held)| key.body == held.body && key.until > now);
+        let JobProgress { news_read, retries, was_claimed, .. } = self.progress;
+        let history =
+            History { claim: None, began: None, watched: None, ..self.history().without_troubles(now) };
+        let retried = Some(to_millis(now));
+        let progress = JobProgress {
+            news_read,
+            retries,
+            was_claimed,
+            retries_done: retries,
+            retried,
+            holds_key_again: key.is_some(),
+            ..JobProgress::default()
+        };
+        let mut rows = self.replaced(&progress.due(JobStatus::Queued, &history));
+        // It may be dismissed meanwhile.
+        rows.require(Condition::Job(JobCondition::News(self.id().message(), self.row.news)));
+        if let Some((key, held)) = key {
+            rows.require(Condition::Before(key.until));
+            rows.push(RowChange::Key(held));
+        }
+        rows
+    }
+
+    // ---- An operator's changes -----------------------------------------------------------------------------------
+
+    /// Returns the change that cancels it, unless it is retried first.
+    pub(crate) fn cancelled(&self, how: &str) -> RowChange {
+        let entry = Entry::of_verdict(cancellation(how)).stored();
+        RowChange::job(self.id(), JobChange::Tell { entry, retries: Some(self.progress.retries) })
+    }
+
+    /// Returns the change that takes back its end. The rest is [left to its silo](Self::retried_after).
+    pub(crate) fn retried(&self) -> RowChange {
+        RowChange::job(self.id(), JobChange::Retry { retries: self.progress.retries, version: new_version() })
+    }
+
+    /// Returns what tells its parent that it is erased. The parent may just be retrying it, and would wait for ever.
+    pub(crate) fn outcome_of_lost_retry(&self) -> Option<RowChange> {
+        let parent = self.body.parent.as_ref().filter(|_| self.status().may_be_retried())?;
+        let error = JobError::failed(&self.id().to_string(), &"it was erased".into());
+        let entry = Entry::of_child(
+            &StepPath::stored(parent.path.clone()),
+            Err(error),
+            "",
+            self.progress.retries + 1,
+        );
+        Some(JournalRows::of(&parent.job.parse().ok()?).news(&entry))
+    }
+
+    /// Returns the rows that have a job look again which waits, as if it had not failed yet.
+    pub(crate) fn hurried(&self, now: SystemTime) -> Rows {
+        self.replaced(&self.progress.due(JobStatus::Queued, &self.history().without_troubles(now)))
+    }
+
+    /// Returns the rows that end its pause, if that has begun after `time`: the store's clock was set back since.
+    pub(crate) fn unpaused_after(&self, time: SystemTime) -> Option<Rows> {
+        let has_begun_later =
+            self.progress.retry_at.is_some() && from_millis(self.history().paused_at?) > time;
+        let history = History { first_failure: None, paused_at: None, ..self.history().clone() };
+        has_begun_later.then(|| self.replaced(&self.progress.due(JobStatus::Queued, &history)))
+    }
+
+    /// Returns the rows that end the alarm about it.
+    pub(crate) fn dismissed(&self) -> Rows {
+        self.replaced(&JobProgress { is_problem: false, ..self.progress.clone() })
+    }
+
+    /// Returns the rows that delete it. One that runs, has steps or is waited for must end by itself.
+    pub(crate) fn dropped(&self, now: SystemTime) -> Rows {
+        self.rows(if self.history().has_steps || self.history().claim.is_some() && !self.body.is_tracked {
+            verdicts::dismissed(self.id(), Dismissal::Dropped)
+        } else if self.body.is_tracked {
+            vec![self.cancelled("was dropped")]
+        } else {
+            let key = self.key().map(|key| RowChange::Key(key.released(now)));
+            [RowChange::job(self.id(), JobChange::Forget)].into_iter().chain(key).collect()
+        })
+    }
+
+    // ---- Rows ----------------------------------------------------------------------------------------------------
+
+    /// Returns rows that require its version.
+    pub(crate) fn rows(&self, changes: Vec<RowChange>) -> Rows {
+        Rows::new(
+            vec![Condition::Job(JobCondition::Version(self.id().message(), self.row.state.version))],
+            changes,
+        )
+    }
+
+    /// Returns the change that stores its state and its result.
+    pub(super) fn written(&self) -> RowChange {
+        let result = Some(self.result.clone()).filter(|result| !result.is_empty());
+        RowChange::job(self.id(), JobChange::Update { state: self.row.state.clone(), result })
+    }
+
+    fn replaced(&self, progress: &JobProgress) -> Rows {
+        self.rows(vec![self.update(progress, new_version())])
+    }
+
+    fn update(&self, progress: &JobProgress, version: u64) -> RowChange {
+        RowChange::job(self.id(), JobChange::Update { state: progress.state(version), result: None })
+    }
+}

@@ -1,0 +1,50 @@
+//! The changes with which others end a job, or erase it.
+
+use bytes::Bytes;
+use quark_core::{Error, ErrorKind};
+
+use crate::operation::journal::{Dismissal, Entries, Entry, EntryKind, JournalRows};
+use crate::storage::commit::RowChange;
+use crate::storage::jobs::{JobChange, JobId};
+use crate::storage::queues::{Queue, StoredMessage};
+
+/// Returns the error with which a job ends that was cancelled. `how` goes on from "the job".
+pub(crate) fn cancellation(how: &str) -> Error {
+    Error::new(ErrorKind::Cancelled, how)
+}
+
+pub(crate) fn cancelled(job: &JobId, how: &str) -> RowChange {
+    JournalRows::of(job).news(&Entry::of_verdict(cancellation(how)))
+}
+
+/// Cancels the children that have not ended.
+pub(crate) fn children_cancelled(entries: &Entries, how: &str) -> Vec<RowChange> {
+    entries.open_children().map(|child| cancelled(&child, how)).collect()
+}
+
+/// Returns the entries of a dismissal.
+pub(crate) fn dismissal(how: Dismissal) -> [Entry; 2] {
+    let words = if how == Dismissal::Cancelled { "was cancelled by its actor" } else { "was dropped" };
+    [Entry::of_dismissal(how), Entry::of_verdict(cancellation(words))]
+}
+
+/// Dismisses a job, whether it has ended or not. One that has takes no entries, so an erasure is also noted in a queue.
+pub(crate) fn dismissed(job: &JobId, how: Dismissal) -> Vec<RowChange> {
+    let mut changes: Vec<_> = dismissal(how).iter().map(|entry| JournalRows::of(job).news(entry)).collect();
+    if how == Dismissal::Erased {
+        let message =
+            StoredMessage { id: job.message(), ..StoredMessage::new(Queue::ERASURES, Bytes::new()) };
+        changes.push(RowChange::Append { to: job.actor().clone(), queue: Queue::ERASURES, message });
+    }
+    changes
+}
+
+/// Removes a job that has ended, and has all its children erased.
+pub(crate) fn erased(job: &JobId, entries: &Entries) -> Vec<RowChange> {
+    let own = [
+        RowChange::job(job, JobChange::Forget),
+        RowChange::Remove { queue: Queue::ERASURES, id: job.message() },
+    ];
+    let children = entries.of_kind(EntryKind::Begun).filter_map(Entry::child);
+    own.into_iter().chain(children.flat_map(|child| dismissed(&child, Dismissal::Erased))).collect()
+}

@@ -1,0 +1,57 @@
+//! What a verdict does to the jobs of an actor that do not run. Each commit names a version, so it is safe beside anything else.
+
+use futures_util::future::try_join_all;
+use quark_core::Result;
+
+use super::courier::Courier;
+use super::job_reads;
+use crate::operation::job::verdicts::children_cancelled;
+use crate::operation::job::{JobEnd, StoredJob};
+use crate::storage::jobs::{JobRow, Stage};
+
+/// The number of jobs that are dealt with at once.
+const AT_ONCE: usize = 64;
+
+/// Ends the jobs that have never run, and cancels the children of the others, which may have to wait long for their run. Returns
+/// true if the actor has a job with a verdict.
+pub(super) async fn carry_out(courier: &Courier<'_>) -> Result<bool> {
+    let Courier { link, actor, active, .. } = courier;
+    let running = active.job(&actor.actor_id).map(|job| job.work().id());
+    let mut rows = job_reads::rows_of(link, actor, Stage::Ordered).await?;
+    rows.retain(|row| row.verdict > Some(row.state.news_read) && Some(row.id.message()) != running);
+    let one = async |row: &JobRow| match job_reads::load(link, &row.id).await? {
+        Some(job) if StoredJob::ends_at_once(job.row()) => end(courier, &job).await,
+        Some(job) if job.row().verdict.is_some() && !job.status().has_ended() => pass_on(courier, &job).await,
+        _ => Ok(()),
+    };
+    for some in rows.chunks(AT_ONCE) {
+        try_join_all(some.iter().map(one).collect::<Vec<_>>()).await?;
+    }
+    Ok(!rows.is_empty())
+}
+
+/// Ends a job that [needs no run](StoredJob::ends_at_once) for that.
+pub(super) async fn end(courier: &Courier<'_>, job: &StoredJob) -> Result<()> {
+    let Courier { context, link, .. } = courier;
+    // A job is kept by the store's clock, which a new silo may not have read yet.
+    link.now().await?;
+    let entries = &job_reads::entries(link, job.id()).await?;
+    let Some(verdict) = entries.verdict() else { return Ok(()) };
+    let (rows, record) = {
+        let (history, outcome) = (job.history(), &Err(verdict));
+        let end = JobEnd { context, job, history, entries, outcome, dismissal: entries.dismissal() };
+        (end.rows(""), end.record())
+    };
+    courier.commit_ending(rows, job.id().message(), record).await.map(drop)
+}
+
+async fn pass_on(courier: &Courier<'_>, job: &StoredJob) -> Result<()> {
+    let changes = children_cancelled(
+        &job_reads::entries(courier.link, job.id()).await?,
+        "was cancelled with its parent",
+    );
+    if !changes.is_empty() {
+        courier.commit(job.rows(changes)).await?;
+    }
+    Ok(())
+}

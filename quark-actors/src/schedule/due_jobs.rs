@@ -1,0 +1,71 @@
+//! The scanner's look at jobs: wakes the actors whose jobs are due soon, and forgets the jobs whose time is over.
+
+use std::collections::BTreeSet;
+use std::time::SystemTime;
+
+use futures_util::future::{join_all, try_join_all};
+use quark_core::{Caller, Result};
+
+use super::wakeup::Wakeup;
+use crate::operation::job::StoredJob;
+use crate::persist::{JobPages, StoreLink};
+use crate::storage::commit::RowChange;
+use crate::storage::jobs::{JobChange, JobClass, JobQuery, JobRow, JobStatus, Stage};
+
+/// The number of jobs that are read, and woken, at a time.
+const PAGE: usize = 1_000;
+
+/// `until` is the latest time that counts as soon.
+pub(super) async fn look(
+    caller: &Caller,
+    link: &StoreLink,
+    partitions: Vec<u16>,
+    now: SystemTime,
+    until: SystemTime,
+) -> Result<()> {
+    let mut pages = JobPages::of(link, JobQuery::Due { partitions, until });
+    while let Some(page) = pages.next(PAGE).await? {
+        let (ended, open): (Vec<_>, Vec<_>) =
+            page.into_iter().partition(|row| row.state.stage() == Stage::Ended);
+        wake(caller, &open).await;
+        let forgotten = ended.into_iter().filter(|row| row.due() <= Some(now)).map(|row| {
+            let (actor, forget) = (row.id.actor().clone(), RowChange::job(&row.id, JobChange::Forget));
+            link.commit_rows(actor, StoredJob::listed(row).rows(vec![forget]))
+        });
+        try_join_all(forgotten.collect::<Vec<_>>()).await?;
+    }
+    Ok(())
+}
+
+/// Ends the pauses that have begun after `time`, which the store's clock has not reached again since it was set back. Unless
+/// `looks_at_all`, it looks only at the jobs that were also started after that time.
+pub(super) async fn end_stale_pauses(
+    caller: &Caller,
+    link: &StoreLink,
+    time: SystemTime,
+    looks_at_all: bool,
+) -> Result<()> {
+    let query = JobQuery::Newest { class: JobClass::Status(JobStatus::Waiting), actor_type: None };
+    let (mut pages, mut size) = (JobPages::of(link, query), if looks_at_all { PAGE } else { 1 });
+    while let Some(page) = pages.next(size).await?.filter(|page| looks_at_all || page[0].since() > time) {
+        for job in page.into_iter().map(StoredJob::listed) {
+            if let Some(rows) = job.unpaused_after(time)
+                && link.commit_rows(job.actor().clone(), rows).await?
+            {
+                wake(caller, std::slice::from_ref(job.row())).await;
+            }
+        }
+        size = PAGE;
+    }
+    Ok(())
+}
+
+async fn wake(caller: &Caller, jobs: &[JobRow]) {
+    let receivers: BTreeSet<_> =
+        jobs.iter().map(|row| (row.id.actor(), row.verdict > Some(row.state.news_read))).collect();
+    let calls = receivers.into_iter().filter_map(|(actor, has_verdict)| {
+        let wakeup = if has_verdict { Wakeup::Verdicts } else { Wakeup::Jobs };
+        Some(wakeup.call(caller, actor.clone())?.into_future())
+    });
+    join_all(calls.collect::<Vec<_>>()).await;
+}

@@ -1,0 +1,92 @@
+//! The rows of jobs and of their entries, and the reads of them. They are written by [commits](super::commit).
+//!
+//! 1. A job is one [row](JobRow) from its start until it is forgotten. Like a queue, it does not depend on its actor's record.
+//! 2. Its [state](JobState) is replaced as a whole, by a commit that names its version. The store keeps the rest of the row.
+//! 3. A job that has not ended and is not delayed is in its actor's *order*. It joins at the end. The one that has been there longest
+//!    is *first*, and stays so until it leaves.
+//! 4. An [entry](StoredEntry) is added unless the job has one with its key and at least its number. So it may be sent twice.
+//! 5. Each entry that others add counts as *news*. A job that has ended takes only the outcomes of its children.
+//! 6. Nobody writes when a job is [due](JobRow::due): that follows from its row. So a job with news that it has not read is due, in
+//!    whatever order the news and its suspension have come.
+//! 7. Any actor's commit may start, tell, wake and retry a job. In a store of several shards that may take effect later, but once, and in
+//!    order with all else that the commit's actor sends to the job's.
+
+mod change;
+mod entry;
+mod id;
+mod query;
+mod row;
+mod status;
+mod tables;
+
+use quark_core::{BoxFuture, Result};
+
+pub use self::change::{JobChange, JobCondition, NewJob};
+pub use self::entry::{EntryKey, StoredEntry};
+pub use self::id::JobId;
+pub(super) use self::query::end_of_prefix;
+pub use self::query::{JobClass, JobCount, JobCursor, JobQuery};
+pub use self::row::{JobRow, JobStart, JobState, Stage, WholeJob};
+pub use self::status::JobStatus;
+pub(super) use self::tables::{Effect, JobTables};
+use super::ActorKey;
+use super::queues::MessageId;
+
+/// The part of a store that keeps jobs.
+pub trait JobStore: Send + Sync {
+    /// Returns a job of an actor as of one moment; without an id, the first of its order.
+    fn load_job(
+        &self,
+        actor: ActorKey,
+        id: Option<MessageId>,
+    ) -> BoxFuture<'static, Result<Option<WholeJob>>>;
+
+    /// Returns up to `most` rows in the order of the query, and reads no others. `after` is that of the last row of the page before. A page
+    /// that has fewer marks the end.
+    fn find_jobs(
+        &self,
+        query: JobQuery,
+        after: Option<JobCursor>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<JobRow>>>;
+
+    /// Returns up to `most` entries of a job in the order in which they were added, each with a position from which `after` goes on.
+    /// Positions begin above 0. A page may be short: only an empty one marks the end.
+    fn read_entries(
+        &self,
+        job: JobId,
+        after: u64,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(u64, StoredEntry)>>>;
+
+    /// Returns the numbers of jobs that are not 0, in any order. Without `with_ended`, those of the statuses after a job's end may be
+    /// missing.
+    fn count_jobs(&self, with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>>;
+
+    /// Returns how far the store is with the jobs of earlier releases. It changes nothing.
+    fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {
+        Box::pin(std::future::ready(Ok(Conversion::Done)))
+    }
+
+    /// Raises the format. When it returns, silos that keep jobs in queues commit no more, and all that they have sent is in its queue.
+    fn fence(&self) -> BoxFuture<'static, Result<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Records that no queue has jobs any more, in a store that cannot find that out cheaply.
+    fn end_conversion(&self) -> BoxFuture<'static, Result<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+}
+
+/// Releases up to 0.2.0 kept jobs in queues. This is how far a store has left that behind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Conversion {
+    /// Their silos can still use it.
+    NotBegun,
+    /// They are [fenced](JobStore::fence) off, and the cluster may have jobs in queues.
+    Begun,
+    /// All jobs are rows. That includes a store which does not exist yet.
+    #[default]
+    Done,
+}

@@ -1,0 +1,205 @@
+//! The jobs and entries of the store in memory.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::convert::Infallible;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+
+use crate::storage::ActorKey;
+use crate::storage::jobs::{
+    EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobTables, NewJob, Stage, StoredEntry,
+    WholeJob,
+};
+use crate::storage::queues::MessageId;
+
+#[derive(Default)]
+pub(super) struct Jobs {
+    jobs: HashMap<JobId, Job>,
+    by_number: BTreeMap<(ActorKey, Stage, u64), JobId>,
+    /// By partition, time and number.
+    by_due: BTreeMap<(u16, SystemTime, u64), JobId>,
+    with_undos: BTreeSet<JobId>,
+    /// Numbers the jobs and the entries.
+    counter: u64,
+}
+
+struct Job {
+    whole: WholeJob,
+    entries: BTreeMap<u64, StoredEntry>,
+    positions: HashMap<EntryKey, u64>,
+}
+
+fn number_key(row: &JobRow) -> (ActorKey, Stage, u64) {
+    (row.id.actor().clone(), row.state.stage(), row.number)
+}
+
+fn due_key(row: &JobRow) -> Option<(u16, SystemTime, u64)> {
+    Some((row.id.actor().partition(), row.due()?, row.number))
+}
+
+impl Jobs {
+    pub(super) fn load(&self, actor: ActorKey, id: Option<MessageId>) -> Option<WholeJob> {
+        let id = match id {
+            Some(id) => JobId::new(actor, id),
+            None => self.of_actor(&actor, Stage::Ordered, 0).next()?.id.clone(),
+        };
+        self.jobs.get(&id).map(|job| job.whole.clone())
+    }
+
+    pub(super) fn find(&self, query: &JobQuery, after: Option<&JobCursor>, most: usize) -> Vec<JobRow> {
+        match query {
+            JobQuery::OfActor(actor, stage) => {
+                let first = after.map_or(0, |after| after.number + 1);
+                self.of_actor(actor, *stage, first).take(most).cloned().collect()
+            }
+            JobQuery::OfActors { actor_type, id_prefix } => {
+                let first = match after {
+                    Some(after) => (after.id.actor().clone(), after.stage, after.number + 1),
+                    None => (ActorKey::new(actor_type.clone(), id_prefix.clone()), Stage::Delayed, 0),
+                };
+                let is_wanted = |id: &&JobId| {
+                    let actor = id.actor();
+                    actor_type.is_empty()
+                        || actor.actor_type == *actor_type && actor.actor_id.starts_with(&**id_prefix)
+                };
+                let ids = self.by_number.range(first..).map(|(_, id)| id).take_while(is_wanted);
+                ids.take(most).map(|id| self.jobs[id].whole.row.clone()).collect()
+            }
+            JobQuery::Due { partitions, until } => {
+                let of_partition = |partition: &u16| {
+                    self.by_due
+                        .range((*partition, SystemTime::UNIX_EPOCH, 0)..=(*partition, *until, u64::MAX))
+                };
+                let after =
+                    after.and_then(|after| Some((after.id.actor().partition(), after.due?, after.number)));
+                let due = partitions.iter().flat_map(of_partition).filter(|(key, _)| Some(**key) > after);
+                due.take(most).map(|(_, id)| self.jobs[id].whole.row.clone()).collect()
+            }
+            // Only people ask this, and the stores of tests are small.
+            JobQuery::Newest { class, actor_type } => {
+                let age = |row: &JobRow| Reverse((row.since(), row.number));
+                let is_wanted = |row: &&JobRow| {
+                    JobClass::all_of(row).any(|own| own == *class)
+                        && actor_type.as_ref().is_none_or(|wanted| *wanted == row.id.actor().actor_type)
+                        && Some(age(row)) > after.map(|after| Reverse((after.since, after.number)))
+                };
+                let mut found: Vec<_> = self.rows().filter(is_wanted).collect();
+                found.sort_by_key(|row| age(row));
+                found.into_iter().take(most).cloned().collect()
+            }
+        }
+    }
+
+    pub(super) fn entries(&self, id: &JobId, after: u64, most: usize) -> Vec<(u64, StoredEntry)> {
+        let later =
+            self.jobs.get(id).into_iter().flat_map(|job| job.entries.range(after.saturating_add(1)..));
+        later.take(most).map(|(position, entry)| (*position, entry.clone())).collect()
+    }
+
+    pub(super) fn count(&self) -> Vec<JobCount> {
+        let mut counts = BTreeMap::new();
+        for row in self.rows() {
+            for class in JobClass::all_of(row) {
+                *counts.entry((row.id.actor().actor_type.clone(), class)).or_default() += 1;
+            }
+        }
+        counts.into_iter().map(|((actor_type, class), count)| JobCount { actor_type, class, count }).collect()
+    }
+
+    fn rows(&self) -> impl Iterator<Item = &JobRow> {
+        self.jobs.values().map(|job| &job.whole.row)
+    }
+
+    fn of_actor(&self, actor: &ActorKey, stage: Stage, first: u64) -> impl Iterator<Item = &JobRow> {
+        let numbers = (actor.clone(), stage, first)..=(actor.clone(), stage, u64::MAX);
+        self.by_number.range(numbers).map(|(_, id)| &self.jobs[id].whole.row)
+    }
+
+    fn put(&mut self, job: Job) {
+        let row = &job.whole.row;
+        self.by_number.insert(number_key(row), row.id.clone());
+        self.by_due.extend(due_key(row).map(|key| (key, row.id.clone())));
+        if row.state.has_undos && !row.state.status.has_ended() {
+            self.with_undos.insert(row.id.clone());
+        }
+        self.jobs.insert(row.id.clone(), job);
+    }
+
+    fn take(&mut self, id: &JobId) -> Option<Job> {
+        let job = self.jobs.remove(id)?;
+        self.by_number.remove(&number_key(&job.whole.row));
+        if let Some(key) = due_key(&job.whole.row) {
+            self.by_due.remove(&key);
+        }
+        self.with_undos.remove(id);
+        Some(job)
+    }
+}
+
+impl JobTables for Jobs {
+    type Error = Infallible;
+
+    fn row(&self, id: &JobId) -> Result<Option<JobRow>, Infallible> {
+        Ok(self.jobs.get(id).map(|job| job.whole.row.clone()))
+    }
+
+    fn front(&self, actor: &ActorKey) -> Result<Option<JobRow>, Infallible> {
+        Ok(self.of_actor(actor, Stage::Ordered, 0).next().cloned())
+    }
+
+    fn has_undos(&self, actor: &ActorKey) -> Result<bool, Infallible> {
+        let next = self.with_undos.range(JobId::new(actor.clone(), MessageId(0))..).next();
+        Ok(next.is_some_and(|id| id.actor() == actor))
+    }
+
+    fn next_number(&mut self, _: &ActorKey) -> Result<u64, Infallible> {
+        self.counter += 1;
+        Ok(self.counter)
+    }
+
+    fn insert(&mut self, row: JobRow, job: &NewJob) -> Result<(), Infallible> {
+        let (arguments, body) = (job.arguments.clone(), job.body.clone());
+        let whole = WholeJob { row, arguments, body, result: Bytes::new() };
+        self.put(Job { whole, entries: BTreeMap::new(), positions: HashMap::new() });
+        Ok(())
+    }
+
+    fn update(&mut self, row: JobRow, result: Option<&Bytes>) -> Result<(), Infallible> {
+        if let Some(mut job) = self.take(&row.id) {
+            job.whole.row = row;
+            job.whole.result = result.unwrap_or(&job.whole.result).clone();
+            self.put(job);
+        }
+        Ok(())
+    }
+
+    fn delete(&mut self, id: &JobId) -> Result<(), Infallible> {
+        self.take(id);
+        Ok(())
+    }
+
+    fn entry_number(&self, id: &JobId, key: &EntryKey) -> Result<Option<u32>, Infallible> {
+        Ok(self.jobs.get(id).and_then(|job| Some(job.entries[job.positions.get(key)?].number)))
+    }
+
+    fn put_entry(&mut self, id: &JobId, entry: &StoredEntry) -> Result<(), Infallible> {
+        self.delete_entry(id, &entry.key)?;
+        self.counter += 1;
+        if let Some(job) = self.jobs.get_mut(id) {
+            job.positions.insert(entry.key.clone(), self.counter);
+            job.entries.insert(self.counter, entry.clone());
+        }
+        Ok(())
+    }
+
+    fn delete_entry(&mut self, id: &JobId, key: &EntryKey) -> Result<(), Infallible> {
+        if let Some(job) = self.jobs.get_mut(id)
+            && let Some(position) = job.positions.remove(key)
+        {
+            job.entries.remove(&position);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,242 @@
+//! The reads of jobs and their entries.
+
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use quark_core::postgres::{Access, FromSql, PostgresError, Row};
+use quark_core::{BoxFuture, Result, Text};
+
+use super::lookups::{EntryLookup, JobLookup};
+use super::{Inner, PostgresStore, rows, signed};
+use crate::storage::jobs::{
+    Conversion, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart, JobState,
+    JobStatus, JobStore, StoredEntry, WholeJob, end_of_prefix,
+};
+use crate::storage::queues::{MessageId, Queue};
+use crate::storage::{ActorKey, from_millis, to_millis};
+
+/// Completes a statement that reads jobs without their values.
+macro_rules! select {
+    ($rest:literal) => {
+        concat!(
+            "SELECT type, id, job, sender, sent, method, encoding, parent, priority, number, is_first, news, verdict, version, status, holder,
+            was_claimed, is_delayed, has_undos, is_problem, news_read, wakes, retry_at, watched, began, ended, attempts, retries, waits_for,
+            error, replaced_by, note FROM ",
+            $rest
+        )
+    };
+}
+
+const OF_ACTOR: &str = select!("quark.jobs_of_actor_10($1, $2, $3, $4, $5, $6)");
+const OF_ACTORS: &str = select!("quark.jobs_of_actors_10($1, $2, $3, $4, $5, $6, $7)");
+const DUE: &str = select!("quark.due_jobs_10($1, $2, $3, $4, $5, $6, $7)");
+const NEWEST: &str = select!(
+    "quark.newest_jobs_10($1, $2, $3, $4, $5, $6) ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT $6"
+);
+const COUNT: &str = "SELECT type, status AS class, count(*) FROM quark.job
+        WHERE status <> '' AND status = ANY (string_to_array($2, ' ')) AND cluster = $1 GROUP BY status, type
+    UNION ALL SELECT type, 'problem', count(*) FROM quark.job WHERE is_problem AND cluster = $1 GROUP BY type";
+const CONVERSION: &str = r"SELECT format >= 10, EXISTS (SELECT FROM quark.queue WHERE cluster = $1 AND (
+        name = 'jobs' OR name = 'events' AND type <> 'quark.limit' OR (name LIKE 'journal-%' OR name LIKE 'ended-%') AND name NOT LIKE '%/%'))
+    FROM quark.format WHERE part = 'store'";
+
+impl JobStore for PostgresStore {
+    fn load_job(
+        &self,
+        actor: ActorKey,
+        id: Option<MessageId>,
+    ) -> BoxFuture<'static, Result<Option<WholeJob>>> {
+        self.run(move |store| async move {
+            let lookup = JobLookup(id.map(|id| id.0.to_be_bytes().into()).unwrap_or_default());
+            store.jobs.read(actor, lookup).await?.first().map(|row| Columns(row).whole_job()).transpose()
+        })
+    }
+
+    fn find_jobs(
+        &self,
+        query: JobQuery,
+        after: Option<JobCursor>,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<JobRow>>> {
+        self.run(move |store| async move {
+            find(&store, query, after.as_ref(), signed(most))
+                .await?
+                .iter()
+                .map(|row| Columns(row).job())
+                .collect()
+        })
+    }
+
+    fn read_entries(
+        &self,
+        job: JobId,
+        after: u64,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<(u64, StoredEntry)>>> {
+        self.run(move |store| async move {
+            let lookup = EntryLookup { job: job.message().0.to_be_bytes(), after, most };
+            store
+                .entries
+                .read(job.actor().clone(), lookup)
+                .await?
+                .iter()
+                .map(|row| Columns(row).entry())
+                .collect()
+        })
+    }
+
+    fn count_jobs(&self, with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {
+        let statuses = JobStatus::all().filter(|status| with_ended || !status.has_ended());
+        let statuses = statuses.map(JobStatus::as_str).collect::<Vec<_>>().join(" ");
+        self.run(|store| async move {
+            store.read(COUNT, &[&statuses.as_str()]).await?.iter().map(|row| Columns(row).count()).collect()
+        })
+    }
+
+    fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {
+        self.run(|store| async move {
+            let found = store.read(CONVERSION, &[]).await?;
+            let Some(row) = found.first() else { return Ok(Conversion::Done) };
+            Ok(match (rows::field(row, 0)?, rows::field(row, 1)?) {
+                (false, _) => Conversion::NotBegun,
+                (true, true) => Conversion::Begun,
+                (true, false) => Conversion::Done,
+            })
+        })
+    }
+
+    fn fence(&self) -> BoxFuture<'static, Result<()>> {
+        self.run(|store| async move {
+            // The second call waits for the commits that have waited for the first.
+            for _ in 0..2 {
+                store.links.write(Access::DurableWrite, "SELECT quark.fence_10()", &[]).await?;
+            }
+            Ok(())
+        })
+    }
+}
+
+async fn find(store: &Inner, query: JobQuery, after: Option<&JobCursor>, most: i64) -> Result<Vec<Row>> {
+    let number = after.map_or(0, |after| after.number.cast_signed());
+    match query {
+        JobQuery::OfActor(actor, stage) => {
+            let (of, id) = (actor.actor_type.as_str(), actor.actor_id.as_str());
+            store.read(OF_ACTOR, &[&of, &id, &stage.as_str(), &number, &most]).await
+        }
+        JobQuery::OfActors { actor_type, id_prefix } => {
+            let (of, id, stage) = after.map_or((&*actor_type, &*id_prefix, ""), |after| {
+                (&after.id.actor().actor_type, &after.id.actor().actor_id, after.stage.as_str())
+            });
+            let end = (!actor_type.is_empty()).then(|| end_of_prefix(&id_prefix));
+            store.read(OF_ACTORS, &[&of, &id, &stage, &number, &end.as_deref(), &most]).await
+        }
+        JobQuery::Due { partitions, until } => {
+            let first = after.map_or(-1, |after| i32::from(after.id.actor().partition()));
+            let parts: Vec<_> = partitions.into_iter().map(i32::from).filter(|part| *part >= first).collect();
+            let due = after.and_then(|after| after.due).map_or(-1, to_millis);
+            store.read(DUE, &[&parts, &to_millis(until), &first, &due, &number, &most]).await
+        }
+        JobQuery::Newest { class, actor_type } => {
+            let since = after.map_or(i64::MAX, |after| to_millis(after.since));
+            let of = actor_type.as_ref().map_or("", Text::as_str);
+            store.read(NEWEST, &[&class.as_str(), &of, &since, &number, &most]).await
+        }
+    }
+}
+
+/// A row whose columns are read by their names. What is null is empty.
+struct Columns<'a>(&'a Row);
+
+impl<'a> Columns<'a> {
+    fn whole_job(&self) -> Result<WholeJob> {
+        let (arguments, body, result) =
+            (self.bytes("arguments")?, self.bytes("body")?, self.bytes("result")?);
+        Ok(WholeJob { row: self.job()?, arguments, body, result })
+    }
+
+    fn job(&self) -> Result<JobRow> {
+        let id = self.get::<&[u8]>("job")?.try_into().map_err(|_| PostgresError::unreadable("job"))?;
+        let actor = ActorKey::new(self.text("type")?, self.text("id")?);
+        Ok(JobRow {
+            id: JobId::new(actor, MessageId(u128::from_be_bytes(id))),
+            start: JobStart {
+                sender: Queue::named(self.text("sender")?),
+                sent: from_millis(self.get("sent")?),
+                method: self.text("method")?,
+                encoding: self.text("encoding")?,
+                parent: self.text("parent")?,
+                priority: self
+                    .get::<i32>("priority")?
+                    .try_into()
+                    .map_err(|_| PostgresError::unreadable("priority"))?,
+            },
+            state: self.state()?,
+            number: self.number("number")?,
+            is_first: self.get("is_first")?,
+            news: self.number("news")?,
+            verdict: self.get::<Option<i64>>("verdict")?.map(i64::cast_unsigned),
+        })
+    }
+
+    fn state(&self) -> Result<JobState> {
+        Ok(JobState {
+            version: self.number("version")?,
+            status: self.text("status")?.parse().map_err(|_| PostgresError::unreadable("status"))?,
+            holder: self.text("holder")?,
+            was_claimed: self.get("was_claimed")?,
+            is_delayed: self.get("is_delayed")?,
+            has_undos: self.get("has_undos")?,
+            is_problem: self.get("is_problem")?,
+            news_read: self.number("news_read")?,
+            wakes: self.time("wakes")?,
+            retry_at: self.time("retry_at")?,
+            watched: self.bytes("watched")?,
+            began: self.time("began")?,
+            ended: self.time("ended")?,
+            attempts: self.number("attempts")?,
+            retries: self.number("retries")?,
+            waits_for: self.text("waits_for")?,
+            error: self.text("error")?,
+            replaced_by: self.text("replaced_by")?,
+            note: self.bytes("note")?,
+        })
+    }
+
+    fn entry(&self) -> Result<(u64, StoredEntry)> {
+        let entry = StoredEntry {
+            key: EntryKey { kind: self.text("kind")?, name: self.text("name")? },
+            number: self.number("number")?,
+            sent: from_millis(self.get("sent")?),
+            due: self.time("due")?,
+            value: self.bytes("value")?,
+            error: self.text("error")?,
+            note: self.bytes("note")?,
+        };
+        Ok((self.number("position")?, entry))
+    }
+
+    fn count(&self) -> Result<JobCount> {
+        let class = JobClass::named(self.get("class")?).ok_or_else(|| PostgresError::unreadable("status"))?;
+        Ok(JobCount { actor_type: self.text("type")?, class, count: self.number("count")? })
+    }
+
+    fn get<T: FromSql<'a>>(&self, column: &str) -> Result<T> {
+        Ok(self.0.try_get(column).map_err(PostgresError::from)?)
+    }
+
+    fn text(&self, column: &str) -> Result<Text> {
+        Ok(self.get::<Option<&str>>(column)?.unwrap_or_default().into())
+    }
+
+    fn bytes(&self, column: &str) -> Result<Bytes> {
+        Ok(self.get::<Option<Vec<u8>>>(column)?.unwrap_or_default().into())
+    }
+
+    fn number<T: TryFrom<i64>>(&self, column: &str) -> Result<T> {
+        Ok(self.get::<i64>(column)?.try_into().map_err(|_| PostgresError::unreadable(column))?)
+    }
+
+    fn time(&self, column: &str) -> Result<Option<SystemTime>> {
+        Ok(self.get::<Option<i64>>(column)?.map(from_millis))
+    }
+}

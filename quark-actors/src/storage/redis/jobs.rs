@@ -1,0 +1,253 @@
+//! Reads jobs and their entries.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quark_core::{Error, RedisCommand, RedisValue, Result};
+
+use super::connection::LazyConnection;
+use super::job_format::{self, JOB_INDEX, JOBS};
+use super::listing::{self, items};
+use super::script::{Part, Script, Table, text};
+use super::{MAX_READS, format, mail_format};
+use crate::storage::jobs::{
+    JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, Stage, StoredEntry, WholeJob, end_of_prefix,
+};
+use crate::storage::names::{escape, unescape};
+use crate::storage::queues::MessageId;
+use crate::storage::{ActorKey, MAX_LIST_BYTES, PARTITIONS};
+
+/// The most entries, or jobs of one type, that a script reads, because it stops the server.
+const MAX_PAGE: usize = 1_000;
+
+pub(super) struct Jobs<'a> {
+    cluster: &'a str,
+    connection: &'a LazyConnection,
+}
+
+impl<'a> Jobs<'a> {
+    pub(super) fn new(cluster: &'a str, connection: &'a LazyConnection) -> Self {
+        Self { cluster, connection }
+    }
+
+    pub(super) async fn load(&self, actor: ActorKey, id: Option<MessageId>) -> Result<Option<WholeJob>> {
+        if let Some(id) = id {
+            return self.whole(JobId::new(actor, id)).await;
+        }
+        let query = JobQuery::OfActor(actor, Stage::Ordered);
+        // A script must name the keys of the job. So it is looked up first, and may have left the order since.
+        while let Some(entry) = self.search(&query, None, 1).await?.pop() {
+            if let Some(job) = self.whole(self.job_of(&entry)?).await?.filter(|job| job.row.is_first) {
+                return Ok(Some(job));
+            }
+            self.check_is_gone(&query, &entry).await?;
+        }
+        Ok(None)
+    }
+
+    pub(super) async fn find(
+        &self,
+        query: &JobQuery,
+        after: Option<JobCursor>,
+        most: usize,
+    ) -> Result<Vec<JobRow>> {
+        let (mut after, mut found) = (after.and_then(|row| place(query, &row)), Vec::new());
+        // Jobs change between the two reads, and a short page would mark the end.
+        while found.len() < most {
+            let wanted = MAX_PAGE.min(most - found.len());
+            let mut entries = self.search(query, after, wanted).await?;
+            for (entry, row) in entries.iter().zip(self.rows(&entries).await?) {
+                found.extend(row.filter(|row| still_fits(query, entry, row)));
+            }
+            if entries.len() < wanted {
+                break;
+            }
+            after = entries.pop();
+        }
+        Ok(found)
+    }
+
+    pub(super) async fn entries(
+        &self,
+        id: &JobId,
+        after: u64,
+        most: usize,
+    ) -> Result<Vec<(u64, StoredEntry)>> {
+        let mut script =
+            Script::new(self.cluster, Part::ReadEntries, job_format::own_keys(self.cluster, id).into());
+        let after = format!("{:019}", after.min(i64::MAX.unsigned_abs()));
+        script.arguments([after.into(), text(most.min(MAX_PAGE)), text(MAX_LIST_BYTES)]);
+        let page = self.connection.read(vec![script.command()]).await?;
+        let parse = |pair: &[&Bytes]| {
+            Some((mail_format::parse(pair[0])?, job_format::parse_entry((*pair.get(1)?).clone())?))
+        };
+        let entries =
+            self.connection.answers().strings(&page[0])?.chunks(2).map(parse).collect::<Option<_>>();
+        entries.ok_or_else(|| self.unreadable(id.actor().partition()))
+    }
+
+    pub(super) async fn count(&self) -> Result<Vec<JobCount>> {
+        let (mut counts, all) = (BTreeMap::new(), Vec::from_iter(0..PARTITIONS));
+        let parse = |pair: &[&Bytes]| {
+            let (class, actor_type) =
+                std::str::from_utf8(pair[0]).ok()?.strip_prefix("c:")?.split_once(':')?;
+            Some((
+                unescape(actor_type, ':'),
+                JobClass::named(class)?,
+                mail_format::parse::<u64>(pair.get(1)?)?,
+            ))
+        };
+        for partitions in all.chunks(MAX_READS) {
+            for (partition, list) in
+                partitions.iter().zip(self.on_each(partitions, Part::CountJobs, &[]).await?)
+            {
+                for pair in self.connection.answers().strings(&list)?.chunks(2) {
+                    let (actor_type, class, count) =
+                        parse(pair).ok_or_else(|| self.unreadable(*partition))?;
+                    *counts.entry((actor_type, class)).or_default() += count;
+                }
+            }
+        }
+        let count = |((actor_type, class), count): ((String, _), _)| JobCount {
+            actor_type: actor_type.into(),
+            class,
+            count,
+        };
+        Ok(counts.into_iter().map(count).collect())
+    }
+
+    /// Returns the next [places](place) of a query.
+    async fn search(&self, query: &JobQuery, after: Option<Place>, most: usize) -> Result<Vec<Place>> {
+        let (partitions, bounds) = match query {
+            JobQuery::OfActor(actor, stage) => {
+                let prefix = job_format::stage_prefix(actor, *stage);
+                (&vec![actor.partition()], [format!("[{prefix}"), format!("({prefix}:")])
+            }
+            JobQuery::OfActors { actor_type, id_prefix } => {
+                let prefix = match actor_type.is_empty() {
+                    true => "a:".to_owned(),
+                    false => format!("a:{}:{}", escape(actor_type, ':'), escape(id_prefix, ':')),
+                };
+                (
+                    &Vec::from_iter(0..PARTITIONS),
+                    [format!("[{prefix}"), format!("({}", end_of_prefix(&prefix))],
+                )
+            }
+            JobQuery::Due { partitions, until } => (partitions, mail_format::due_by(*until)),
+            JobQuery::Newest { class, actor_type } => {
+                let class = job_format::class_name(*class, actor_type.as_deref());
+                return self.newest(class, after, most).await;
+            }
+        };
+        listing::find(self.connection, self.cluster, JOB_INDEX, partitions, bounds, after, most).await
+    }
+
+    async fn newest(&self, class: String, after: Option<Place>, most: usize) -> Result<Vec<Place>> {
+        // In ASCII, the colon follows the digits.
+        let (before, mut found) = (after.map_or_else(|| ":".to_owned(), |(_, age)| age), Vec::<Place>::new());
+        for partitions in Vec::from_iter(0..PARTITIONS).chunks(MAX_READS) {
+            // Once the page is full, only what is newer than its last job counts.
+            let oldest = found.get(most - 1).map_or("", |(_, age)| age);
+            let arguments = [text(&class), text(&before), text(oldest), text(most)];
+            for (partition, list) in
+                partitions.iter().zip(self.on_each(partitions, Part::NewestJobs, &arguments).await?)
+            {
+                let ages = self.connection.answers().strings(&list)?.into_iter();
+                found.extend(ages.map(|age| (*partition, String::from_utf8_lossy(age).into_owned())));
+            }
+            found.sort_unstable_by(|(_, one), (_, other)| other.cmp(one));
+            found.truncate(most);
+        }
+        Ok(found)
+    }
+
+    /// Fails if the index still begins with a job that is not first, as after a change by hand. Looking again would never end.
+    async fn check_is_gone(&self, query: &JobQuery, entry: &Place) -> Result<()> {
+        if self.search(query, None, 1).await?.first() == Some(entry) {
+            Err(self.unreadable(entry.0))
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn on_each(&self, partitions: &[u16], part: Part, arguments: &[Bytes]) -> Result<Vec<RedisValue>> {
+        let script = |partition: &u16| {
+            Script::on(self.cluster, part, *partition, Table::Jobs).arguments(arguments.to_vec()).command()
+        };
+        self.connection.read(partitions.iter().map(script).collect()).await
+    }
+
+    async fn whole(&self, id: JobId) -> Result<Option<WholeJob>> {
+        let mut script = Script::on(self.cluster, Part::ReadJob, id.actor().partition(), Table::Jobs);
+        script.job_keys(&id);
+        let found =
+            self.connection.read(vec![script.arguments([job_format::name(&id).into()]).command()]).await?;
+        let answers = self.connection.answers();
+        let Some([row, values]) = items(&found[0]) else { return Err(answers.unexpected()) };
+        let Some([arguments, body, result]) = items(values) else { return Err(answers.unexpected()) };
+        let value = |value| answers.string(value).map(|value| value.cloned().unwrap_or_default());
+        let (arguments, body, result) = (value(arguments)?, value(body)?, value(result)?);
+        Ok(self.row(id, row)?.map(|row| WholeJob { row, arguments, body, result }))
+    }
+
+    /// Reads the jobs of these places, if they still exist.
+    async fn rows(&self, places: &[Place]) -> Result<Vec<Option<JobRow>>> {
+        let ids = places.iter().map(|place| self.job_of(place)).collect::<Result<Vec<_>>>()?;
+        let load = |id: &JobId| {
+            let (load, name) =
+                (RedisCommand::new("HMGET").arg(self.key(id.actor().partition())), job_format::name(id));
+            load.arg(format!("h:{name}")).arg(format!("b:{name}")).arg(format!("s:{name}"))
+        };
+        let rows = self.connection.read(ids.iter().map(load).collect()).await?;
+        ids.into_iter().zip(&rows).map(|(id, row)| self.row(id, row)).collect()
+    }
+
+    /// Reads the fields `h:`, `b:` and `s:`.
+    fn row(&self, id: JobId, fields: &RedisValue) -> Result<Option<JobRow>> {
+        let (answers, partition) = (self.connection.answers(), id.actor().partition());
+        let Some([head, start, state]) = items(fields) else { return Err(answers.unexpected()) };
+        let row = match (answers.string(head)?, answers.string(start)?, answers.string(state)?) {
+            (None, None, None) => return Ok(None),
+            (Some(head), Some(start), Some(state)) => {
+                job_format::parse_row(id, head, start.clone(), state.clone())
+            }
+            _ => None,
+        };
+        row.map(Some).ok_or_else(|| self.unreadable(partition))
+    }
+
+    fn job_of(&self, (partition, entry): &Place) -> Result<JobId> {
+        job_format::job_of(entry).ok_or_else(|| self.unreadable(*partition))
+    }
+
+    fn key(&self, partition: u16) -> String {
+        format::partition_key(self.cluster, partition, JOBS)
+    }
+
+    fn unreadable(&self, partition: u16) -> Error {
+        self.connection.unreadable("job", &self.key(partition))
+    }
+}
+
+/// Where a job stands in the order of a query: its partition, and its entry of the index or the end of that.
+type Place = (u16, String);
+
+/// Returns `None` if the job is not in the query's part of the index.
+fn place(query: &JobQuery, job: &JobCursor) -> Option<Place> {
+    let entry = match query {
+        JobQuery::OfActor(..) | JobQuery::OfActors { .. } => job_format::stage_entry(job),
+        JobQuery::Due { .. } => job_format::due_entry(job)?,
+        JobQuery::Newest { .. } => job_format::age(job),
+    };
+    Some((job.id.actor().partition(), entry))
+}
+
+/// Returns true if a job that has changed since it was found at a place still belongs to the result.
+fn still_fits(query: &JobQuery, found: &Place, row: &JobRow) -> bool {
+    match query {
+        // Such a list must not miss a job because that has just ended.
+        JobQuery::OfActors { .. } => true,
+        JobQuery::Newest { class, .. } if JobClass::all_of(row).all(|own| own != *class) => false,
+        _ => place(query, &row.into()).as_ref() == Some(found),
+    }
+}
