@@ -106,7 +106,7 @@ impl Catalog {
         }
         let mut partitions = self.lock();
         numbers.for_each(|number| {
-            partitions[usize::from(number)] = Arc::new(read.remove(&number).unwrap_or_default())
+            partitions[usize::from(number)] = Arc::new(read.remove(&number).unwrap_or_default());
         });
         Ok(count)
     }

@@ -291,8 +291,8 @@ impl<'a> MixedCluster<'a> {
     async fn upgrade_with_a_stop(&mut self) -> Result<()> {
         tokio::time::sleep(self.config.lasting).await;
         self.check_is_refused(Version::Today).await;
-        for silo in 0..STEADY {
-            self.step(format!("{} leaves", SILOS[silo]));
+        for (silo, name) in SILOS[..STEADY].iter().enumerate() {
+            self.step(format!("{name} leaves"));
             self.processes.leave(silo).await?;
         }
         for silo in 0..STEADY {
