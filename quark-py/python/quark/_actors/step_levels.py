@@ -47,7 +47,7 @@ class Level:
         self.timeout: Optional[float] = None
         self._is_finishing = False
         #: Its code has ended with an error, or was interrupted.
-        self.has_failed = False
+        self.has_failed: bool = False
         #: The tasks that are in one of its steps or waits, in their order.
         self._tasks: "Dict[asyncio.Task[Any], None]" = {}
         #: The tasks that have been in one, and have not ended.

@@ -152,7 +152,7 @@ def _job_lines(rows: _quark.Rows, actor_type: Optional[str]) -> Iterator[bytes]:
 
 
 def keys(
-    rows: _quark.Rows, actor_type: Optional[str] = None, with_held: bool = True
+    rows: _quark.Rows, actor_type: Optional[str] = None, *, with_held: bool = True
 ) -> Iterator[Tuple[Tuple[str, str], Tuple[str, int, bytes]]]:
     """Returns the actor, and the name, end and answer of each key. `with_held` includes those of the jobs that have not ended."""
     after = None

@@ -104,7 +104,8 @@ class Import:
         def row(one: Any) -> Any:
             return (one.type, one.id), one.queue, (one.message, one.sender, one.sent_ms, one.body, one.version, one.due_ms, one.note)
 
-        messages, old = [], list(self._old_jobs)
+        messages: List[_Line] = []
+        old = list(self._old_jobs)
         for line in lines:
             (old if self._rows.has_old_jobs(line.actor, line.fields.queue) else messages).append(line)
         self._rows.import_messages([row(line.fields) for line in messages])
