@@ -205,7 +205,8 @@ def test_jobs_are_listed_by_type_status_time_and_id_in_pages_and_dismissed(reque
         assert ({*ids(status="waiting")}, ids(status="queued")) == ({alone.id, first.id}, [behind.id])
         assert {*ids()[:4]} == {failed.id, alone.id, first.id, behind.id}, "the newest come first"
         assert (len(ids(id="list-5")), ids(id="list-5", whole=1)) == (6, [done[5].id])
-        assert [job.split(":")[0] for job in ids(type="", id="list-failed")] == ["Order", "Parcel"]
+        # The types come from the counts, which are kept for a moment.
+        until(lambda: [job.split(":")[0] for job in ids(type="", id="list-failed")] == ["Order", "Parcel"])
         between = round(1000 * failed.info().sent.timestamp()) + 1
         assert (len(ids(to=between)), len(ids(**{"from": between}))) == (55, 4)
 

@@ -103,7 +103,7 @@ fn retried(parent: &StoredJob, entries: &Entries, Child { step, id, row }: &Chil
             Entry::of_child(step, record.outcome(), &row.body().encoding, row.row().state.retries)
         }
         None => {
-            let retries = entries.number(step, EntryKind::Delivered).div_ceil(2);
+            let retries = entries.number(step, EntryKind::Delivered) / 2 + 1;
             Entry::of_child(step, Err(JobError::failed(&id.to_string(), &FORGOTTEN.into())), "", retries)
         }
     };

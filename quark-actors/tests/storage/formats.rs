@@ -179,8 +179,9 @@ async fn sqlite_files_are_written_as_in_format_1_and_such_a_file_gets_the_tables
     expected.execute_batch(&std::fs::read_to_string(testdata("format-1-times.sql")).unwrap()).unwrap();
     let (before, written) = (tables(&expected), tables(&written));
     drop(expected);
-    let updated = crate::store(&format!("sqlite:{}", copy.display())).commits().unwrap();
-    updated.jobs().unwrap().fence().await.unwrap();
+    let updated = crate::store(&format!("sqlite:{}", copy.display()));
+    updated.commits().unwrap().jobs().unwrap().fence().await.unwrap();
+    updated.id().await.unwrap();
     assert_eq!(written, tables(&Connection::open(copy).unwrap()));
     let changed: Vec<_> = before.iter().filter(|line| !written.contains(line)).collect();
     assert!(matches!(changed[..], [format] if format.starts_with("Integer(1) ")), "{changed:?}");
