@@ -23,6 +23,7 @@ import quark
 from quark import _quark
 from support import ROOT, postgres_program
 from time_limits import keep_waiting
+from time_limits import keep_waiting
 
 pytestmark = pytest.mark.one_python
 
@@ -173,7 +174,7 @@ def compose(tmp_path: Path) -> Iterator[List[str]]:
     path = f"{Path(sys.executable).parent}:{programs}:/usr/bin:/bin"
     silo = {
         "image": image,
-        "volumes": [*mounts, f"{DEPLOY}/service.py:/service.py:ro"],
+        "volumes": [*mounts, f"{DEPLOY}/service.py:/service.py:ro", f"{DEPLOY}/web.py:/web.py:ro"],
         "environment": {"PATH": path, "HOME": "/tmp"},
     }
     # What the real image does with its variables.
@@ -183,10 +184,10 @@ def compose(tmp_path: Path) -> Iterator[List[str]]:
         " && echo host all all all scram-sha-256 > /data/pg/pg_hba.conf && exec postgres -D /data/pg -h 0.0.0.0 -k /tmp"
     )
     server = {"image": image, "volumes": mounts, "environment": {"PATH": path}, "user": "65534", "entrypoint": ["sh", "-c", start]}
-    changes: Dict[str, Any] = {"version": "3", "services": {"silo": silo, "postgres": server}}
+    changes: Dict[str, Any] = {"version": "3.7", "services": {"web": silo, "worker": silo, "postgres": server}}
     # An older Compose wants a version in each file, which a newer one ignores.
     original = yaml.safe_load((DEPLOY / "compose.yaml").read_text())
-    for name, content in (("compose.yaml", {"version": "3", **original}), ("changes.yaml", changes)):
+    for name, content in (("compose.yaml", {"version": "3.7", **original}), ("changes.yaml", changes)):
         (tmp_path / name).write_text(yaml.safe_dump(content))
     command = [*program, "-p", f"quark-test-{os.getpid()}", "-f", str(tmp_path / "compose.yaml"), "-f", str(tmp_path / "changes.yaml")]
     yield command
@@ -196,13 +197,12 @@ def compose(tmp_path: Path) -> Iterator[List[str]]:
 def test_compose_starts_a_cluster(compose: List[str]) -> None:
     started = subprocess.run([*compose, "up", "--detach", "--no-build"], capture_output=True, text=True)
     assert started.returncode == 0, started.stderr
-    found: List[str] = []
     deadline = time.monotonic() + LIMIT
-    while len(found) < 3 and time.monotonic() < deadline:
-        try:
-            with urllib.request.urlopen("http://127.0.0.1:9464/status", timeout=5) as answer:
-                found = [silo["id"] for silo in json.load(answer)["silos"] if silo["health"] == "healthy"]
-        except OSError:
-            time.sleep(0.2)
-    logs = subprocess.run([*compose, "logs", "--tail", "20"], capture_output=True, text=True).stdout
-    assert len(found) == 3, logs
+    status = [*compose, "exec", "-T", "web", "python", "-m", "quark", "status"]
+    while (found := subprocess.run(status, capture_output=True, text=True)).stdout.count(" healthy ") < 2:
+        keep_waiting(deadline, f"two workers: {found}")
+    assert found.stdout.count("  through the database\n") == 2
+    for count in b"1\n", b"2\n":
+        for customer in "ann", "bob", "cy", "di":
+            with urllib.request.urlopen(f"http://127.0.0.1:8000/{customer}/apple", b"", timeout=LIMIT) as answer:
+                assert answer.read() == count

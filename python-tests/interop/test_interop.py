@@ -2,12 +2,15 @@
 
 import asyncio
 import itertools
+import os
+import shutil
 import subprocess
 import sys
 
 import pytest
 import quark
-from support import BUILT, LIMIT, ROOT, compiled
+from machines import by_socket, elsewhere
+from support import BUILT, LIMIT, ROOT, compiled, own_postgres
 from time_limits import OutOfTime
 
 pytestmark = pytest.mark.one_python
@@ -70,23 +73,39 @@ def certificates(folder, cluster_name):
 
 
 @pytest.fixture
+def pooled_url():
+    if not shutil.which("pgbouncer", path=f"{os.defpath}:/usr/sbin"):
+        pytest.skip("needs PgBouncer")
+    with own_postgres("--pgbouncer") as url:
+        yield url
+
+
+@pytest.fixture
 async def cluster(request, redis_url, cluster_name, programs, tmp_path):
-    """Starts the silos. A parameter other than "plain" is the transport to use, with TLS."""
-    children = []
+    """Starts the silos. With the parameter "database" or "pgbouncer", each is on a machine of its own, and the membership is
+    PostgreSQL. Any other than "plain" is the transport to use, with TLS.
+    """
+    children, url, way = [], redis_url, getattr(request, "param", "plain")
     shown, own = dict.fromkeys(LANGUAGES, []), None
     transport = "http2"
-    if getattr(request, "param", "plain") != "plain":
-        transport = request.param
+    if way == "database":
+        url = by_socket(request.getfixturevalue("postgres_url"))
+    elif way == "pgbouncer":
+        url = request.getfixturevalue("pooled_url")
+    elif way != "plain":
+        transport = way
         shown, own = certificates(tmp_path, cluster_name)
         shown = {language: [*files, transport] for language, files in shown.items()}
     for language in LANGUAGES:
-        command = [*programs[language], f"silo-{language}", redis_url, cluster_name, language, *shown[language]]
+        command = [*programs[language], f"silo-{language}", url, cluster_name, language, *shown[language]]
+        if url != redis_url:
+            command = [*elsewhere(url), *command]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
         children.append(await asyncio.create_subprocess_exec(*command, **pipes))
     try:
         for child in children:
             assert await asyncio.wait_for(child.stdout.readline(), 30) == b"ready\n"
-        async with quark.Client(membership=redis_url, cluster=cluster_name, tls=own, transport=transport) as client:
+        async with quark.Client(membership=url, cluster=cluster_name, tls=own, transport=transport) as client:
             cluster = Cluster(client)
             for caller, callee in PAIRS:  # Waits until every silo sees every other.
                 for _ in range(int(LIMIT / 0.01)):
@@ -104,7 +123,7 @@ async def cluster(request, redis_url, cluster_name, programs, tmp_path):
                 await child.wait()
 
 
-@pytest.mark.parametrize("cluster", ["plain", "http2", "http3"], indirect=True)
+@pytest.mark.parametrize("cluster", ["plain", "http2", "http3", "database", "pgbouncer"], indirect=True)
 async def test_every_language_calls_every_other(cluster):
     for caller, callee in PAIRS:
         assert await cluster.call(caller, callee, "echo", "grüße") == "OK grüße", (caller, callee)
@@ -133,6 +152,7 @@ async def test_deadlines_pass_between_all_languages(cluster):
         assert left.startswith("OK ") and 0 < int(left[3:]) <= 10_000, (caller, callee, left)
 
 
+@pytest.mark.parametrize("cluster", ["plain", "database"], indirect=True)
 async def test_cancellation_passes_between_all_languages(cluster):
     for caller, callee in PAIRS:
         before = await cluster.given_up(callee)

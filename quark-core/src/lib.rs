@@ -32,6 +32,7 @@ mod inspection;
 mod membership;
 pub mod metrics;
 mod process;
+mod relay;
 mod requests;
 mod ring;
 mod routing;

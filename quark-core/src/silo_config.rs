@@ -24,7 +24,8 @@ pub struct SiloConfig {
     pub silo_id: SiloId,
     /// The membership provider and its address.
     pub membership: Option<MembershipUrl>,
-    /// The address to listen on. Default `127.0.0.1:0`, with a port chosen by the system.
+    /// The address to listen on. Default `127.0.0.1:0`, with a port chosen by the system. With PostgreSQL as the
+    /// membership and without `advertise` and `tls`, other machines then reach the silo through the database.
     pub listen: Endpoint,
     /// The address that other silos connect to, if it differs from `listen`. Required for wildcard addresses.
     pub advertise: Option<Endpoint>,
@@ -76,6 +77,11 @@ impl SiloConfig {
     pub fn set_allow_plaintext(&mut self, allow: bool) {
         self.transport.allow_plaintext = allow;
         self.timing.allow_plaintext = allow;
+    }
+
+    /// Returns true if neither `listen` nor `advertise` is set.
+    pub(crate) fn has_default_address(&self) -> bool {
+        self.listen == Endpoint::loopback() && self.advertise.is_none()
     }
 
     /// Returns the membership URL.

@@ -71,7 +71,7 @@ const LAYERS: &[&[&str]] = &[
     &["caller", "silo_config"],
     &["routing", "host"],
     &["transport", "membership"],
-    &["clients"],
+    &["clients", "relay"],
     &["requests", "tls"],
     &["silo_info"],
     &["ring", "telemetry", "wakeups"],

@@ -19,6 +19,9 @@ use crate::security::Security;
 use crate::shards::{Failure, Shards};
 use crate::site::{MembershipKind, Site};
 
+/// The transport of silos that listen only on their own loopback addresses.
+pub(crate) const THROUGH_DATABASE: &str = "database";
+
 /// The programs of a run, each with its first arguments.
 #[derive(Clone)]
 pub(crate) struct Programs {
@@ -93,13 +96,14 @@ impl Cluster {
         folder: &Path,
         transport: Option<&str>,
     ) -> Result<Self> {
-        let security = Security::new(folder, transport)?;
+        let is_relayed = transport == Some(THROUGH_DATABASE);
+        let security = Security::new(folder, transport.filter(|_| !is_relayed))?;
         let Layout { silos, clients, programs, rate, redis_data, has_shards, postgres } = layout;
         let site = Site::new(membership, redis_data.clone(), *postgres, silos.len(), clients.len())?;
         let shards = if *has_shards { Some(Shards::start(&site.hub(), folder).await?) } else { None };
         let process = |(number, id): (usize, &&str)| {
             let is_client = number >= silos.len();
-            Arc::new(Mutex::new(Process::new(Description {
+            let mut process = Process::new(Description {
                 id: (*id).to_owned(),
                 is_client,
                 program: programs.of(id),
@@ -109,7 +113,11 @@ impl Cluster {
                 folder: Some(folder.to_owned()),
                 security: security.of(id, is_client),
                 rate: Some(if is_client { 2 * rate } else { *rate }),
-            })))
+            });
+            if is_relayed {
+                process.listen_on_loopback();
+            }
+            Arc::new(Mutex::new(process))
         };
         let mut all: Vec<Shared> = silos.iter().chain(*clients).enumerate().map(process).collect();
         let clients = all.split_off(silos.len());
@@ -220,6 +228,8 @@ impl Cluster {
             Fault::Promotion { failure, .. } => {
                 self.site.postgres().lock().await.fail_over(failure, lasting).await?;
             }
+            Fault::LinksLocked { .. } => self.site.postgres().lock().await.lock_links(lasting).await?,
+            Fault::PiecesLost { .. } => self.site.postgres().lock().await.lose_pieces(lasting).await?,
             Fault::PrimaryKill { shard, .. } => self.fail_over(shard, Failure::Kill, lasting).await?,
             Fault::PrimaryPause { shard, .. } => self.fail_over(shard, Failure::Pause, lasting).await?,
         }

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::Result;
-use crate::cluster::{Cluster, Layout, Programs};
+use crate::cluster::{Cluster, Layout, Programs, THROUGH_DATABASE};
 use crate::ledger::Ledger;
 use crate::plan::{self, PlannedFault};
 use crate::process::fresh_folder;
@@ -32,7 +32,7 @@ pub(crate) struct FaultsConfig {
     pub(crate) faults: usize,
     pub(crate) seed: u64,
     pub(crate) memberships: Vec<MembershipKind>,
-    /// The network protocols to use, with TLS. `None` for HTTP/2 without TLS.
+    /// The network protocols to use, with TLS, or [`THROUGH_DATABASE`]. `None` for HTTP/2 without TLS.
     pub(crate) transport: Option<String>,
 }
 
@@ -55,6 +55,9 @@ pub(crate) async fn run(config: &FaultsConfig) -> Result<()> {
         let mut planned = config.workload.plan(seed, count, &layout, has_redis);
         if *membership == MembershipKind::Postgres || layout.postgres.is_some() {
             plan::mix_in_postgres(seed, &mut planned);
+        }
+        if config.transport.as_deref() == Some(THROUGH_DATABASE) {
+            plan::aim_at_link_table(&mut planned);
         }
         println!("== {count} faults, membership by {}", membership.name());
         outcomes.push(one_cluster(config, *membership, &layout, &planned, &folder).await?);

@@ -110,7 +110,7 @@ fn main() -> ExitCode {
                 let config = mixed::MixedConfig {
                     in_python: mixed::python_programs(in_python),
                     earlier: earlier.to_owned(),
- needs_stop: update == "stop",
+                    needs_stop: update == "stop",
                     folder: folder.into(),
                     lasting: Duration::from_secs(seconds.parse()?),
                     loads: loads.split('+').map(mixed::Load::named).collect::<Result<_>>()?,

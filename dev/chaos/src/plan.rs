@@ -38,6 +38,10 @@ pub(crate) enum Fault {
     PostgresPause { lasting: Duration },
     /// PostgreSQL fails, and its synchronous standby is promoted. That gets a standby of its own after `lasting`.
     Promotion { failure: Failure, lasting: Duration },
+    /// The table of the links through the database is locked.
+    LinksLocked { lasting: Duration },
+    /// Its rows are deleted again and again.
+    PiecesLost { lasting: Duration },
 }
 
 /// A fault, and its delay after the start of the previous fault.
@@ -67,6 +71,8 @@ impl Fault {
             Self::PostgresRestart { is_killed: true, .. } => "postgres kill",
             Self::PostgresRestart { is_killed: false, .. } => "postgres restart",
             Self::PostgresPause { .. } => "postgres pause",
+            Self::LinksLocked { .. } => "links locked",
+            Self::PiecesLost { .. } => "pieces lost",
         }
     }
 
@@ -85,6 +91,8 @@ impl Fault {
             | Self::PostgresRestart { .. }
             | Self::PostgresPause { .. }
             | Self::Promotion { .. }
+            | Self::LinksLocked { .. }
+            | Self::PiecesLost { .. }
             | Self::PrimaryPause { .. } => &[],
         }
     }
@@ -105,6 +113,8 @@ impl Fault {
             | Self::PrimaryPause { lasting, .. }
             | Self::PostgresPause { lasting }
             | Self::Promotion { lasting, .. }
+            | Self::LinksLocked { lasting }
+            | Self::PiecesLost { lasting }
             | Self::RedisPause { lasting } => lasting,
         }
     }
@@ -167,6 +177,17 @@ pub(crate) fn mix_in_postgres(seed: u64, planned: &mut [PlannedFault]) {
             2 => Fault::Promotion { failure: Failure::Pause, lasting },
             3 => Fault::PostgresRestart { is_killed: false, away: lasting },
             _ => Fault::PostgresPause { lasting: between(&mut random, 1.0, 10.0) },
+        };
+    }
+}
+
+/// Replaces the cuts between two silos, which mean nothing to links through the database, by faults of their table.
+pub(crate) fn aim_at_link_table(planned: &mut [PlannedFault]) {
+    for planned in planned {
+        planned.fault = match planned.fault {
+            Fault::CutOneWay { lasting, .. } => Fault::LinksLocked { lasting },
+            Fault::CutPair { lasting, .. } => Fault::PiecesLost { lasting },
+            other => other,
         };
     }
 }

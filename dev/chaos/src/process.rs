@@ -47,6 +47,8 @@ pub(crate) struct Description {
 /// A silo or a client in its current life.
 pub(crate) struct Process {
     description: Description,
+    /// It listens on the loopback address also in a namespace.
+    is_on_loopback: bool,
     life: u32,
     running: Option<Running>,
 }
@@ -65,7 +67,11 @@ pub(crate) struct Pipes {
 
 impl Process {
     pub(crate) fn new(description: Description) -> Self {
-        Self { description, life: 0, running: None }
+        Self { description, is_on_loopback: false, life: 0, running: None }
+    }
+
+    pub(crate) fn listen_on_loopback(&mut self) {
+        self.is_on_loopback = true;
     }
 
     pub(crate) fn id(&self) -> &str {
@@ -136,7 +142,7 @@ impl Process {
             Some(place) => place.command(&program[0]),
             None => std::process::Command::new(&program[0]),
         };
-        let host = place.as_ref().map_or("127.0.0.1", Place::address);
+        let host = place.as_ref().filter(|_| !self.is_on_loopback).map_or("127.0.0.1", Place::address);
         command.args(&program[1..]).arg(if *is_client { "client" } else { "silo" });
         command.args([id, &self.life.to_string(), url, cluster, host]);
         command.envs(security.iter().map(|(name, value)| (name, value)));

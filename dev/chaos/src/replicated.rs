@@ -82,6 +82,26 @@ impl Replicated {
         Ok(self.primary.resume()?)
     }
 
+    pub(crate) async fn lock_links(&self, lasting: Duration) -> Result<()> {
+        self.run(&format!("BEGIN; LOCK quark.link; SELECT pg_sleep({}); COMMIT", lasting.as_secs_f64())).await
+    }
+
+    pub(crate) async fn lose_pieces(&self, lasting: Duration) -> Result<()> {
+        let once = "DELETE FROM quark.link WHERE ctid IN (SELECT ctid FROM quark.link FOR UPDATE SKIP LOCKED); COMMIT";
+        let times = lasting.as_millis() / 200;
+        self.run(&format!(
+            "DO $$ BEGIN FOR n IN 1..{times} LOOP {once}; PERFORM pg_sleep(0.2); END LOOP; END $$"
+        ))
+        .await
+    }
+
+    /// Other faults go on meanwhile.
+    async fn run(&self, statements: &str) -> Result<()> {
+        let mut psql = tokio::process::Command::from(self.primary.psql());
+        let ended = psql.args(["--command", statements]).output().await?;
+        if ended.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&ended.stderr).into()) }
+    }
+
     /// Promotes the standby, and replaces the former primary by a new standby after `lasting`. A paused one first wakes up for a
     /// second, and still takes itself for the primary.
     pub(crate) async fn fail_over(&mut self, failure: Failure, lasting: Duration) -> Result<()> {

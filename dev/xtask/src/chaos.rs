@@ -60,7 +60,11 @@ pub(crate) fn chaos(mut args: Args) -> Result<()> {
     let transport = args.value("--transport")?.unwrap_or_else(|| "plain".to_owned());
     args.finish()?;
     provide_membership(&membership)?;
-    check_transport(&transport)?;
+    match transport.as_str() {
+        "database" if membership == "postgres" => {}
+        "database" => return Err(Failure::new("--transport database needs postgres as the membership")),
+        other => check_transport(other)?,
+    }
     match is_in_postgres {
         true => postgres::install()?,
         false => check_storage(storage.as_deref(), workload.map_or("none", |_| "redis-cluster"))?,

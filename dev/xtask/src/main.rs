@@ -96,6 +96,8 @@ cargo xtask COMMAND
   chaos --jobs [--storage postgres|sqlite|redis|redis-cluster] [--faults N] …
                                  the same with jobs that have steps and waits: each ends, and no step runs twice
                                  unless it has failed or its silo was lost
+  chaos --jobs --storage postgres --transport database …
+                                 the same with silos that reach only the database, whose table of links is locked and emptied
   chaos --restarts [--silos N] [--rounds N] [--storage sqlite|redis|none]
                                  restarts silos one after another, with 2,000 actors under load, without a store
                                  and then with one: no call may fail or wait for more than 1 s beside a turn

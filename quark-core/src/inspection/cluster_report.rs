@@ -92,6 +92,8 @@ pub(super) struct TypeSummary {
 pub(super) struct SiloSummary {
     pub(super) id: String,
     pub(super) endpoint: String,
+    /// Other silos, or whoever asks, reach it through the database.
+    pub(super) through_database: bool,
     pub(super) zone: Option<String>,
     /// `None` for an older silo, which neither announces its version nor answers status requests.
     pub(super) version: Option<String>,

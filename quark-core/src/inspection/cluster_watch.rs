@@ -119,8 +119,11 @@ impl LastPoll {
             (StatsByMethod::new(), StatsByMethod::new(), Vec::new());
         let mut jobs = Vec::new();
         self.silos.retain(|id, _| view.silo(id.as_str()).is_some());
+        let has_machines =
+            view.silos().zip(view.silos().skip(1)).any(|(one, next)| one.machine != next.machine);
         for (silo, answer) in view.silos().zip(answers) {
             let mut row = SiloSummary::of(silo);
+            row.through_database = silo.relay.is_some() && (has_machines || silo.is_on_other_loopback());
             match answer {
                 None => {}
                 Some(Err(error)) => row.error = Some(error.to_string()),

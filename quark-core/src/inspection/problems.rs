@@ -12,6 +12,8 @@ const LOST_SILO_RETENTION_SECS: f64 = 600.0;
 const UNREACHABLE_RETENTION_SECS: f64 = 15.0;
 /// More silos than this with the same problem of their health share one line.
 const MAX_EQUAL_LINES: usize = 3;
+/// The number of silos from which links through the database are a load on it.
+const MANY_BEHIND_DATABASE: usize = 30;
 /// The queue length at which an actor counts as overloaded. The limit for a silo is ten times as high.
 const OVERLOAD_QUEUE_LENGTH: usize = 20;
 /// The utilization at which an actor counts as overloaded.
@@ -55,6 +57,7 @@ impl Evidence<'_> {
         let blocked = self.failing.iter().filter(|(_, failing)| failing.activity == "loop");
         of_load.retain(|problem| blocked.clone().all(|(silo, _)| problem.silo.as_ref() != Some(silo)));
         problems.extend(of_load);
+        problems.extend(many_behind_database(self.silos));
         problems
     }
 
@@ -125,6 +128,7 @@ fn health_problem(silo: &SiloSummary) -> Option<String> {
     }
     Some(match (&silo.error, silo.health.as_str()) {
         // The system accepts connections for a process that is stopped, and so the attempt to reach that has no error of its own.
+        (Some(error), _) if error.contains("quark.link") => format!("cannot be asked: {error}"),
         (Some(error), _) if error.ends_with("before the deadline") || error.contains(" did not ") => {
             format!(
                 "does not answer: {error}; its process is stopped or overloaded, or the network drops its packets"
@@ -138,6 +142,14 @@ fn health_problem(silo: &SiloSummary) -> Option<String> {
         (None, health) if silo.problem.is_empty() => format!("is {health}"),
         (None, health) => format!("is {health}: {}", silo.problem),
     })
+}
+
+fn many_behind_database(silos: &[SiloSummary]) -> Option<ClusterProblem> {
+    let count = silos.iter().filter(|silo| silo.through_database).count();
+    let text = || {
+        format!("the links of {count} silos go through the database; give so many silos listen and advertise")
+    };
+    (count >= MANY_BEHIND_DATABASE).then(|| ClusterProblem::new(text()))
 }
 
 /// Reports the silos whose view differs from that of most others.

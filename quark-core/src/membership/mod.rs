@@ -54,6 +54,7 @@ use self::http2_prober::Http2Prober;
 use self::redis::RedisBackend;
 use crate::metrics::Durations;
 use crate::process::fork::RunningGuard;
+use crate::relay::Relay;
 use crate::silo_info::SiloInfo;
 use crate::silo_info::probe_result::{Probe, Prober};
 use crate::telemetry::events::EventLog;
@@ -76,6 +77,8 @@ pub struct Membership {
     /// `None` after [`abort`](Self::abort).
     provider: Mutex<Option<Arc<dyn Provider>>>,
     prober: Arc<dyn Prober>,
+    /// The sockets through the provider's database, if that can carry any.
+    relay: Option<Relay>,
     min_silos: usize,
     start_timeout: Duration,
     /// Latencies of operations on the membership store.
@@ -113,6 +116,9 @@ impl Membership {
         let (min_silos, start_timeout) = (config.min_silos, config.start_timeout);
         min_silos::check_attainable(min_silos, url)?;
         let store_durations = Arc::<Durations>::default();
+        let views = ViewPublisher::default();
+        #[cfg_attr(not(feature = "postgres"), allow(unused_mut))]
+        let mut relay = None;
         let provider: Arc<dyn Provider> = match url {
             #[cfg(feature = "redis")]
             MembershipUrl::Redis(url) => {
@@ -122,7 +128,13 @@ impl Membership {
             }
             #[cfg(feature = "postgres")]
             MembershipUrl::Postgres(url) => {
-                let rows = postgres::PostgresRows::new(url.clone(), &config, store_durations.clone())?;
+                let rows = postgres::PostgresRows::new(
+                    url.clone(),
+                    &config,
+                    store_durations.clone(),
+                    views.clone(),
+                )?;
+                relay = Some(rows.relay().clone());
                 Arc::new(shared_rows::RowMembership::at(rows, config))
             }
             #[cfg(not(feature = "postgres"))]
@@ -145,13 +157,18 @@ impl Membership {
         Ok(Self {
             provider: Mutex::new(Some(provider)),
             prober: Arc::new(Http2Prober),
+            relay,
             min_silos,
             start_timeout,
             store_durations,
-            views: ViewPublisher::default(),
+            views,
             lifecycle: Mutex::new(MembershipPhase::New),
             session: Mutex::default(),
         })
+    }
+
+    pub(crate) fn relay(&self) -> Option<&Relay> {
+        self.relay.as_ref()
     }
 
     /// Replaces the default prober.

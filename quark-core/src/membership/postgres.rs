@@ -1,5 +1,6 @@
-//! The rows of silos in PostgreSQL.
+//! The rows of silos in PostgreSQL, and the table for their links.
 
+mod pieces;
 mod rows;
 
 pub(super) use self::rows::PostgresRows;
@@ -9,7 +10,7 @@ use crate::clients::postgres::PostgresPart;
 pub static MEMBERSHIP_PART: PostgresPart = PostgresPart {
     name: "membership",
     schema: include_str!("postgres/membership.sql"),
-    migrations: &[],
+    migrations: &[(2, include_str!("postgres/to_format_2.sql"))],
     oldest: 1,
     oldest_server: 13,
 };

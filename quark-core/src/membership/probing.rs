@@ -12,6 +12,7 @@ use super::failure_detector::{Action, FailureDetector};
 use super::isolation::Isolation;
 use super::rejoin_backoff::RejoinBackoff;
 use super::view_and_health::{UNRESPONSIVE_PART, describe_unresponsive};
+use crate::silo_info::machine::ON_OTHER_LOOPBACK;
 use crate::silo_info::probe_result::{Probe, Prober};
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::telemetry::MEMBERSHIP;
@@ -110,6 +111,10 @@ impl Monitor {
         let why = match self.detector.listens_at(silo) {
             _ if silo.status == SiloStatus::ShuttingDown => return,
             true => "this silo listens at its address",
+            false if silo.needed_relay().is_some() && self.prober.uses_relay() => {
+                "it neither answers through the database nor writes its row"
+            }
+            false if silo.is_on_other_loopback() => &format!("it has ended, or {ON_OTHER_LOOPBACK}"),
             false => "it does not answer",
         };
         tracing::warn!(target: MEMBERSHIP, silo = %silo_id, %endpoint, incarnation, "silo evicted: {why}");

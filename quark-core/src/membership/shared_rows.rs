@@ -10,6 +10,7 @@
 
 pub(super) mod agent;
 pub(super) mod change_log;
+mod other_machines;
 mod restored_copy;
 mod silo_id_claim;
 mod startup;

@@ -47,6 +47,10 @@ impl MembershipEvent {
         let info = self.silo();
         let (silo, endpoint, incarnation) = (&info.silo_id, &info.endpoint, info.incarnation);
         match self {
+            Self::Joined(_) if info.needed_relay().is_some() => {
+                tracing::info!(target: MEMBERSHIP, %silo, incarnation,
+                    "silo joined; its links go through the database, and would be faster with listen");
+            }
             Self::Joined(_) => {
                 tracing::info!(target: MEMBERSHIP, %silo, %endpoint, incarnation, "silo joined");
             }

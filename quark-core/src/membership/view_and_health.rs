@@ -17,6 +17,8 @@ use crate::types::health::Health;
 pub(super) const HEALTH_REPORT_DELAY: Duration = Duration::from_secs(1);
 /// The part named in [`Health::Degraded`] if members do not answer.
 pub(super) const UNRESPONSIVE_PART: &str = "silos";
+/// The same if Redis or PostgreSQL cannot be reached.
+pub(super) const STORE_PART: &str = "membership store";
 /// Maximum number of unresponsive members that are named in the health.
 const MAX_NAMED_SILOS: usize = 3;
 
@@ -39,6 +41,8 @@ struct HealthInputs {
     waiting: Option<(String, SystemTime)>,
     /// The reason why others cannot reach the local silo.
     unreachable: Option<(String, SystemTime)>,
+    /// The reason why links cannot go through the database.
+    relay: Option<(String, SystemTime)>,
     /// Problems of the program's own actors, by type.
     actors: BTreeMap<String, (String, SystemTime)>,
 }
@@ -105,6 +109,14 @@ impl ViewPublisher {
         });
     }
 
+    /// Sets or clears the reason why links cannot go through the database.
+    pub(super) fn set_relay_trouble(&self, reason: Option<String>) {
+        self.update_health(|inputs| {
+            let since = inputs.relay.take().map_or_else(SystemTime::now, |(_, since)| since);
+            inputs.relay = reason.map(|reason| (reason, since));
+        });
+    }
+
     /// Sets or clears the problem of an actor type.
     pub(super) fn set_actor_problem(&self, actor_type: &str, reason: Option<String>) {
         self.update_health(|inputs| {
@@ -126,6 +138,13 @@ impl ViewPublisher {
             (Health::Healthy, None, Some(problem)) => degraded("actors", problem),
             (health, ..) => health.clone(),
         };
+        // It explains why silos do not answer, and is itself explained by an outage of the database.
+        let is_worse = |health: &Health| match health {
+            Health::Degraded { part, .. } => part == STORE_PART,
+            _ => health.is_isolated(),
+        };
+        let relay = inputs.relay.as_ref().filter(|_| !is_worse(&health));
+        let health = relay.map_or(health, |trouble| degraded("links", trouble));
         let unreachable = inputs.unreachable.as_ref().filter(|_| !health.is_isolated());
         let health = unreachable.map_or(health, |problem| degraded("advertise", problem));
         self.health.send_if_modified(|current| {

@@ -47,8 +47,7 @@ impl Lookout {
             }
             client => client?,
         };
-        let is_other =
-            |silo: &SiloInfo| silo.storage == self.own.storage && silo.endpoint != self.own.endpoint;
+        let is_other = |silo: &SiloInfo| silo.storage == self.own.storage && !self.own.has_address_of(silo);
         let silos: Vec<_> =
             client.view().silos().filter(|silo| is_other(silo) && matches(silo)).cloned().collect();
         let probes = silos.iter().map(|silo| {

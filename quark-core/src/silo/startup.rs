@@ -1,12 +1,14 @@
 //! The start of a silo or client: the order of its steps, the advertised endpoint, and the clean-up after a failure.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::builder::SiloBuilder;
 use super::{Lookout, Silo, same_storage};
 use crate::caller::Caller;
 use crate::inspection::{self, AddressCheck, HttpServer, Inspector};
-use crate::membership::{Membership, MembershipConfig, Role};
+use crate::membership::{Membership, MembershipConfig, MembershipUrl, Role};
+use crate::relay::Relay;
 use crate::requests::answers_in_parts::{self, PartsHandler, PartsTable};
 use crate::requests::handler::BoxFuture;
 use crate::requests::handler_limits::HandlerCapacity;
@@ -15,9 +17,9 @@ use crate::requests::inbox::Inbox;
 use crate::routing::placement::Placements;
 use crate::routing::router::Router;
 use crate::silo_config::SiloConfig;
-use crate::silo_info::{SiloInfo, SiloStatus};
+use crate::silo_info::{SiloInfo, SiloStatus, machine};
 use crate::telemetry::SILO;
-use crate::transport::{Carrier, Engine, LoopbackNetwork, Networks, RequestReceiver};
+use crate::transport::{Carrier, Engine, LoopbackNetwork, Networks, RelayUse, RequestReceiver};
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, ErrorKind, Result};
 
@@ -75,6 +77,10 @@ impl SiloBuilder {
             Some(advertise) => advertise.clone(),
         };
         let mut info = SiloInfo::new(config.silo_id, endpoint.clone());
+        // Whoever advertises a loopback address has arranged for it to lead here.
+        info.machine =
+            (self.network.is_none() && config.advertise.is_none()).then(|| machine::own().to_owned());
+        info.relay = router.membership().relay().and_then(Relay::listening_address);
         info.virtual_nodes = config.virtual_nodes;
         info.actor_types = guard.actor_types.clone();
         info.actors = actors;
@@ -90,7 +96,11 @@ impl SiloBuilder {
         let http = serve_http(&router, config.http.as_ref()).await?;
         router.inbox().start(&tokio::runtime::Handle::current());
         join(&router, Role::Member(info)).await?;
-        if let Err(error) = same_storage::check_storage(&described, &router.membership().view()) {
+        let is_gossip = matches!(config.membership, Some(MembershipUrl::Gossip { .. }));
+        let reached = if is_gossip { check_loopbacks(&described, router.membership()).await } else { Ok(()) };
+        if let Err(error) =
+            reached.and_then(|()| same_storage::check_storage(&described, &router.membership().view()))
+        {
             let _ = router.membership().announce(SiloStatus::ShuttingDown).await;
             let _ = router.membership().stop().await;
             return Err(error);
@@ -104,6 +114,18 @@ impl SiloBuilder {
         let caller = Caller(router);
         self.before_requests.into_iter().for_each(|work| work(&caller));
         Ok(Silo { caller, endpoint, http })
+    }
+}
+
+/// Fails if the view has a silo on the loopback of another machine. The memberships with a store check that before they join.
+async fn check_loopbacks(own: &SiloInfo, membership: &Membership) -> Result<()> {
+    const PATIENCE: Duration = Duration::from_secs(2);
+    let silos = membership.silos();
+    match silos.iter().find(|silo| own.machine.is_some() && silo.is_on_other_loopback()) {
+        Some(silo) if !membership.reaches(&own.silo_id, silo, PATIENCE).await => {
+            Err(machine::out_of_reach(own, silo))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -133,12 +155,15 @@ pub(super) fn assemble(
     handlers: Handlers,
     network: Option<LoopbackNetwork>,
 ) -> Result<(Arc<Router>, StartGuard)> {
-    let carrier: Arc<dyn Carrier> = match network {
-        Some(network) => Arc::new(network.carrier(&config.transport)),
-        None => Arc::new(Networks::new(&config.silo_id, &config.transport)?),
-    };
     let timing = MembershipConfig { transports: config.transport.transport, ..config.timing.clone() };
     let membership = Membership::new(config.membership_url()?, timing)?;
+    // The database would let in callers without a certificate.
+    let relay = membership.relay().filter(|_| config.transport.tls.is_none());
+    let relay = relay.map(|relay| RelayUse { relay: relay.clone(), accepts: config.has_default_address() });
+    let carrier: Arc<dyn Carrier> = match network {
+        Some(network) => Arc::new(network.carrier(&config.transport)),
+        None => Arc::new(Networks::new(&config.silo_id, &config.transport, relay)?),
+    };
     let membership = Arc::new(membership.with_prober(carrier.clone()));
     let engine = Engine::new(config.silo_id.clone(), config.transport.clone(), carrier);
     let actor_types = handlers.actor_types();

@@ -51,6 +51,10 @@ impl SiloInfo {
             transports: Option<Vec<&'static str>>,
             #[serde(skip_serializing_if = "Option::is_none")]
             draining: Option<D>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            machine: Option<&'a str>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            relay: Option<&'a str>,
         }
         let row = WrittenRow {
             silo_id: self.silo_id.as_str(),
@@ -69,6 +73,8 @@ impl SiloInfo {
             version: self.version.as_deref(),
             transports: (self.transports != Transports::HTTP2).then(|| self.transports.names().collect()),
             draining: self.drain.as_ref().map(Drain::to_json),
+            machine: self.machine.as_deref(),
+            relay: self.relay.as_deref(),
         };
         serde_json::to_string(&row).expect("a struct of strings and numbers always becomes JSON")
     }
@@ -149,6 +155,8 @@ impl SiloInfo {
                 _ => Transports::HTTP2,
             },
             drain: row.member("draining").and_then(Drain::from_json),
+            machine: text("machine").map(str::to_owned),
+            relay: text("relay").map(str::to_owned),
         })
     }
 }
@@ -202,6 +210,7 @@ mod tests {
         info.zone = Some("z".into());
         info.labels.insert("k".into(), "v".into());
         info.incarnation = 7;
+        (info.machine, info.relay) = (Some("m".into()), Some("r".into()));
         info.virtual_nodes = 300;
         assert!(!info.to_json().contains("transports"), "the default is omitted");
         info.transports = Transports::BOTH;

@@ -4,6 +4,7 @@
 pub(crate) mod common_transport;
 pub(crate) mod drain_announcement;
 mod json;
+pub(crate) mod machine;
 pub(crate) mod probe_result;
 
 use std::collections::BTreeMap;
@@ -83,6 +84,10 @@ pub struct SiloInfo {
     pub transports: Transports,
     /// Set while the silo drains, with the ranges it keeps.
     pub drain: Option<Drain>,
+    /// An id of its machine or container. Without one, a loopback address counts as that of every machine.
+    pub machine: Option<String>,
+    /// Its address for links through the database, if it takes these.
+    pub relay: Option<String>,
 }
 
 impl SiloInfo {
@@ -105,6 +110,8 @@ impl SiloInfo {
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             transports: Transports::HTTP2,
             drain: None,
+            machine: None,
+            relay: None,
         }
     }
 

@@ -19,6 +19,8 @@ pub(crate) enum Probe {
     Refused,
     /// No answer in time, unknown host or no route: the silo may be alive behind a broken network.
     Silent,
+    /// No answer in time through the database. That says even less: one locked table silences all silos.
+    NoEcho,
 }
 
 impl Probe {
@@ -33,6 +35,11 @@ impl Probe {
 pub(crate) trait Prober: Send + Sync {
     /// Probes `silo` on behalf of `from`, for at most `limit`.
     fn probe(&self, from: &SiloId, silo: &SiloInfo, limit: Duration) -> BoxFuture<'static, Probe>;
+
+    /// Returns true if it goes through the database to the silos that need that.
+    fn uses_relay(&self) -> bool {
+        false
+    }
 }
 
 #[cfg(test)]

@@ -102,7 +102,7 @@ mod tests {
         }
         let config = TransportConfig::default();
         let me: SiloId = "me".parse().unwrap();
-        let carrier = Arc::new(Networks::new(&me, &config).unwrap());
+        let carrier = Arc::new(Networks::new(&me, &config, None).unwrap());
         let engine = Engine::new(me, config, carrier);
         let receiver: Weak<dyn crate::transport::RequestReceiver> = Weak::<IgnoreRequests>::new();
         engine.start(receiver.clone(), None).await.unwrap();

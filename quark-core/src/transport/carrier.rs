@@ -1,8 +1,7 @@
 //! The interface between the transport and a network.
 //!
 //! A [`Carrier`] opens and accepts streams of envelopes. It knows nothing of calls, actors or deadlines.
-//! There are three: gRPC over HTTP/2, gRPC over HTTP/3, and the in-process loopback. All pass the same
-//! contract tests.
+//! They are gRPC over HTTP/2, over HTTP/3 and through the database, and the in-process loopback.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,6 +11,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::link::Outgoing;
+use crate::silo_info::SiloInfo;
 use crate::silo_info::common_transport::Transports;
 use crate::silo_info::probe_result::Prober;
 use crate::tls::Proof;
@@ -36,6 +36,21 @@ pub(crate) struct Hello {
 pub(crate) struct Address {
     pub(crate) endpoint: Endpoint,
     pub(crate) transports: Transports,
+    /// The endpoint is on the loopback of another machine.
+    pub(crate) is_on_other_loopback: bool,
+    /// The address in the database, if the silo has to be reached that way.
+    pub(crate) relay: Option<String>,
+}
+
+impl Address {
+    pub(crate) fn of(silo: &SiloInfo) -> Self {
+        Self {
+            endpoint: silo.endpoint.clone(),
+            transports: silo.transports,
+            is_on_other_loopback: silo.is_on_other_loopback(),
+            relay: silo.needed_relay().map(str::to_owned),
+        }
+    }
 }
 
 /// A message received on a stream.

@@ -132,7 +132,7 @@ const LIMIT: usize = 2_000;
 async fn conversation(mut script: Script<'_>) {
     let config = TransportConfig { max_payload: LIMIT, answer_capacity: 4 * LIMIT, ..Default::default() };
     let me: SiloId = "m".parse().unwrap();
-    let carrier = Arc::new(Networks::new(&me, &config).unwrap());
+    let carrier = Arc::new(Networks::new(&me, &config, None).unwrap());
     let engine = Engine::new(me, config.clone(), carrier);
     let handler = Arc::new(FuzzHandler::default());
     let receiver: Weak<dyn RequestReceiver> = Arc::downgrade(&(handler.clone() as Arc<dyn RequestReceiver>));

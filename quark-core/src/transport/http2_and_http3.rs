@@ -1,20 +1,21 @@
 //! The carrier of a silo or client: listens on all configured networks (HTTP/2 over TCP, HTTP/3 over UDP) and dials
-//! each peer over one that both sides support.
+//! each peer over one that both sides support, or through the database.
 
 mod probe_without_common_transport;
 
 use std::sync::Arc;
 
-use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
+use futures_util::{FutureExt as _, TryFutureExt as _};
 
 use super::carrier::{Accept, Address, Carrier, Hello, Incoming};
-use super::grpc::{self, Carriers};
+use super::grpc::{self, Carriers, RelayUse};
 use super::link::Outgoing;
 use crate::silo_info::common_transport::{CommonTransport, Transports};
+use crate::silo_info::machine::ON_OTHER_LOOPBACK;
 use crate::transport::TransportConfig;
 use crate::types::endpoint::Endpoint;
-use crate::types::error::{ErrorKind, Result};
+use crate::types::error::{Error, ErrorKind, Result};
 use crate::types::names::SiloId;
 
 /// The number of attempts to find a port that is free for both TCP and UDP.
@@ -29,12 +30,18 @@ pub(crate) struct Networks {
 impl Networks {
     /// # Errors
     /// `INVALID_ARGUMENT` if the certificates cannot be used.
-    pub(crate) fn new(local: &SiloId, config: &TransportConfig) -> Result<Self> {
-        Ok(Self { transports: config.transport, carriers: grpc::carriers(local, config)? })
+    pub(crate) fn new(local: &SiloId, config: &TransportConfig, relay: Option<RelayUse>) -> Result<Self> {
+        Ok(Self { transports: config.transport, carriers: grpc::carriers(local, config, relay)? })
     }
 
     fn all(&self) -> impl Iterator<Item = &dyn Carrier> {
-        self.carriers.http2.iter().chain(&self.carriers.http3).map(|carrier| &**carrier)
+        let Carriers { http2, http3, relayed } = &self.carriers;
+        [http2, http3, relayed].into_iter().filter_map(Option::as_deref)
+    }
+
+    /// The carrier through the database, if there is one and the silo needs it.
+    fn relayed(&self, needed_relay: Option<&str>) -> Option<&dyn Carrier> {
+        needed_relay.and(self.carriers.relayed.as_deref())
     }
 
     /// The carrier for a silo that speaks `theirs`.
@@ -64,7 +71,16 @@ impl Networks {
 
 impl Carrier for Networks {
     fn dial(&self, to: Address, hello: Hello, outgoing: Outgoing) -> BoxFuture<'static, Result<Incoming>> {
+        if let Some(carrier) = self.relayed(to.relay.as_deref()) {
+            return carrier.dial(to, hello, outgoing);
+        }
         match self.carrier_for(outgoing.peer(), to.transports) {
+            Ok(carrier) if to.is_on_other_loopback => {
+                let explain = |error: Error| {
+                    Error::new(error.kind(), format!("{}; {ON_OTHER_LOOPBACK}", error.message()))
+                };
+                carrier.dial(to, hello, outgoing).map_err(explain).boxed()
+            }
             Ok(carrier) => carrier.dial(to, hello, outgoing),
             Err(error) => std::future::ready(Err(error)).boxed(),
         }
@@ -86,9 +102,7 @@ impl Carrier for Networks {
 
     fn close(&self) -> BoxFuture<'_, ()> {
         async move {
-            for carrier in self.all() {
-                carrier.close().await;
-            }
+            join_all(self.all().map(Carrier::close).collect::<Vec<_>>()).await;
         }
         .boxed()
     }

@@ -49,6 +49,7 @@ pub(crate) use self::carrier::Carrier;
 pub use self::config::TransportConfig;
 pub(crate) use self::dispatch::Dispatch;
 pub(crate) use self::engine::{Engine, MAX_SEND_BATCH};
+pub(crate) use self::grpc::RelayUse;
 pub(crate) use self::http2_and_http3::Networks;
 pub use self::loopback::LoopbackNetwork;
 pub(crate) use self::one_way_handoff::OneWayHandoff;

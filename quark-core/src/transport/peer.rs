@@ -77,7 +77,7 @@ impl Peer {
     /// Sets the silo's address.
     pub(crate) fn update(&self, info: &SiloInfo) {
         let mut state = self.lock();
-        state.address = Some(Address { endpoint: info.endpoint.clone(), transports: info.transports });
+        state.address = Some(Address::of(info));
         state.has_protocol_version = info.protocol_version.is_some();
         drop(state);
         self.has_endpoint.store(true, Ordering::Release);
@@ -204,12 +204,13 @@ impl Peer {
         let link = attempt.link();
         let timeout = engine.config().connect_timeout;
         let endpoint = address.endpoint.clone();
+        let is_relayed = address.relay.is_some();
         let dialled = engine.carrier().dial(address, engine.hello(), Outgoing::new(link.clone()));
         let mut incoming = tokio::time::timeout(timeout, dialled).await.unwrap_or_else(|_| {
             Err(Error::new(ErrorKind::Unreachable, format!("{endpoint} did not answer within {timeout:?}")))
         })?;
         if expects_hello {
-            self.wait_for_hello(engine, link, &mut incoming, &endpoint).await?;
+            self.wait_for_hello(engine, link, &mut incoming, &endpoint, is_relayed).await?;
         }
         let state = self.lock();
         if self.outbox.has_link() {
@@ -230,6 +231,7 @@ impl Peer {
         link: &Arc<Link>,
         incoming: &mut Incoming,
         endpoint: &Endpoint,
+        is_relayed: bool,
     ) -> Result<()> {
         let timeout = engine.config().connect_timeout;
         // No request is sent before the peer's hello. The process at this address might be another silo, or a
@@ -245,6 +247,10 @@ impl Peer {
             Ok(Some(Err(error))) => return Err(error),
             Ok(None) => {
                 return Err(Error::new(ErrorKind::Unreachable, format!("{endpoint} closed the stream")));
+            }
+            Err(_) if is_relayed => {
+                let message = format!("it did not answer through the database within {timeout:?}");
+                return Err(Error::new(ErrorKind::Unreachable, message));
             }
             Err(_) => {
                 // A plain peer, which sends no hello, may have replaced the silo.

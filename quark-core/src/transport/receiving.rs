@@ -373,7 +373,7 @@ mod tests {
     ) -> (Arc<Engine>, Arc<dyn crate::transport::RequestReceiver>) {
         let config = TransportConfig { answer_capacity: 1 << 16, ..Default::default() };
         let me: SiloId = "me".parse().unwrap();
-        let carrier = Arc::new(Networks::new(&me, &config).unwrap());
+        let carrier = Arc::new(Networks::new(&me, &config, None).unwrap());
         let engine = Engine::new(me, config, carrier);
         engine.start(Arc::downgrade(&receiver), None).await.unwrap();
         (engine, receiver)

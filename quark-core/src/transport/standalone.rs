@@ -66,7 +66,7 @@ impl Transport {
         handler: Arc<dyn Handler>,
     ) -> Result<Self> {
         config.validate()?;
-        let carrier = Arc::new(Networks::new(&local, &config)?);
+        let carrier = Arc::new(Networks::new(&local, &config, None)?);
         Ok(Self::with_carrier(local, listen, config, handler, carrier))
     }
 

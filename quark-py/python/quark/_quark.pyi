@@ -39,6 +39,7 @@ __all__ = [
     "Transport",
     "Transaction",
     "JobHandle",
+    "JobPlace",
     "JobPages",
     "Jobs",
     "check_limit",

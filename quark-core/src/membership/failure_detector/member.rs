@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::rows::RowAbsence;
 use crate::silo_info::SiloInfo;
+use crate::silo_info::probe_result::Probe;
 
 /// A member other than the local silo.
 pub(super) struct Member {
@@ -24,13 +25,18 @@ pub(super) struct Member {
 #[derive(Clone, Copy)]
 pub(super) struct ProbeFailure {
     pub(super) since: Duration,
-    /// True if the last probe was refused, false if it timed out.
-    pub(super) refused: bool,
+    /// The result of the last probe.
+    pub(super) probe: Probe,
 }
 
 impl Member {
     pub(super) fn is_unresponsive(&self) -> bool {
         self.timeouts > 0 || self.failure.is_some()
+    }
+
+    /// Returns true if its probes have failed, and these went through the database.
+    pub(super) fn has_no_echo(&self) -> bool {
+        self.failure.is_some_and(|failure| failure.probe == Probe::NoEcho)
     }
 
     pub(super) fn is_suspect(&self) -> bool {

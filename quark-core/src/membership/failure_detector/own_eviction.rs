@@ -11,7 +11,7 @@ impl FailureDetector {
     /// later incarnation, or the same one at another endpoint.
     pub(super) fn observe_own_row(&mut self, info: Arc<SiloInfo>) {
         let Some(local) = &self.local else { return };
-        let same_process = info.incarnation == local.incarnation && info.endpoint == local.endpoint;
+        let same_process = info.incarnation == local.incarnation && local.has_address_of(&info);
         if info.incarnation < local.incarnation || same_process {
             return;
         }

@@ -133,6 +133,6 @@ impl FailureDetector {
 
     /// Returns true if the local silo listens at the endpoint in `info`.
     pub(in crate::membership) fn listens_at(&self, info: &SiloInfo) -> bool {
-        self.can_vote() && self.local.as_ref().is_some_and(|local| local.endpoint == info.endpoint)
+        self.can_vote() && self.local.as_ref().is_some_and(|local| local.has_address_of(info))
     }
 }

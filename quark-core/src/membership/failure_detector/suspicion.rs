@@ -1,5 +1,7 @@
 //! Decides when a silo that does not answer is evicted: when a second silo confirms the failure, or when the silo's row
 //! is missing too. If no peer is left to confirm the failure, the silo is evicted once it stops writing to Redis.
+//!
+//! That is also the only way for a silo behind the database, because all probes of it go through one table, and so fail together.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -96,7 +98,7 @@ impl FailureDetector {
                 Probe::Refused if self.listens_at(silo) => {
                     self.actions.push(Action::Evict(Arc::new(silo.clone())));
                 }
-                Probe::Refused | Probe::Silent => {}
+                Probe::Refused | Probe::Silent | Probe::NoEcho => {}
             }
             return;
         }
@@ -108,13 +110,14 @@ impl FailureDetector {
         if probe != Probe::Answered {
             self.suspects.insert(silo.silo_id.clone());
         }
-        member.timeouts = if probe == Probe::Silent { member.timeouts + 1 } else { 0 };
+        member.timeouts =
+            if matches!(probe, Probe::Silent | Probe::NoEcho) { member.timeouts + 1 } else { 0 };
         if (1..TIMEOUTS_TO_FAIL).contains(&member.timeouts) {
             return self.request_probe(&silo.silo_id);
         }
         if probe != Probe::Answered {
             let since = member.failure.map_or(now, |failure| failure.since);
-            member.failure = Some(ProbeFailure { since, refused: probe == Probe::Refused });
+            member.failure = Some(ProbeFailure { since, probe });
             return self.handle_probe_failure(now, &silo.silo_id, probe);
         }
         member.failure = None;
@@ -151,8 +154,8 @@ impl FailureDetector {
     /// Handles the number of votes against a silo, including the vote of the local silo.
     pub(in crate::membership) fn observe_votes(&mut self, now: Duration, silo: &SiloInfo, votes: u64) {
         let Some(member) = self.members.get(&silo.silo_id) else { return };
-        if votes >= VOTES_TO_EVICT && member.failure.is_some() && member.info.incarnation == silo.incarnation
-        {
+        let has_failed = member.failure.is_some() && !member.has_no_echo();
+        if votes >= VOTES_TO_EVICT && has_failed && member.info.incarnation == silo.incarnation {
             self.evict(now, &silo.silo_id);
         }
     }
@@ -167,6 +170,15 @@ impl FailureDetector {
         self.alone_since
     }
 
+    /// Returns true if there are failures that only [`confirm_by_store`](Self::confirm_by_store) can confirm.
+    pub(in crate::membership) fn needs_confirmation_by_store(&mut self, now: Duration) -> bool {
+        self.alone_since(now).is_some() || self.can_vote() && self.without_echo().next().is_some()
+    }
+
+    fn without_echo(&self) -> impl Iterator<Item = &SiloId> {
+        self.suspects.iter().filter(|id| self.members.get(*id).is_some_and(Member::has_no_echo))
+    }
+
     /// Evicts failed silos if no peer is left to confirm the failures. The absence of writes to Redis serves as
     /// confirmation instead: `ages` contains the time since the last write of each silo.
     ///
@@ -178,6 +190,10 @@ impl FailureDetector {
         ages: &BTreeMap<SiloId, Duration>,
         max_write_interval: Option<Duration>,
     ) {
+        let has_stopped_writing =
+            |id: &SiloId| ages.get(id).zip(max_write_interval).is_some_and(|(age, longest)| *age >= longest);
+        let dead: Vec<_> = self.without_echo().filter(|id| has_stopped_writing(id)).cloned().collect();
+        dead.iter().for_each(|id| self.evict(now, id));
         let Some(since) = self.alone_since(now) else { return };
         let is_native =
             |id: &SiloId| !self.is_local(id) && self.members.get(id).is_none_or(|m| !m.info.is_original());
@@ -187,12 +203,9 @@ impl FailureDetector {
             return;
         }
         let is_dead = |(id, member): &(&SiloId, &Member)| match member.failure {
-            Some(ProbeFailure { refused: true, .. }) => now >= since + LIVENESS_TIMEOUT,
+            Some(ProbeFailure { probe: Probe::Refused, .. }) => now >= since + LIVENESS_TIMEOUT,
             // Original silos do not write to the index themselves, so `ages` says nothing about them.
-            Some(_) if !member.info.is_original() => ages
-                .get(*id)
-                .zip(max_write_interval)
-                .is_some_and(|(age, max_write_interval)| *age >= max_write_interval),
+            Some(_) if !member.info.is_original() => has_stopped_writing(id),
             _ => false,
         };
         let dead: Vec<_> = self.members.iter().filter(is_dead).map(|(id, _)| id.clone()).collect();

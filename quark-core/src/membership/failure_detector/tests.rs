@@ -478,3 +478,22 @@ fn a_silo_at_the_local_endpoint_is_a_member_only_if_it_answers() {
         assert_eq!(evicted(&detector.take_actions()).len(), 3 - seen.len());
     }
 }
+
+#[test]
+fn a_silo_behind_the_database_is_evicted_only_when_it_has_also_stopped_writing() {
+    let mut detector = detector_with(&["b", "c"]);
+    let (b, longest) = (silo("b", 1), Some(at(11)));
+    let ages = |of_b| BTreeMap::from([(id("b"), at(of_b)), (id("c"), at(0))]);
+    detector.confirm_by_store(at(20), &ages(20), longest);
+    for _ in 0..2 {
+        detector.observe_probe(at(20), &b, Probe::NoEcho);
+    }
+    detector.observe_votes(at(20), &b, 2);
+    assert!(detector.needs_confirmation_by_store(at(20)));
+    detector.confirm_by_store(at(20), &ages(10), longest);
+    // The judge itself has only just reached the database.
+    detector.confirm_by_store(at(20), &ages(60), None);
+    assert_eq!(ids(&detector), ["a", "b", "c"]);
+    detector.confirm_by_store(at(21), &ages(11), longest);
+    assert_eq!(evicted(&detector.take_actions()), ["b"]);
+}

@@ -30,27 +30,40 @@ CREATE TABLE quark.event (
     PRIMARY KEY (cluster, number)
 );
 
-CREATE FUNCTION quark.clock_1() RETURNS int8 LANGUAGE sql AS $$
+-- The bytes of links between machines that cannot dial each other, in numbered pieces. `receiver` and `sender` are the `relay` in a
+-- silo's row, or the like of a client. The receiver deletes what it reads. `kind`: 1 open, 2 data, 3 close, 4 probe, 5 its echo.
+CREATE UNLOGGED TABLE quark.link (
+    receiver text COLLATE "C" NOT NULL, sender text NOT NULL, socket int8 NOT NULL, number int8 NOT NULL, kind int4 NOT NULL,
+    is_urgent bool NOT NULL, bytes bytea NOT NULL, writer xid8 NOT NULL, written int8 NOT NULL
+);
+ALTER TABLE quark.link ALTER bytes SET STORAGE EXTERNAL;
+CREATE INDEX link_by_receiver ON quark.link (receiver, writer);
+
+---------------------------------------------------------------- Functions
+
+CREATE OR REPLACE FUNCTION quark.membership_format_2() RETURNS void LANGUAGE sql AS '';
+
+CREATE OR REPLACE FUNCTION quark.clock_1() RETURNS int8 LANGUAGE sql AS $$
     SELECT floor(date_part('epoch', clock_timestamp()) * 1000)::int8
 $$;
 
 -- Begins a write. The writes of a cluster take turns. They wait neither for the disk nor for a standby, because silos write
 -- again what a crash has lost.
-CREATE FUNCTION quark.begin_1(cl text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.begin_1(cl text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
     PERFORM set_config('synchronous_commit', 'off', true), set_config('lock_timeout', '2s', true);
     PERFORM pg_advisory_xact_lock(1903518067, hashtext(cl));
     INSERT INTO quark.cluster VALUES (cl, quark.clock_1(), 0) ON CONFLICT DO NOTHING;
 END $$;
 
 -- Returns true if the counter was lower.
-CREATE FUNCTION quark.raise_counter_1(cl text, silo_id text, least_counter int8) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.raise_counter_1(cl text, silo_id text, least_counter int8) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
     INSERT INTO quark.incarnation AS i VALUES (cl, silo_id, least_counter)
     ON CONFLICT (cluster, id) DO UPDATE SET counter = least_counter WHERE i.counter < least_counter;
     RETURN FOUND;
 END $$;
 
 -- Adds an event. With `changed`, it raises the version.
-CREATE FUNCTION quark.publish_1(cl text, said text, changed text) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.publish_1(cl text, said text, changed text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     step int8 := CASE WHEN changed IS NULL THEN 0 ELSE 2 + floor(random() * 4e9)::int8 END;
     c quark.cluster;
@@ -62,7 +75,7 @@ BEGIN
 END $$;
 
 -- Returns the number of the last event, and the messages after the event `since`.
-CREATE FUNCTION quark.poll_1(cl text, since int8, OUT last int8, OUT messages text[]) LANGUAGE plpgsql STABLE AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.poll_1(cl text, since int8, OUT last int8, OUT messages text[]) LANGUAGE plpgsql STABLE AS $$ BEGIN
     SELECT events INTO last FROM quark.cluster WHERE cluster = cl;
     IF last > since THEN
         messages := ARRAY(SELECT message FROM quark.event WHERE cluster = cl AND number > since AND message IS NOT NULL ORDER BY number);
@@ -71,7 +84,7 @@ END $$;
 
 -- With `over`, writes the row only if that is its text; '' stands for none. Otherwise writes it unless it has a later
 -- incarnation, or the same one at another endpoint. `rival` is the text that has prevented the write.
-CREATE FUNCTION quark.write_silo_1(cl text, silo_id text, new_info text, new_incarnation int8, new_endpoint text, ttl int8,
+CREATE OR REPLACE FUNCTION quark.write_silo_1(cl text, silo_id text, new_info text, new_incarnation int8, new_endpoint text, ttl int8,
     over text, OUT rival text, OUT is_refreshed bool)
 LANGUAGE plpgsql AS $$
 DECLARE old quark.silo;
@@ -91,7 +104,7 @@ BEGIN
     PERFORM quark.raise_counter_1(cl, silo_id, new_incarnation);
 END $$;
 
-CREATE FUNCTION quark.end_silo_1(cl text, silo_id text, ended int8) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.end_silo_1(cl text, silo_id text, ended int8) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE was_raised bool;
 BEGIN
     PERFORM quark.begin_1(cl);
@@ -107,7 +120,7 @@ BEGIN
 END $$;
 
 -- Returns true if one of the silos is new in the index.
-CREATE FUNCTION quark.index_silos_1(cl text, ids text[]) RETURNS bool LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.index_silos_1(cl text, ids text[]) RETURNS bool LANGUAGE plpgsql AS $$
 DECLARE known int8;
 BEGIN
     PERFORM quark.begin_1(cl);
@@ -117,7 +130,7 @@ BEGIN
     RETURN known < cardinality(ids);
 END $$;
 
-CREATE FUNCTION quark.unindex_silos_1(cl text, ids text[]) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.unindex_silos_1(cl text, ids text[]) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
     PERFORM quark.begin_1(cl);
     DELETE FROM quark.silo WHERE cluster = cl AND id = ANY (ids) AND expires <= quark.clock_1();
     UPDATE quark.silo SET seen = NULL WHERE cluster = cl AND id = ANY (ids);
@@ -125,10 +138,65 @@ CREATE FUNCTION quark.unindex_silos_1(cl text, ids text[]) RETURNS void LANGUAGE
 END $$;
 
 -- Records a vote, and returns the number of votes. A `ttl` of 0 withdraws it.
-CREATE FUNCTION quark.vote_1(cl text, silo_id text, suspect int8, voter_id text, ttl int8) RETURNS int8 LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.vote_1(cl text, silo_id text, suspect int8, voter_id text, ttl int8) RETURNS int8 LANGUAGE plpgsql AS $$ BEGIN
     PERFORM quark.begin_1(cl);
     INSERT INTO quark.vote VALUES (cl, silo_id, suspect, voter_id, quark.clock_1() + ttl)
     ON CONFLICT (cluster, id, incarnation, voter) DO UPDATE SET expires = excluded.expires;
     DELETE FROM quark.vote WHERE cluster = cl AND expires <= quark.clock_1();
     RETURN (SELECT count(*) FROM quark.vote WHERE cluster = cl AND id = silo_id AND incarnation = suspect);
+END $$;
+
+-- Finds the pieces for `own` from the transactions that the snapshot `seen` did not see. So it never walks over deleted pieces,
+-- however many an open transaction keeps, and misses none that were committed out of order. A snapshot from the future is of another server.
+CREATE OR REPLACE FUNCTION quark.new_pieces_2(own text, seen pg_snapshot) RETURNS TABLE (place tid, is_urgent bool)
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+DECLARE unseen xid8 := CASE WHEN pg_snapshot_xmax(seen) <= pg_snapshot_xmax(pg_current_snapshot()) THEN pg_snapshot_xmax(seen) ELSE '0' END;
+BEGIN
+    RETURN QUERY SELECT piece.* FROM (SELECT x, x FROM pg_snapshot_xip(seen) x UNION ALL SELECT unseen, '9223372036854775807') w (low, high),
+    LATERAL (SELECT l.ctid, l.is_urgent FROM quark.link l WHERE l.receiver = own AND l.writer BETWEEN low AND high OFFSET 0) piece;
+END $$;
+
+-- Returns null if no piece waits, and otherwise whether one is urgent. A trouble with the table must not fail the membership's poll.
+CREATE OR REPLACE FUNCTION quark.peek_pieces_2(own text, seen text) RETURNS bool LANGUAGE plpgsql SET lock_timeout = '20ms' AS $$ BEGIN
+    RETURN (SELECT bool_or(is_urgent) FROM quark.new_pieces_2(own, seen::pg_snapshot));
+EXCEPTION WHEN lock_not_available OR insufficient_privilege OR undefined_table THEN
+    RETURN NULL;
+END $$;
+
+-- Stores pieces, and takes those for `own`. Returns at least one row, with the snapshot for the next call.
+CREATE OR REPLACE FUNCTION quark.exchange_pieces_2(own text, seen text, receivers text[], sockets int8[], numbers int8[], kinds int4[],
+    urgencies bool[], contents bytea[])
+RETURNS TABLE (snapshot text, sender text, socket int8, number int8, kind int4, bytes bytea)
+LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '2s' AS $$ BEGIN
+    PERFORM set_config('synchronous_commit', 'off', true), set_config('idle_in_transaction_session_timeout', '5s', true);
+    -- First, so that the snapshots below are taken after a sweep has put its pieces back.
+    LOCK quark.link IN ROW EXCLUSIVE MODE;
+    INSERT INTO quark.link SELECT p.receiver, own, p.socket, p.number, p.kind, p.is_urgent, p.bytes, pg_current_xact_id(), quark.clock_1()
+    FROM unnest(receivers, sockets, numbers, kinds, urgencies, contents) p (receiver, socket, number, kind, is_urgent, bytes);
+    RETURN QUERY WITH taken AS (
+        DELETE FROM quark.link l WHERE l.ctid = ANY (ARRAY(SELECT place FROM quark.new_pieces_2(own, seen::pg_snapshot))) RETURNING l.*
+    ) SELECT pg_current_snapshot()::text, t.sender, t.socket, t.number, t.kind, t.bytes FROM (SELECT) one LEFT JOIN taken t ON true;
+END $$;
+
+-- Deletes the pieces that are older than a minute. Rewrites a table of more than 64 MB, because vacuum may be slow or held back.
+-- Returns its size if that is more than 256 MB all the same.
+CREATE OR REPLACE FUNCTION quark.sweep_pieces_2() RETURNS text LANGUAGE plpgsql SET lock_timeout = '100ms' AS $$
+DECLARE
+    too_old int8 := quark.clock_1() - 60000;
+    kept quark.link[];
+BEGIN
+    PERFORM set_config('synchronous_commit', 'off', true), set_config('idle_in_transaction_session_timeout', '5s', true);
+    DELETE FROM quark.link WHERE ctid = ANY (ARRAY(SELECT ctid FROM quark.link WHERE written < too_old FOR UPDATE SKIP LOCKED));
+    IF pg_total_relation_size('quark.link') > 64e6 AND has_table_privilege('quark.link', 'TRUNCATE')
+        AND (SELECT coalesce(sum(length(bytes)), 0) FROM quark.link) < 32e6
+    THEN
+        BEGIN
+            LOCK quark.link IN ACCESS EXCLUSIVE MODE;
+            kept := ARRAY(SELECT l FROM quark.link l);
+            TRUNCATE quark.link;
+            INSERT INTO quark.link SELECT * FROM unnest(kept);
+        EXCEPTION WHEN lock_not_available THEN
+        END;
+    END IF;
+    RETURN (SELECT pg_size_pretty(size) FROM pg_total_relation_size('quark.link') size WHERE size > 256e6);
 END $$;

@@ -15,11 +15,11 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::MEMBERSHIP_PART;
+use super::pieces::PostgresPieces;
 use crate::clients::PostgresUrl;
 use crate::clients::postgres::{
     Access, Cause, FromSql, Installation, Parameter, PostgresDatabase, PostgresError, PostgresLink, Row,
 };
-use crate::membership::MembershipConfig;
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::shared_rows::agent::{MAX_OVERDUE, VOTE_TTL};
 use crate::membership::shared_rows::change_log::{ChangeRecord, ChangeSet};
@@ -28,7 +28,9 @@ use crate::membership::shared_rows::store::{
 };
 use crate::membership::shared_rows::store_error::{StoreError, StoreResult};
 use crate::membership::shared_rows::unreadable_rows::UnreadableRows;
+use crate::membership::{MembershipConfig, ViewPublisher};
 use crate::metrics::Durations;
+use crate::relay::{Relay, Waiting};
 use crate::silo_info::SiloInfo;
 use crate::types::error::{ErrorKind, Result};
 use crate::types::names::SiloId;
@@ -81,6 +83,7 @@ const INDEX: &str = concat!(
     ") = 0 THEN greatest(seen, floor(date_part('epoch', pg_postmaster_start_time()) * 1000)::int8) ELSE seen END
     FROM quark.silo WHERE cluster = $1 AND seen IS NOT NULL ORDER BY seen"
 );
+const POLL_AND_PEEK: &str = "SELECT *, quark.peek_pieces_2($3, $4) FROM quark.poll_1($1, $2)";
 const PUBLISH: &str = "SELECT FROM quark.publish_1($1, $2, $3)";
 const VOTE: &str = "SELECT quark.vote_1($1, $2, $3, $4, $5)";
 
@@ -91,6 +94,8 @@ pub(in crate::membership) struct PostgresRows(Arc<Shared>);
 struct Shared {
     url: PostgresUrl,
     link: PostgresLink,
+    pieces: Arc<PostgresPieces>,
+    relay: Relay,
     cluster: String,
     unreadable: UnreadableRows,
     durations: Arc<Durations>,
@@ -105,12 +110,16 @@ impl PostgresRows {
         url: PostgresUrl,
         config: &MembershipConfig,
         durations: Arc<Durations>,
+        views: ViewPublisher,
     ) -> Result<Self> {
         let (credentials, any_id) = (config.postgres_credentials.clone(), Box::new(|_: Option<&str>| Ok(())));
         let installation = Installation::new(&MEMBERSHIP_PART, ANSWER_LIMIT, any_id, true);
         let database = PostgresDatabase::new("membership", &url, credentials, installation)?;
+        let pieces = Arc::new(PostgresPieces::new(database.clone()));
         Ok(Self(Arc::new(Shared {
             url,
+            relay: Relay::new(pieces.clone(), Box::new(move |trouble| views.set_relay_trouble(trouble))),
+            pieces,
             link: PostgresLink::new(database, false),
             cluster: config.cluster.clone(),
             unreadable: UnreadableRows::default(),
@@ -118,6 +127,10 @@ impl PostgresRows {
             silos: AtomicUsize::new(0),
             lively_until: watch::Sender::new(Instant::now()),
         })))
+    }
+
+    pub(in crate::membership) fn relay(&self) -> &Relay {
+        &self.0.relay
     }
 
     /// Runs a statement whose first value is the cluster.
@@ -181,9 +194,20 @@ impl PostgresRows {
         Ok(column::<i64>(rows.first(), 0)?.unwrap_or(0).unsigned_abs())
     }
 
-    /// Returns the number of the last event, and the messages after `since`.
-    async fn poll(&self, since: i64) -> StoreResult<(i64, Vec<String>)> {
-        let rows = self.read("poll", "SELECT * FROM quark.poll_1($1, $2)", &[&since]).await?;
+    /// Returns the number of the last event, and the messages after `since`. Also tells the relay of the pieces for `address`.
+    async fn poll(&self, since: i64, address: Option<&str>) -> StoreResult<(i64, Vec<String>)> {
+        let seen = self.0.pieces.seen();
+        let rows = match address {
+            Some(address) => self.read("poll", POLL_AND_PEEK, &[&since, &address, &seen.as_deref()]).await?,
+            None => self.read("poll", "SELECT * FROM quark.poll_1($1, $2)", &[&since]).await?,
+        };
+        if address.is_some() {
+            self.0.relay.report(match column(rows.first(), 2)? {
+                None => Waiting::Nothing,
+                Some(false) => Waiting::Routine,
+                Some(true) => Waiting::Urgent,
+            });
+        }
         Ok((column(rows.first(), 0)?.unwrap_or(0), column(rows.first(), 1)?.unwrap_or_default()))
     }
 
@@ -242,7 +266,7 @@ impl StoreBackend for PostgresRows {
     }
 
     async fn subscribe(&self) -> StoreResult<Events> {
-        let (last, _) = self.poll(i64::MAX).await?;
+        let (last, _) = self.poll(i64::MAX, None).await?;
         Ok(Events { rows: self.clone(), last, polled: Instant::now(), messages: VecDeque::new() })
     }
 }
@@ -259,7 +283,8 @@ impl Subscription for Events {
     async fn next(&mut self) -> Option<String> {
         while self.messages.is_empty() {
             self.rows.next_poll(self.polled).await;
-            let (last, messages) = self.rows.poll(self.last).await.ok()?;
+            let (last, messages) =
+                self.rows.poll(self.last, self.rows.relay().address_in_use()).await.ok()?;
             // The server has lost events, and gives out their numbers again.
             if last < self.last {
                 return None;
@@ -397,5 +422,9 @@ impl MembershipStore for PostgresRows {
 
     async fn check_permissions(&self, _: &SiloId) -> StoreResult<()> {
         Ok(self.0.link.prepare().await.map(drop)?)
+    }
+
+    async fn relay_problem(&self) -> Option<String> {
+        PostgresPieces::lacking_grant(&self.0.link).await
     }
 }

@@ -30,6 +30,7 @@ use super::store_error::StoreError;
 use super::subscription::{ChannelBuffer, pause_after_events};
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::probing::{Monitor, MonitorEvent};
+use crate::membership::view_and_health::STORE_PART;
 use crate::membership::weight_and_drain::SiloUpdate;
 use crate::membership::{MembershipConfig, ViewPublisher};
 use crate::silo_info::SiloInfo;
@@ -39,8 +40,6 @@ use crate::types::names::SiloId;
 /// Capacity of the agent's command channel. Suspicions are dropped if it is full, because the agent probes regularly
 /// anyway.
 pub(super) const COMMAND_CAPACITY: usize = 256;
-/// The part named in [`Health::Degraded`].
-const STORE_PART: &str = "membership store";
 
 type StoreResultSender = oneshot::Sender<Result<(), StoreError>>;
 
@@ -221,7 +220,7 @@ impl<V: StoreBackend> Agent<V> {
     }
 
     /// Handles a probe event. While some silos do not answer, also sends a heartbeat, because the local silo may be the
-    /// isolated one. If no peer answers, checks in the store which peers still write.
+    /// isolated one. If no peer can confirm a failure, checks in the store which peers still write.
     async fn handle_monitor_event(&mut self, event: MonitorEvent) -> Result<(), StoreError> {
         let had_unresponsive = self.monitor.detector.has_unresponsive();
         let is_new = match event {
@@ -239,7 +238,7 @@ impl<V: StoreBackend> Agent<V> {
         }
         self.send_heartbeat().await?;
         let now = self.monitor.now();
-        if self.monitor.detector.alone_since(now).is_some() {
+        if self.monitor.detector.needs_confirmation_by_store(now) {
             self.confirm_failures_by_store().await
         } else {
             Ok(())

@@ -31,7 +31,7 @@ pub(super) async fn check(
     for row in store.rows(index.into_iter().map(|(id, _)| id).collect()).await?.into_values() {
         let SiloRow::Readable(silo) = row else { continue };
         // Silos that restart with their server, at their old addresses, would otherwise wait for each other.
-        if matches!(role, Role::Member(own) if own.endpoint == silo.endpoint) {
+        if matches!(role, Role::Member(own) if own.has_address_of(&silo)) {
             return Ok(());
         }
         // The index does not tell when an original silo has written.

@@ -16,6 +16,7 @@ use crate::membership::MembershipConfig;
 use crate::membership::failure_detector::SiloRow;
 use crate::silo_info::probe_result::{Probe, Prober};
 use crate::silo_info::{SiloInfo, SiloStatus};
+use crate::telemetry::MEMBERSHIP;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -34,19 +35,21 @@ impl From<StoreError> for ClaimError {
 /// Claims the id of `info`, assigns its incarnation, writes its row and announces it.
 ///
 /// If the previous owner does not answer, it may be alive behind a broken network. The claim then waits until that
-/// owner's row expires, at most until the deadline.
+/// owner's row expires, at most until the deadline. An owner behind the database never refuses a probe. It is dead once it has not
+/// written for as long as any eviction takes, and the claim waits for that even beyond the deadline.
 pub(super) async fn claim(
     store: &impl MembershipStore,
     info: &mut SiloInfo,
     config: &MembershipConfig,
     prober: &dyn Prober,
-    deadline: Instant,
+    mut deadline: Instant,
 ) -> Result<(), ClaimError> {
-    let may_wait = || Instant::now() + RETRY_INTERVAL < deadline;
+    let may_wait = |deadline| Instant::now() + RETRY_INTERVAL < deadline;
+    let silent_until = Instant::now() + max_write_interval(config);
     loop {
         let (row, content, counter) = store.read_row(&info.silo_id).await?;
         let is_row_lost = matches!(row, SiloRow::Missing { .. }) && counter > 0;
-        if is_row_lost && may_wait() && wrote_recently(store, info, config).await? {
+        if is_row_lost && may_wait(deadline) && wrote_recently(store, info, config).await? {
             // The store has lost the row of a silo that may be alive. A live silo reacts to a suspicion by
             // writing its row again.
             store.publish_suspicion(&info.silo_id, counter).await?;
@@ -57,11 +60,22 @@ pub(super) async fn claim(
         let mut unresponsive = None;
         if let SiloRow::Readable(row) = &row {
             predecessor = row.incarnation;
-            if row.endpoint != info.endpoint && row.status != SiloStatus::Dead {
+            if !info.has_address_of(row) && row.status != SiloStatus::Dead {
                 match prober.probe(&info.silo_id, row, config.probe_timeout).await {
                     Probe::Answered => return Err(ClaimError::InUse(row.clone())),
                     Probe::Refused => {}
                     Probe::Silent => unresponsive = Some(row.clone()),
+                    Probe::NoEcho
+                        if Instant::now() >= silent_until && !wrote_recently(store, info, config).await? => {}
+                    Probe::NoEcho => {
+                        let verdict_by = silent_until + 2 * config.probe_timeout;
+                        if may_wait(deadline) && deadline < verdict_by {
+                            tracing::warn!(target: MEMBERSHIP, silo = %info.silo_id,
+                                "a silo with this id on another machine does not answer; waiting until it counts as dead");
+                            deadline = verdict_by;
+                        }
+                        unresponsive = Some(row.clone());
+                    }
                 }
             }
         }
@@ -74,7 +88,7 @@ pub(super) async fn claim(
             }
             // Another process claimed the id first. The next read shows which one.
         }
-        if !may_wait() {
+        if !may_wait(deadline) {
             return Err(
                 unresponsive.map_or_else(|| ClaimError::Store(StoreError::timed_out()), ClaimError::InUse)
             );

@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::agent::{Agent, COMMAND_CAPACITY, check_beside_originals, find_originals};
+use super::other_machines::OtherMachines;
 use super::store::{MembershipStore, StoreBackend};
 use super::store_error::{StoreError, StoreResult};
 use super::subscription::{self, ChannelBuffer, SUBSCRIPTION_TIMEOUT};
@@ -27,6 +28,8 @@ enum StartError {
     Permanent(Error),
     /// Another attempt may succeed.
     Retryable(StoreError),
+    /// The deadline has cut the attempt short.
+    OutOfTime,
 }
 
 impl From<Error> for StartError {
@@ -52,11 +55,14 @@ impl<V: StoreBackend> RowMembership<V> {
     ) -> Result<u64> {
         let deadline = Instant::now() + self.config.start_timeout;
         let mut backoff = Backoff::for_stores();
+        let mut error = StoreError::timed_out();
         loop {
-            let error = match self.try_begin(role.clone(), &views, &prober, deadline).await {
+            error = match self.try_begin(role.clone(), &views, &prober, deadline).await {
                 Ok(incarnation) => return Ok(incarnation),
                 Err(StartError::Permanent(error)) => return Err(error),
                 Err(StartError::Retryable(error)) => error,
+                // The error of the attempt before says more.
+                Err(StartError::OutOfTime) => return Err(self.unavailable(&error)),
             };
             let wait = backoff.next_wait();
             if error.is_permanent() || Instant::now() + wait >= deadline {
@@ -75,7 +81,8 @@ impl<V: StoreBackend> RowMembership<V> {
         deadline: Instant,
     ) -> std::result::Result<u64, StartError> {
         let (views, prober) = (views.clone(), prober.clone());
-        let store = self.connect_with_retries(deadline).await?;
+        let connected = tokio::time::timeout_at(deadline, self.backend.connect()).await;
+        let store = connected.map_err(|_| StartError::OutOfTime)??;
         self.check_permissions(&store, &role).await?;
         restored_copy::check(&store, &role, &self.config, &*prober).await?;
 
@@ -121,26 +128,6 @@ impl<V: StoreBackend> RowMembership<V> {
         Ok(incarnation)
     }
 
-    /// Connects to the store, with retries until the deadline. Permanent errors are returned at once.
-    async fn connect_with_retries(&self, deadline: Instant) -> Result<V::Store> {
-        let mut backoff = Backoff::for_stores();
-        let mut error = StoreError::timed_out();
-        loop {
-            match tokio::time::timeout_at(deadline, self.backend.connect()).await {
-                Ok(Ok(store)) => return Ok(store),
-                Ok(Err(latest)) => error = latest,
-                // The previous error is more informative than a timeout.
-                Err(_) => return Err(self.unavailable(&error)),
-            }
-            let wait = backoff.next_wait();
-            if error.is_permanent() || Instant::now() + wait >= deadline {
-                return Err(self.unavailable(&error));
-            }
-            tracing::debug!(target: MEMBERSHIP, %error, "cannot connect to {} yet; trying again", V::NAME);
-            tokio::time::sleep(wait).await;
-        }
-    }
-
     /// Detects missing permissions before anything is written. Other errors are ignored here, because they will occur
     /// again.
     async fn check_permissions(&self, store: &V::Store, role: &Role) -> StoreResult<()> {
@@ -165,14 +152,23 @@ impl<V: StoreBackend> RowMembership<V> {
         deadline: Instant,
     ) -> std::result::Result<SiloInfo, StartError> {
         check_beside_originals(&info, originals)?;
+        let mut other_machines = OtherMachines::new(store, &self.config, prober);
+        if let Some(error) = other_machines.before_joining(&info).await? {
+            return Err(error.into());
+        }
         let claimed = silo_id_claim::claim(store, &mut info, &self.config, prober, deadline).await;
         claimed.map_err(|failure| match failure {
             silo_id_claim::ClaimError::Store(error) => error.into(),
             silo_id_claim::ClaimError::InUse(other) => {
-                let in_use = format!("silo {:?} lives at {}", info.silo_id, other.endpoint);
+                let place = if other.is_on_other_loopback() { " of another machine" } else { "" };
+                let in_use = format!("silo {:?} lives at {}{place}", info.silo_id, other.endpoint);
                 StartError::Permanent(Error::new(ErrorKind::IdInUse, in_use))
             }
         })?;
+        if let Some(error) = other_machines.after_joining(&info).await? {
+            store.end_incarnation(&info).await?;
+            return Err(error.into());
+        }
         Ok(info)
     }
 }

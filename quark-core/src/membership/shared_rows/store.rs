@@ -145,6 +145,11 @@ pub(in crate::membership) trait MembershipStore: Clone + Send + Sync + 'static {
     /// Executes, without effect, the commands that are first needed when another silo fails, so that missing
     /// permissions are detected at the start.
     fn check_permissions(&self, id: &SiloId) -> impl Future<Output = StoreResult<()>> + Send;
+
+    /// Returns the reason why this process could not use links through the store, if it knows one.
+    fn relay_problem(&self) -> impl Future<Output = Option<String>> + Send {
+        std::future::ready(None)
+    }
 }
 
 /// The state that a silo reads with each heartbeat.

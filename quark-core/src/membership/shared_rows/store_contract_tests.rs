@@ -65,7 +65,13 @@ fn postgres() -> PostgresRows {
         cluster: format!("suite-{}", uuid::Uuid::new_v4()),
         ..MembershipConfig::default()
     };
-    PostgresRows::new(PostgresUrl::new("membership", &url).unwrap(), &config, Arc::default()).unwrap()
+    PostgresRows::new(
+        PostgresUrl::new("membership", &url).unwrap(),
+        &config,
+        Arc::default(),
+        crate::membership::ViewPublisher::default(),
+    )
+    .unwrap()
 }
 
 macro_rules! suite {

@@ -49,7 +49,7 @@ pub(super) async fn open<T>(
     settings: &GrpcSettings,
     to: Endpoint,
     hello: &Hello,
-    outgoing: Outgoing,
+    outgoing: impl Stream<Item = Box<Envelope>> + Send + Unpin + 'static,
     explain: impl FnOnce(Error) -> Error + Send + 'static,
 ) -> Result<Incoming>
 where

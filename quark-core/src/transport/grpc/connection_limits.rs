@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -59,6 +59,23 @@ pub(super) fn connections<P: Handshake>(
     })
 }
 
+/// The same for sockets that have no address, and so only the limit of their total.
+pub(super) fn without_address<P: Handshake>(
+    sockets: impl Stream<Item = P::Io>,
+    identity: P::PeerIdentity,
+    limits: ConnectionLimits,
+) -> impl Stream<Item = Result<GuardedConnection<P>, Infallible>> {
+    let (limiter, address) = (Arc::<ConnectionLimiter>::default(), SocketAddr::from(([0; 4], 0)));
+    let limits = ConnectionLimits { per_address: limits.total, ..limits };
+    sockets.filter_map(move |io| {
+        let permit =
+            limiter.admit(address.ip(), &limits).map_err(|reason| limiter.log_closed(address, reason));
+        let deadline = Instant::now() + limits.handshake;
+        let connection = |permit| Ok(GuardedConnection::new(io, address, identity.clone(), deadline, permit));
+        std::future::ready(permit.ok().map(connection))
+    })
+}
+
 struct Acceptor<P: Handshake> {
     socket: ListeningSocket,
     limits: ConnectionLimits,
@@ -93,10 +110,7 @@ impl<P: Handshake> Acceptor<P> {
         self.handshakes.spawn(async move {
             let error = match tokio::time::timeout_at(deadline, handshake.handshake(socket)).await {
                 Ok(Ok((io, identity))) => {
-                    let remote = RemotePeer { address, identity, has_requested: Arc::default() };
-                    let first_request = Some(Box::pin(tokio::time::sleep_until(deadline)));
-                    let flood = FloodDetector::new(Instant::now());
-                    return Some(GuardedConnection { io, remote, first_request, flood, permit });
+                    return Some(GuardedConnection::new(io, address, identity, deadline, permit));
                 }
                 Ok(Err(error)) => error,
                 Err(_) => io::Error::new(io::ErrorKind::TimedOut, "no handshake within handshake_timeout"),
@@ -161,6 +175,18 @@ pub(super) struct GuardedConnection<P: Handshake> {
 impl<P: Handshake> Unpin for GuardedConnection<P> {}
 
 impl<P: Handshake> GuardedConnection<P> {
+    fn new(
+        io: P::Io,
+        address: SocketAddr,
+        identity: P::PeerIdentity,
+        deadline: Instant,
+        permit: ConnectionPermit,
+    ) -> Self {
+        let remote = RemotePeer { address, identity, has_requested: Arc::default() };
+        let first_request = Some(Box::pin(tokio::time::sleep_until(deadline)));
+        Self { io, remote, first_request, flood: FloodDetector::new(Instant::now()), permit }
+    }
+
     /// Called for reads and writes, because HTTP/2 stops reading from a peer that does not read.
     fn check_first_request(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let Some(first_request) = &mut self.first_request else { return Ok(()) };

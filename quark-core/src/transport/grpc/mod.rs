@@ -17,6 +17,7 @@ mod http3;
 mod incoming_size_limit;
 mod keep_alive;
 mod plaintext_permission;
+mod relayed;
 mod server;
 mod settings;
 mod tcp_socket;
@@ -27,6 +28,8 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
+use self::relayed::RelayCarrier;
+pub(crate) use self::relayed::RelayUse;
 use self::server::GrpcServerHandle;
 use self::settings::GrpcSettings;
 use super::carrier::{Accept, Address, Carrier, Hello, Incoming};
@@ -58,7 +61,11 @@ impl GrpcCarrier {
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` if the certificates cannot be used.
-pub(super) fn carriers(local: &SiloId, config: &TransportConfig) -> Result<Carriers> {
+pub(super) fn carriers(
+    local: &SiloId,
+    config: &TransportConfig,
+    relay: Option<RelayUse>,
+) -> Result<Carriers> {
     let settings = GrpcSettings::new(local, config)?;
     let http3: Option<Box<dyn Carrier>> = match config.transport.has_http3() {
         #[cfg(feature = "http3")]
@@ -66,14 +73,16 @@ pub(super) fn carriers(local: &SiloId, config: &TransportConfig) -> Result<Carri
         // `TransportConfig::validate` refuses HTTP/3 in builds without it.
         _ => None,
     };
+    let relayed = relay.map(|relay| Box::new(RelayCarrier::new(relay, settings.clone())) as _);
     let http2 = config.transport.has_http2().then(|| Box::new(GrpcCarrier::new(settings, config)) as _);
-    Ok(Carriers { http2, http3 })
+    Ok(Carriers { http2, http3, relayed })
 }
 
 /// One carrier for each configured protocol.
 pub(super) struct Carriers {
     pub(super) http2: Option<Box<dyn Carrier>>,
     pub(super) http3: Option<Box<dyn Carrier>>,
+    pub(super) relayed: Option<Box<dyn Carrier>>,
 }
 
 impl Carrier for GrpcCarrier {

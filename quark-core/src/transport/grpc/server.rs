@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::Stream;
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tonic::body::Body;
@@ -19,7 +20,7 @@ use tonic::{Status, Streaming};
 
 use super::burst_pacing::Paced;
 use super::client::poll_message;
-use super::connection_limits::{Handshake, RemotePeer, connections};
+use super::connection_limits::{GuardedConnection, Handshake, RemotePeer, connections, without_address};
 use super::envelope_codec::EnvelopeCodec;
 use super::flood_detector::{MAX_EARLY_RESETS, MAX_ERROR_RESETS};
 use super::headers_and_status::{PROTOCOL, read_hello, status_from_error, write_hello};
@@ -52,6 +53,8 @@ pub(super) async fn bind(at: &Endpoint) -> Result<(Endpoint, TcpListener)> {
     Ok((at.with_port(port), listener))
 }
 
+type Connections = BoxStream<'static, Result<GuardedConnection<TlsHandshake>, Infallible>>;
+
 /// A running server.
 pub(super) struct GrpcServerHandle {
     shutdown: tokio::sync::oneshot::Sender<()>,
@@ -60,8 +63,23 @@ pub(super) struct GrpcServerHandle {
 
 impl GrpcServerHandle {
     pub(super) fn spawn(settings: GrpcSettings, listener: TcpListener, accept: Arc<dyn Accept>) -> Self {
+        let connections = connections(listener, settings.limits, TlsHandshake(settings.tls.clone()));
+        Self::serving(settings, connections.boxed(), accept)
+    }
+
+    /// For sockets that have no address and need no handshake.
+    pub(super) fn spawn_for_sockets(
+        settings: GrpcSettings,
+        sockets: impl Stream<Item = GrpcSocket> + Send + 'static,
+        accept: Arc<dyn Accept>,
+    ) -> Self {
+        let connections = without_address(sockets, Proof::Plaintext, settings.limits);
+        Self::serving(settings, connections.boxed(), accept)
+    }
+
+    fn serving(settings: GrpcSettings, connections: Connections, accept: Arc<dyn Accept>) -> Self {
         let (shutdown, signal) = tokio::sync::oneshot::channel();
-        let task = tokio::spawn(serve(settings, listener, accept, signal));
+        let task = tokio::spawn(serve(settings, connections, accept, signal));
         Self { shutdown, task }
     }
 
@@ -84,7 +102,7 @@ impl GrpcServerHandle {
 /// Serves until told to shut down, then waits for open streams to end.
 async fn serve(
     settings: GrpcSettings,
-    listener: TcpListener,
+    connections: Connections,
     accept: Arc<dyn Accept>,
     signal: tokio::sync::oneshot::Receiver<()>,
 ) {
@@ -100,7 +118,7 @@ async fn serve(
         .http2_keepalive_timeout(Some(settings.probe_timeout))
         .serve_with_incoming_shutdown(
             QuarkService { settings: settings.clone(), accept, refusals: Arc::default() },
-            connections(listener, settings.limits, TlsHandshake(settings.tls)),
+            connections,
             async {
                 let _ = signal.await;
             },

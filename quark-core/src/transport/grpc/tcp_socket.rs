@@ -1,4 +1,4 @@
-//! The TCP connection under HTTP/2, with or without TLS. Remembers TLS errors, which HTTP/2 does not report.
+//! The connection under HTTP/2: TCP with or without TLS, or a socket through the database. Remembers TLS errors, which HTTP/2 does not report.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -11,12 +11,13 @@ use tokio::net::TcpStream;
 use super::keep_alive::set_keepalive;
 use super::{GrpcSettings, plaintext_permission};
 use crate::process::sigpipe::NoSigpipe;
+use crate::relay::RelaySocket;
 use crate::tls::{self, HandshakeError, TlsStream};
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, ErrorKind};
 use crate::types::names::SiloId;
 
-/// A TCP connection, possibly with TLS.
+/// A connection of any kind.
 pub(super) struct GrpcSocket {
     stream: SocketStream,
     refusal: TlsRefusal,
@@ -27,6 +28,7 @@ pub(super) struct GrpcSocket {
 enum SocketStream {
     Plain(NoSigpipe),
     Tls(Box<TlsStream<NoSigpipe>>),
+    Relayed(RelaySocket),
 }
 
 /// The TLS error with which the peer closed the connection, if any. HTTP/2 only reports that it was closed.
@@ -49,6 +51,10 @@ impl GrpcSocket {
         Self::new(SocketStream::Tls(Box::new(stream)))
     }
 
+    pub(super) fn relayed(socket: RelaySocket) -> Self {
+        Self::new(SocketStream::Relayed(socket))
+    }
+
     fn new(stream: SocketStream) -> Self {
         Self { stream, refusal: TlsRefusal::default(), has_read: false }
     }
@@ -61,6 +67,7 @@ impl GrpcSocket {
         match &mut self.get_mut().stream {
             SocketStream::Plain(stream) => Pin::new(stream),
             SocketStream::Tls(stream) => Pin::new(&mut **stream),
+            SocketStream::Relayed(socket) => Pin::new(socket),
         }
     }
 }
@@ -156,6 +163,7 @@ impl AsyncWrite for GrpcSocket {
         match &self.stream {
             SocketStream::Plain(stream) => stream.is_write_vectored(),
             SocketStream::Tls(stream) => stream.is_write_vectored(),
+            SocketStream::Relayed(_) => false,
         }
     }
 

@@ -12,11 +12,18 @@ use crate::types::names::SiloId;
 
 impl Prober for Networks {
     fn probe(&self, from: &SiloId, silo: &SiloInfo, limit: Duration) -> BoxFuture<'static, Probe> {
+        if let Some(carrier) = self.relayed(silo.needed_relay()) {
+            return carrier.probe(from, silo, limit);
+        }
         match self.carrier_for(&silo.silo_id, silo.transports) {
             Ok(carrier) => carrier.probe(from, silo, limit),
             // Without a common network, this silo cannot probe the other one. That must not count against the
             // other silo, which is probed by silos that can reach it.
             Err(_) => std::future::ready(Probe::Answered).boxed(),
         }
+    }
+
+    fn uses_relay(&self) -> bool {
+        self.carriers.relayed.is_some()
     }
 }

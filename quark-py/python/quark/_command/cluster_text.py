@@ -28,9 +28,17 @@ def silos(report: Report, with_rates: bool) -> List[str]:
         if with_rates:
             row += rates(silo["requests"]) if is_known else ["-"] * 4
         else:
-            row += [duration(silo["uptime"]) if is_known else "-", silo["version"] or "older", silo["endpoint"]]
+            address = "through the database" if silo["through_database"] else silo["endpoint"]
+            row += [duration(silo["uptime"]) if is_known else "-", silo["version"] or "older", address]
         rows.append(row)
     return output.table([[output.printable(cell) for cell in row] for row in rows], names=(0,))
+
+
+def links(report: Report) -> List[str]:
+    """Returns a note if links go through the database."""
+    if any(silo["through_database"] for silo in report["silos"]):
+        return ["calls between machines go through the database; with `listen` they would go directly, which is faster"]
+    return []
 
 
 def fitting_silos(report: Report, with_rates: bool, most: int) -> List[str]:

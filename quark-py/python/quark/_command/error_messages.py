@@ -13,7 +13,7 @@ from .options import Options
 
 
 #: The error codes with which Redis rejects a login. These errors need no hint.
-_REFUSALS = ("NOAUTH", "WRONGPASS", "NOPERM")
+_REFUSALS = ("NOAUTH", "WRONGPASS", "NOPERM", "quark.link", "listen and advertise")
 
 
 def line(error: BaseException, options: Optional[Options]) -> str:

@@ -36,7 +36,7 @@ def run(options: Options) -> int:
         title = f"cluster {report['cluster']}: {count} {'silo' if count == 1 else 'silos'}"
         most = count + 1 if options.all else MOST + 2
         silos = cluster_text.fitting_silos(report, with_rates=False, most=most)
-        print(cluster_text.joined([[title], cluster_text.problems(report), silos]))
+        print(cluster_text.joined([[title], cluster_text.problems(report), silos, cluster_text.links(report)]))
     else:
         print("\n".join(map(output.printable, actor_text.lines(report))))
     if key is not None:

@@ -64,6 +64,8 @@ def run(options: Options) -> int:
             shared["storage"] = options.storage or local_cluster.new_storage()
             name, urls = stack.enter_context(local_cluster.joined(options.cluster, options.workers, shared["storage"]))
             shared.setdefault("silo_id", name)
+            if not shared["storage"].startswith(("sqlite:", "memory:")):
+                output.warn("without a membership, only silos in this folder share the work (hint: give --membership the store's URL)")
         else:
             urls = [options.membership] * options.workers
             if options.storage is None:
