@@ -21,7 +21,7 @@ services:
   web:
     <<: *quark
     command: [python, /web.py]
-    init: true
+    stop_signal: SIGINT
     ports: ["127.0.0.1:8000:8000"]
 
   worker:

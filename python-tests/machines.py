@@ -1,4 +1,4 @@
-"""Silos on other machines than the test's: each in a network namespace of its own, from which only the database can be reached."""
+"""Silos on other machines than the test's: in network namespaces, from which only the database can be reached."""
 
 import contextlib
 import json
@@ -77,7 +77,7 @@ needs_namespaces = pytest.mark.skipif(not has_namespaces(), reason="needs networ
 
 
 def elsewhere(url):
-    """Returns the words before a command that runs on a new machine. A server without a socket needs a pretended one."""
+    """Returns the words before a command that runs on a new machine. Without a server's socket, that is pretended."""
     is_real = ("host=/" in url or url.startswith("/")) and has_namespaces()
     return IN_NAMESPACE if is_real else ["env", f"QUARK_MACHINE={secrets.token_hex(4)}"]
 

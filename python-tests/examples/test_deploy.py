@@ -1,5 +1,6 @@
 """The files in deploy/: they start the service with systemd and Compose, and name existing metrics and settings."""
 
+import contextlib
 import io
 import json
 import os
@@ -197,12 +198,18 @@ def compose(tmp_path: Path) -> Iterator[List[str]]:
 def test_compose_starts_a_cluster(compose: List[str]) -> None:
     started = subprocess.run([*compose, "up", "--detach", "--no-build"], capture_output=True, text=True)
     assert started.returncode == 0, started.stderr
+
+    def add(customer: str) -> bytes:
+        with contextlib.suppress(OSError), urllib.request.urlopen(f"http://127.0.0.1:8000/{customer}/apple", b"", LIMIT) as answer:
+            return answer.read()
+        return b""
+
     deadline = time.monotonic() + LIMIT
-    status = [*compose, "exec", "-T", "web", "python", "-m", "quark", "status"]
+    while not add("early"):
+        keep_waiting(deadline, "the web process and a worker")
+        time.sleep(0.2)
+    status, deadline = [*compose, "exec", "-T", "web", "python", "-m", "quark", "status"], time.monotonic() + LIMIT
     while (found := subprocess.run(status, capture_output=True, text=True)).stdout.count(" healthy ") < 2:
         keep_waiting(deadline, f"two workers: {found}")
     assert found.stdout.count("  through the database\n") == 2
-    for count in b"1\n", b"2\n":
-        for customer in "ann", "bob", "cy", "di":
-            with urllib.request.urlopen(f"http://127.0.0.1:8000/{customer}/apple", b"", timeout=LIMIT) as answer:
-                assert answer.read() == count
+    assert [add(f"customer-{number % 8}") for number in range(16)] == [b"1\n"] * 8 + [b"2\n"] * 8

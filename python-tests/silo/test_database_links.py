@@ -119,7 +119,8 @@ def test_a_reader_skips_deleted_pieces_and_misses_none_that_commit_late(url):
     take = (
         "SELECT snapshot, number FROM quark.exchange_pieces_2('r', {}, '{{}}', '{{}}', '{{}}', '{{}}', '{{}}', '{{}}')"
     )
-    many = "INSERT INTO quark.link SELECT 'r', 'x', 1, n, 2, true, '', pg_current_xact_id(), 0 FROM generate_series(1, 50000) n"
+    piece = "'r', 'x', 1, n, 2, true, '', pg_current_xact_id(), 0"
+    many = f"INSERT INTO quark.link SELECT {piece} FROM generate_series(1, 50000) n"
     psql = [postgres_program("psql"), "--no-psqlrc", "-qtA", url]
     with subprocess.Popen(psql, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as late:
         print(f"BEGIN; {send.format(7)}; SELECT 'sent';", file=late.stdin, flush=True)

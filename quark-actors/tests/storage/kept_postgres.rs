@@ -247,6 +247,8 @@ async fn goes_on(format: u8) {
     );
     assert_ne!(definitions(&server), new, "format {format}");
     fence(&*records).await.unwrap();
+    // A silo updates the membership.
+    assert_eq!(visit(&server).await, 3);
     assert_eq!((definitions(&server), ids()), (new, kept_ids), "format {format}");
     assert_eq!(oldest_format(&server), NEWEST.to_string());
     formats::has_records(&*records).await;
@@ -259,7 +261,6 @@ async fn goes_on(format: u8) {
             .then_some(())
     })
     .await;
-    assert_eq!(visit(&server).await, 3);
 }
 
 /// Writes the dump, once, if `QUARK_TEST_WRITE_FORMAT` is `postgres`. Does nothing in a regular test run.
