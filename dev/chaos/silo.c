@@ -217,7 +217,9 @@ static bool start(const char *role, const char *url, const char *cluster, const 
         quark_config_set_tls(config, getenv("CHAOS_AUTHORITY"), getenv("CHAOS_CERTIFICATE"), getenv("CHAOS_KEY"));
     }
     if (is_silo) {
-        quark_config_set_listen(config, listen);
+        if (strcmp(host, "127.0.0.1") != 0) {
+            quark_config_set_listen(config, listen);
+        }
         quark_config_set_handler_for(config, "Ledger", on_request, NULL, NULL);
         quark_silo_t *silo = NULL;
         quark_silo_start(config, &silo, &error);

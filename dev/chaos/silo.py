@@ -127,7 +127,9 @@ async def start(role: str, silo_id: str, url: str, cluster: str, host: str, **se
         security = {"transport": transport, "tls": quark.Tls(*(os.environ[name] for name in names))}
     node: Any
     if role == "silo":
-        options = {"listen": f"{host}:0", "allow_plaintext": True, **serves, **security}
+        options = {"allow_plaintext": True, **serves, **security}
+        if host != "127.0.0.1":
+            options["listen"] = f"{host}:0"
         node = quark.Silo(silo_id, membership=url, cluster=cluster, **options)
     else:
         node = quark.Client(membership=url, cluster=cluster, allow_plaintext=True, **security)

@@ -215,3 +215,35 @@ async def test_a_person_reads_a_job_in_the_views_of_postgres(quark_cluster, post
         steps = connection.execute("SELECT step, status, result FROM quark.steps WHERE job = %s", [job.id]).fetchall()
     assert row == [("Order", "a", "run", "waiting", "release day", True, True)]
     assert sorted(steps) == [("look up", "done", "an address"), ("release day", "waiting", None)]
+
+
+async def test_the_view_of_steps_tells_what_has_become_of_each(quark_cluster, postgres_url, cluster_name):
+    async def saga(self):
+        await quark.step("take", self.stock.take, "tea").undo(self.stock.give_back, "tea")
+        if not self.state.approver:
+            await quark.step("ask", work, "ask")
+        await quark.until("approved", lambda: self.state.approver)
+        await quark.sleep("pause", 20)
+        loser = asyncio.ensure_future(quark.sleep("race", DAY))
+        await quark.step("win", work, "win")
+        loser.cancel()
+        for name in "pay", "pay again":
+            await quark.step(name, work, name).limit(quark.Limit("gateway", rate=1, per=DAY))
+
+    async def seen():
+        await quark_cluster.advance(60)
+        with psycopg.connect(postgres_url) as connection:
+            rows = connection.execute("SELECT step, status, waits_for FROM quark.steps WHERE job = %s", [job.id])
+            return {step: (status, limit) for step, status, limit in rows}
+
+    async with quark_cluster.silo("a", actors=[Order, Stock], storage=postgres_url, cluster=cluster_name) as silo:
+        job = await started(silo, saga)
+        await quark_cluster.advance(60)
+        await silo.actor(Order, "a").approve()
+        steps = await seen()
+        assert [steps[name][0] for name in ("take", "ask", "race")] == ["done", "skipped", "cancelled"]
+        assert steps["pay again"][0] == "waiting" and "gateway" in steps["pay again"][1] and not steps["pay"][1]
+        await job.cancel()
+        steps = await seen()
+        assert {step.name: (step.status, None) for step in await job.steps()} == steps
+        assert steps["take"][0] == "undone"

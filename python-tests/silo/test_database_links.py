@@ -133,6 +133,12 @@ def test_a_reader_skips_deleted_pieces_and_misses_none_that_commit_late(url):
         assert int(plan.partition("Shared Hit Blocks: ")[2].split()[0]) < 30, plan
         late.communicate("COMMIT;")
     assert sql(url, again).endswith("|7")
+    large = "'r', 'x', 1, n, 2, true, repeat('x', 150000)::bytea, pg_current_xact_id(), 0"
+    sql(url, f"INSERT INTO quark.link SELECT {large} FROM generate_series(3, 1, -1) n")
+    for numbers in ["1", "2"], ["3"]:
+        rows = [row.split("|") for row in sql(url, take.format(f"'{seen}'")).splitlines()]
+        seen = rows[0][0]
+        assert sorted(number for _, number in rows) == numbers
 
 
 def test_a_client_that_was_frozen_does_not_lose_its_next_call_to_the_dead_link(url):
@@ -179,17 +185,22 @@ async def test_only_a_role_that_may_write_the_table_gets_in(url):
 
 
 @needs_namespaces
-def test_a_silo_with_tls_or_listen_takes_no_links_through_the_database(url, tmp_path):
+def test_with_tls_or_listen_no_link_goes_through_the_database_and_a_start_that_needs_one_fails(url, tmp_path):
     for words in ["ca"], ["silo", "a", "b"]:
         printed("certs", *words, "--dir", str(tmp_path), "--cluster", "quark")
     tls = {name: [str(tmp_path / file) for file in ("ca.pem", f"{name}.pem", f"{name}.key")] for name in "ab"}
-    for cluster, first, second in [
-        ("quark", {"tls": tls["a"]}, {"tls": tls["b"]}),
-        ("listens", {"listen": "localhost:0"}, {}),
-    ]:
+    cases = [
+        ({"tls": tls["a"]}, {"tls": tls["b"]}, "cannot reach silo a"),
+        ({"listen": "127.0.0.1:0"}, {}, "cannot reach silo a"),
+        ({}, {"listen": "127.0.0.1:0"}, "which silo a of another machine cannot reach"),
+        ({"advertise": "10.77.0.9:1"}, {}, "has no listen, and cannot reach silo a"),
+        ({"advertise": "10.77.0.9:1"}, {"listen": "127.0.0.1:7"}, "which silo a of another machine cannot reach"),
+    ]
+    for number, (first, second, problem) in enumerate(cases):
+        cluster = f"case-{number}" if number else "quark"
         with running("a", url, cluster=cluster, **first), starting("b", url, cluster=cluster, **second) as b:
-            assert "silo b cannot reach silo a" in outcome(b)
-    assert sql(url, "SELECT count(*) FROM quark.silo WHERE info LIKE '%relay%'") == "0"
+            assert problem in outcome(b)
+    assert sql(url, "SELECT cluster FROM quark.silo WHERE info LIKE '%relay%'") == "case-2"
 
 
 @needs_namespaces
@@ -198,7 +209,7 @@ async def test_with_redis_a_start_beside_a_living_silo_of_another_machine_fails_
     with OwnRedis("--unixsocket", url) as redis:
         with running("a", url) as a:
             with starting("b", url) as b:
-                assert re.search(f"silo b cannot reach silo a .*{advice}", outcome(b))
+                assert re.search(f"cannot reach silo a.*{advice}", outcome(b))
             async with quark.Client(membership=redis.url) as client:
                 with pytest.raises(quark.UnreachableError, match=advice):
                     await client.call("a", "1", "echo", timeout=0.5)

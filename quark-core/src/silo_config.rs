@@ -27,6 +27,8 @@ pub struct SiloConfig {
     /// The address to listen on. Default `127.0.0.1:0`, with a port chosen by the system. With PostgreSQL as the
     /// membership and without `advertise` and `tls`, other machines then reach the silo through the database.
     pub listen: Endpoint,
+    /// Also true if it was set to the default.
+    is_listen_set: bool,
     /// The address that other silos connect to, if it differs from `listen`. Required for wildcard addresses.
     pub advertise: Option<Endpoint>,
     /// The address of the HTTP server for probes (`/livez`, `/readyz`), metrics (`/metrics`) and the status page (`/`).
@@ -60,6 +62,7 @@ impl SiloConfig {
             silo_id,
             membership: None,
             listen: Endpoint::loopback(),
+            is_listen_set: false,
             advertise: None,
             http: None,
             virtual_nodes: DEFAULT_VIRTUAL_NODES,
@@ -79,9 +82,14 @@ impl SiloConfig {
         self.timing.allow_plaintext = allow;
     }
 
+    /// Sets [`listen`](Self::listen). The silo then takes no calls through the database, even if that is the default address.
+    pub fn set_listen(&mut self, endpoint: Endpoint) {
+        (self.listen, self.is_listen_set) = (endpoint, true);
+    }
+
     /// Returns true if neither `listen` nor `advertise` is set.
     pub(crate) fn has_default_address(&self) -> bool {
-        self.listen == Endpoint::loopback() && self.advertise.is_none()
+        !self.is_listen_set && self.listen == Endpoint::loopback() && self.advertise.is_none()
     }
 
     /// Returns the membership URL.

@@ -48,8 +48,11 @@ impl Node {
         let silo = Silo::builder(id)
             .cluster(node_config.cluster)
             .membership(node_config.url.parse()?)
-            .listen(format!("{}:0", node_config.host).parse()?)
             .allow_plaintext(true);
+        let silo = match node_config.host {
+            "127.0.0.1" => silo,
+            host => silo.listen(format!("{host}:0").parse()?),
+        };
         Ok(match security::told()? {
             Some((transports, tls)) => silo.transport(transports).tls(tls),
             None => silo,

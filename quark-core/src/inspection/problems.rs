@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster_report::{ActorSummary, ClusterProblem, EventSummary, RequestStats, SiloSummary};
 use super::work_problems;
+use crate::silo_info::machine::ADVICE;
 use crate::telemetry::failures::Failing;
 
 /// Time for which the disappearance of a silo is reported, in seconds.
@@ -128,7 +129,14 @@ fn health_problem(silo: &SiloSummary) -> Option<String> {
     }
     Some(match (&silo.error, silo.health.as_str()) {
         // The system accepts connections for a process that is stopped, and so the attempt to reach that has no error of its own.
-        (Some(error), _) if error.contains("quark.link") => format!("cannot be asked: {error}"),
+        (Some(error), _) if error.contains("quark.link") || error.contains(ADVICE) => {
+            format!("cannot be asked: {error}")
+        }
+        (Some(error), _) if error.contains("through the database") => {
+            format!(
+                "does not answer: {error}; its process is stopped or overloaded, or cannot use quark.link, as its log would say"
+            )
+        }
         (Some(error), _) if error.ends_with("before the deadline") || error.contains(" did not ") => {
             format!(
                 "does not answer: {error}; its process is stopped or overloaded, or the network drops its packets"

@@ -15,6 +15,7 @@ mod http2_prober;
 mod isolation;
 mod memory;
 mod min_silos;
+mod other_machines;
 mod placement_candidates;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;
@@ -318,6 +319,16 @@ impl Membership {
     /// Returns true if a silo answers at its endpoint within `limit`. This has no effect on the membership.
     pub(crate) async fn reaches(&self, from: &SiloId, silo: &SiloInfo, limit: Duration) -> bool {
         self.prober.probe(from, silo, limit).await == Probe::Answered
+    }
+
+    /// Fails if the local silo could not work with one of another machine in the view. For gossip: the other providers check that
+    /// before they join.
+    pub(crate) async fn check_other_machines(&self, own: &SiloInfo, limit: Duration) -> Result<()> {
+        let silos = self.silos();
+        let Some(other) = silos.iter().find(|other| other_machines::needs_check(own, other)) else {
+            return Ok(());
+        };
+        other_machines::obstacle(own, other, &*self.prober, limit).await.map_or(Ok(()), Err)
     }
 
     /// Returns a receiver that is notified of changes to the health.

@@ -12,7 +12,7 @@ use super::failure_detector::{Action, FailureDetector};
 use super::isolation::Isolation;
 use super::rejoin_backoff::RejoinBackoff;
 use super::view_and_health::{UNRESPONSIVE_PART, describe_unresponsive};
-use crate::silo_info::machine::ON_OTHER_LOOPBACK;
+use crate::silo_info::machine::ADVICE;
 use crate::silo_info::probe_result::{Probe, Prober};
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::telemetry::MEMBERSHIP;
@@ -114,7 +114,9 @@ impl Monitor {
             false if silo.needed_relay().is_some() && self.prober.uses_relay() => {
                 "it neither answers through the database nor writes its row"
             }
-            false if silo.is_on_other_loopback() => &format!("it has ended, or {ON_OTHER_LOOPBACK}"),
+            false if silo.is_on_other_loopback() => &format!(
+                "it has ended, or cannot be reached on the loopback address of another machine; {ADVICE}"
+            ),
             false => "it does not answer",
         };
         tracing::warn!(target: MEMBERSHIP, silo = %silo_id, %endpoint, incarnation, "silo evicted: {why}");

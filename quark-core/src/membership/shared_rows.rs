@@ -10,7 +10,7 @@
 
 pub(super) mod agent;
 pub(super) mod change_log;
-mod other_machines;
+mod machine_check;
 mod restored_copy;
 mod silo_id_claim;
 mod startup;

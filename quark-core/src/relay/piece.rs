@@ -80,7 +80,7 @@ impl Waiting {
 
 /// The table.
 pub(crate) trait PieceStore: Send + Sync {
-    /// Stores `sent`, and removes and returns the pieces for the address `own`, in any order. An error may come after both.
+    /// Stores `sent`, and removes and returns the first pieces for the address `own`, in any order. An error may come after both.
     fn exchange<'a>(&'a self, own: &'a str, sent: &'a [Piece]) -> BoxFuture<'a, Result<Vec<Piece>>>;
 
     /// Deletes the pieces that nobody has taken within a minute.

@@ -11,10 +11,11 @@ use tokio::time::Instant;
 
 use super::pace::Pace;
 use super::piece::{Piece, PieceKind, Waiting};
+use crate::telemetry::LINK;
 use crate::types::error::{Error, ErrorKind};
 
 /// No more is added to a piece or a statement of this size, so that a statement ends within its time limit on a slow network.
-const FULL_BYTES: usize = 512 * 1024;
+const FULL_BYTES: usize = 256 * 1024;
 
 pub(super) struct Switchboard {
     sockets: HashMap<i64, Socket>,
@@ -168,6 +169,7 @@ impl Switchboard {
 
     pub(super) fn break_after_pause(&mut self) {
         if self.pace.take_pause() && !self.sockets.is_empty() {
+            tracing::warn!(target: LINK, "this process has paused for seconds, so its links through the database begin anew");
             self.break_all(&broken("this process has not read its pieces for seconds"));
         }
     }

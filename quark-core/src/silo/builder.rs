@@ -73,7 +73,7 @@ impl SiloBuilder {
 
     /// Sets the address to listen on. Default `127.0.0.1:0`.
     pub fn listen(self, endpoint: Endpoint) -> Self {
-        self.configure(|config| config.listen = endpoint)
+        self.configure(|config| config.set_listen(endpoint))
     }
 
     /// Sets the cluster's name. Default `quark`.

@@ -26,8 +26,9 @@ pub struct Lookout {
 }
 
 impl Lookout {
-    pub(super) fn new(config: SiloConfig, network: Option<LoopbackNetwork>, own: SiloInfo) -> Self {
-        Self { config: SiloConfig { http: None, ..config }, network, own }
+    pub(super) fn new(mut config: SiloConfig, network: Option<LoopbackNetwork>, own: SiloInfo) -> Self {
+        config.http = None;
+        Self { config, network, own }
     }
 
     /// Returns the silos with this silo's store that match, and can be reached. One that was killed stays a member for a while.

@@ -1,7 +1,6 @@
 //! The start of a silo or client: the order of its steps, the advertised endpoint, and the clean-up after a failure.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::builder::SiloBuilder;
 use super::{Lookout, Silo, same_storage};
@@ -78,8 +77,8 @@ impl SiloBuilder {
         };
         let mut info = SiloInfo::new(config.silo_id, endpoint.clone());
         // Whoever advertises a loopback address has arranged for it to lead here.
-        info.machine =
-            (self.network.is_none() && config.advertise.is_none()).then(|| machine::own().to_owned());
+        let is_arranged = config.advertise.is_some() && endpoint.is_loopback();
+        info.machine = (self.network.is_none() && !is_arranged).then(|| machine::own().to_owned());
         info.relay = router.membership().relay().and_then(Relay::listening_address);
         info.virtual_nodes = config.virtual_nodes;
         info.actor_types = guard.actor_types.clone();
@@ -97,7 +96,11 @@ impl SiloBuilder {
         router.inbox().start(&tokio::runtime::Handle::current());
         join(&router, Role::Member(info)).await?;
         let is_gossip = matches!(config.membership, Some(MembershipUrl::Gossip { .. }));
-        let reached = if is_gossip { check_loopbacks(&described, router.membership()).await } else { Ok(()) };
+        let reached = if is_gossip {
+            router.membership().check_other_machines(&described, config.timing.probe_timeout).await
+        } else {
+            Ok(())
+        };
         if let Err(error) =
             reached.and_then(|()| same_storage::check_storage(&described, &router.membership().view()))
         {
@@ -114,18 +117,6 @@ impl SiloBuilder {
         let caller = Caller(router);
         self.before_requests.into_iter().for_each(|work| work(&caller));
         Ok(Silo { caller, endpoint, http })
-    }
-}
-
-/// Fails if the view has a silo on the loopback of another machine. The memberships with a store check that before they join.
-async fn check_loopbacks(own: &SiloInfo, membership: &Membership) -> Result<()> {
-    const PATIENCE: Duration = Duration::from_secs(2);
-    let silos = membership.silos();
-    match silos.iter().find(|silo| own.machine.is_some() && silo.is_on_other_loopback()) {
-        Some(silo) if !membership.reaches(&own.silo_id, silo, PATIENCE).await => {
-            Err(machine::out_of_reach(own, silo))
-        }
-        _ => Ok(()),
     }
 }
 

@@ -140,7 +140,7 @@ impl SiloConfig {
                 self.transport.cluster.clone_from(&cluster);
                 self.timing.cluster = cluster;
             }
-            ("listen", Setting::Text(at)) => self.listen = Endpoint::parse(name, &at)?,
+            ("listen", Setting::Text(at)) => self.set_listen(Endpoint::parse(name, &at)?),
             ("advertise", Setting::Text(at)) => self.advertise = Some(Endpoint::parse(name, &at)?),
             ("http", Setting::Text(at)) => self.http = Some(Endpoint::parse(name, &at)?),
             ("transport", Setting::Text(names)) => self.transport.transport = names.parse()?,

@@ -5,7 +5,6 @@ use std::sync::OnceLock;
 use md5::{Digest as _, Md5};
 
 use super::SiloInfo;
-use crate::types::error::{Error, ErrorKind};
 
 /// Returns the id of this process's machine.
 pub(crate) fn own() -> &'static str {
@@ -41,15 +40,5 @@ impl SiloInfo {
     }
 }
 
-/// Says what is wrong with a silo on the loopback of another machine, if no link goes through the database.
-pub(crate) const ON_OTHER_LOOPBACK: &str = "it listens on the loopback address of another machine or container; give each silo \
-    listen and advertise, or use PostgreSQL as the membership and leave out listen, advertise and tls";
-
-/// Returns the error of a start beside such a silo.
-pub(crate) fn out_of_reach(own: &SiloInfo, other: &SiloInfo) -> Error {
-    let (own, other, at) = (&own.silo_id, &other.silo_id, &other.endpoint);
-    Error::new(
-        ErrorKind::Incompatible,
-        format!("silo {own} cannot reach silo {other} at {at}: {ON_OTHER_LOOPBACK}"),
-    )
-}
+/// What to do about a silo on the loopback of another machine, to which no link goes through the database.
+pub(crate) const ADVICE: &str = "give each silo listen and advertise, or use PostgreSQL as the membership, and no listen, advertise or tls in any process";

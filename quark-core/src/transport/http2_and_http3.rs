@@ -12,7 +12,7 @@ use super::carrier::{Accept, Address, Carrier, Hello, Incoming};
 use super::grpc::{self, Carriers, RelayUse};
 use super::link::Outgoing;
 use crate::silo_info::common_transport::{CommonTransport, Transports};
-use crate::silo_info::machine::ON_OTHER_LOOPBACK;
+use crate::silo_info::machine::ADVICE;
 use crate::transport::TransportConfig;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, ErrorKind, Result};
@@ -77,7 +77,13 @@ impl Carrier for Networks {
         match self.carrier_for(outgoing.peer(), to.transports) {
             Ok(carrier) if to.is_on_other_loopback => {
                 let explain = |error: Error| {
-                    Error::new(error.kind(), format!("{}; {ON_OTHER_LOOPBACK}", error.message()))
+                    Error::new(
+                        error.kind(),
+                        format!(
+                            "{}; that is the loopback address of another machine; {ADVICE}",
+                            error.message()
+                        ),
+                    )
                 };
                 carrier.dial(to, hello, outgoing).map_err(explain).boxed()
             }

@@ -21,7 +21,7 @@ pub unsafe extern "C" fn quark_config_set_listen(
             let endpoint = pointer::optional_text(endpoint, "listen")?;
             config.listens = endpoint.is_some();
             if let Some(endpoint) = endpoint {
-                config.settings.listen = Endpoint::parse("listen", endpoint)?;
+                config.settings.set_listen(Endpoint::parse("listen", endpoint)?);
             }
             Ok(())
         })

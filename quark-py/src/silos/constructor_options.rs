@@ -49,7 +49,7 @@ pub(crate) fn apply_option(
     let timeout = || Ok::<_, PyErr>(args::timeout(name, value)?.unwrap_or_default());
     match name {
         "membership" => config.membership = Some(text()?.parse().or_raise(py)?),
-        "listen" => config.listen = Endpoint::parse(name, &text()?).or_raise(py)?,
+        "listen" => config.set_listen(Endpoint::parse(name, &text()?).or_raise(py)?),
         "advertise" => config.advertise = Some(Endpoint::parse(name, &text()?).or_raise(py)?),
         "http" => config.http = Some(Endpoint::parse(name, &text()?).or_raise(py)?),
         "cluster" => {

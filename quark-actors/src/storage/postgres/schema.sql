@@ -1408,22 +1408,30 @@ IF to_regclass('quark.states') IS NULL THEN
 END IF;
 
 -- One row for each step and wait. `quark.jobs` is created by `finish_format_10`. The conditions that always hold let a query use the indexes.
+-- A `note` is protobuf. It begins with \xb801 if it has a count: the kind of a mark, or the place of an outcome's undo.
 IF to_regclass('quark.steps') IS NULL THEN
     CREATE VIEW quark.steps AS
     SELECT j.cluster, j.type, j.id, quark.job_id_6(j.type, j.id, j.job) AS job, replace(s.name, E'\n', '/') AS step,
-        CASE WHEN s.ended IS NOT NULL THEN CASE WHEN s.error IS NULL THEN 'done' ELSE 'failed' END
-            WHEN s.wait_ends <= least(j.ended, (date_part('epoch', now()) * 1000)::int8) THEN 'done'
+        CASE WHEN s.has_undo AND j.ended IS NOT NULL AND j.status <> 'done' THEN 'undone'
+            WHEN s.mark = '\xb80102' THEN 'skipped'
+            WHEN s.ended IS NOT NULL THEN CASE WHEN s.error IS NULL THEN 'done' ELSE 'failed' END
+            WHEN s.mark IN ('\xb80101', '\xb80103') THEN 'cancelled'
+            WHEN s.wait_ends <= coalesce(j.ended, (date_part('epoch', now()) * 1000)::int8) THEN 'done'
             WHEN j.ended IS NOT NULL THEN 'cancelled' ELSE 'waiting' END AS status,
         CASE WHEN j.encoding = 'json' THEN quark.json_1(nullif(s.result, '')) END AS result,
         CASE WHEN s.ended IS NULL THEN s.last_error ELSE s.error END AS error, coalesce(s.attempts, 0) AS attempts, s.child,
         to_timestamp(s.began / 1000.0) AS began, to_timestamp(s.ended / 1000.0) AS ended,
-        CASE WHEN s.ended IS NULL THEN to_timestamp(coalesce(s.wait_ends, s.next_attempt) / 1000.0) END AS due
+        CASE WHEN s.ended IS NULL THEN to_timestamp(coalesce(s.wait_ends, s.next_attempt) / 1000.0) END AS due,
+        CASE WHEN s.ended IS NULL AND j.ended IS NULL AND s.asked > coalesce(s.answered, 0) THEN s.limit_id END AS waits_for
     FROM quark.job j, LATERAL (
         SELECT name, min(sent) AS began, max(sent) FILTER (WHERE kind = 'outcome') AS ended,
             (array_agg(value) FILTER (WHERE kind = 'outcome'))[1] AS result, max(error) FILTER (WHERE kind = 'outcome') AS error,
             max(error) FILTER (WHERE kind = 'attempt') AS last_error, max(number) FILTER (WHERE kind = 'attempt') AS attempts,
             max(due) FILTER (WHERE kind = 'attempt') AS next_attempt, max(due) FILTER (WHERE kind = 'wait') AS wait_ends,
-            convert_from((array_agg(value) FILTER (WHERE kind = 'begun'))[1], 'UTF8') AS child
+            nullif(convert_from((array_agg(value) FILTER (WHERE kind = 'begun'))[1], 'UTF8'), '') AS child,
+            bool_or(kind = 'outcome' AND substr(note, 1, 2) = '\xb801') AS has_undo, (array_agg(note) FILTER (WHERE kind = 'mark'))[1] AS mark,
+            max(number) FILTER (WHERE kind = 'asked') AS asked, max(number) FILTER (WHERE kind IN ('granted', 'freed')) AS answered,
+            convert_from((array_agg(value) FILTER (WHERE kind = 'asked'))[1], 'UTF8') AS limit_id
         FROM quark.entry WHERE journal = j.journal AND position > 0 AND name <> '' GROUP BY name) s
     WHERE j.number > 0;
 END IF;

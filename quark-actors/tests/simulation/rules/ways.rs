@@ -9,10 +9,12 @@ use crate::ledger::LetterId;
 use crate::model::Model;
 use crate::runs::{Ending, MethodRun, Work};
 
+/// Returns true if another attempt follows.
+fn has_failed(run: &MethodRun) -> bool {
+    matches!(run.ending, Some(Ending::Failed | Ending::Interrupted | Ending::RetryLater(_)))
+}
+
 fn has_failed_outer_step(model: &Model, job: LetterId, path: &str) -> bool {
-    let has_failed = |run: &MethodRun| {
-        matches!(run.ending, Some(Ending::Failed | Ending::Interrupted | Ending::RetryLater(_)))
-    };
     let mut steps = model.journals().steps(job);
     steps.any(|outer| {
         path.starts_with(&format!("{}/", outer.plan.path)) && outer.attempts.iter().any(has_failed)
@@ -21,11 +23,10 @@ fn has_failed_outer_step(model: &Model, job: LetterId, path: &str) -> bool {
 
 pub(super) fn cancelled_steps_stay_cancelled(model: &Model, event: &Event) -> Option<String> {
     let Event::Step(at, StepEvent::Began(_) | StepEvent::Passed(_)) = event else { return None };
-    // JOBS.md: "If a later run does not cancel it again, it resumes after 2 s", and so does a step after a failure around it.
-    let failures = [Ending::Failed, Ending::Interrupted];
+    // JOBS.md: "If a later run does not cancel it again, it resumes after 2 s", and so does a step after a failure or a `RetryLater` around it.
     let may_take_other_way = model.has_deploys()
         || has_failed_outer_step(model, at.letter, &at.path)
-        || model.runs().count(Work::Job(at.letter), &failures) > 0;
+        || model.runs().of(Work::Job(at.letter)).any(has_failed);
     let is_holder = !model.silo(at.silo).is_gone && !model.is_split();
     (model.journals().step(at).stays_cancelled && is_holder && !may_take_other_way)
         .then(|| "it goes on".into())

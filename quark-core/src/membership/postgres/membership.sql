@@ -148,12 +148,13 @@ END $$;
 
 -- Finds the pieces for `own` from the transactions that the snapshot `seen` did not see. So it never walks over deleted pieces,
 -- however many an open transaction keeps, and misses none that were committed out of order. A snapshot from the future is of another server.
-CREATE OR REPLACE FUNCTION quark.new_pieces_2(own text, seen pg_snapshot) RETURNS TABLE (place tid, is_urgent bool)
+CREATE OR REPLACE FUNCTION quark.new_pieces_2(own text, seen pg_snapshot) RETURNS TABLE (place tid, is_urgent bool, writer xid8, number int8, size int4)
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE unseen xid8 := CASE WHEN pg_snapshot_xmax(seen) <= pg_snapshot_xmax(pg_current_snapshot()) THEN pg_snapshot_xmax(seen) ELSE '0' END;
 BEGIN
     RETURN QUERY SELECT piece.* FROM (SELECT x, x FROM pg_snapshot_xip(seen) x UNION ALL SELECT unseen, '9223372036854775807') w (low, high),
-    LATERAL (SELECT l.ctid, l.is_urgent FROM quark.link l WHERE l.receiver = own AND l.writer BETWEEN low AND high OFFSET 0) piece;
+    LATERAL (SELECT l.ctid, l.is_urgent, l.writer, l.number, length(l.bytes) FROM quark.link l
+        WHERE l.receiver = own AND l.writer BETWEEN low AND high OFFSET 0) piece;
 END $$;
 
 -- Returns null if no piece waits, and otherwise whether one is urgent. A trouble with the table must not fail the membership's poll.
@@ -163,19 +164,27 @@ EXCEPTION WHEN lock_not_available OR insufficient_privilege OR undefined_table T
     RETURN NULL;
 END $$;
 
--- Stores pieces, and takes those for `own`. Returns at least one row, with the snapshot for the next call.
+-- Stores pieces, and takes the first of those for `own`, until they have 256 kB. Returns at least one row, with `seen` for the next call.
+-- Without `seen`, as after a failure, it waits only briefly for a lock: a pooler's connections would be used up.
 CREATE OR REPLACE FUNCTION quark.exchange_pieces_2(own text, seen text, receivers text[], sockets int8[], numbers int8[], kinds int4[],
     urgencies bool[], contents bytea[])
 RETURNS TABLE (snapshot text, sender text, socket int8, number int8, kind int4, bytes bytea)
-LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '2s' AS $$ BEGIN
-    PERFORM set_config('synchronous_commit', 'off', true), set_config('idle_in_transaction_session_timeout', '5s', true);
+LANGUAGE plpgsql SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$ BEGIN
+    PERFORM set_config('synchronous_commit', 'off', true), set_config('idle_in_transaction_session_timeout', '5s', true),
+        set_config('lock_timeout', CASE WHEN seen IS NULL THEN '100ms' ELSE '2s' END, true);
     -- First, so that the snapshots below are taken after a sweep has put its pieces back.
     LOCK quark.link IN ROW EXCLUSIVE MODE;
     INSERT INTO quark.link SELECT p.receiver, own, p.socket, p.number, p.kind, p.is_urgent, p.bytes, pg_current_xact_id(), quark.clock_1()
     FROM unnest(receivers, sockets, numbers, kinds, urgencies, contents) p (receiver, socket, number, kind, is_urgent, bytes);
-    RETURN QUERY WITH taken AS (
-        DELETE FROM quark.link l WHERE l.ctid = ANY (ARRAY(SELECT place FROM quark.new_pieces_2(own, seen::pg_snapshot))) RETURNING l.*
-    ) SELECT pg_current_snapshot()::text, t.sender, t.socket, t.number, t.kind, t.bytes FROM (SELECT) one LEFT JOIN taken t ON true;
+    RETURN QUERY WITH waiting AS MATERIALIZED (
+        SELECT p.place, sum(p.size) OVER (ORDER BY p.writer, p.number ROWS UNBOUNDED PRECEDING) - p.size < 256000 AS fits
+        FROM quark.new_pieces_2(own, seen::pg_snapshot) p
+    ), taken AS (
+        DELETE FROM quark.link l WHERE l.ctid = ANY (ARRAY(SELECT place FROM waiting WHERE fits)) RETURNING l.*
+    )
+    SELECT CASE WHEN EXISTS (SELECT FROM waiting WHERE NOT fits) THEN coalesce(seen, '1:1:') ELSE pg_current_snapshot()::text END,
+        t.sender, t.socket, t.number, t.kind, t.bytes
+    FROM (SELECT) one LEFT JOIN taken t ON true;
 END $$;
 
 -- Deletes the pieces that are older than a minute. Rewrites a table of more than 64 MB, because vacuum may be slow or held back.

@@ -18,7 +18,7 @@ const LACKING_GRANT: &str = "SELECT format('GRANT SELECT, INSERT, UPDATE, DELETE
 /// Has a connection of its own, which is opened on first use.
 pub(super) struct PostgresPieces {
     link: PostgresLink,
-    /// The snapshot of the last exchange, which has taken all the pieces that it saw.
+    /// The snapshot of the last exchange that has taken all the pieces that it saw.
     seen: Mutex<Option<String>>,
     warnings: LogThrottle,
 }

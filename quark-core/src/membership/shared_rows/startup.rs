@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::agent::{Agent, COMMAND_CAPACITY, check_beside_originals, find_originals};
-use super::other_machines::OtherMachines;
+use super::machine_check::MachineCheck;
 use super::store::{MembershipStore, StoreBackend};
 use super::store_error::{StoreError, StoreResult};
 use super::subscription::{self, ChannelBuffer, SUBSCRIPTION_TIMEOUT};
@@ -152,8 +152,8 @@ impl<V: StoreBackend> RowMembership<V> {
         deadline: Instant,
     ) -> std::result::Result<SiloInfo, StartError> {
         check_beside_originals(&info, originals)?;
-        let mut other_machines = OtherMachines::new(store, &self.config, prober);
-        if let Some(error) = other_machines.before_joining(&info).await? {
+        let mut machines = MachineCheck::new(store, &self.config, prober);
+        if let Some(error) = machines.before_joining(&info).await? {
             return Err(error.into());
         }
         let claimed = silo_id_claim::claim(store, &mut info, &self.config, prober, deadline).await;
@@ -165,7 +165,7 @@ impl<V: StoreBackend> RowMembership<V> {
                 StartError::Permanent(Error::new(ErrorKind::IdInUse, in_use))
             }
         })?;
-        if let Some(error) = other_machines.after_joining(&info).await? {
+        if let Some(error) = machines.after_joining(&info).await? {
             store.end_incarnation(&info).await?;
             return Err(error.into());
         }

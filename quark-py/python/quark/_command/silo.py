@@ -10,6 +10,7 @@ from typing import Dict, List, Optional
 
 from .._quark import Request
 from .._silo.asyncio_api import Silo
+from .._silo.base import DEFAULT_LISTEN
 from . import echo_actor, suggestions, output
 from .options import Options, add_cluster, count
 
@@ -20,7 +21,6 @@ once. Its actors have these methods:
 
 {echo_actor.METHODS}"""
 
-LISTEN = "127.0.0.1:0"
 
 #: Seconds within which a second signal counts as the same one: `timeout` and other programs signal the process and
 #: its group.
@@ -31,7 +31,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
     sub.add_argument("silo_id", metavar="ID", nargs="?", help="the silo's id (default: silo-HOST-PID)")
     add_cluster(sub, default="gossip://127.0.0.1:0")
-    sub.add_argument("--listen", metavar="HOST:PORT", default=LISTEN, help=f"(default: {LISTEN})")
+    sub.add_argument("--listen", metavar="HOST:PORT", default=DEFAULT_LISTEN, help=f"(default: {DEFAULT_LISTEN})")
     sub.add_argument("--advertise", metavar="HOST:PORT", help="the endpoint that others dial (default: --listen)")
     sub.add_argument(
         "--type",
@@ -118,7 +118,7 @@ class _SiloProcess:
         silo, options = self._silo, self._options
         own = next((info for info in silo.silos() if info.silo_id == silo.silo_id), None)
         listening: List[str] = []
-        if options.listen != LISTEN:
+        if options.listen is not DEFAULT_LISTEN:
             listening += ["--listen", _any_port(options.listen)]
         if options.advertise:
             listening += ["--advertise", _any_port(options.advertise)]

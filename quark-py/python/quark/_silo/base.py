@@ -48,6 +48,13 @@ def _import_proxy() -> Callable[..., Any]:
 _proxy_function: Callable[[], Callable[..., Any]] = functools.lru_cache(maxsize=None)(_import_proxy)
 
 
+class _Default(str):
+    """A value that is told from an equal one that the caller has given."""
+
+
+DEFAULT_LISTEN: str = _Default("127.0.0.1:0")
+
+
 class Base:
     """Methods common to silos and clients."""
 
@@ -241,7 +248,7 @@ class SiloBase(Base):
         handlers: Optional[Mapping[str, Handler]] = None,
         actors: "Optional[Iterable[Union[Type[Actor[Any]], partial[Any]]]]" = None,
         storage: "Union[str, Store, None]" = None,
-        listen: str = "127.0.0.1:0",
+        listen: str = DEFAULT_LISTEN,
         advertise: Optional[str] = None,
         http: Optional[str] = None,
         cluster: str = "quark",
@@ -297,7 +304,8 @@ class SiloBase(Base):
             max_state: The maximum size of an actor's encoded state (default 1 MiB). Use the same value on all silos.
             handler_threads: Threads per ``def`` handler (default 4). All requests for one actor run on the same thread,
                 so a handler that never returns blocks all actors assigned to that thread.
-            listen: The endpoint to listen on. Port 0 lets the system choose.
+            listen: The endpoint to listen on. Port 0 lets the system choose. Without it, ``advertise`` and ``tls``, other
+                machines reach the silo through PostgreSQL if that is the membership.
             advertise: The endpoint that others dial, if it differs from ``listen``.
             http: The endpoint of an HTTP server for probes, metrics and the cluster's status page, as in
                 ``127.0.0.1:9464``. It has no TLS.
@@ -351,7 +359,7 @@ class SiloBase(Base):
         _require_str("membership", membership)
         options = {
             "membership": membership,
-            "listen": listen,
+            "listen": None if listen is DEFAULT_LISTEN else listen,
             "advertise": advertise,
             "http": http,
             "cluster": cluster,
