@@ -4,6 +4,8 @@ import asyncio
 import collections
 import os
 import signal
+import subprocess
+import sys
 from typing import Counter, List
 
 import pytest
@@ -132,3 +134,39 @@ async def test_a_silo_that_was_suspended_reads_the_states_again(redis_url, clust
             os.kill(suspended.pid, signal.SIGCONT)
             await until("the object ends", lambda: f"{name} failed" in suspended.ends)
             assert await silo.actor(Cart, name, retry=True).items() == {"apple": 2}
+
+
+SLEEPER = """
+import asyncio, os, signal, sys, quark
+
+class Order(quark.Actor):
+    @quark.job
+    async def run(self) -> None:
+        await quark.step("look up", int)
+        if self.silo.silo_id == "a":
+            os.kill(os.getpid(), signal.SIGSTOP)
+        await quark.step("pay", print, "paid by", self.silo.silo_id)
+
+async def main(name, url, cluster, storage):
+    async with quark.Silo(name, membership=url, cluster=cluster, storage=storage, actors=[Order], heartbeat=1) as silo:
+        if name == "a":
+            await quark.enqueue(silo.actor(Order, "7").run)
+        while [job.status async for job in silo.jobs(Order)] != ["done"]:
+            await asyncio.sleep(0.1)
+
+asyncio.run(main(*sys.argv[1:]))
+"""
+
+
+def test_a_silo_that_was_suspended_begins_no_step_of_a_job_that_another_has_taken_over(redis_url, cluster_name, tmp_path):
+    def command(name):
+        return [sys.executable, "-c", SLEEPER, name, redis_url, cluster_name, f"sqlite:{tmp_path / 'orders.db'}"]
+
+    with subprocess.Popen(command("a"), text=True, stdout=subprocess.PIPE) as suspended:
+        try:
+            os.waitpid(suspended.pid, os.WUNTRACED)
+            assert subprocess.run(command("b"), text=True, stdout=subprocess.PIPE, timeout=2 * LIMIT).stdout == "paid by b\n"
+            suspended.send_signal(signal.SIGCONT)
+            assert suspended.communicate(timeout=LIMIT)[0] == ""
+        finally:
+            suspended.kill()

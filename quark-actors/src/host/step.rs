@@ -499,6 +499,11 @@ impl Shared {
         if self.job().read(|run| run.history().crashes < run.history().crashes_before_wait) {
             Box::pin(self.steps.store().commit(self.job().held_after(Event::AttemptBegins))).await?;
         }
+        // Another silo may have taken the job over, and would run this step too.
+        if self.job().context().caller().is_some_and(host::is_absent) {
+            self.job().leave();
+            self.go_on().await?;
+        }
         self.journal().start_stopwatch(self.number, self.path.to_string());
         *self.round.lock().expect("no panic while locked") = Round::Running(Instant::now(), self.now());
         Ok(Some(Next::Run))

@@ -228,7 +228,8 @@ impl Delivery {
     }
 
     fn rows_of_job(&self, job: &StoredJob, journal: &Journal, ending: &Ending, remark: &str) -> Rows {
-        if let Some(end) = self.job_end(ending, None, |end| end.rows(remark)) {
+        let undecided = journal.undecided();
+        if let Some(end) = self.job_end(ending, None, |end| end.rows_beside(&undecided, remark)) {
             return self.with_skipped(journal, end);
         }
         let (history, rest) = (self.read(|run| run.history().clone()), self.rest.get().map(|rest| &**rest));
@@ -445,11 +446,7 @@ impl Delivery {
             _ => None,
         };
         let undecided = journal.undecided();
-        let end = self.job_end(&Ending::Done, dismissal, |end| {
-            let mut rows = end.rows("");
-            rows.extend(end.beside(&undecided));
-            rows
-        });
+        let end = self.job_end(&Ending::Done, dismissal, |end| end.rows_beside(&undecided, ""));
         self.with_skipped(journal, end.unwrap_or_default())
     }
 

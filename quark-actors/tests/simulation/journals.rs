@@ -213,6 +213,9 @@ pub(crate) struct Step {
     pub(crate) stays_cancelled: bool,
 }
 
+/// The path of a wait, and the changes in the state that its condition has got.
+type ConditionTest = (String, Vec<ChangeId>);
+
 impl Step {
     /// Returns true if it has an undo, and has begun without an outcome so far.
     pub(crate) fn is_unsettled(&self) -> bool {
@@ -247,8 +250,8 @@ pub(crate) struct Journals {
     records: BTreeMap<MessageId, JobRecord>,
     /// For each job, the last write that has stored an outcome.
     progressed: BTreeMap<LetterId, Moment>,
-    /// The changes in the state on which a job has last tested a condition, on each silo.
-    tested: BTreeMap<(LetterId, SiloId), Vec<ChangeId>>,
+    /// The tests of a job on each silo, the last of each step, in their order.
+    tested: BTreeMap<(LetterId, SiloId), Vec<ConditionTest>>,
     /// The last time at which any job may have needed a place.
     pub(crate) last_work: Duration,
 }
@@ -297,8 +300,12 @@ impl Journals {
         self.progressed.get(&letter).is_some_and(|stored| *stored > moment)
     }
 
+    /// Returns the changes in the state on which a wait that has not ended was last tested.
     pub(crate) fn tested(&self, letter: LetterId, silo: SiloId) -> Option<&[ChangeId]> {
-        self.tested.get(&(letter, silo)).map(Vec::as_slice)
+        let mut tests = self.tested.get(&(letter, silo))?.iter();
+        tests
+            .rfind(|(path, _)| self.step_of(letter, path).outcome.is_none())
+            .map(|(_, changes)| changes.as_slice())
     }
 
     pub(crate) fn stored(&self, actor: usize) -> &[StoredJournal] {
@@ -480,7 +487,9 @@ impl Journals {
             }
             StepEvent::Tested(entries) => {
                 step.tested = Some(time);
-                self.tested.insert((at.letter, at.silo), entries.clone());
+                let tests = self.tested.entry((at.letter, at.silo)).or_default();
+                tests.retain(|(path, _)| *path != *at.path);
+                tests.push((at.path.to_string(), entries.clone()));
             }
             StepEvent::Passed(outcome) => drop(step.seen.get_or_insert(outcome.clone())),
             StepEvent::Cancelled => step.was_cancelled = true,

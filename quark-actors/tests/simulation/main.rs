@@ -193,6 +193,12 @@ fn the_promises_hold_in_further_seeds() {
     check(&SEEDS_IN_CI[1]);
 }
 
+/// In this seed, a job ends while the commit that asks for a place is in doubt.
+#[test]
+fn a_job_gives_back_a_place_of_which_it_does_not_know() {
+    check(&(2953..2954));
+}
+
 fn check(seeds: &Range<u64>) {
     let (mut tally, mut failed) = (Tally::default(), 0);
     let mut broken = BTreeMap::<_, (Vec<u64>, String)>::new();

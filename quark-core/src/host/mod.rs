@@ -80,6 +80,12 @@ pub fn silo_data<T: Default + Send + Sync + 'static>(caller: &crate::Caller) -> 
     caller.0.host_data()
 }
 
+/// Returns true from the moment at which a silo was suspended, cut off or evicted, until it knows that it is a member.
+#[must_use]
+pub fn is_absent(caller: &crate::Caller) -> bool {
+    !caller.0.membership().may_serve()
+}
+
 /// Calls `then` each time that the silo stops serving because it was suspended, cut off or evicted. Ends with the silo.
 pub fn on_each_absence<F: FnMut()>(caller: &crate::Caller, mut then: F) -> impl Future<Output = ()> + use<F> {
     let mut lease = caller.0.membership().watch_lease();

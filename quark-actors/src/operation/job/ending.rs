@@ -136,8 +136,8 @@ impl JobEnd<'_> {
         rows
     }
 
-    /// Returns the further changes for entries that may be stored just before the ending.
-    pub(crate) fn beside(&self, undecided: &[Entry]) -> Vec<RowChange> {
+    /// The same with further changes for entries that may have been stored, or may be just before the ending.
+    pub(crate) fn rows_beside(&self, undecided: &[Entry], remark: &str) -> Rows {
         let release = |entry: &Entry| match (entry.child(), entry.kind()) {
             (Some(child), _) if self.dismissal == Some(Dismissal::Erased) => {
                 verdicts::dismissed(&child, Dismissal::Erased)
@@ -146,7 +146,9 @@ impl JobEnd<'_> {
             (None, EntryKind::Asked) => vec![self.job.journal().freed(entry, false, None).1],
             (None, _) => Vec::new(),
         };
-        undecided.iter().flat_map(release).collect()
+        let mut rows = self.rows(remark);
+        rows.extend(undecided.iter().flat_map(release));
+        rows
     }
 
     /// Returns what those who wait for a job get, if it is remembered.

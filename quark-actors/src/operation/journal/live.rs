@@ -76,6 +76,8 @@ struct Inner {
     held_errors: Vec<u64>,
     /// For each step, its entries that are on their way to the store.
     undecided: HashMap<StepPath, Vec<Entry>>,
+    /// Those whose commits have ended in doubt.
+    in_doubt: Vec<Entry>,
     /// See [`Journal::name_cause`].
     causes: Vec<String>,
     news: News,
@@ -273,9 +275,10 @@ impl Journal {
         })
     }
 
-    /// Returns the entries that are on their way.
+    /// Returns the entries that are on their way, or in doubt.
     pub(crate) fn undecided(&self) -> Vec<Entry> {
-        self.lock().undecided.values().flatten().cloned().collect()
+        let inner = self.lock();
+        inner.undecided.values().flatten().chain(&inner.in_doubt).cloned().collect()
     }
 
     /// `is_stored` is `None` if only the next run can find that out.
@@ -293,6 +296,8 @@ impl Journal {
             if is_stored == Some(true) {
                 inner.entries.add(entry);
                 inner.open.wake(&path).inspect(|signal| signal.notify_one());
+            } else if is_stored.is_none() {
+                inner.in_doubt.push(entry);
             }
         });
         self.decided.notify_waiters();

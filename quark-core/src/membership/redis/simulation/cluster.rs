@@ -30,6 +30,8 @@ struct SimulatedNetworkState {
     listening: BTreeMap<Endpoint, ListeningSilo>,
     cuts: BTreeSet<(SiloId, SiloId)>,
     refused: BTreeSet<SiloId>,
+    /// The store through which all probes go, and whether its table for that is locked.
+    relay: Option<(SimulatedStore, bool)>,
 }
 
 #[derive(Clone)]
@@ -67,6 +69,10 @@ impl SimulatedNetwork {
         self.lock().listening.insert(endpoint.clone(), host);
     }
 
+    pub(super) fn go_through(&self, store: &SimulatedStore, is_locked: bool) {
+        self.lock().relay = Some((store.clone(), is_locked));
+    }
+
     pub(super) fn heal(&self) {
         self.lock().cuts.clear();
     }
@@ -94,7 +100,17 @@ impl Prober for SimulatedNetwork {
                 Some(host) => Probe::answered_by(&silo, &host.id, host.views.incarnation()),
                 None => Probe::Refused,
             };
-            tokio::time::sleep(if answer == Probe::Silent { limit } else { LATENCY }).await;
+            let relay = network.lock().relay.clone();
+            let answer = match relay {
+                Some((store, is_locked))
+                    if is_locked || store.is_unavailable() || answer != Probe::Answered =>
+                {
+                    Probe::NoEcho
+                }
+                _ => answer,
+            };
+            tokio::time::sleep(if matches!(answer, Probe::Silent | Probe::NoEcho) { limit } else { LATENCY })
+                .await;
             answer
         }
         .boxed()

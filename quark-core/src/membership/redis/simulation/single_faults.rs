@@ -290,3 +290,27 @@ async fn two_silos_without_a_link_remain_members_while_they_reach_the_store() {
     cluster.assert_stable(Duration::from_secs(300)).await;
     assert_eq!(cluster.health(), ["degraded"; 2]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn behind_the_database_locks_and_outages_evict_no_living_silo_and_a_dead_one_goes() {
+    for seed in 0..30 {
+        fastrand::seed(seed);
+        let mut random = fastrand::Rng::with_seed(seed);
+        let names = &["a", "b", "c", "d"][..random.usize(2..=4)];
+        let mut cluster = FaultTestCluster::of(names, 0).await;
+        for _ in 0..6 {
+            cluster.network.go_through(&cluster.store, random.bool());
+            cluster.store.set_unavailable(random.bool());
+            tokio::time::sleep(Duration::from_millis(random.u64(100..70_000))).await;
+        }
+        cluster.store.set_unavailable(false);
+        drop(cluster.remove("a"));
+        cluster.wait_for_views(&names[1..]).await;
+        cluster.network.go_through(&cluster.store, false);
+        assert!(cluster.silos.iter().all(|silo| silo.incarnation() == 1), "seed {seed}");
+        // A successor waits beyond its `start_timeout` for the verdict.
+        drop(cluster.remove("b"));
+        cluster.start("b", 9, 0).await;
+        cluster.wait_for_views(&names[1..]).await;
+    }
+}
