@@ -435,6 +435,9 @@ impl Shared {
             has_paused = true;
         }
         self.go_on().await?;
+        if outcome.is_err() && !self.plan.spares_undos {
+            journal.excuse_before(&self.path);
+        }
         if outcome.as_ref().is_err_and(|error| StepFailed::of(error).is_some()) {
             journal.give_failure(&self.path);
         }
@@ -681,7 +684,10 @@ impl Shared {
             let has_timed_out =
                 || self.steps.actor().state() == seen && end.is_some_and(|end| end <= self.now());
             if let Some(end) = end.filter(|_| has_timed_out()) {
-                self.steps.store().outwait_messages(end, || !has_timed_out()).await?;
+                self.steps
+                    .store()
+                    .outwait_messages(end, || !has_timed_out(), |time| self.rest(time, &seen))
+                    .await?;
             }
             if has_timed_out() && !self.journal().is_leaving() {
                 // Or the store would show a state from before the one that was seen.
@@ -700,6 +706,18 @@ impl Shared {
         let state = self.steps.actor().state();
         *self.round.lock().expect("no panic while locked") = Round::Looking(state.clone());
         Ok(Some(Next::Look(state)))
+    }
+
+    /// Waits for real time, without a place of `max_jobs`.
+    async fn rest(&self, time: Duration, seen: &Option<StoredState>) {
+        let wait = Wait {
+            until: Some(self.now() + time),
+            seen: Some(seen.clone()),
+            holds_thread: self.plan.holds_thread,
+        };
+        self.journal().set_activity(self.number, Activity::Waits(wait));
+        tokio::time::sleep(time).await;
+        self.journal().set_activity(self.number, Activity::Works);
     }
 
     /// Stores what `save_every` has put off. Returns false if the actor has no object that knows.

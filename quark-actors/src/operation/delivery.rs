@@ -257,11 +257,11 @@ impl Delivery {
     /// Returns what the ending of a job that goes on later changes in its journal, and tells others.
     fn left_for_next_run(&self, journal: &Journal, ending: &Ending) -> Vec<RowChange> {
         let mut changes = match ending {
-            Ending::Repeat(_) => journal.entries(|all| {
+            Ending::Repeat(_) => {
                 // Others must not wait for the end of its pause.
-                let freed = places_freed(self.stored_job().journal(), all);
-                [freed, self.added(&all.after_failure(&StepPath::default()))].concat()
-            }),
+                let freed = journal.entries(|all| places_freed(self.stored_job().journal(), all));
+                [freed, self.added(&journal.after_failure())].concat()
+            }
             Ending::Suspended(_) => self.added(&journal.skipped()),
             Ending::Released => self.added(&journal.cancellations()),
             _ => Vec::new(),

@@ -198,11 +198,12 @@ impl JournalStore {
     }
 
     /// Waits until the messages that were stored by `end` have had their turn, unless the run leaves or `is_needless` first. Those that
-    /// pause after a failure have had it.
-    pub(crate) async fn outwait_messages(
+    /// pause after a failure have had it. `rest` spends the time between two looks.
+    pub(crate) async fn outwait_messages<F: Future<Output = ()>>(
         &self,
         end: SystemTime,
         is_needless: impl Fn() -> bool,
+        rest: impl Fn(Duration) -> F,
     ) -> Result<()> {
         let (context, actor, mut pause) = (self.job.context(), self.row().actor(), FIRST_LOOK);
         let link = context.link()?;
@@ -219,7 +220,7 @@ impl JournalStore {
                 break;
             };
             Wakeup::Messages.send(caller, actor.clone(), self.journal.work());
-            tokio::time::sleep(pause).await;
+            rest(pause).await;
             pause = STORE_PAUSES.1.min(2 * pause);
         }
         Ok(())

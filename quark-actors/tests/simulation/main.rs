@@ -193,10 +193,11 @@ fn the_promises_hold_in_further_seeds() {
     check(&SEEDS_IN_CI[1]);
 }
 
-/// In this seed, a job ends while the commit that asks for a place is in doubt.
+/// In these, a job ends while its request for a place is in doubt; an error drops a branch before it has begun; a job's actor does not
+/// start after a cancellation; and a wait that has timed out lets many messages pass.
 #[test]
-fn a_job_gives_back_a_place_of_which_it_does_not_know() {
-    check(&(2953..2954));
+fn the_promises_hold_in_seeds_with_rare_situations() {
+    [2953, 6059, 7598, 8904].into_iter().for_each(|seed| check(&(seed..seed + 1)));
 }
 
 fn check(seeds: &Range<u64>) {

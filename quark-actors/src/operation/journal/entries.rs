@@ -469,6 +469,11 @@ impl Entries {
         steps.filter(move |path| self.mark(path).is_none() && !path.outer_paths().any(is_passed))
     }
 
+    /// Iterates over the steps that were stored before the last entry of this one.
+    pub(super) fn before_end_of(&self, step: &StepPath) -> impl Iterator<Item = &StepPath> {
+        self.order[..self.order.iter().rposition(|path| path == step).unwrap_or(0)].iter()
+    }
+
     /// Returns `None` for a step that is neither cancelled nor skipped.
     pub(crate) fn mark(&self, path: &StepPath) -> Option<Mark> {
         Mark::of(self.get(path, EntryKind::Mark)?)

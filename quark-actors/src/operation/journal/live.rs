@@ -635,6 +635,19 @@ impl Journal {
         self.lock().way.excuse(&StepPath::default());
     }
 
+    /// See [`Way::excuse_before`].
+    pub(crate) fn excuse_before(&self, step: &StepPath) {
+        let Inner { way, entries, .. } = &mut *self.lock();
+        way.excuse_before(entries, step);
+    }
+
+    /// Returns the entries that give the job's next attempt its chance. A run that has come to no step, as when its actor did not
+    /// start, says nothing about them.
+    pub(crate) fn after_failure(&self) -> Vec<Entry> {
+        let Inner { way, entries, .. } = &*self.lock();
+        if way.has_begun() { entries.after_failure(&StepPath::default()) } else { Vec::new() }
+    }
+
     pub(crate) async fn step_cancelled(&self) {
         self.step_cancelled.notified().await;
     }

@@ -2,7 +2,7 @@
 //!
 //! 1. **A run is expected to come to each stored step.** Those that it has not come to when it ends or is suspended are *skipped*.
 //! 2. **A branch that is cancelled need not get as far as before.** Nobody knows which steps belong to it, so a cancellation excuses
-//!    all that are stored by then.
+//!    all that are stored by then. So does an error in a host that may drop a branch for it before that has begun.
 //! 3. **A cancellation counts only if the code around the step goes on.** One that follows from a failure, or leads to one, must not
 //!    hold up the next attempt.
 
@@ -27,6 +27,8 @@ pub(super) struct Way {
     failures: Vec<StepPath>,
     /// For new steps, those that have preceded them. They are yet to be stored as handled.
     handled: BTreeMap<StepPath, Vec<StepPath>>,
+    /// The run has come to a step.
+    has_begun: bool,
     /// The run comes to no further step.
     is_over: bool,
 }
@@ -39,7 +41,7 @@ impl Way {
     pub(super) fn reach(&mut self, path: &StepPath, is_stored: bool) {
         self.ahead.remove(path);
         self.passed += usize::from(is_stored);
-        self.is_over = false;
+        (self.has_begun, self.is_over) = (true, false);
         if !is_stored && !self.failures.is_empty() {
             self.handled.insert(path.clone(), std::mem::take(&mut self.failures));
         }
@@ -59,6 +61,17 @@ impl Way {
         for path in within.cloned().collect::<Vec<_>>() {
             self.ahead.remove(&path);
         }
+    }
+
+    /// Expects none of the steps any more that were stored before the outcome of this one.
+    pub(super) fn excuse_before(&mut self, entries: &Entries, step: &StepPath) {
+        if !self.ahead.is_empty() {
+            entries.before_end_of(step).for_each(|path| _ = self.ahead.remove(path));
+        }
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        self.has_begun
     }
 
     pub(super) fn cancel(&mut self, level: Level, path: StepPath, mark: Mark) {
