@@ -328,7 +328,8 @@ async def test_no_file_is_converted_that_another_process_has_open(quark_cluster,
     await convert(quark_cluster, sqlite)
 
 
-#: Gives the actors of the table `copy` the job of the actor `sleeping`.
+#: Gives the actors of the table `copy` the job of the actor `sleeping`. PostgreSQL finds messages by their ids,
+#: so there they differ, as they do in a real store.
 COPY = {
     "sqlite": """
         INSERT INTO queue SELECT 1000 * n + number, cluster, copy.part, type, n, name, length, 1000 * n + first,
@@ -337,14 +338,19 @@ COPY = {
             note, body FROM message, copy WHERE queue IN (SELECT number FROM queue WHERE id = 'sleeping')""",
     "postgres_dump": """
         INSERT INTO quark.queue SELECT number - 1000 * n, length, front, sent, due, rank, copy.part, cluster, type,
-            n, key, name FROM quark.queue, copy WHERE id = 'sleeping';
-        INSERT INTO quark.message SELECT queue - 1000 * n, place, sent, version, due, id, sender, note, body
+            n, quark.key_1(own), own
+        FROM quark.queue, copy, LATERAL (SELECT CASE WHEN name = 'jobs' THEN name
+            ELSE overlay(name PLACING encode(int4send(n::int4), 'hex')::bytea FROM 9) END AS own) renamed
+        WHERE id = 'sleeping';
+        INSERT INTO quark.message SELECT queue - 1000 * n, place, sent, version, due,
+            overlay(id PLACING int4send(n::int4) FROM 1), sender, note, body
         FROM quark.message, copy WHERE queue IN (SELECT number FROM quark.queue WHERE id = 'sleeping');
         ANALYZE""",
 }
 
 
 @pytest.mark.parametrize("kept", COPY)
+@pytest.mark.timeout(900)
 async def test_many_waiting_jobs_are_converted(request, kept):
     """Prints how long that takes."""
     storage, count = request.getfixturevalue(kept), 100_000 if os.environ.get("QUARK_TEST_DEEP") else 600
