@@ -90,7 +90,7 @@ impl Relay {
         self.start();
         let echo = self.change(|switchboard| switchboard.probe(random_id(), address));
         if echo.await.is_err() {
-            std::future::pending().await
+            std::future::pending::<()>().await;
         }
     }
 

@@ -224,7 +224,7 @@ impl Switchboard {
         let id = piece.socket;
         match piece.kind {
             PieceKind::Probe if self.is_listening() => {
-                self.unsent.push_back(Piece { kind: PieceKind::Echo, ..piece })
+                self.unsent.push_back(Piece { kind: PieceKind::Echo, ..piece });
             }
             PieceKind::Probe => {}
             PieceKind::Echo => drop(self.probes.remove(&id).map(|echo| echo.send(()))),
