@@ -7,6 +7,7 @@ import re
 import signal
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -14,6 +15,7 @@ import quark
 from command_for_tests import printed, run
 from machines import by_socket, elsewhere, needs_namespaces, outcome, running, sql, starting
 from support import LIMIT, OwnRedis, own_postgres, postgres_program, until
+from time_limits import keep_waiting
 
 pytestmark = pytest.mark.one_python
 
@@ -91,11 +93,15 @@ async def test_a_locked_table_is_named_and_evicts_nobody(url):
     with running("a", url) as a, running("b", url) as b, running("c", url) as c:
         async with quark.Client(membership=url) as client:
             with open_transaction(url, "LOCK quark.link"):
-                with pytest.raises(quark.UnreachableError, match="quark.link.*lock timeout"):
+                with pytest.raises(quark.UnreachableError):
                     await client.call("a", "1", "echo", timeout=9)
+                deadline, error = time.monotonic() + LIMIT, None
+                while not re.search("quark.link.*lock timeout", str(error)):
+                    [error] = await asyncio.gather(client.call("a", "1", "echo", timeout=1), return_exceptions=True)
+                    keep_waiting(deadline, "the error of a call names the lock")
                 for silo in a, b, c:
                     silo.wait_for("not healthy.*links.*quark.link.*lock timeout")
-                assert sql(url, "SELECT count(*) > 1 FROM quark.vote") == "t"
+                await until("silos have voted", lambda: sql(url, "SELECT count(*) > 1 FROM quark.vote") == "t")
             assert await client.call("b", "1", "ask", b"c") == b"asked"
         assert sql(url, "SELECT array_agg(incarnation) FROM quark.silo") == "{1,1,1}"
         assert "evicted" not in a.text + b.text + c.text
@@ -106,10 +112,12 @@ async def test_an_open_transaction_does_not_make_the_table_grow_and_old_pieces_g
         sql(url, "INSERT INTO quark.link VALUES ('gone', 'x', 1, 0, 1, true, '', '1', quark.clock_1() - 61000)")
         async with quark.Client(membership=url) as client:
             with open_transaction(url, "SELECT pg_current_xact_id()"):
-                payload = os.urandom(2 << 20)
-                for _ in range(50):
-                    assert await client.call("a", "1", "echo", payload) == payload
-                assert int(sql(url, "SELECT pg_total_relation_size('quark.link')")) < 140e6
+                payload, sizes = os.urandom(2 << 20), [0]
+                while sizes[-1] == max(sizes):
+                    assert len(sizes) < 20, f"the table never shrinks: {sizes}"
+                    for _ in range(10):
+                        assert await client.call("a", "1", "echo", payload) == payload
+                    sizes.append(int(sql(url, "SELECT pg_total_relation_size('quark.link')")))
         assert sql(url, "SELECT count(*) FROM quark.link WHERE receiver = 'gone'") == "0"
 
 
@@ -198,7 +206,10 @@ def test_with_tls_or_listen_no_link_goes_through_the_database_and_a_start_that_n
     ]
     for number, (first, second, problem) in enumerate(cases):
         cluster = f"case-{number}" if number else "quark"
-        with running("a", url, cluster=cluster, **first), starting("b", url, cluster=cluster, **second) as b:
+        with (
+            running("a", url, cluster=cluster, heartbeat=10, **first),
+            starting("b", url, cluster=cluster, heartbeat=10, **second) as b,
+        ):
             assert problem in outcome(b)
     assert sql(url, "SELECT cluster FROM quark.silo WHERE info LIKE '%relay%'") == "case-2"
 
@@ -208,7 +219,7 @@ async def test_with_redis_a_start_beside_a_living_silo_of_another_machine_fails_
     url, advice = f"{tmp_path}/redis", "loopback address of another machine.*listen and advertise"
     with OwnRedis("--unixsocket", url) as redis:
         with running("a", url) as a:
-            with starting("b", url) as b:
+            with starting("b", url, heartbeat=10) as b:
                 assert re.search(f"cannot reach silo a.*{advice}", outcome(b))
             async with quark.Client(membership=redis.url) as client:
                 with pytest.raises(quark.UnreachableError, match=advice):

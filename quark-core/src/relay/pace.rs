@@ -40,7 +40,7 @@ impl Pace {
             lively_until: now,
             reported: Waiting::Nothing,
             retry_at: None,
-            backoff: Backoff::for_links(),
+            backoff: Backoff::new(LIVELY_INTERVAL * 4, Duration::from_secs(1)),
         }
     }
 

@@ -18,7 +18,7 @@ use crate::types::error::{Error, ErrorKind};
 
 /// The number of rows that are read: those that were written last.
 const MAX_ROWS: usize = 16;
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The check of one start.
 pub(super) struct MachineCheck<'a, S> {
@@ -82,10 +82,11 @@ impl<'a, S: MembershipStore> MachineCheck<'a, S> {
     /// A row may be that of a container that was just killed. A living silo answers a suspicion with a write.
     async fn first_of_living(&self, obstacles: Vec<(&SiloInfo, Error)>) -> StoreResult<Option<Error>> {
         let asked = Instant::now();
-        for (silo, _) in &obstacles {
-            self.store.publish_suspicion(&silo.silo_id, silo.incarnation).await?;
-        }
         while !obstacles.is_empty() && asked.elapsed() < self.config.probe_timeout {
+            // Again and again, because a silo that has only just joined may not listen yet.
+            for (silo, _) in &obstacles {
+                self.store.publish_suspicion(&silo.silo_id, silo.incarnation).await?;
+            }
             tokio::time::sleep(LOOK_INTERVAL).await;
             let waited = asked.elapsed();
             let index = self.store.index().await?;

@@ -36,7 +36,7 @@ impl From<StoreError> for ClaimError {
 ///
 /// If the previous owner does not answer, it may be alive behind a broken network. The claim then waits until that
 /// owner's row expires, at most until the deadline. An owner behind the database never refuses a probe. It is dead once it has not
-/// written for as long as any eviction takes, and the claim waits for that even beyond the deadline.
+/// written for as long as any eviction takes, and a claim that waits at all does so even beyond the deadline.
 pub(super) async fn claim(
     store: &impl MembershipStore,
     info: &mut SiloInfo,
@@ -45,6 +45,7 @@ pub(super) async fn claim(
     mut deadline: Instant,
 ) -> Result<(), ClaimError> {
     let may_wait = |deadline| Instant::now() + RETRY_INTERVAL < deadline;
+    let is_patient = may_wait(deadline);
     let silent_until = Instant::now() + max_write_interval(config);
     loop {
         let (row, content, counter) = store.read_row(&info.silo_id).await?;
@@ -69,7 +70,7 @@ pub(super) async fn claim(
                         if Instant::now() >= silent_until && !wrote_recently(store, info, config).await? => {}
                     Probe::NoEcho => {
                         let verdict_by = silent_until + 2 * config.probe_timeout;
-                        if may_wait(deadline) && deadline < verdict_by {
+                        if is_patient && deadline < verdict_by {
                             tracing::warn!(target: MEMBERSHIP, silo = %info.silo_id,
                                 "a silo with this id on another machine does not answer; waiting until it counts as dead");
                             deadline = verdict_by;
