@@ -39,7 +39,7 @@ pub(super) async fn obstacle(
         ),
         _ if answers().await => return None,
         _ => format!(
-            "has no listen, and cannot reach silo {id} at {at}; give it the same listen, tls or allow_plaintext as that silo"
+            "has no listen, and cannot reach silo {id} at {at}; give it listen, and tls or allow_plaintext as that silo has"
         ),
     };
     Some(Error::new(ErrorKind::Incompatible, format!("this silo {problem}")))
