@@ -791,6 +791,32 @@ typedef struct {
 } quark_letter_t;
 
 /**
+ * Returns the letter that starts a task by its name. It goes wherever that of a job does, and points to what it is given. `id` may be
+ * NULL or empty for none. The arguments are JSON: an array, or an object with names. See docs/TASKS.md.
+ */
+quark_letter_t quark_task_letter(const char *name,
+                                 const char *id,
+                                 quark_bytes_view_t arguments);
+
+/**
+ * When a job or a task begins. All zeros stand for the defaults.
+ */
+typedef struct {
+    /**
+     * It joins the order of its id only after this time.
+     */
+    uint64_t delay_ms;
+    /**
+     * From -100 to 100. A higher one gets a slot first.
+     */
+    int32_t priority;
+    /**
+     * What the start does if there is a job like it: `queue` (also NULL), `skip` or `replace`. A task needs an id for that.
+     */
+    const char *if_exists;
+} quark_terms_t;
+
+/**
  * Sends a message or starts a job, as a part of this turn, activation or deactivation: it is stored with it, or not
  * at all, and then takes effect once. Messages to one actor are handled in the order of their sending. Never blocks.
  * See docs/MESSAGES.md.
@@ -806,6 +832,14 @@ quark_status_t quark_turn_enqueue(quark_turn_t *turn,
                                   const quark_letter_t *letter,
                                   const quark_letter_t *on_error,
                                   quark_error_t **error);
+
+/**
+ * Same as `quark_turn_enqueue` for a job or a task with terms, which may be NULL.
+ */
+quark_status_t quark_turn_start_job(quark_turn_t *turn,
+                                    const quark_letter_t *letter,
+                                    const quark_terms_t *terms,
+                                    quark_error_t **error);
 
 /**
  * Sends a message or starts a job from outside of actors. Blocks until it is stored, once, for at most `timeout_ms`
@@ -1096,7 +1130,13 @@ quark_step_t *quark_step_new_sleep(const char *name, uint64_t time_ms);
 quark_step_t *quark_step_new_sleep_until(const char *name, int64_t due_ms);
 
 /**
- * Replaces the policy of the actor's type for this step. `quark_config_set_actor_retry_policy` describes the arguments.
+ * Describes a wait for the signal with this name; see `quark_jobs_signal`. Its result is the value in JSON. Never NULL.
+ */
+quark_step_t *quark_step_new_signal(const char *name);
+
+/**
+ * Replaces the policy of the actor's type for this step, or that of its child. `quark_config_set_actor_retry_policy`
+ * describes the arguments.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, also for a wait.
  */
@@ -1108,8 +1148,8 @@ quark_status_t quark_step_set_retry_policy(quark_step_t *step,
 
 /**
  * Limits each attempt of a function or a call; such a step contains no other. A function cannot be interrupted: it
- * sees `quark_turn_is_cancelled`, and its attempt has failed when it ends. For `QUARK_STEP_UNTIL`, this limits the whole
- * wait, whose result is then empty; there 0 means that it looks once.
+ * sees `quark_turn_is_cancelled`, and its attempt has failed when it ends. For `QUARK_STEP_UNTIL` and a signal, this limits
+ * the whole wait, whose result is then empty; there 0 means that it looks once. A child has it as its own timeout.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, also for a sleep, and for a turn, which has the `turn_timeout` of its type.
  */
@@ -1255,6 +1295,17 @@ quark_status_t quark_jobs_start(const quark_jobs_t *jobs,
                                 quark_error_t **error);
 
 /**
+ * The same with terms, which may be NULL. With `skip` and `replace`, the id is that of the job which runs.
+ */
+quark_status_t quark_jobs_start_with(const quark_jobs_t *jobs,
+                                     const quark_letter_t *letter,
+                                     const quark_terms_t *terms,
+                                     const char *idempotency_key,
+                                     uint64_t timeout_ms,
+                                     quark_bytes_t **job_id,
+                                     quark_error_t **error);
+
+/**
  * Waits until a job has ended, for at most `timeout_ms` (0: without a limit), and returns its reply.
  *
  * Errors: any status code. `QUARK_HANDLER_FAILED` with its refusal, or if it has failed or was cancelled (see
@@ -1292,6 +1343,31 @@ quark_status_t quark_jobs_describe(const quark_jobs_t *jobs,
  * Errors: any status code. `QUARK_INVALID_ARGUMENT` if it is not known.
  */
 quark_status_t quark_jobs_cancel(const quark_jobs_t *jobs, const char *job_id, quark_error_t **error);
+
+/**
+ * Stores a value in JSON with a job. Its wait for the signal of this name gets that, now or later; see `quark_step_new_signal`. The
+ * first value counts.
+ *
+ * Errors: any status code. `QUARK_INVALID_ARGUMENT` if the job has ended, or is not known.
+ */
+quark_status_t quark_jobs_signal(const quark_jobs_t *jobs,
+                                 const char *job_id,
+                                 const char *name,
+                                 quark_bytes_view_t value,
+                                 quark_error_t **error);
+
+/**
+ * The same for the oldest job of a task and an id that has not ended. `has_job` tells whether there was one.
+ *
+ * Errors: any status code.
+ */
+quark_status_t quark_jobs_signal_task(const quark_jobs_t *jobs,
+                                      const char *task,
+                                      const char *id,
+                                      const char *name,
+                                      quark_bytes_view_t value,
+                                      bool *has_job,
+                                      quark_error_t **error);
 
 /**
  * Returns the id of the newest job of a method that its actor has or remembers. It is empty if there is none.

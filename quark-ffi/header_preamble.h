@@ -75,6 +75,12 @@
  * appended. The library never prints or aborts, and exits only in a forked child (see Threads).
  */
 
+/**
+ * The `method_name` of a letter that starts a task by its name: `{"welcome", NULL, QUARK_TASK, QUARK_BYTES("[\"Ann\"]")}`. Such a
+ * letter goes wherever that of a job does. Its arguments are JSON. See docs/TASKS.md.
+ */
+#define QUARK_TASK "quark.task"
+
 /** A view of the bytes of a string literal, without its NUL. */
 #ifdef __cplusplus
 #define QUARK_BYTES(literal) \

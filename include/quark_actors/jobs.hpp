@@ -9,6 +9,20 @@ namespace quark {
 
 struct Json;
 
+namespace detail {
+
+/// A string literal counts as a string.
+template <class Encoding, class T>
+Result<std::string> encode_argument(const T &value) {
+    if constexpr (std::is_convertible_v<const T &, std::string_view>) {
+        return Encoding::encode(std::string(std::string_view(value)));
+    } else {
+        return Encoding::encode(value);
+    }
+}
+
+}  // namespace detail
+
 /// Starts jobs, and asks about them.
 namespace jobs {
 
@@ -17,6 +31,46 @@ inline std::optional<std::string_view> status_of(const Error &error) {
     const char *const status = quark_error_job_status(error.get());
     return status == nullptr ? std::nullopt : std::optional<std::string_view>(status);
 }
+
+/// Writes the letter that starts a task by its name, with these arguments: `jobs::task("welcome", "Ann")`. It goes wherever that of a job
+/// does. Needs quark_json.hpp.
+template <class Encoding = Json, class... Given>
+Letter task(std::string_view name, const Given &...arguments) {
+    std::string list;
+    for (const Result<std::string> &one : std::initializer_list<Result<std::string>>{detail::encode_argument<Encoding>(arguments)...}) {
+        if (!one) return detail::Post::spoilt("task", one.error());
+        list += (list.empty() ? "" : ",") + *one;
+    }
+    return Letter(name, {}, QUARK_TASK, '[' + list + ']');
+}
+
+/// When a job or a task begins: `Terms().delay(5s).if_exists("replace")`. See quark_terms_t.
+class [[nodiscard]] Terms {
+public:
+    explicit Terms() = default;
+
+    /// A time that has passed counts as 0.
+    Terms delay(std::chrono::milliseconds time) const {
+        Terms copy = *this;
+        return copy.delay_ = time, copy;
+    }
+    Terms priority(std::int32_t priority) const {
+        Terms copy = *this;
+        return copy.priority_ = priority, copy;
+    }
+    Terms if_exists(std::string_view way) const {
+        Terms copy = *this;
+        return copy.if_exists_ = way, copy;
+    }
+
+    /// Valid while this lives.
+    quark_terms_t get() const noexcept { return {delay_.count() < 0 ? 0 : static_cast<std::uint64_t>(delay_.count()), priority_, if_exists_.c_str()}; }
+
+private:
+    std::chrono::milliseconds delay_{};
+    std::int32_t priority_ = 0;
+    std::string if_exists_ = "queue";
+};
 
 /// The jobs of a cluster: `Jobs(silo).start(quark::letter<Order>("7", &Order::fulfil, "tea"))`. A job is named by its id, which any
 /// process can use. All functions block; quark_jobs_start and those after it describe them.
@@ -31,13 +85,12 @@ public:
 
     /// Returns the id of the job once it is stored.
     Result<std::string> try_start(const Letter &letter, std::optional<std::string_view> idempotency_key = {}, Timeout timeout = {}) const {
-        const detail::Sending sending(idempotency_key, timeout);
-        if (sending.problem()) return *sending.problem();
-        Result<std::string> id = std::string();
-        const Result<void> sent = detail::Post::with_first(letter, [&](const quark_letter_t *first) {
-            id = text([&](auto **made, auto **error) { return quark_jobs_start(jobs_.get(), first, sending.key_or_null(), sending.timeout_ms, made, error); });
-        });
-        return sent ? id : sent.error();
+        return start_on(letter, nullptr, idempotency_key, timeout);
+    }
+
+    Result<std::string> try_start_with(const Letter &letter, const Terms &terms, std::optional<std::string_view> idempotency_key = {}, Timeout timeout = {}) const {
+        const quark_terms_t given = terms.get();
+        return start_on(letter, &given, idempotency_key, timeout);
     }
 
     /// Waits until the job has ended, and reads its result in the encoding of its actor.
@@ -71,6 +124,26 @@ public:
         return detail::checked([&](auto **error) { return quark_jobs_cancel(jobs_.get(), id.c_str(), error); });
     }
 
+    /// Stores a value with the job, which steps::signal() of this name gets, now or later. Needs quark_json.hpp.
+    template <class T = bool, class Encoding = Json>
+    Result<void> try_signal(const std::string &id, const std::string &name, const T &value = true) const {
+        const Result<std::string> json = detail::encode_argument<Encoding>(value);
+        if (!json) return json.error();
+        return detail::checked([&](auto **error) { return quark_jobs_signal(jobs_.get(), id.c_str(), name.c_str(), BytesView(*json).get(), error); });
+    }
+
+    /// The same for the oldest job of a task and an id that has not ended. Returns false if there is none.
+    template <class T = bool, class Encoding = Json>
+    Result<bool> try_signal_task(const std::string &task, const std::string &id, const std::string &name, const T &value = true) const {
+        const Result<std::string> json = detail::encode_argument<Encoding>(value);
+        if (!json) return json.error();
+        bool has_job = false;
+        const Result<void> sent = detail::checked([&](auto **error) {
+            return quark_jobs_signal_task(jobs_.get(), task.c_str(), id.c_str(), name.c_str(), BytesView(*json).get(), &has_job, error);
+        });
+        return sent ? Result<bool>(has_job) : sent.error();
+    }
+
     /// Returns the id of the newest job of a method; empty if there is none.
     Result<std::string> try_last(const std::string &actor_type, const std::string &actor_id, const std::string &method) const {
         return text([&](auto **made, auto **error) { return quark_jobs_last(jobs_.get(), actor_type.c_str(), actor_id.c_str(), method.c_str(), made, error); });
@@ -89,6 +162,15 @@ public:
     std::string start(const Letter &letter, std::optional<std::string_view> idempotency_key = {}, Timeout timeout = {}) const {
         return try_start(letter, idempotency_key, timeout).value();
     }
+    std::string start_with(const Letter &letter, const Terms &terms, std::optional<std::string_view> idempotency_key = {}, Timeout timeout = {}) const {
+        return try_start_with(letter, terms, idempotency_key, timeout).value();
+    }
+    template <class T = bool, class Encoding = Json>
+    void signal(const std::string &id, const std::string &name, const T &value = true) const { try_signal<T, Encoding>(id, name, value).value(); }
+    template <class T = bool, class Encoding = Json>
+    bool signal_task(const std::string &task, const std::string &id, const std::string &name, const T &value = true) const {
+        return try_signal_task<T, Encoding>(task, id, name, value).value();
+    }
     template <class T = void, class Encoding = Json>
     T result(const std::string &id, Timeout timeout = {}) const { return try_result<T, Encoding>(id, timeout).value(); }
     std::string status(const std::string &id) const { return try_status(id).value(); }
@@ -102,6 +184,18 @@ public:
 #endif
 
 private:
+    Result<std::string> start_on(const Letter &letter, const quark_terms_t *terms, std::optional<std::string_view> idempotency_key, Timeout timeout) const {
+        const detail::Sending sending(idempotency_key, timeout);
+        if (sending.problem()) return *sending.problem();
+        Result<std::string> id = std::string();
+        const Result<void> sent = detail::Post::with_first(letter, [&](const quark_letter_t *first) {
+            id = text([&](auto **made, auto **error) {
+                return quark_jobs_start_with(jobs_.get(), first, terms, sending.key_or_null(), sending.timeout_ms, made, error);
+            });
+        });
+        return sent ? id : sent.error();
+    }
+
     template <class F>
     static Result<std::string> text(F &&ask) {
         return detail::made<quark_bytes_t>(ask, [](quark_bytes_t *bytes) { return Bytes(bytes).str(); });
@@ -109,6 +203,15 @@ private:
 
     std::shared_ptr<quark_jobs_t> jobs_;
 };
+
+/// Like quark::try_enqueue() within a turn, for a job or a task with terms.
+inline Result<void> try_enqueue_with(detail::ActorBase &sender, const Letter &letter, const Terms &terms) {
+    quark_turn_t *const turn = detail::RunningTurn::of(sender);
+    if (turn == nullptr) return detail::outside_of_turn("enqueue_with");
+    if (Result<void> checked = detail::Post::with_first(letter, [](auto *) {}); !checked) return checked;
+    const quark_terms_t given = terms.get();
+    return detail::Post::send(letter, [&](auto *first, auto *, auto **error) { return quark_turn_start_job(turn, first, &given, error); });
+}
 
 /// Like Actor::delete_all(), and also removes the outcomes of the actor's jobs, its keys, and what was set aside.
 inline Result<void> try_forget(detail::ActorBase &actor) {
@@ -118,6 +221,7 @@ inline Result<void> try_forget(detail::ActorBase &actor) {
 }
 
 #if QUARK_HPP_EXCEPTIONS
+inline void enqueue_with(detail::ActorBase &sender, const Letter &letter, const Terms &terms) { jobs::try_enqueue_with(sender, letter, terms).value(); }
 inline void forget(detail::ActorBase &actor) { jobs::try_forget(actor).value(); }
 #endif
 

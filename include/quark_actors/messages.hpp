@@ -31,6 +31,15 @@ public:
         return copy;
     }
 
+    /// Returns a copy for another id. The jobs of one task and id run one at a time, in order.
+    Letter id(std::string_view id) const {
+        Letter copy = *this;
+        detail::Arguments given;
+        copy.first_.actor_id = given.text("id", id);
+        if (given.problem()) copy.problem_ = *given.problem();
+        return copy;
+    }
+
 private:
     friend struct detail::Post;
 

@@ -53,13 +53,13 @@ public:
     template <class Name, class = std::enable_if_t<std::is_convertible_v<const Name &, std::string_view>>>
     Step(const Name &name, const char *file = __builtin_FILE(), int line = __builtin_LINE()) : name_(name), file_(file), line_(line) {}
 
-    /// Replaces the policy of the actor's type.
+    /// Replaces the policy of the actor's type, or that of a child.
     Step retry(Retry policy) const {
         Step copy = *this;
         return copy.retry_ = std::move(policy), copy;
     }
-    /// Limits each attempt of a function or a call, or the whole wait of until(); see quark_step_set_timeout_ms. A function that
-    /// is late sees Beside::is_cancelled().
+    /// Limits each attempt of a function or a call, a whole child, or a wait of until() or signal(); see quark_step_set_timeout_ms.
+    /// A function that is late sees Beside::is_cancelled().
     Step timeout(std::chrono::milliseconds limit) const {
         Step copy = *this;
         return copy.timeout_ = limit, copy;
@@ -144,6 +144,7 @@ struct Journal {
     using EncodingOf = std::conditional_t<std::is_same_v<typename A::EncodingType, Raw>, Json, typename A::EncodingType>;
 
     static Timeout timeout_of(const steps::Step &step) { return step.timeout_; }
+    static bool has_never(const steps::Step &step) { return step.retry_ && !Policy::never(*step.retry_).empty(); }
 
     /// Takes the step that `make` describes under its name, and returns the stored result.
     template <class A, class Make>
@@ -326,6 +327,7 @@ Result<T> try_call_step(const Beside<A> &job, const Step &step, const Letter &le
 template <class T = void, class A>
 Result<T> try_child_step(const Beside<A> &job, const Step &step, const Letter &letter) {
     if (const Result<void> checked = detail::Post::with_first(letter, [](auto *) {}); !checked) return checked.error();
+    if (detail::Journal::has_never(step)) return detail::invalid("never", "a function", "cannot be given to a child; give that policy to the job itself");
     const auto make = [&](const char *name) {
         quark_step_t *plan = nullptr;
         static_cast<void>(detail::Post::with_first(letter, [&](auto *first) { plan = quark_step_new_child(name, first); }));
@@ -375,6 +377,18 @@ auto try_until(const Beside<A> &job, const Step &step, F &&condition) {
     return value ? Result<Found>(Found(*std::move(value))) : Result<Found>(value.error());
 }
 
+/// Waits for the signal with the name of the step, and returns its value; no value after the Step::timeout(). See jobs::Jobs::signal().
+template <class T = bool, class Encoding = Json, class A>
+Result<std::optional<T>> try_signal(const Beside<A> &job, const Step &step) {
+    const Result<Bytes> stored = detail::Journal::take(job, step, quark_step_new_signal);
+    if (!stored) return stored.error();
+    if (stored->empty()) return std::optional<T>();
+    T value{};
+    const Result<void> read = Encoding::decode(stored->view(), value);
+    if (!read) return Error(QUARK_INVALID_ARGUMENT, "the value of the signal does not fit its type: " + read.error().message());
+    return std::optional<T>(std::move(value));
+}
+
 #if QUARK_HPP_EXCEPTIONS
 template <class A, class F>
 auto step(const Beside<A> &job, const Step &step, F &&function) { return steps::try_step(job, step, function).value(); }
@@ -398,6 +412,8 @@ void sleep_until(const Beside<A> &job, const Step &step, std::chrono::system_clo
 }
 template <class A, class F>
 auto until(const Beside<A> &job, const Step &step, F &&condition) { return steps::try_until(job, step, condition).value(); }
+template <class T = bool, class Encoding = Json, class A>
+std::optional<T> signal(const Beside<A> &job, const Step &step) { return steps::try_signal<T, Encoding>(job, step).value(); }
 #endif
 
 }  // namespace steps

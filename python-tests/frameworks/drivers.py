@@ -127,7 +127,7 @@ class AsyncPsycopg(Async):
     @contextlib.asynccontextmanager
     async def opened(self, url):
         async with psycopg_pool.AsyncConnectionPool(url, min_size=1, max_size=4, open=False) as pool:
-            self.atomic, self.transaction = quark.sql.atomic(lambda actor: pool), pool.connection
+            self.atomic, self.transaction = quark.sql.atomic(lambda *actor: pool), pool.connection
             yield
 
     async def execute(self, sql):

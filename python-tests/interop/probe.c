@@ -221,21 +221,45 @@ static void is_above_one(void *probe, quark_turn_t *turn) {
     quark_turn_reply(turn, view_of(text));
 }
 
+static long start_task(quark_turn_t *turn, const char *id, const char *number, quark_error_t **error) {
+    char arguments[TEXT], job[TEXT] = "", text[TEXT] = "";
+    snprintf(arguments, TEXT, "[%s]", number);
+    const quark_letter_t letter = {"answer_plus", id, QUARK_TASK, view_of(arguments)};
+    const quark_terms_t terms = {.delay_ms = 100, .priority = 1, .if_exists = "skip"};
+    quark_jobs_t *jobs = NULL;
+    quark_bytes_t *bytes = NULL;
+    bool has_job = false;
+    quark_silo_jobs(quark_turn_silo(turn), &jobs);
+    for (int count = 0; count < 2 && quark_jobs_start_with(jobs, &letter, &terms, NULL, 0, &bytes, error) == QUARK_OK; ++count) {
+        copy(job, quark_bytes_view(bytes)), quark_bytes_free(bytes);
+    }
+    if (*error == NULL) quark_jobs_signal_task(jobs, "answer_plus", id, "answer", QUARK_BYTES("2"), &has_job, error);
+    if (has_job && quark_jobs_result(jobs, job, 0, &bytes, error) == QUARK_OK) copy(text, quark_bytes_view(bytes)), quark_bytes_free(bytes);
+    quark_jobs_free(jobs);
+    return atol(text);
+}
+
 /* Takes a step or a wait, and appends its outcome. */
 static void take_step(probe_t *probe, quark_turn_t *turn, char *word, char *outcomes, quark_error_t **error) {
     char text[TEXT], *words;
     const char *kind = strtok_r(word, "=", &words), *name = strtok_r(NULL, "=", &words);
     for (char *comma; (comma = strchr(words, ',')) != NULL;) *comma = ' ';
-    snprintf(text, TEXT, "[\"%s\"]", words);
+    if (is(kind, "@start")) {
+        sprintf(outcomes + strlen(outcomes), "%ld ", start_task(turn, name, words, error));
+        return;
+    }
+    snprintf(text, TEXT, is(kind, "@task") ? "[%s]" : "[\"%s\"]", words);
     script_t script = {probe, words, is(kind, "@step"), false};
     const quark_letter_t run = {"Probe", "card", "run", view_of(text)};
     quark_step_t *step = is(kind, "@sleep")   ? quark_step_new_sleep(name, (uint64_t)atol(words))
                          : is(kind, "@until") ? quark_step_new(name, QUARK_STEP_UNTIL, is_above_one, probe)
+                         : is(kind, "@signal") ? quark_step_new_signal(name)
+                         : is(kind, "@task")  ? quark_step_new_child(name, &(quark_letter_t){"second_attempt_plus", NULL, QUARK_TASK, view_of(text)})
                          : is(kind, "@call")  ? quark_step_new_call(name, &run)
                          : is(kind, "@undo")  ? quark_step_new_call(name, &(quark_letter_t){"Probe", "card", "run", QUARK_BYTES("[\"add\"]")})
                          : is(kind, "@child") ? quark_step_new_child(name, &(quark_letter_t){"Probe", "card", "work", view_of(text)})
                                               : quark_step_new(name, script.is_interleaved ? QUARK_STEP_FUNCTION : QUARK_STEP_TURN, attempt, &script);
-    if (is(kind, "@until")) quark_step_set_timeout_ms(step, (uint64_t)atol(words));
+    if (is(kind, "@until") || is(kind, "@signal")) quark_step_set_timeout_ms(step, (uint64_t)atol(words));
     else if (!is(kind, "@sleep") && !is(kind, "@child")) quark_step_set_retry_policy(step, 2, 0, 10, 10);
     if (is(kind, "@undo")) quark_step_set_undo(step, &run), quark_step_set_limit(step, "probes", NULL, 1, 0, 0);
     quark_bytes_t *result = NULL;

@@ -146,6 +146,18 @@ private:
         const Step undone = twice.limit(Limit("probes").at_once(1)).undo(quark::letter<Probe>("card", &Probe::run, script));
         if (kind == "@undo") return std::to_string(call_step<Probe>(probe, undone, "card", &Probe::run, "add")[0]);
         if (kind == "@child") return std::to_string(std::lround(child_step<double>(probe, name, quark::letter<Probe>("card", &Probe::work, script))));
+        if (kind == "@task") return std::to_string(child_step<long>(probe, twice, quark::jobs::task("second_attempt_plus", std::stol(script))));
+        if (kind == "@start") {
+            const quark::jobs::Jobs jobs(probe.own_silo());
+            const quark::Letter letter = quark::jobs::task("answer_plus", std::stol(script)).id(name);
+            const auto terms = quark::jobs::Terms().delay(100ms).priority(1).if_exists("skip");
+            const std::string job = (jobs.start_with(letter, terms), jobs.start_with(letter, terms));
+            return jobs.signal_task("answer_plus", name, "answer", 2) ? std::to_string(jobs.result<long>(job)) : "none";
+        }
+        if (kind == "@signal") {
+            const std::optional<long> value = quark::steps::signal<long>(probe, Step(name).timeout(std::stol(script) * 1ms));
+            return value ? std::to_string(*value) : "none";
+        }
         if (kind == "@sleep") return sleep(probe, name, std::stol(script) * 1ms), "none";
         const auto above_one = [](const Tally &tally) { return tally.count > 1 ? std::optional(tally.count) : std::nullopt; };
         const std::optional<long> count = until(probe, Step(name).timeout(std::stol(script) * 1ms), above_one);

@@ -153,6 +153,12 @@ class Base(quark.Actor[Tally]):
             return quark.sleep(name, int(script) / 1000)
         if kind == "@until":
             return quark.until(name, lambda: self.state.count > 1 and self.state.count, int(script) / 1000)
+        if kind == "@signal":
+            return quark.until(name, timeout=int(script) / 1000)
+        if kind == "@task":
+            return quark.step(name, second_attempt_plus, int(script)).retry(quark.Retry(attempts=2, pauses=(0.01, 0.01)))
+        if kind == "@start":
+            return quark.step(name, start_task, name, int(script))
         card = self.silo.actor(type(self), "card")
         if kind == "@undo":
             return quark.step(name, card.run, "add").limit(quark.Limit("probes", at_once=1)).undo(card.run, script)
@@ -176,6 +182,22 @@ class Outcomes(List[str]):
             self.append(f"Declined({declined.count})")
         except quark.InvalidArgumentError as error:
             self.append("twice" if "used twice" in error.message else error.message)
+
+
+@quark.task
+def answer_plus(number: int) -> int:
+    raise NotImplementedError("the test runs it")
+
+
+@quark.task
+def second_attempt_plus(number: int) -> int:
+    raise NotImplementedError("the test runs it")
+
+
+def start_task(id: str, number: int) -> int:
+    task = answer_plus.using(id=id, delay=0.1, priority=1, if_exists="skip")
+    _, job = task.start(number), task.start(number)
+    return job.result() if task.signal("answer", 2) else 0
 
 
 def is_open(gate: str) -> bool:

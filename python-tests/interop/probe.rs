@@ -10,8 +10,9 @@ use std::time::{Duration, SystemTime};
 
 use quark_actors::collections::{self, KeyRange, Map, Reader};
 use quark_actors::host::Options;
+use quark_actors::jobs::{IfExists, Jobs};
 use quark_actors::messages::{
-    self, Addressee as _, Enqueue as _, InOperation as _, Operation, Retry, RetryLater,
+    self, Addressee as _, Enqueue as _, InOperation as _, Letter, Operation, Retry, RetryLater,
 };
 use quark_actors::steps::{self, StepFailed};
 use quark_actors::{
@@ -215,6 +216,18 @@ fn take_step<'a>(
                         .map(|()| steps::current_step().expect("a step").attempt.into())
                 };
                 return steps::step(tally, name, attempt).retry(policy.attempts(2)).await.map(Some);
+            }
+            "@signal" => return steps::signal(tally, name, time).await,
+            "@task" => {
+                let task = Letter::encoded_task("second_attempt_plus", format!("[{script}]"));
+                return steps::child_step(tally, name, task).retry(policy.attempts(2)).await.map(Some);
+            }
+            "@start" => {
+                let (jobs, task) = (Jobs::of(tally.silo()), Letter::encoded_task("answer_plus", format!("[{script}]")));
+                let task = task.id(name).delay(10 * pause).priority(1).if_exists(IfExists::Skip);
+                jobs.start(task.clone()).await?;
+                let job = jobs.start(task).await?;
+                return if jobs.signal_task("answer_plus", name, "answer", 2).await? { job.result(None).await } else { Ok(None) };
             }
             "@child" => {
                 return steps::child_step(tally, name, Probe::to("card").work(script))

@@ -17,6 +17,7 @@ LAYERS = [
     {"_pytest", "django"},
     {"__main__", "_command"},
     {"__init__", "_pickles", "otel", "prometheus", "pydantic_ai", "sql", "sqlalchemy", "testing"},
+    {"_tasks"},
     {"_silo", "blocking"},
     {"_host", "_sql", "storage"},
     {"_actors"},

@@ -17,22 +17,40 @@ use crate::interleave::wire;
 use crate::operation::{Operation, Purpose};
 use crate::options::Options;
 use crate::schedule::declared_crons::{self, DECLARE, DECLARED};
-use crate::schedule::{REMIND, RESUME, WAKE, Wakeup, holders, intake, job_book, job_requests, scanner};
+use crate::schedule::{
+    REMIND, RESUME, WAKE, Wakeup, holders, intake, job_book, job_requests, scanner, worker,
+};
+use crate::settings::OperationOptions;
 use crate::storage::health::StoreHealth;
 use crate::storage::measured::MeasuredStore;
 use crate::storage::{Committer, Store};
+use crate::task_slots::TaskSlots;
 use crate::type_context::{SYSTEM, Stage, TypeContext, needs_store, silo_ended};
 use crate::{following, handover};
 
 /// Asks for the type's methods and their signatures, as a JSON list of pairs.
 const METHODS: &str = "quark.methods";
+/// Asks whether the type is that of a task. The answer is JSON.
+const IS_TASK: &str = "quark.is_task";
 
 /// Runs the actors of one type in one silo: activates them, runs their turns one at a time, and deactivates them.
 pub struct ActorType<H: Host>(Arc<Directory<Hosted<H>>>);
 
 impl<H: Host> ActorType<H> {
     /// Creates a type without actors.
-    pub fn new(name: impl Into<Text>, mut options: Options, host: H) -> Self {
+    pub fn new(name: impl Into<Text>, options: Options, host: H) -> Self {
+        Self::with(name.into(), options, host.operation_options(), host)
+    }
+
+    /// Creates the type of a task. Its host has the one job [`TASK_METHOD`](crate::host::TASK_METHOD), and no state. The silo claims such
+    /// jobs from the store while it has a free slot, whichever silo owns their ids.
+    pub fn task(name: impl Into<Text>, options: Options, host: H, slots: &TaskSlots) -> Self {
+        let mut operations = host.operation_options();
+        (operations.max_jobs, operations.task_slots) = (slots.count(), Some(slots.clone()));
+        Self::with(name.into(), options, operations, host)
+    }
+
+    fn with(name: Text, mut options: Options, operations: OperationOptions, host: H) -> Self {
         options.clamp_durations();
         let (metrics, health) = (TypeMetrics::default(), Arc::<StoreHealth>::default());
         let committer =
@@ -41,7 +59,7 @@ impl<H: Host> ActorType<H> {
             Arc::new(MeasuredStore::new(store, metrics.store(), health.clone()))
         };
         options.store = options.store.map(measured);
-        let context = TypeContext::new(name.into(), options, host.operation_options().clamped(), committer);
+        let context = TypeContext::new(name, options, operations.clamped(), committer);
         let reports = Reports::new(context.clone(), metrics, health);
         Self(Directory::new(context.clone(), |mailboxes| Hosted::new(host, &context, mailboxes, reports)))
     }
@@ -62,6 +80,7 @@ impl<H: Host> ActorType<H> {
             context.spawn(directory.runner().dispatcher().clone().run());
             context.spawn(watch(Arc::downgrade(&directory), caller.clone()));
             directory.begin(caller);
+            worker::add(directory.runner().dispatcher(), caller);
             declared_crons::keep(&context, caller);
         })
     }
@@ -96,7 +115,9 @@ impl<H: Host> ActorType<H> {
         let reply: Bytes = match request.method_name() {
             wire::RUN => return hosted.run_remote_turn(request),
             wire::SAVE => return crate::host::save_remote_turn(directory.find(request.actor_id()), request),
-            intake::ENQUEUE | intake::START => return context.spawn(take_in(directory.clone(), request)),
+            intake::ENQUEUE | intake::START | intake::SCHEDULE => {
+                return context.spawn(take_in(directory.clone(), request));
+            }
             job_book::ASK => {
                 return context.spawn(job_requests::answer(hosted.dispatcher().clone(), request));
             }
@@ -122,6 +143,7 @@ impl<H: Host> ActorType<H> {
                 watchdog::answer(directory.find(request.actor_id()).as_deref(), request.payload()).into()
             }
             DECLARED => declared_crons::declaration(context),
+            IS_TASK => context.is_task().to_string().into(),
             METHODS => serde_json::to_vec(&context.options().methods).unwrap_or_default().into(),
             handover::TAKE | handover::CLAIM => match directory.handover().answer(&request) {
                 Some(answer) => answer,
@@ -258,7 +280,7 @@ async fn take_in<H: Host>(directory: Arc<Directory<Hosted<H>>>, mut request: Req
             |body| context.check_message(body).map(Some),
             |to, job| dispatcher.offer(&to.actor_id, job),
             |name| _ = hosted.key_reader().take(request.actor_id(), name),
-            |to, wakeup| wakeup.send(caller, to, dispatcher.work()),
+            &|to, wakeup| wakeup.send(caller, to, dispatcher.work()),
         )
         .await
     };

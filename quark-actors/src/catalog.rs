@@ -25,6 +25,7 @@ use crate::messages::ListedMessage;
 use crate::operation::QueuedMessage;
 use crate::persist::StoreLink;
 use crate::schedule::{Wakeup, conversion, job_census, job_reads};
+use crate::settings::OperationOptions;
 use crate::storage::jobs::JobCount;
 use crate::storage::queues::{Queue, QueueSummary};
 use crate::storage::{ActorKey, PARTITIONS, Store, to_millis};
@@ -212,7 +213,13 @@ impl Catalog {
         conversion::check_is_done(&self.link).await?;
         let job = job_reads::load_known(&self.link, id).await?.filter(|job| job.row().state.is_problem);
         if let Some(job) = job
-            && self.link.commit_rows(id.actor().clone(), job.dismissed()).await?
+            && self
+                .link
+                .commit_rows(
+                    id.actor().clone(),
+                    job.dismissed(self.link.now().await?.shown + OperationOptions::default().keep_jobs),
+                )
+                .await?
         {
             return Ok(());
         }

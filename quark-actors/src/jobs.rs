@@ -29,21 +29,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::host::{CallKey, RequestScope};
+use quark_core::host::{self, CallKey, RequestScope};
 use quark_core::{Actor, BoxFuture, Caller, Error, ErrorKind, Result, Text};
-use serde::de::DeserializeOwned;
+use serde::Serialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::time::Instant;
 
 pub use self::info::{JobInfo, StepInfo};
+use crate::clock::Clock;
+use crate::codec::encode;
 use crate::host::Command;
 use crate::letter::Letter;
 pub use crate::operation::job::{JobId, JobStatus};
+use crate::operation::journal::StepPath;
 use crate::persist::StoreLink;
 use crate::rust_actors::turn::Turn;
-use crate::schedule::job_book::{Cursor, Question, Topic};
-use crate::schedule::{JobClient, intake};
+use crate::schedule::job_book::{Cursor, Question, Signal, Topic};
+use crate::schedule::{JobClient, StoreClient, intake};
 pub use crate::step_failed::JobError;
-use crate::storage::{ActorKey, Store};
+use crate::storage::queues::MessageId;
+use crate::storage::{ActorKey, Store, StoreOptions};
+pub use crate::terms::IfExists;
 
 /// For this long after its start, a job cannot have expired, so a wait for its result need not look for it.
 const JUST_STARTED: Duration = Duration::from_secs(1);
@@ -55,15 +61,13 @@ pub fn forget<S>(turn: &mut Turn<S>) {
 
 /// Starts a job from outside of turns, when awaited, and returns its handle once it is stored.
 pub fn start(caller: &Caller, letter: Letter) -> Starting {
-    // Asked now, because the turn may have ended when the future runs.
-    let is_in_turn = RequestScope::current().is_some_and(|scope| scope.is_in_turn());
-    Starting { caller: caller.clone(), letter, key: None, timeout: None, is_in_turn }
+    Jobs::of(caller).start(letter)
 }
 
 /// See [`start`].
 #[must_use = "a job is started when this is awaited"]
 pub struct Starting {
-    caller: Caller,
+    jobs: Jobs,
     letter: Letter,
     key: Option<CallKey>,
     timeout: Option<Duration>,
@@ -89,16 +93,22 @@ impl IntoFuture for Starting {
     type IntoFuture = BoxFuture<'static, Result<JobHandle>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { caller, letter, key, timeout, is_in_turn } = self;
+        let Self { jobs, letter, key, timeout, is_in_turn } = self;
         Box::pin(async move {
             if is_in_turn {
                 let message = "within a turn, use the actor's own enqueue: start would start the job even if the turn is not stored";
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
             // The job of a key may be so old that it is no longer known.
-            let (letter, is_new) = (letter.seal(None, &caller)?, key.is_none());
-            let id = intake::start(&caller, letter, key.unwrap_or_else(CallKey::made), timeout).await?;
-            Ok(JobHandle { started: is_new.then(Instant::now), ..Jobs::of(&caller).job(id) })
+            let (is_new, timeout) = (key.is_none(), timeout.or(jobs.timeout));
+            let id = match &jobs.client {
+                JobClient::Silos(caller) => {
+                    let letter = letter.for_key(key.as_ref()).seal(None, caller)?;
+                    intake::start(caller, letter, key.unwrap_or_else(CallKey::made), timeout).await?
+                }
+                JobClient::Store(client) => client.start(letter, key, timeout).await?,
+            };
+            Ok(JobHandle { started: is_new.then(Instant::now), ..jobs.job(id) })
         })
     }
 }
@@ -117,14 +127,60 @@ impl Jobs {
         Self { client: JobClient::Silos(caller.clone()), timeout: None }
     }
 
-    /// Uses the store itself, also while no silo runs. Silos notice a change within 10 s.
+    /// Uses the store itself, also while no silo runs. Workers notice a change of a task within a second, and silos that of
+    /// another job within 10 s.
     #[must_use]
     pub fn in_store(store: &Arc<dyn Store>) -> Self {
         Self::through(StoreLink::for_tool(store))
     }
 
     pub(crate) fn through(link: StoreLink) -> Self {
-        Self { client: JobClient::Store(link, Arc::default()), timeout: None }
+        Self { client: JobClient::Store(StoreClient::new(link, None)), timeout: None }
+    }
+
+    /// Same as [`in_store`](Self::in_store) for a host: with the clock of a test, and with a silo of this store that tells the cluster of
+    /// changes at once while it runs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_store_with(store: &Arc<dyn Store>, clock: Clock, silo: Option<Caller>) -> Self {
+        Self {
+            client: JobClient::Store(StoreClient::new(StoreLink::for_tool(store).on_clock(clock), silo)),
+            timeout: None,
+        }
+    }
+
+    /// Starts a job or a [task](Letter::task) from outside of turns, when awaited, and returns its handle once it is stored.
+    pub fn start(&self, letter: Letter) -> Starting {
+        // Asked now, because the turn may have ended when the future runs.
+        let is_in_turn = RequestScope::current().is_some_and(|scope| scope.is_in_turn());
+        Starting { jobs: self.clone(), letter, key: None, timeout: None, is_in_turn }
+    }
+
+    /// Sends a [signal](JobHandle::signal) to the oldest job of a task and an id that has not ended. Returns false if there is none.
+    ///
+    /// # Errors
+    /// Those of a handle.
+    pub async fn signal_task(&self, task: &str, id: &str, name: &str, value: impl Serialize) -> Result<bool> {
+        self.signal_task_encoded(task, id, name, encode("value", &value)?).await
+    }
+
+    /// The same with a value in JSON.
+    ///
+    /// # Errors
+    /// Those of a handle.
+    pub async fn signal_task_encoded(&self, task: &str, id: &str, name: &str, value: Bytes) -> Result<bool> {
+        host::check_call(task, id, "")?;
+        let (signal, question) =
+            (signal(name, value)?, Question { topic: Topic::Oldest as i32, ..Question::default() });
+        // In two requests, so that the repetition of one cannot reach the next job.
+        while let Some(job) =
+            self.client.ask(&ActorKey::new(task, id), &question, self.timeout).await?.jobs.pop()
+        {
+            if self.client.signal(&job.id.parse()?, signal.clone(), self.timeout).await?.is_none() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Sets the time limit of each question, except for that about a result. Default 30 s, configurable.
@@ -269,6 +325,26 @@ impl JobHandle {
         self.jobs.client.about(&self.id, Topic::Cancel, self.jobs.timeout).await.map(drop)
     }
 
+    /// Stores a value with the job, which its wait for the [signal](crate::steps::signal) of this name gets, now or later. The first value
+    /// counts. It fails with `INVALID_ARGUMENT` if the job has ended.
+    pub async fn signal(&self, name: &str, value: impl Serialize) -> Result<()> {
+        self.signal_encoded(name, encode("value", &value)?).await
+    }
+
+    /// The same with a value in JSON.
+    pub async fn signal_encoded(&self, name: &str, value: Bytes) -> Result<()> {
+        let Some(ended) = self.jobs.client.signal(&self.id, signal(name, value)?, self.jobs.timeout).await?
+        else {
+            return Ok(());
+        };
+        let status = if ended.status().has_ended() { ended.status().as_str() } else { "forgotten" };
+        Err(Error::invalid(
+            "id",
+            self.id.to_string(),
+            &format!("has ended as {status}, so the signal {name:?} reaches nobody"),
+        ))
+    }
+
     /// Lets a job that has failed resume, at the steps that have failed. It cannot if it is a child or has sent undos. It needs `force` if
     /// it would repeat a call whose key has ended, or has a child that cannot be retried. A job that waits looks again at once.
     pub async fn retry(&self, force: bool) -> Result<()> {
@@ -279,4 +355,23 @@ impl JobHandle {
     fn question(&self, topic: Topic) -> Question {
         Question { topic: topic as i32, subject: self.id.message().to_string(), ..Question::default() }
     }
+}
+
+/// # Errors
+/// `INVALID_ARGUMENT` or `PAYLOAD_TOO_LARGE` if no wait could get it.
+fn signal(name: &str, value: Bytes) -> Result<Signal> {
+    StepPath::default().with(name)?;
+    let limit = StoreOptions::default().max_state;
+    if value.len() > limit {
+        let message =
+            format!("the value of the signal {name:?} has {} bytes, the limit is {limit}", value.len());
+        return Err(Error::new(ErrorKind::PayloadTooLarge, message));
+    }
+    serde_json::from_slice::<IgnoredAny>(&value).map_err(|error| {
+        Error::new(
+            ErrorKind::InvalidArgument,
+            format!("the value of the signal {name:?} is not JSON: {error}"),
+        )
+    })?;
+    Ok(Signal { name: name.to_owned(), value, request: MessageId::random().to_string() })
 }

@@ -4,13 +4,14 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use prost::Message;
-use quark_core::host::{self, RequestScope};
-use quark_core::{Actor, Call, Caller, Delivered, Error, ErrorKind, Result, Text};
+use quark_core::host::{self, CallKey, RequestScope};
+use quark_core::{Actor, Call, Caller, Delivered, Error, ErrorKind, Result, Text, View};
 use serde::Serialize;
 
 use crate::reminder::DueCall;
 use crate::storage::queues::StoredKey;
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
+use crate::terms::{IfExists, TASK_METHOD, Terms, made_id};
 use crate::typed_calls::{JSON, encode_stored_arguments};
 
 /// A message that is yet to be enqueued: the receiver, a method and its arguments.
@@ -23,6 +24,9 @@ pub struct Letter {
     encoding: Text,
     on_error: Option<Box<Self>>,
     scope: Option<RequestScope>,
+    terms: Option<Box<Terms>>,
+    /// It is for a task, which gets an id when it is sealed.
+    lacks_id: bool,
 }
 
 impl Letter {
@@ -49,7 +53,62 @@ impl Letter {
             encoding: encoding.into(),
             on_error: None,
             scope: RequestScope::current(),
+            terms: None,
+            lacks_id: false,
         }
+    }
+
+    /// Writes a letter that starts a task by its name, with positional arguments, a tuple.
+    pub fn task(name: impl Into<Text>, arguments: impl Serialize) -> Self {
+        Self { arguments: encode_stored_arguments(&arguments), ..Self::encoded_task(name, Bytes::new()) }
+    }
+
+    /// The same with arguments in JSON: an array, or an object with names.
+    pub fn encoded_task(name: impl Into<Text>, arguments: impl Into<Bytes>) -> Self {
+        let letter = Self::encoded((name.into(), Text::default()), TASK_METHOD, arguments, JSON);
+        Self { lacks_id: true, ..letter }.with_terms(|terms| terms.is_task = true)
+    }
+
+    /// Gives a task an id. The jobs of one task and id run one at a time, in order.
+    pub fn id(mut self, id: impl Into<Text>) -> Self {
+        (self.to.actor_id, self.lacks_id) = (id.into(), false);
+        self
+    }
+
+    /// Lets a job or a task join the order of its id only after this time.
+    pub fn delay(self, delay: Duration) -> Self {
+        self.with_terms(|terms| terms.set_delay(delay))
+    }
+
+    /// Lets a job or a task get a slot before those with a lower priority. From -100 to 100; default 0, and for a child that of its parent.
+    pub fn priority(self, priority: i32) -> Self {
+        self.with_terms(|terms| terms.priority = Some(priority))
+    }
+
+    /// Says what the start of a job or a task does if there is one like it. A task needs an [id](Self::id) for that.
+    pub fn if_exists(self, way: IfExists) -> Self {
+        self.with_terms(|terms| terms.set_if_exists(way))
+    }
+
+    pub(crate) fn with_terms(mut self, change: impl FnOnce(&mut Terms)) -> Self {
+        change(self.terms.get_or_insert_default());
+        self
+    }
+
+    /// Checks the priority, and that `if_exists` has its id. Whatever sends the letter does so too.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT`.
+    pub fn check_terms(&self) -> Result<()> {
+        self.terms.as_ref().map_or(Ok(()), |terms| terms.check(!self.lacks_id))
+    }
+
+    /// Lets all starts of a task with this key meet, also without an id.
+    pub(crate) fn for_key(mut self, key: Option<&CallKey>) -> Self {
+        if let Some(key) = key.filter(|_| self.lacks_id) {
+            self.to.actor_id = made_id(Some(key.text()));
+        }
+        self
     }
 
     /// Has `instead` sent if this message is refused or given up, in place of setting it aside. Its method finds the error in
@@ -81,9 +140,23 @@ impl Letter {
     /// # Errors
     /// `INVALID_ARGUMENT` or `PAYLOAD_TOO_LARGE` if it could never be handled.
     pub(crate) fn seal(self, author: Option<&ActorKey>, caller: &Caller) -> Result<OutgoingMessage> {
-        let Self { to, method, arguments, encoding, on_error, scope } = self;
+        self.seal_within(author, &caller.view(), caller.max_payload())
+    }
+
+    /// The same in a cluster with this view, for arguments of up to `limit` bytes.
+    pub(crate) fn seal_within(
+        self,
+        author: Option<&ActorKey>,
+        view: &View,
+        limit: usize,
+    ) -> Result<OutgoingMessage> {
+        self.check_terms()?;
+        let Self { mut to, method, arguments, encoding, on_error, scope, terms, lacks_id } = self;
+        if lacks_id && to.actor_id.is_empty() {
+            to.actor_id = made_id(None);
+        }
         host::check_call(&to.actor_type, &to.actor_id, &method)?;
-        let (arguments, is_own, limit) = (arguments?, author == Some(&to), caller.max_payload());
+        let (arguments, is_own) = (arguments?, author == Some(&to));
         if method.starts_with('_') && !is_own {
             return Err(Error::invalid(
                 "method",
@@ -98,7 +171,7 @@ impl Letter {
                 "is reserved for Quark",
             ));
         }
-        let view = caller.view();
+
         let declares = |types: &Vec<String>| types.iter().any(|name| *name == *to.actor_type);
         let is_handler = |silo: &quark_core::SiloInfo| {
             silo.actor_types.as_ref().is_some_and(declares) && !declares(&silo.actors)
@@ -117,7 +190,8 @@ impl Letter {
         }
         let [correlation_id, traceparent, tracestate] =
             scope.as_ref().map(RequestScope::trace).unwrap_or_default().map(String::from);
-        let on_error = on_error.map(|instead| instead.seal(author, caller).map(Box::new)).transpose()?;
+        let on_error =
+            on_error.map(|instead| instead.seal_within(author, view, limit).map(Box::new)).transpose()?;
         let (method, encoding) = (method.into(), encoding.into());
         let body = Body {
             method,
@@ -128,6 +202,11 @@ impl Letter {
             traceparent,
             tracestate,
             on_error,
+            // The start of another job may lead to it.
+            is_tracked: terms
+                .as_ref()
+                .is_some_and(|terms| terms.is_task || terms.if_exists() != IfExists::Queue),
+            terms,
             ..Body::default()
         };
         Ok(OutgoingMessage {
@@ -189,6 +268,9 @@ pub(crate) struct Body {
     /// The key with which it was sent from outside, if it may be a job.
     #[prost(message, optional, boxed, tag = "13")]
     pub(crate) key: Option<Box<StartKey>>,
+    /// Only a job has them.
+    #[prost(message, optional, boxed, tag = "14")]
+    pub(crate) terms: Option<Box<Terms>>,
 }
 
 /// The key of a job's start. It holds while the job has not ended, and for some time after that.
@@ -221,6 +303,22 @@ impl StartKey {
 }
 
 impl Body {
+    pub(crate) fn is_task(&self) -> bool {
+        self.terms.as_ref().is_some_and(|terms| terms.is_task)
+    }
+
+    pub(crate) fn priority(&self) -> i16 {
+        self.terms.as_ref().and_then(|terms| terms.priority().try_into().ok()).unwrap_or_default()
+    }
+
+    pub(crate) fn delay(&self) -> Duration {
+        self.terms.as_ref().map_or(Duration::ZERO, |terms| terms.delay())
+    }
+
+    pub(crate) fn if_exists(&self) -> IfExists {
+        self.terms.as_ref().map_or(IfExists::Queue, |terms| terms.if_exists())
+    }
+
     /// Returns one that has nothing but the trace of this.
     pub(crate) fn in_same_trace(&self) -> Self {
         let [correlation_id, traceparent, tracestate] =

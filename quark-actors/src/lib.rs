@@ -69,6 +69,8 @@ mod simulated_network;
 mod step_failed;
 pub mod steps;
 pub mod storage;
+mod task_slots;
+mod terms;
 mod turn_changes;
 mod type_context;
 mod typed_calls;
@@ -88,6 +90,8 @@ pub use rust_actors::WithActors;
 pub use rust_actors::actor_trait::Actor;
 #[doc(hidden)]
 pub use rust_actors::actor_trait::assert_no_state;
+#[doc(hidden)]
+pub use rust_actors::add_type as __add_type;
 pub use rust_actors::async_turns::in_turn;
 #[doc(hidden)]
 pub use rust_actors::find_sets::sets_in as __sets_in;

@@ -83,7 +83,7 @@ impl IntoFuture for Enqueuing {
                 let message = "within a turn, use the actor's own enqueue: this one would send the message even if the turn is not stored";
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
-            let letter = letter.seal(None, &caller)?;
+            let letter = letter.for_key(key.as_ref()).seal(None, &caller)?;
             intake::hand_in(&caller, letter, key.unwrap_or_else(CallKey::made), timeout).await
         })
     }

@@ -37,13 +37,22 @@ pub struct Retry {
     first_pause: Duration,
     longest_pause: Duration,
     never: Option<Never>,
+    /// See [`never_named`](Self::never_named).
+    never_names: Vec<String>,
 }
 
 impl Retry {
     /// Returns the default: any number of attempts for the type's `give_up_after`, with pauses from 1 s to 1 min.
     pub fn new() -> Self {
         let (first_pause, longest_pause) = (Duration::from_secs(1), Duration::from_secs(60));
-        Self { attempts: None, give_up_after: None, first_pause, longest_pause, never: None }
+        Self {
+            attempts: None,
+            give_up_after: None,
+            first_pause,
+            longest_pause,
+            never: None,
+            never_names: Vec::new(),
+        }
     }
 
     /// Gives up when the method has failed this often, so 1 means no repetition.
@@ -64,6 +73,24 @@ impl Retry {
     /// Gives up at once if this is true for the error of a method.
     pub fn never(self, is_final: impl Fn(&Error) -> bool + Send + Sync + 'static) -> Self {
         Self { never: Some(Arc::new(is_final)), ..self }
+    }
+
+    /// Names the kinds of errors after which a host gives up at once. Unlike a function, a child can be given these. Not a stable interface.
+    #[doc(hidden)]
+    pub fn never_named(self, never_names: Vec<String>) -> Self {
+        Self { never_names, ..self }
+    }
+
+    /// Returns it as it is stored with a child; `None` if its `never` is a function.
+    pub(crate) fn stored(&self) -> Option<StoredRetry> {
+        let millis = |time: Duration| time.as_micros().div_ceil(1_000) as u64;
+        self.never.is_none().then(|| StoredRetry {
+            attempts: self.attempts,
+            give_up_after_ms: self.give_up_after.map(millis),
+            first_pause_ms: millis(self.first_pause),
+            longest_pause_ms: millis(self.longest_pause),
+            never: self.never_names.clone(),
+        })
     }
 
     /// Checks the values. A silo does so when it starts.
@@ -125,6 +152,29 @@ impl fmt::Debug for Retry {
             .field("give_up_after", &self.give_up_after)
             .field("pauses", &(self.first_pause, self.longest_pause))
             .finish_non_exhaustive()
+    }
+}
+
+/// A [`Retry`] within a stored job.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StoredRetry {
+    #[prost(uint32, optional, tag = "1")]
+    attempts: Option<u32>,
+    #[prost(uint64, optional, tag = "2")]
+    give_up_after_ms: Option<u64>,
+    #[prost(uint64, tag = "3")]
+    first_pause_ms: u64,
+    #[prost(uint64, tag = "4")]
+    longest_pause_ms: u64,
+    #[prost(string, repeated, tag = "5")]
+    pub(crate) never: Vec<String>,
+}
+
+impl From<&StoredRetry> for Retry {
+    fn from(stored: &StoredRetry) -> Self {
+        let [first, longest] = [stored.first_pause_ms, stored.longest_pause_ms].map(Duration::from_millis);
+        let give_up_after = stored.give_up_after_ms.map(|millis| Duration::from_millis(millis).min(LONGEST));
+        Self { attempts: stored.attempts, give_up_after, ..Self::new().pauses(first, longest) }
     }
 }
 

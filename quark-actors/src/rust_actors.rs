@@ -35,7 +35,7 @@ use self::method_errors::{panicked, until_cancelled};
 use self::turn::{Saves, Turn};
 use self::unknown_fields::UnknownFields;
 use crate::actor_type::ActorType;
-use crate::host::{Door, Failure, Host, Job, Options, StoredState, Work, open_store};
+use crate::host::{Door, Failure, Host, Job, Options, StoredState, TaskSlots, Work, open_store};
 use crate::settings::OperationOptions;
 
 /// Adds actors to a silo.
@@ -52,31 +52,36 @@ pub trait WithActors: Sized {
 }
 
 impl WithActors for SiloBuilder {
-    fn actor_with<A: Actor>(
-        self,
-        mut options: Options,
-        new: impl Fn(&str) -> A + Send + Sync + 'static,
-    ) -> Self {
-        let max_state = options.max_state;
-        let open = |url: &str, config: &mut SiloConfig| open_store(&url.parse()?, max_state, config);
-        let (silo, store) = if options.store.is_none() { self.open_storage(open) } else { (self, None) };
-        options.store = options.store.or(store);
-        options.interleaved = A::INTERLEAVED.iter().map(|name| Text::from(*name)).collect();
-        options.methods = A::METHODS
-            .iter()
-            .map(|(name, signature)| ((*name).to_owned(), (*signature).to_owned()))
-            .collect();
-        options.default_state = serde_json::to_vec(&A::State::default()).unwrap_or_default().into();
-        let shared = Arc::new(Shared {
-            new: Box::new(new),
-            hasher: RandomState::new(),
-            starters: Starters::default(),
-            caller: OnceLock::new(),
-            schema: options.schema,
-            default_state: options.default_state.clone(),
-        });
-        RustHost(shared).join(A::NAME, options, silo)
+    fn actor_with<A: Actor>(self, options: Options, new: impl Fn(&str) -> A + Send + Sync + 'static) -> Self {
+        add_type(self, options, None, new)
     }
+}
+
+/// Adds a type to a silo. With `slots`, it is that of a [task](ActorType::task). Not a stable interface.
+#[doc(hidden)]
+pub fn add_type<A: Actor>(
+    silo: SiloBuilder,
+    mut options: Options,
+    slots: Option<&TaskSlots>,
+    new: impl Fn(&str) -> A + Send + Sync + 'static,
+) -> SiloBuilder {
+    let max_state = options.max_state;
+    let open = |url: &str, config: &mut SiloConfig| open_store(&url.parse()?, max_state, config);
+    let (silo, store) = if options.store.is_none() { silo.open_storage(open) } else { (silo, None) };
+    options.store = options.store.or(store);
+    options.interleaved = A::INTERLEAVED.iter().map(|name| Text::from(*name)).collect();
+    options.methods =
+        A::METHODS.iter().map(|(name, signature)| ((*name).to_owned(), (*signature).to_owned())).collect();
+    options.default_state = serde_json::to_vec(&A::State::default()).unwrap_or_default().into();
+    let shared = Arc::new(Shared {
+        new: Box::new(new),
+        hasher: RandomState::new(),
+        starters: Starters::default(),
+        caller: OnceLock::new(),
+        schema: options.schema,
+        default_state: options.default_state.clone(),
+    });
+    RustHost(shared).join(A::NAME, options, slots, silo)
 }
 
 /// The host of all types, so that the directory is compiled once, and not for each type of a program.
@@ -101,9 +106,19 @@ impl RustHost {
     /// A debug build compiles the directory here, for all programs. An optimized one leaves it to those that have actors in
     /// Rust, which the libraries for C and Python do not.
     #[cfg_attr(not(debug_assertions), inline)]
-    fn join(self, name: &'static str, options: Options, silo: SiloBuilder) -> SiloBuilder {
+    fn join(
+        self,
+        name: &'static str,
+        options: Options,
+        slots: Option<&TaskSlots>,
+        silo: SiloBuilder,
+    ) -> SiloBuilder {
         let of_type = self.0.clone();
-        ActorType::new(name, options, self).join(silo).before_requests(move |caller| {
+        let actors = match slots {
+            Some(slots) => ActorType::task(name, options, self, slots),
+            None => ActorType::new(name, options, self),
+        };
+        actors.join(silo).before_requests(move |caller| {
             of_type.set_caller(caller.clone());
             let this = Arc::downgrade(&of_type);
             of_type.starters().run(&tokio::runtime::Handle::current(), move |job| {

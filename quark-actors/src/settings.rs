@@ -10,6 +10,7 @@ use crate::cron::Cron;
 use crate::options::Options;
 use crate::retry::Retry;
 use crate::sets::Sets;
+use crate::task_slots::TaskSlots;
 
 /// The default of [`Host::silence_timeout`](crate::host::Host::silence_timeout).
 pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -156,6 +157,8 @@ pub struct OperationOptions {
     pub has_collections: bool,
     /// The logs that others may follow. Without this list, they may follow all whose names have no leading `_`.
     pub logs: Option<Vec<Text>>,
+    /// Only the type of a task has them.
+    pub(crate) task_slots: Option<TaskSlots>,
 }
 
 /// A parameter of a method whose arguments are JSON or MessagePack.
@@ -186,6 +189,7 @@ impl Default for OperationOptions {
             find_sets: None,
             has_collections: false,
             logs: None,
+            task_slots: None,
         }
     }
 }

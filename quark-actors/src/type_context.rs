@@ -17,6 +17,7 @@ use crate::options::Options;
 use crate::persist::{Policy, Signature, StoreLink};
 use crate::settings::OperationOptions;
 use crate::storage::{ActorKey, Committer, no_items, no_queues};
+use crate::task_slots::TaskSlots;
 use crate::typed_calls::{JSON, check_arguments};
 
 /// The prefix of Quark's own methods.
@@ -60,22 +61,38 @@ impl TypeContext {
         operations: OperationOptions,
         committer: Option<Committer>,
     ) -> Arc<Self> {
+        let max_state =
+            options.max_state.min(committer.as_ref().and_then(Committer::max_state).unwrap_or(usize::MAX));
+        let link = committer.zip(options.store.clone()).map(|(committer, store)| {
+            StoreLink::new(committer, store, options.clock.clone(), options.encoding.clone())
+        });
+        Self::with_link(name, options, operations, max_state, link)
+    }
+
+    /// Returns a type with default settings and no silo, for a program that has only the store.
+    pub(crate) fn stand_in(name: Text, link: StoreLink) -> Arc<Self> {
+        Self::with_link(name, Options::default(), OperationOptions::default(), usize::MAX, Some(link))
+    }
+
+    fn with_link(
+        name: Text,
+        options: Options,
+        operations: OperationOptions,
+        max_state: usize,
+        link: Option<StoreLink>,
+    ) -> Arc<Self> {
         let policy = Policy {
             actor_type: name,
             encoding: options.encoding.clone(),
             schema: options.schema,
             default_state: options.default_state.clone(),
-            max_state: options
-                .max_state
-                .min(committer.as_ref().and_then(Committer::max_state).unwrap_or(usize::MAX)),
+            max_state,
             has_store: options.store.is_some(),
             has_reminders: options.store.as_ref().is_some_and(|store| store.reminders().is_some()),
             save_every: options.save_every.filter(|_| options.store.is_some()),
             signature: Signature::random(),
         };
-        let link = committer.zip(options.store.clone()).map(|(committer, store)| {
-            StoreLink::new(committer, store, options.clock.clone(), options.encoding.clone())
-        });
+
         let (caller, spawner, stage, stage_reached, warned) = Default::default();
         Arc::new(Self {
             options,
@@ -109,6 +126,15 @@ impl TypeContext {
         &self.operations
     }
 
+    /// Returns the silo's slots if this is the type of a task.
+    pub(crate) fn task_slots(&self) -> Option<&TaskSlots> {
+        self.operations.task_slots.as_ref()
+    }
+
+    pub(crate) fn is_task(&self) -> bool {
+        self.task_slots().is_some()
+    }
+
     pub(crate) fn policy(&self) -> &Policy {
         &self.policy
     }
@@ -120,7 +146,16 @@ impl TypeContext {
             Error::new(ErrorKind::InvalidArgument, format!("{} has {what}: {problem}", self.name()))
         };
         if !self.operations.jobs.is_empty() {
-            self.check_queues().map_err(|error| has("jobs", error.message()))?;
+            let of_task = |problem| {
+                Error::new(ErrorKind::InvalidArgument, format!("{} is a task: {problem}", self.name()))
+            };
+            self.check_queues().map_err(|error| {
+                if self.is_task() {
+                    of_task(error.message().to_owned())
+                } else {
+                    has("jobs", error.message())
+                }
+            })?;
         }
         if !self.operations.crons.is_empty() {
             self.check_reminders().map_err(|error| has("cron times", error.message()))?;
@@ -167,8 +202,18 @@ impl TypeContext {
         if self.options.encoding == JSON && !self.operations.parameters_of(method).is_empty() {
             check_arguments(&body.arguments)?;
         }
+        if body.is_task() && !self.is_task() {
+            return Err(Error::invalid("name", &**self.name(), "is a type of actors, not a task"));
+        }
         if self.operations.is_job(method) {
             return Ok(true);
+        }
+        if body.terms.is_some() {
+            return Err(Error::invalid(
+                "method",
+                method,
+                "is no job, so it takes no delay, priority or if_exists",
+            ));
         }
         if method.starts_with(SYSTEM) || self.runs_beside(method) {
             let problem = "takes no turn, so it cannot take a message; make it a turn or a job";

@@ -31,6 +31,9 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<commands::messages_command::Messages>()?;
     module.add_class::<silos::silo_or_client::SiloOrClient>()?;
     module.add_class::<values::operations::Receipt>()?;
+    module.add_function(wrap_pyfunction!(values::operations::check_task_name, module)?)?;
+    module.add_function(wrap_pyfunction!(actors::jobs::open_files, module)?)?;
+    module.add_function(wrap_pyfunction!(values::operations::check_terms, module)?)?;
     module.add_class::<bridge::request::Request>()?;
     module.add_class::<commands::state_command::Store>()?;
     module.add_class::<commands::state_import::RecordImport>()?;

@@ -1093,6 +1093,13 @@ impl<O: Clone, T> Actor<O, T> {
         has_something
     }
 
+    /// Ends the object after its turn, unless an interleaved method runs. That of a task must not stay: its next job may run anywhere.
+    pub(crate) fn retire(&mut self) {
+        if !self.lifecycle.has_interleaved() {
+            self.end(EndReason::Idle);
+        }
+    }
+
     /// Ends the object after its turn, because the store may have a newer state. The actor stays on this silo.
     pub(crate) fn distrust_object(&mut self) {
         self.lifecycle.end(EndReason::Failed);

@@ -1,5 +1,7 @@
 //! All that the store knows of one job.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
 use quark_core::{ErrorKind, Result};
 
@@ -26,6 +28,10 @@ pub struct Story {
     pub is_too_old: bool,
     /// It has failed or left an undo in doubt, and is not dismissed.
     pub is_problem: bool,
+    /// From -100 to 100.
+    pub priority: i16,
+    /// The time at which it joins the order of its id, while it is delayed.
+    pub delayed_until: Option<SystemTime>,
 }
 
 impl Story {
@@ -40,6 +46,12 @@ impl Story {
                 .is_err_and(|error| error.kind() == ErrorKind::InvalidArgument);
         Ok(Self {
             is_problem: job.row().state.is_problem,
+            priority: job.row().start.priority,
+            delayed_until: job
+                .row()
+                .state
+                .wakes
+                .filter(|wakes| job.row().state.is_delayed && *wakes > SystemTime::UNIX_EPOCH),
             steps,
             job: JobInfo::of(&record),
             encoding: body.encoding.clone(),

@@ -83,7 +83,10 @@ impl<R: Runner> Directory<R> {
                 this.upgrade().inspect(|this| this.distrust_objects());
             }));
         }
-        self.handover.start(caller);
+        // A task has no state, and so nothing to hand over.
+        if !self.context.is_task() {
+            self.handover.start(caller);
+        }
     }
 
     /// Has the live actors read their states again after an absence of this silo. Another one may have run them meanwhile, and
@@ -172,7 +175,11 @@ impl<R: Runner> Directory<R> {
     }
 
     fn right(&self, ring_key: &RingKey) -> Right {
-        if self.concessions.winner(&ring_key.1).is_some() || self.context.has_reached(Stage::Dropped) {
+        if self.context.has_reached(Stage::Dropped) {
+            Right::Missing
+        } else if self.context.is_task() {
+            Right::Held
+        } else if self.concessions.winner(&ring_key.1).is_some() {
             Right::Missing
         } else {
             self.handover.right(ring_key)

@@ -4,13 +4,16 @@ use std::time::SystemTime;
 
 use quark_core::{Error, ErrorKind, Result};
 
+use super::step_plan::StepPlan;
 use crate::letter::{Letter, OutgoingMessage, Parent};
 use crate::operation::Delivery;
 use crate::operation::job::{JobId, StoredJob};
 use crate::operation::journal::{Entry, StepPath};
-use crate::storage::ActorKey;
+use crate::retry::Retry;
 use crate::storage::commit::RowChange;
 use crate::storage::queues::Queue;
+use crate::storage::{ActorKey, whole_millis};
+use crate::terms::IfExists;
 use crate::type_context::silo_ended;
 
 /// The most jobs that may wait for each other in a row.
@@ -20,8 +23,21 @@ const MAX_DEPTH: usize = 100;
 ///
 /// # Errors
 /// `REENTRANT` if it would wait behind the job or one of its ancestors; those of [`Letter::seal`].
-pub(super) fn child_of(job: &Delivery, letter: Letter) -> Result<OutgoingMessage> {
+pub(super) fn child_of(job: &Delivery, mut letter: Letter, plan: &StepPlan) -> Result<OutgoingMessage> {
+    let priority = job.work().body().priority();
+    if priority != 0 || plan.retry.is_some() || plan.timeout.is_some() {
+        letter = letter.with_terms(|terms| {
+            terms.priority.get_or_insert(priority.into());
+            terms.retry = plan.retry.as_ref().and_then(Retry::stored);
+            terms.set_timeout(plan.timeout);
+        });
+    }
     let mut child = letter.seal(None, job.context().caller().ok_or_else(silo_ended)?)?;
+    if let Some(terms) = child.body.terms.as_ref().filter(|terms| terms.if_exists() != IfExists::Queue) {
+        return Err(terms.refusal_of_if_exists(
+            "a child is always a job of its own; start it within the function of a step",
+        ));
+    }
     let own = job.work().body().parent.as_ref();
     let ancestors: Vec<_> =
         own.into_iter().flat_map(|own| own.ancestors.iter().chain([&own.job])).cloned().collect();
@@ -55,5 +71,7 @@ pub(super) fn started(
     child.body.parent.iter_mut().for_each(|parent| path.as_str().clone_into(&mut parent.path));
     let id = JobId::new(child.to(), job.stored_job().journal().child_id(path));
     let entry = Entry::of_beginning(path, has_undo, id.to_string());
-    (entry, StoredJob::new(id, Queue::of(job.work().actor()), SystemTime::UNIX_EPOCH, *child.body).started())
+    let sent =
+        if child.body.delay().is_zero() { SystemTime::UNIX_EPOCH } else { whole_millis(job.context().now()) };
+    (entry, StoredJob::new(id, Queue::of(job.work().actor()), sent, *child.body).started())
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quark_core::Result;
+use quark_core::{Error, Result};
 
 use crate::operation::Delivery;
 
@@ -20,6 +20,12 @@ impl JobResult {
     #[must_use]
     pub fn is_kept(&self) -> bool {
         self.0.is_remembered()
+    }
+
+    /// Returns why the result that was [kept](Self::keep) cannot be stored. A last turn that is to store it must then fail.
+    #[must_use]
+    pub fn error(&self) -> Option<Error> {
+        self.0.result_error()
     }
 
     /// Calls `encode` if the job is remembered. Otherwise nobody gets the result, and it may be anything. An error fails the job at once,

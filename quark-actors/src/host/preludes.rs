@@ -118,7 +118,12 @@ fn store_without_host<H: Host>(slot: &HostSlot<H>, task: TaskOf<H>, changes: Tur
         Ok(_) => drop(request.reply(Bytes::new())),
         Err(error) => request.refuse(error),
     });
-    slot.tell(|actor, cx| actor.done(cx, task.number, Success { state: None, changes }, answer));
+    slot.tell(|actor, cx| {
+        actor.done(cx, task.number, Success { state: None, changes }, answer);
+        if slot.context().is_task() {
+            actor.retire();
+        }
+    });
 }
 
 /// Returns true if an actor without a state would start for a request that may have nothing to run. Its start could undo a deletion.

@@ -46,7 +46,7 @@ pub enum Next {
     Run,
     /// Tests the condition on this state. If it is false, there is [nothing](Report::Nothing) to report.
     Look(Option<StoredState>),
-    /// Reports the value to store for the result of a child, which has this encoding. The result of one that has none is empty.
+    /// Reports the value to store for a signal or the result of a child, which has this encoding. The result of one that has none is empty.
     Convert(String, Bytes),
     /// The step has ended with this stored value. That of a wait whose time has run out is empty.
     Done(Bytes),
@@ -318,6 +318,7 @@ impl Shared {
                 StepKind::Sleep(time) => self.sleep(self.now() + time.min(Clock::MAX_ADVANCE)).await?,
                 StepKind::SleepUntil(time) => self.sleep(time).await?,
                 StepKind::Until(timeout) => Box::pin(self.watch(seen.take(), timeout)).await?,
+                StepKind::Signal(timeout) => Box::pin(self.wait_for_signal(timeout)).await?,
                 StepKind::Child => self.wait_for_child().await?,
                 StepKind::Function | StepKind::Turn | StepKind::Call => self.begin_attempt().await?,
             };
@@ -609,8 +610,8 @@ impl Shared {
     }
 
     fn rules(&self) -> RunContext<'_> {
-        let rules = run_context(self.job().context(), self.journal().has_used_key(Some(self.number)));
-        RunContext { retry: self.plan.retry.as_ref().unwrap_or(rules.retry), ..rules }
+        run_context(self.job().context(), self.journal().has_used_key(Some(self.number)))
+            .with_retry(self.plan.retry.as_ref())
     }
 
     fn failed(&self, cause: &Error) -> Error {
@@ -761,8 +762,10 @@ impl Shared {
 
     /// Returns true if the code around the step has [ended](Steps::finish).
     fn is_outlived(&self) -> bool {
-        let is_wait =
-            matches!(self.plan.kind, StepKind::Sleep(_) | StepKind::SleepUntil(_) | StepKind::Until(_));
+        let is_wait = matches!(
+            self.plan.kind,
+            StepKind::Sleep(_) | StepKind::SleepUntil(_) | StepKind::Until(_) | StepKind::Signal(_)
+        );
         self.journal().is_outlived(self.number, is_wait)
     }
 

@@ -27,6 +27,8 @@ pub enum StepKind {
     SleepUntil(SystemTime),
     /// Waits until a condition is true, or for this time.
     Until(Option<Duration>),
+    /// Waits until the job has the signal with the name of the step, or for this time.
+    Signal(Option<Duration>),
 }
 
 /// A step or a wait that is to [begin](super::Step::begin).
@@ -37,13 +39,14 @@ pub struct StepPlan {
     pub name: String,
     /// What it does.
     pub kind: StepKind,
-    /// Replaces the policy of the actor's type. Its [`never`](Retry::never) is asked about each failure.
+    /// Replaces the policy of the actor's type, or that of a child. Its [`never`](Retry::never) is asked about each failure.
     pub retry: Option<Retry>,
     /// The limit of each attempt. A host that can interrupt the attempt does so, and [reports](super::Report::TimedOut) that.
+    /// A child has it as its own timeout.
     pub timeout: Option<Duration>,
     /// The host [sets an undo](super::Step::set_undo) before it reports a value.
     pub has_undo: bool,
-    /// Each attempt waits for a place of it.
+    /// Each attempt waits for a place of it. A child has one from its start to its end.
     pub limit: Option<Limit>,
     /// The job that a [child](StepKind::Child) starts.
     pub child: Option<Letter>,
@@ -85,8 +88,9 @@ impl StepPlan {
         if (self.kind == StepKind::Child) != self.child.is_some() {
             return Err(Error::invalid("step", &self.name, "needs a letter exactly if it is a child"));
         }
-        if self.child.is_some() && (self.retry.is_some() || self.timeout.is_some() || self.limit.is_some()) {
-            let problem = "is a child, which is started once; give the retry policy, the timeout or the limit to that job, or to its steps";
+        if self.child.is_some() && self.retry.as_ref().is_some_and(|retry| retry.stored().is_none()) {
+            let problem =
+                "is a child, which cannot be given a function as `never`; give that policy to the job itself";
             return Err(Error::invalid("step", &self.name, problem));
         }
         self.retry.as_ref().map_or(Ok(()), Retry::check)

@@ -63,7 +63,7 @@ impl Steps {
         plan.check()?;
         let caller = self.job().context().caller().ok_or_else(silo_ended)?;
         plan.limit.iter().try_for_each(|limit| limits::define(caller, limit))?;
-        let child = plan.child.take().map(|letter| child_of(self.job(), letter)).transpose()?;
+        let child = plan.child.take().map(|letter| child_of(self.job(), letter, plan)).transpose()?;
         let (number, path) = self.journal().begin(self.level, &plan.name, plan.takes_none())?;
         Ok((number, path, child))
     }

@@ -291,6 +291,13 @@ impl<H: Host> HostTask<H> {
         self.job().filter(|_| self.is_interleaved()).cloned().map(JobResult::of)
     }
 
+    /// Returns the kinds of errors that end this job at once, if its parent has given it a policy. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn given_never(&self) -> Option<Vec<String>> {
+        Some(self.job()?.work().body().terms.as_ref()?.retry.as_ref()?.never.clone())
+    }
+
     /// Returns the job that this task is, or whose turn it is.
     fn job(&self) -> Option<&Arc<Delivery>> {
         self.interleaved_run()?.job()
@@ -632,7 +639,7 @@ impl<H: Host> HostTask<H> {
             failure.error = failure.error.clone().marked_as_refusal();
         } else if is_repeated && is_postponement(&failure.error) {
             (failure.error, failure.is_refusal) = (failure.error.clone().marked_as_refusal(), true);
-        } else if is_repeated {
+        } else if is_repeated && self.given_never().is_none() {
             failure.error = self.slot.context().operations().retry_policy.judge(failure.error.clone());
         }
     }
@@ -740,7 +747,12 @@ impl<H: Host> HostTask<H> {
 
     fn end_interleaved(&self, run: &Arc<InterleavedRun<Hosted<H>>>) -> Option<Self> {
         self.slot.runner().interleaved().remove(run);
-        self.tell(|actor, cx| actor.interleaved_ended(cx, run.origin()))
+        self.tell(|actor, cx| {
+            actor.interleaved_ended(cx, run.origin());
+            if self.slot.context().is_task() {
+                actor.retire();
+            }
+        })
     }
 }
 

@@ -113,7 +113,7 @@ impl StepInfo {
             newest = newest.max(row.stored);
             let entry =
                 Entry::decode(row.entry).map_err(|_| Error::from("the journal of the job is damaged"))?;
-            if entry.path().as_str().is_empty() {
+            if entry.path().as_str().is_empty() || entry.kind() == EntryKind::Signal {
                 continue;
             }
             entries.add(entry.clone());

@@ -147,7 +147,10 @@ impl StoredJobs {
 
     /// Its entries are read after its row. If it runs meanwhile, the export has more steps than its row says, which is harmless.
     async fn exported(&self, row: &JobRow) -> Result<Option<ExportedJob>> {
-        let Some(job) = job_reads::load_known(&self.link, &row.id).await? else { return Ok(None) };
+        let (job, now) = (job_reads::load(&self.link, &row.id).await?, self.link.now().await?.shown);
+        let Some(job) = job.filter(|job| job.is_known(now) || job.replaced_by().is_some()) else {
+            return Ok(None);
+        };
         let mut entries = Vec::new();
         job_reads::each_entry(&self.link, job.id(), 0, |_, sent, entry| entries.push((sent, entry))).await?;
         let data = PortableJob::new(&job, entries).encode_to_vec().into();

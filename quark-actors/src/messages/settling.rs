@@ -1,5 +1,6 @@
 //! Lets a test wait until its messages and jobs have come to rest.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use quark_core::{Caller, Error, ErrorKind, Result};
@@ -66,10 +67,12 @@ pub async fn settle(caller: &Caller, store: &dyn Store, clock: &Clock, timeout: 
                     .filter(|last| !last.is_empty())
                     .map(|last| format!(": {last}"));
                 let (method, last) = (first.method(), last.unwrap_or_default());
-                return Err(Error::new(
-                    kind,
-                    format!("the message {method} to {actor_type}/{actor_id} {problem}{last}"),
-                ));
+                let what = if first.body().is_task() {
+                    format!("the task {actor_type}")
+                } else {
+                    format!("the message {method} to {actor_type}/{actor_id}")
+                };
+                return Err(Error::new(kind, format!("{what} {problem}{last}")));
             }
             None if kind == ErrorKind::Timeout => {
                 return Err(Error::new(kind, format!("the work of {actor_type}/{actor_id} {problem}")));
@@ -124,9 +127,13 @@ async fn due_job(
     now: SystemTime,
     is_at_rest: bool,
 ) -> Result<Option<StoredJob>> {
-    let due = store
-        .find_jobs(JobQuery::Due { partitions: (0..PARTITIONS).collect(), until: now }, None, ALL)
-        .await?;
+    let all: Vec<_> = (0..PARTITIONS).collect();
+    let names: BTreeSet<_> =
+        store.count_jobs(false).await?.into_iter().map(|count| count.actor_type).collect();
+    let query = JobQuery::Ready { names: names.into_iter().collect(), now, changed: all.clone() };
+    let mut due = store.find_jobs(query, None, 1).await?;
+    due.retain(|task| task.due() <= Some(now));
+    due.extend(store.find_jobs(JobQuery::Due { partitions: all, until: now }, None, ALL).await?);
     for job in due.into_iter().map(StoredJob::listed).filter(|job| !job.status().has_ended()) {
         // A job with steps that a living silo holds, while the clock is free, only waits.
         let is_held =

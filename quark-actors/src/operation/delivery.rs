@@ -19,6 +19,7 @@ use super::{Operation, OperationKind};
 use crate::persist::StoredState;
 use crate::rehearsal::{Course, Rehearsal};
 use crate::reminder::DueCall;
+use crate::retry::Retry;
 use crate::rows::Rows;
 use crate::storage::commit::RowChange;
 use crate::storage::{ActorKey, NEVER, from_millis, whole_millis};
@@ -66,6 +67,8 @@ pub(crate) struct Delivery {
     operation: Operation,
     /// The reminder that has started this job.
     due_call: Option<Box<DueCall>>,
+    /// What the step of its parent has given in place of the policy of its type.
+    retry: Option<Box<Retry>>,
     reading: Reading,
     run: watch::Sender<Run>,
     key_watch: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
@@ -74,6 +77,8 @@ pub(crate) struct Delivery {
     /// What a job waits for, if it is suspended.
     rest: OnceLock<Box<Rest>>,
     result: OnceLock<Result<Bytes>>,
+    /// That was known when the last turn ended, which has stored it.
+    has_result_in_turn: AtomicBool,
     stop_calls: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// The method of a job was told to end.
     is_interrupted: AtomicBool,
@@ -96,6 +101,7 @@ impl Delivery {
         Arc::new(Self {
             context,
             due_call: work.due_call().map(Box::new),
+            retry: work.retry().map(Box::new),
             work,
             operation,
             reading,
@@ -104,6 +110,7 @@ impl Delivery {
             journal,
             rest,
             result,
+            has_result_in_turn: AtomicBool::new(false),
             stop_calls,
             is_interrupted,
             can_be_interrupted,
@@ -175,7 +182,7 @@ impl Delivery {
             (Event::Refused(error), _) => Event::Refused(error.with_explicit_refusal(true)),
             (event, _) => event,
         };
-        let cx = run_context(&self.context, self.has_used_key());
+        let cx = self.rules(self.has_used_key());
         // Nobody waits for a change of the history.
         let is_awaited = !matches!(event, Event::StepsBegin | Event::Progressed);
         self.run.send_if_modified(|run| {
@@ -190,8 +197,13 @@ impl Delivery {
         });
     }
 
+    fn rules(&self, has_used_key: bool) -> Context<'_> {
+        run_context(&self.context, has_used_key).with_retry(self.retry.as_deref())
+    }
+
+    /// The arguments of a task may fit the next worker, as during a deploy.
     fn is_awaited_and_new(&self) -> bool {
-        self.work.body().is_tracked && !self.read(|run| run.history().has_steps)
+        self.work.body().is_tracked && !self.context.is_task() && !self.read(|run| run.history().has_steps)
     }
 
     /// Returns true for an error of work that a stop has cut off, or whose calls find no silo because this is the last one.
@@ -259,7 +271,7 @@ impl Delivery {
         let mut changes = match ending {
             Ending::Repeat(_) => {
                 // Others must not wait for the end of its pause.
-                let freed = journal.entries(|all| places_freed(self.stored_job().journal(), all));
+                let freed = journal.entries(|all| places_freed(self.stored_job().journal(), all, true));
                 [freed, self.added(&journal.after_failure())].concat()
             }
             Ending::Suspended(_) => self.added(&journal.skipped()),
@@ -322,7 +334,8 @@ impl Delivery {
     /// Returns what those get who wait for a job that has ended in this way; `None` if it is not remembered.
     pub(crate) fn record(&self, ending: &Ending) -> Option<JobRecord> {
         // A result that has come after its last turn is not stored.
-        Some(self.job_end(ending, None, |end| end.record())??.shortened(!self.read(Run::has_finished)))
+        let has_result = !self.read(Run::has_finished) || self.has_result_in_turn.load(Ordering::Acquire);
+        Some(self.job_end(ending, None, |end| end.record())??.shortened(has_result))
     }
 
     /// Logs an ending that needs an operator. Returns true if a job's row says so.
@@ -440,6 +453,7 @@ impl Delivery {
 
     /// Returns the rows that end a job in the commit of its last turn.
     fn end_in_turn(&self, journal: &Journal, changes: &TurnChanges) -> Rows {
+        self.has_result_in_turn.store(self.result.get().is_some(), Ordering::Release);
         let dismissal = match changes.then() {
             Some(Then::Delete) if changes.forgets() => Some(Dismissal::Erased),
             Some(Then::Delete) => Some(Dismissal::Dropped),
@@ -483,11 +497,11 @@ impl Delivery {
     }
 
     /// The same for a move or a stop. A thread that has begun no step goes on to its end, or to its first step: it cannot be
-    /// interrupted, and would only have its effect twice.
+    /// interrupted, and would only have its effect twice. So does any task.
     pub(crate) fn hand_over(&self) {
         let goes_on = self.journal.as_ref().is_some_and(|journal| journal.leave_at_first_step())
             && self.read(|run| *run.state() == State::Running)
-            && !self.can_be_interrupted.load(Ordering::SeqCst);
+            && (self.context.is_task() || !self.can_be_interrupted.load(Ordering::SeqCst));
         if goes_on {
             self.journal.iter().for_each(|journal| journal.doubt(false));
         } else {
@@ -497,7 +511,9 @@ impl Delivery {
 
     /// Ends a [hand-over](Self::hand_over) that waits for the method, because that turns out to be ready to end early.
     pub(crate) fn hurry_hand_over(&self) {
-        if self.journal.as_ref().is_some_and(|journal| journal.leaves_at_first_step()) {
+        if !self.context.is_task()
+            && self.journal.as_ref().is_some_and(|journal| journal.leaves_at_first_step())
+        {
             self.leave();
         }
     }
@@ -549,7 +565,9 @@ impl Delivery {
 
     /// Returns the time at which a job is cancelled, and its verdict then.
     pub(crate) fn timeout(&self) -> Option<(SystemTime, Error)> {
-        let timeout = *self.context.operations().job_timeouts.get(self.work.method())?;
+        let given = self.work.body().terms.as_ref().and_then(|terms| terms.timeout());
+        let timeout =
+            given.or_else(|| self.context.operations().job_timeouts.get(self.work.method()).copied())?;
         let how = format!("was cancelled, because it has not ended within timeout={}", timeout.as_secs_f64());
         Some((from_millis(self.work.history().began?) + timeout, cancellation(&how)))
     }
@@ -561,6 +579,11 @@ impl Delivery {
     /// Returns true for a job whose result somebody may ask for.
     pub(crate) fn is_remembered(&self) -> bool {
         self.job_end(&Ending::Done, None, |end| end.is_remembered()) == Some(true)
+    }
+
+    /// Returns why the result that the method has given cannot be stored.
+    pub(crate) fn result_error(&self) -> Option<Error> {
+        self.result.get()?.clone().err()
     }
 
     /// Takes what the method of a job is about to return.
@@ -577,6 +600,7 @@ impl Delivery {
         });
         let is_nothing = result.as_ref().is_ok_and(|result| matches!(&result[..], b"" | b"null" | b"\xc0"));
         if !is_nothing
+            && self.result.get().is_none()
             && self.read(Run::has_finished)
             && self.context.is_first_warning(&format!("result of {method}"))
         {

@@ -73,6 +73,16 @@ impl History {
         self.claim = None;
     }
 
+    /// Removes the claim, and returns it. If its holder has ended, that counts as a crash.
+    pub(crate) fn drop_claim(&mut self, has_crashed: bool) -> Option<Holder> {
+        let claim = self.claim.take();
+        if let Some(dead) = claim.as_ref().filter(|_| has_crashed) {
+            self.add_attempt(&format!("silo {} ended while it ran", dead.silo).into());
+            self.crashes += 1;
+        }
+        claim
+    }
+
     /// Returns true if its last failure came this long after the first.
     pub(crate) fn has_failed_for(&self, time: Duration) -> bool {
         self.first_failure

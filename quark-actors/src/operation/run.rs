@@ -148,6 +148,13 @@ pub(crate) struct Context<'a> {
     pub(crate) has_used_key: bool,
 }
 
+impl<'a> Context<'a> {
+    /// Returns it with another policy, if one is given.
+    pub(crate) fn with_retry(self, retry: Option<&'a Retry>) -> Self {
+        Self { retry: retry.unwrap_or(self.retry), ..self }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LastTurn {
     Open,
@@ -294,12 +301,8 @@ impl Run {
 
     fn found(&mut self, holder: Holder, has_crashed: bool, is_late: bool, cx: &Context<'_>) -> State {
         let (history, is_job) = (&mut self.history, self.kind == OperationKind::Job);
-        let earlier = history.claim.take();
+        let earlier = history.drop_claim(has_crashed);
         history.watched = None;
-        if let Some(dead) = earlier.as_ref().filter(|_| has_crashed) {
-            history.add_attempt(&format!("silo {} ended while it ran", dead.silo).into());
-            history.crashes += 1;
-        }
         self.decided = self.obstacle(cx.now, cx).map(Ending::GivenUp);
         // A journal is read under a new claim, so that the last run adds nothing to it.
         if let Some(ending) = self.decided.take_if(|_| !is_job) {

@@ -10,6 +10,7 @@ use super::message::{QueuedMessage, method_of};
 use super::{Operation, OperationKind};
 use crate::letter::Body;
 use crate::reminder::DueCall;
+use crate::retry::Retry;
 use crate::rows::Rows;
 use crate::storage::ActorKey;
 use crate::storage::queues::MessageId;
@@ -107,6 +108,11 @@ impl StoredWork {
     /// Returns the reminder that has started this job.
     pub(crate) fn due_call(&self) -> Option<DueCall> {
         self.body().due_call.as_deref().map(DueCall::from)
+    }
+
+    /// Returns the policy that the step of its parent has given it.
+    pub(crate) fn retry(&self) -> Option<Retry> {
+        Some(self.body().terms.as_ref()?.retry.as_ref()?.into())
     }
 
     pub(crate) fn operation(&self, attempts: u32) -> Operation {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quark_core::{Delivered, Result, Text};
+use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::writer::Draft;
@@ -19,6 +20,8 @@ use crate::storage::{ActorKey, Committer, ReminderChange, Store, Tag, whole_mill
 
 /// The most by which the estimate of the store's time differs from it, unless its clock was set.
 pub(crate) const MAX_DRIFT: Duration = Duration::from_secs(1);
+
+const TURNSTILES: usize = 32;
 
 /// A reading of the store's clock.
 #[derive(Clone, Copy)]
@@ -44,17 +47,28 @@ pub(crate) struct StoreLink {
     store: Arc<dyn Store>,
     clock: Clock,
     encoding: Text,
+    turnstiles: Arc<[Mutex<()>; TURNSTILES]>,
 }
 
 impl StoreLink {
     pub(crate) fn new(committer: Committer, store: Arc<dyn Store>, clock: Clock, encoding: Text) -> Self {
-        Self { committer, store, clock, encoding }
+        Self { committer, store, clock, encoding, turnstiles: Arc::default() }
     }
 
     /// For a program that runs no actors.
     pub(crate) fn for_tool(store: &Arc<dyn Store>) -> Self {
         let committer = Committer::new(store, Arc::default(), Arc::default());
         Self::new(committer, store.clone(), Clock::default(), Text::default())
+    }
+
+    /// Returns it with the clock of a test.
+    pub(crate) fn on_clock(self, clock: Clock) -> Self {
+        Self { clock, ..self }
+    }
+
+    /// Lets those who read an actor's jobs in order to change them go one after another. Otherwise all but one would have to begin again.
+    pub(crate) async fn take_turn(&self, actor: &ActorKey) -> MutexGuard<'_, ()> {
+        self.turnstiles[usize::from(actor.partition()) % TURNSTILES].lock().await
     }
 
     pub(crate) async fn read(&self, actor: ActorKey) -> Result<Found> {

@@ -337,3 +337,28 @@ where
         }
     })
 }
+
+/// Waits until the job has the [signal](crate::jobs::JobHandle::signal) with this name, and returns its value; `None` after the timeout.
+///
+/// # Errors
+/// Those of [`sleep`]; a `StepFailed` if the value does not fit its type.
+#[track_caller]
+pub fn signal<T: DeserializeOwned, S>(
+    job: &Beside<S>,
+    name: impl Into<String>,
+    timeout: Option<Duration>,
+) -> BoxFuture<'static, Result<Option<T>>> {
+    let begin = wait(job, name, StepKind::Signal(timeout));
+    Box::pin(async move {
+        let (mut open, mut report) = (begin()?, Report::Nothing);
+        loop {
+            report = match open.next(report).await? {
+                Next::Convert(_, value) => {
+                    decode::<T>(&open.step, &value).map_or_else(Report::Failed, |_| Report::Value(value))
+                }
+                Next::Done(value) if !value.is_empty() => return decode(&open.step, &value).map(Some),
+                _ => return Ok(None),
+            };
+        }
+    })
+}

@@ -15,12 +15,14 @@ use crate::storage::ActorKey;
 
 /// The longest time until a running job looks whether it still has its claim, and has news. A wake-up has it look at once.
 const JOB_CHECK: Duration = Duration::from_secs(15);
-/// The same once its actor has moved, because wake-ups then go to the new owner.
-const MOVED_JOB_CHECK: Duration = Duration::from_secs(1);
+/// The same once its actor has moved, because wake-ups then go to the new owner; and for a task, whose handles send none.
+const SHORT_JOB_CHECK: Duration = Duration::from_secs(1);
 /// How long a job that was running in crashes keeps other suspects from running.
 const PROBATION: Duration = Duration::from_secs(60);
 /// A run that has only waited for this long is suspended.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// The same for a task. It resumes on any free worker after a suspension, but only on its own before that.
+const TASK_PATIENCE: Duration = Duration::from_secs(1);
 /// The real time that the other branches of a run have to begin a step, before it counts as one that only waits.
 const GRACE: Duration = Duration::from_millis(20);
 /// The real time for which a test clock waits for the first step of a job, and after which a first step that is not stored yet is noted
@@ -150,7 +152,8 @@ impl Attendant<'_> {
             // A job that has come to its wait has not ended the silo. If this is not stored, its suspension says the same.
             drop(self.link.commit_rows(job.work().actor().clone(), job.held_after(Event::Rested)).await);
         }
-        let (waits, patience) = (self.journal().rest(), haste::wait(PATIENCE));
+        let (waits, patience) =
+            (self.journal().rest(), haste::wait(if context.is_task() { TASK_PATIENCE } else { PATIENCE }));
         let may_be_long = waits.until.is_none_or(|until| until > context.now() + patience);
         let timer = context.options().clock.timer(if waits.holds_thread && may_be_long {
             Duration::ZERO
@@ -169,9 +172,10 @@ impl Attendant<'_> {
     /// Takes the news of a running job, and cancels it once its row is gone.
     async fn check_job(&self) {
         loop {
-            let has_moved = self.journal().leaves_at_first_step();
+            let may_miss_news = self.journal().leaves_at_first_step() || self.job().context().is_task();
             let _work =
-                timeout(if has_moved { MOVED_JOB_CHECK } else { JOB_CHECK }, self.journal().doubted()).await;
+                timeout(if may_miss_news { SHORT_JOB_CHECK } else { JOB_CHECK }, self.journal().doubted())
+                    .await;
             if self.store.take_news().await != Ok(false) {
                 continue;
             }

@@ -6,8 +6,10 @@ use quark_core::Result;
 use super::courier::Courier;
 use super::job_reads;
 use crate::operation::job::verdicts::children_cancelled;
-use crate::operation::job::{JobEnd, StoredJob};
-use crate::storage::jobs::{JobRow, Stage};
+use crate::operation::job::{JobEnd, JobRecord, StoredJob};
+use crate::rows::Rows;
+use crate::storage::jobs::JobRow;
+use crate::type_context::TypeContext;
 
 /// The number of jobs that are dealt with at once.
 const AT_ONCE: usize = 64;
@@ -17,7 +19,7 @@ const AT_ONCE: usize = 64;
 pub(super) async fn carry_out(courier: &Courier<'_>) -> Result<bool> {
     let Courier { link, actor, active, .. } = courier;
     let running = active.job(&actor.actor_id).map(|job| job.work().id());
-    let mut rows = job_reads::rows_of(link, actor, Stage::Ordered).await?;
+    let mut rows = job_reads::open_rows(link, actor).await?;
     rows.retain(|row| row.verdict > Some(row.state.news_read) && Some(row.id.message()) != running);
     let one = async |row: &JobRow| match job_reads::load(link, &row.id).await? {
         Some(job) if StoredJob::ends_at_once(job.row()) => end(courier, &job).await,
@@ -32,17 +34,26 @@ pub(super) async fn carry_out(courier: &Courier<'_>) -> Result<bool> {
 
 /// Ends a job that [needs no run](StoredJob::ends_at_once) for that.
 pub(super) async fn end(courier: &Courier<'_>, job: &StoredJob) -> Result<()> {
-    let Courier { context, link, .. } = courier;
+    match ending(courier.context, job).await? {
+        Some((rows, record)) => courier.commit_ending(rows, job.id().message(), record).await.map(drop),
+        None => Ok(()),
+    }
+}
+
+/// Returns the rows of that end, and what those get who wait for it; `None` if the job has no verdict.
+pub(super) async fn ending(
+    context: &TypeContext,
+    job: &StoredJob,
+) -> Result<Option<(Rows, Option<JobRecord>)>> {
+    let link = context.link()?;
     // A job is kept by the store's clock, which a new silo may not have read yet.
     link.now().await?;
     let entries = &job_reads::entries(link, job.id()).await?;
-    let Some(verdict) = entries.verdict() else { return Ok(()) };
-    let (rows, record) = {
+    Ok(entries.verdict().map(|verdict| {
         let (history, outcome) = (job.history(), &Err(verdict));
         let end = JobEnd { context, job, history, entries, outcome, dismissal: entries.dismissal() };
         (end.rows(""), end.record())
-    };
-    courier.commit_ending(rows, job.id().message(), record).await.map(drop)
+    }))
 }
 
 async fn pass_on(courier: &Courier<'_>, job: &StoredJob) -> Result<()> {

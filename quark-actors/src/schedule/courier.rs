@@ -15,15 +15,15 @@ use super::journal_store::{JournalStore, STORE_PAUSES};
 use super::new_job::NewJob;
 use super::suspects::{LATE, Suspects};
 use super::waiters::Waiters;
-use super::wakeup::Receivers;
+use super::wakeup::{Receivers, Wakeup};
 use super::{job_census, job_reads, reminder_jobs};
 use crate::clock::Alarm;
 use crate::directory::Mailboxes;
 use crate::haste;
-use crate::operation::job::JobRecord;
+use crate::operation::job::{JobRecord, StoredJob};
 use crate::operation::journal::{Entries, JOB, Journal};
 use crate::operation::{
-    Delivery, Ending, Event, QueuedMessage, Reading, Run, State, StoredWork, run_context,
+    Delivery, Ending, Event, History, QueuedMessage, Reading, Run, State, StoredWork, run_context,
 };
 use crate::persist::StoreLink;
 use crate::rows::Rows;
@@ -42,6 +42,8 @@ pub(super) struct Courier<'a> {
     pub(super) alarm: &'a Arc<Alarm>,
     pub(super) actor: ActorKey,
     pub(super) reading: Reading,
+    /// False for what any worker does for a task.
+    pub(super) needs_ownership: bool,
 }
 
 /// How work has come to its round.
@@ -94,8 +96,8 @@ impl Begun {
 impl Courier<'_> {
     /// Returns true while this silo serves the actor.
     pub(super) fn is_here(&self) -> bool {
-        self.context.is_serving()
-            && self.caller.owns(&self.actor.actor_type, &self.actor.actor_id).unwrap_or(false)
+        let owns = || self.caller.owns(&self.actor.actor_type, &self.actor.actor_id).unwrap_or(false);
+        self.context.is_serving() && (!self.needs_ownership || owns())
     }
 
     /// Begins the run of the first message of a queue, or of the first job. Returns `None` while another silo holds it, and for a new
@@ -110,13 +112,7 @@ impl Courier<'_> {
         let (is_job, is_late) = (work.job().is_some(), arrival.is_late());
         let may_have_entries =
             work.job().is_some_and(|job| job.row().state.was_claimed || job.row().news > 0);
-        let fate = match &work.history().claim {
-            Some(holder) => {
-                Box::pin(holders::fate(self.caller, holder, &self.actor, is_job, self.link.has_strangers()))
-                    .await
-            }
-            None => Fate::HasLetGo,
-        };
+        let fate = self.fate_of_holder(work.history(), is_job).await;
         if fate == Fate::Holds {
             return Ok(None);
         }
@@ -125,7 +121,8 @@ impl Courier<'_> {
         {
             work = job.clone().with_steps().into();
         }
-        let (mut run, cx) = (Run::new(kind, work.history().clone()), run_context(self.context, false));
+        let (mut run, retry) = (Run::new(kind, work.history().clone()), work.retry());
+        let cx = run_context(self.context, false).with_retry(retry.as_ref());
         let found =
             Event::Found { holder: holders::own(self.caller), has_crashed: fate == Fate::Died, is_late };
         run.on(found, &cx);
@@ -166,6 +163,27 @@ impl Courier<'_> {
         Ok(Some(Begun { delivery, permit }))
     }
 
+    async fn fate_of_holder(&self, history: &History, is_job: bool) -> Fate {
+        let Some(holder) = &history.claim else { return Fate::HasLetGo };
+        Box::pin(holders::fate(self.caller, holder, &self.actor, is_job, self.link.has_strangers())).await
+    }
+
+    /// Lets the workers have a task again if its holder runs it no more. One that does looks for news.
+    pub(super) async fn release_task(&self, mut task: StoredJob) -> Result<()> {
+        let fate = self.fate_of_holder(task.history(), true).await;
+        if task.history().claim.is_none() || fate == Fate::Holds {
+            return Ok(());
+        }
+        if job_reads::has_steps(self.link, &task).await? {
+            task = task.with_steps();
+        }
+        self.commit(task.released(fate == Fate::Died)).await.map(drop)
+    }
+
+    pub(super) fn wake(&self, to: ActorKey, wakeup: Wakeup) {
+        wakeup.send(self.caller, to, self.alarm.work());
+    }
+
     /// Returns the request that the host gets; `None` if the silo takes none now.
     ///
     /// # Errors
@@ -204,6 +222,11 @@ impl Courier<'_> {
             Attendant { store, link: self.link, make_room }.attend(begun.permit.take()).await;
             let is_done = begun.delivery.read(|run| run.ending() == Some(&Ending::Done));
             store.journal().stop_stopwatch(JOB, begun.delivery.work().method(), is_done);
+            if self.context.is_task() {
+                // The claim of the next task can share a commit with this one's ending.
+                store.journal().give_up_place();
+                make_room();
+            }
         }
     }
 

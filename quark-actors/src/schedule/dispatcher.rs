@@ -1,5 +1,6 @@
 //! Brings the stored messages and jobs of one type to its actors on this silo, in [rounds](super::round).
 
+use std::sync::atomic::{AtomicI16, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Once, Weak};
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use futures_util::FutureExt as _;
 use prost::Message as _;
 use quark_core::metrics::{JobCause, JobTrouble};
 use quark_core::{Delivered, Request, Result, Text, host};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::active_rounds::ActiveRounds;
@@ -43,7 +45,7 @@ pub(crate) struct Dispatcher {
     context: Arc<TypeContext>,
     mailboxes: Weak<dyn Mailboxes>,
     /// By [`Kind`].
-    rounds: [Mutex<Rounds>; 3],
+    rounds: [Mutex<Rounds>; 4],
     active: ActiveRounds,
     newest_read: NewestRead,
     places: Places,
@@ -56,9 +58,12 @@ pub(crate) struct Dispatcher {
 impl Dispatcher {
     pub(crate) fn new(context: Arc<TypeContext>, mailboxes: Weak<dyn Mailboxes>) -> Arc<Self> {
         let alarm = Alarm::new(context.options().clock.clone());
+        // The owner of a task has rounds for it that need no slot.
+        let jobs =
+            context.operations().max_jobs.saturating_add(if context.is_task() { MAX_ROUNDS } else { 0 });
         Arc::new(Self {
-            places: Places::new(context.operations().max_jobs, alarm.clone()),
-            rounds: [MAX_ROUNDS, context.operations().max_jobs, MAX_ROUNDS]
+            places: Places::new(&context, alarm.clone()),
+            rounds: [MAX_ROUNDS, jobs, MAX_ROUNDS, MAX_ROUNDS]
                 .map(|at_once| Mutex::new(Rounds::new(at_once))),
             queue: Mutex::default(),
             active: ActiveRounds::default(),
@@ -73,7 +78,7 @@ impl Dispatcher {
     /// Begins the rounds that have waited for their time, until the [end](Self::end).
     pub(crate) async fn run(self: Arc<Self>) {
         while self.alarm.wait().await {
-            [Kind::Messages, Kind::Jobs, Kind::Verdicts].into_iter().for_each(|kind| self.begin_rounds(kind));
+            Kind::ALL.into_iter().for_each(|kind| self.begin_rounds(kind));
         }
     }
 
@@ -87,10 +92,13 @@ impl Dispatcher {
     }
 
     pub(crate) fn wake(self: &Arc<Self>, id: Text, wakeup: Wakeup) {
+        let priority = if let Wakeup::Ranked(priority) = wakeup { priority } else { 0 };
         let (kind, source) = match wakeup {
+            Wakeup::Ready if self.context.is_task() => return self.wake_worker(&id),
             Wakeup::Messages => (Kind::Messages, Source::Store),
             Wakeup::Carried(message) => (Kind::Messages, Source::Wakeups(vec![message])),
-            Wakeup::Jobs => (Kind::Jobs, Source::Store),
+            Wakeup::Jobs | Wakeup::Ranked(_) | Wakeup::Ready => (Kind::Jobs, Source::Store),
+            Wakeup::Delays => (Kind::Delays, Source::Store),
             Wakeup::Verdicts => {
                 self.wake(id.clone(), Wakeup::Jobs);
                 (Kind::Verdicts, Source::Store)
@@ -104,11 +112,34 @@ impl Dispatcher {
             }
         };
         if kind == Kind::Jobs {
-            self.active.note_news(&id);
-            self.active.journal(&id).inspect(|journal| journal.doubt(true));
+            self.note_news(&id);
         }
-        self.rounds(kind).wake(id, source, self.alarm.now());
+        self.rounds(kind).wake(id, source, priority, self.alarm.now());
         self.begin_rounds(kind);
+    }
+
+    fn note_news(&self, id: &Text) {
+        self.active.note_news(id);
+        self.active.journal(id).inspect(|journal| journal.doubt(true));
+    }
+
+    /// Does nothing unless this is the type of a task.
+    fn wake_worker(&self, id: &Text) {
+        self.context.task_slots().inspect(|slots| slots.wake(self.context.key(id).partition()));
+    }
+
+    /// Begins a round that claims a task and runs it. Returns the slot if its id has a round on this silo already.
+    pub(super) fn take_task(
+        self: &Arc<Self>,
+        task: &JobId,
+        slot: OwnedSemaphorePermit,
+    ) -> Option<OwnedSemaphorePermit> {
+        let id = &task.actor().actor_id;
+        if !self.rounds(Kind::Jobs).begin_at_once(id) {
+            return Some(slot);
+        }
+        self.context.spawn(self.round(Kind::Jobs, id.clone(), Source::Task(task.message(), slot), None));
+        None
     }
 
     /// Begins the rounds that are due, as far as there is room.
@@ -150,7 +181,7 @@ impl Dispatcher {
                 (context.caller(), context.link(), mailboxes.as_deref())
             else {
                 make_room();
-                return this.end_round(kind, id, Next::Nothing);
+                return this.end_round(kind, id, Next::Nothing, 0);
             };
             let (active, alarm, actor) = (&this.active, &this.alarm, context.key(&id));
             let courier = Courier {
@@ -163,24 +194,33 @@ impl Dispatcher {
                 alarm,
                 actor,
                 reading,
+                needs_ownership: !context.is_task()
+                    || kind != Kind::Delays && !matches!(source, Source::Task(..)),
             };
             let step_aside = || {
                 make_room();
                 this.begin_rounds(kind);
+                this.wake_worker(&id);
+            };
+            let priority = AtomicI16::new(0);
+            let gives_way = |own| {
+                priority.store(own, Ordering::Relaxed);
+                this.rounds(kind).has_higher(own)
             };
             let round = Round {
                 courier,
                 newest_read: &this.newest_read,
                 places: &this.places,
                 make_room: &step_aside,
+                gives_way: &gives_way,
             };
             let next = round.run(kind, source, woken, &mut work).await;
             make_room();
-            this.end_round(kind, id, next);
+            this.end_round(kind, id, next, priority.into_inner());
         }
     }
 
-    fn end_round(self: &Arc<Self>, kind: Kind, id: Text, next: Next) {
+    fn end_round(self: &Arc<Self>, kind: Kind, id: Text, next: Next, priority: i16) {
         if self.active.remove(kind, &id)
             && let Some(mailboxes) = self.mailboxes.upgrade()
         {
@@ -189,8 +229,11 @@ impl Dispatcher {
         // Work that waits for long takes no memory, because the scanner finds it again.
         let horizon = due_queues::horizon(&self.context.options().clock);
         let is_far = matches!(next, Next::At(time) if time > self.alarm.now() + horizon);
-        self.rounds(kind).ended(id, if is_far { Next::Nothing } else { next });
+        self.rounds(kind).ended(id.clone(), if is_far { Next::Nothing } else { next }, priority);
         self.begin_rounds(kind);
+        if kind != Kind::Messages {
+            self.wake_worker(&id);
+        }
     }
 
     /// Commits for an actor, with all that this means for its messages and jobs. `tell` gives the result to the actor.
@@ -336,6 +379,10 @@ impl Dispatcher {
     /// Answers [`HOLDS`](super::holders::HOLDS).
     pub(crate) fn answer_holds(&self, request: &Request) -> Bytes {
         let is_job = Question::decode(request.payload().clone()).unwrap_or_default().is_about_job;
+        // The owner of a task gets its wake-ups, and passes them on by asking.
+        if is_job && self.context.is_task() {
+            self.note_news(&request.envelope().actor_id);
+        }
         let holds = self
             .active
             .is_engaged(if is_job { Kind::Jobs } else { Kind::Messages }, &request.envelope().actor_id);

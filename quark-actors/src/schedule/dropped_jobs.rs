@@ -51,7 +51,7 @@ impl Dropped {
         if forgets {
             ended.extend(ended_jobs(link, actor).await?);
         }
-        for job in job_reads::rows_of(link, actor, Stage::Ordered).await? {
+        for job in job_reads::open_rows(link, actor).await? {
             // Its first step with an undo may be on the way to the store.
             let run = running.filter(|run| run.work().id() == job.id.message());
             let has_undos =

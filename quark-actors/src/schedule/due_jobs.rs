@@ -1,6 +1,6 @@
 //! The scanner's look at jobs: wakes the actors whose jobs are due soon, and forgets the jobs whose time is over.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use futures_util::future::{join_all, try_join_all};
@@ -61,11 +61,16 @@ pub(super) async fn end_stale_pauses(
 }
 
 async fn wake(caller: &Caller, jobs: &[JobRow]) {
-    let receivers: BTreeSet<_> =
-        jobs.iter().map(|row| (row.id.actor(), row.verdict > Some(row.state.news_read))).collect();
-    let calls = receivers.into_iter().filter_map(|(actor, has_verdict)| {
-        let wakeup = if has_verdict { Wakeup::Verdicts } else { Wakeup::Jobs };
-        Some(wakeup.call(caller, actor.clone())?.into_future())
-    });
+    let wakeup = |row: &JobRow| match row.verdict > Some(row.state.news_read) {
+        true => Wakeup::Verdicts,
+        // Only a task with a holder is due here, and its owner must see that it still runs.
+        false if row.start.is_task => Wakeup::Jobs,
+        false => Wakeup::of_due(&row.start, row.state.is_delayed),
+    };
+    let receivers: BTreeMap<_, _> =
+        jobs.iter().map(|row| ((row.id.actor(), wakeup(row).encode()), wakeup(row))).collect();
+    let calls = receivers
+        .into_iter()
+        .filter_map(|((actor, _), wakeup)| Some(wakeup.call(caller, actor.clone())?.into_future()));
     join_all(calls.collect::<Vec<_>>()).await;
 }

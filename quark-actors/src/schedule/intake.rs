@@ -3,27 +3,33 @@
 //! The request goes to the receiver's silo, which knows its methods, or else to the scanner of its partition. Each message has a
 //! key, so that the request can be repeated.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use prost::Message;
 use quark_core::host::{self, CallKey};
 use quark_core::{Actor, Caller, Delivered, Error, ErrorKind, Request, Result};
+use tokio::time::Instant;
 
 use super::new_job::NewJob;
-use super::wakeup::{Wakeup, is_unknown};
+use super::starts;
+use super::wakeup::{Wake, Wakeup, is_unknown};
 use crate::letter::{Body, OutgoingMessage, StartKey};
 use crate::operation::job::{JobId, StoredJob};
 use crate::operation::keys::{KeyUse, KeyedAttempt};
 use crate::persist::{Decision, StoreLink};
+use crate::rows::Rows;
 use crate::settings::OperationOptions;
 use crate::storage::ActorKey;
 use crate::storage::commit::{Outcome, RowChange};
 use crate::storage::queues::{MessageId, Queue, StoredMessage};
+use crate::terms::IfExists;
 
 pub(crate) const ENQUEUE: &str = "quark.enqueue";
 /// The same for a job that gets a handle. The reply is the id of its message.
 pub(crate) const START: &str = "quark.start";
+/// Either of them for a job with terms, which Quark 0.2.0 would ignore.
+pub(crate) const SCHEDULE: &str = "quark.schedule";
 /// The actor type whose ring shares out the partitions for queues.
 pub(super) const MESSAGES: &str = "quark.messages";
 
@@ -48,22 +54,29 @@ pub(crate) async fn hand_in(
     key: CallKey,
     timeout: Option<Duration>,
 ) -> Result<()> {
-    hand(caller, ENQUEUE, &letter, key, timeout).await.map(drop)
+    let method = if letter.body.terms.is_some() { SCHEDULE } else { ENQUEUE };
+    hand(caller, method, &letter, key, timeout).await.map(drop)
 }
 
 /// Has a silo store a job that is remembered.
 pub(crate) async fn start(
     caller: &Caller,
-    letter: OutgoingMessage,
+    mut letter: OutgoingMessage,
     key: CallKey,
     timeout: Option<Duration>,
 ) -> Result<JobId> {
-    let given = key.text().to_owned();
-    let reply = hand(caller, START, &letter, key, timeout).await?;
+    letter.body.is_tracked = true;
+    let method = if letter.body.terms.is_some() { SCHEDULE } else { START };
+    let reply = hand(caller, method, &letter, key.clone(), timeout).await?;
+    job_in(&reply, &letter, &key)
+}
+
+/// Reads the reply to a start.
+pub(super) fn job_in(reply: &[u8], letter: &OutgoingMessage, key: &CallKey) -> Result<JobId> {
     let problem = format!("was used for {} with enqueue, which gives no handle", letter.body.method);
-    let id = String::from_utf8_lossy(&reply)
+    let id = String::from_utf8_lossy(reply)
         .parse()
-        .map_err(|_| Error::invalid("idempotency_key", given, &problem))?;
+        .map_err(|_| Error::invalid("idempotency_key", key.text(), &problem))?;
     Ok(JobId::new(letter.to(), id))
 }
 
@@ -102,30 +115,33 @@ pub(super) fn stand_in(actor: &ActorKey) -> Actor {
     (MESSAGES, partition_id(actor.partition())).into()
 }
 
-/// Handles [`ENQUEUE`] and [`START`], and returns the reply. `is_job` checks the message, and returns `None` without its type. `offer`
+/// Handles [`ENQUEUE`], [`START`] and [`SCHEDULE`], and returns the reply. `is_job` checks the message, and returns `None` without its type. `offer`
 /// may begin to store a job. `uses_key` gets the name of its key once that may be stored.
 pub(crate) async fn take_in(
     request: &Request,
     link: &StoreLink,
     options: &OperationOptions,
     is_job: impl FnOnce(&Body) -> Result<Option<bool>>,
-    offer: impl FnOnce(&ActorKey, &NewJob),
-    uses_key: impl FnOnce(&str),
-    wake: impl FnOnce(ActorKey, Wakeup),
+    offer: impl Fn(&ActorKey, &NewJob),
+    uses_key: impl Fn(&str),
+    wake: Wake<'_>,
 ) -> Result<Bytes> {
     let unreadable = || {
         Error::new(ErrorKind::Protocol, "the message to enqueue cannot be read").with_delivered(Delivered::No)
     };
     let Handed { letter, key } = Handed::decode(request.payload().clone()).map_err(|_| unreadable())?;
     let ((_, key), to) = (CallKey::split(&key).ok_or_else(unreadable)?, letter.to());
-    let mut body = Body { is_tracked: request.method_name() == START, ..*letter.body };
+    let is_tracked =
+        request.method_name() == START || request.method_name() == SCHEDULE && letter.body.is_tracked;
+    let body = Body { is_tracked, ..*letter.body };
+    body.terms.iter().try_for_each(|terms| terms.check(true))?;
     host::check_call(&to.actor_type, &to.actor_id, &body.method)?;
     if std::iter::successors(Some(&body), |body| body.on_error.as_ref().map(|next| &*next.body))
         .any(|body| body.is_own || body.parent.is_some() || body.key.is_some())
     {
         return Err(unreadable());
     }
-    let is_job = is_job(&body)?.or(body.is_tracked.then_some(true));
+    let is_job = is_job(&body)?.or((body.is_tracked || body.terms.is_some()).then_some(true));
     if body.is_tracked && is_job == Some(false) {
         return Err(Error::invalid(
             "method",
@@ -133,52 +149,109 @@ pub(crate) async fn take_in(
             &format!("is no job of {}; call it, or enqueue it", to.actor_type),
         ));
     }
-    let usage = KeyUse {
-        method: &body.method,
-        arguments: &body.arguments,
-        encoding: &body.encoding,
-        options,
-        is_message: true,
-        time_left: request.time_left(),
-        may_take: Duration::ZERO,
-    };
-    let (now, id) = (link.now().await?, MessageId::random());
-    let attempt = KeyedAttempt::new(key, &usage, now);
-    let mut reply = Ok(if body.is_tracked { id.to_string().into() } else { Bytes::new() });
-    if is_job != Some(false) && !attempt.key().is_made() {
-        body.key = Some(Box::new(StartKey::new(&attempt.row(&reply), now.shown)));
-    }
-    let (mut rows, mut by_round) = (attempt.remember(&reply), None);
-    if is_job == Some(true) {
-        let job = StoredJob::new(JobId::new(to.clone(), id), Queue::OUTSIDE, now.shown, body);
-        let start = job.started();
-        if !options.job_timeouts.contains_key(job.method()) {
-            by_round = NewJob::through(|job| offer(&to, job), job, rows.clone()).await;
+    Incoming { to, body, key, is_job, time_left: request.time_left() }
+        .store(link, options, offer, uses_key, wake)
+        .await
+}
+
+/// A message or a job from outside that has been checked.
+pub(super) struct Incoming {
+    pub(super) to: ActorKey,
+    pub(super) body: Body,
+    pub(super) key: CallKey,
+    /// `None` without its type.
+    pub(super) is_job: Option<bool>,
+    pub(super) time_left: Duration,
+}
+
+impl Incoming {
+    /// Stores it once for its key, and returns the reply. The functions are those of [`take_in`].
+    pub(super) async fn store(
+        &self,
+        link: &StoreLink,
+        options: &OperationOptions,
+        offer: impl Fn(&ActorKey, &NewJob),
+        uses_key: impl Fn(&str),
+        wake: Wake<'_>,
+    ) -> Result<Bytes> {
+        let (Self { to, body, .. }, began) = (self, Instant::now());
+        let may_meet = body.if_exists() != IfExists::Queue;
+        let _turn = if may_meet { Some(link.take_turn(to).await) } else { None };
+        loop {
+            let usage = KeyUse {
+                method: &body.method,
+                arguments: &body.arguments,
+                encoding: &body.encoding,
+                options,
+                is_message: true,
+                time_left: self.time_left.saturating_sub(began.elapsed()),
+                may_take: Duration::ZERO,
+            };
+            let now = link.now().await?;
+            let attempt = KeyedAttempt::new(self.key.clone(), &usage, now);
+            let stored = self.attempt(link, options, (&attempt, now.shown), &offer, wake).await;
+            if !attempt.key().is_made() {
+                uses_key(attempt.name());
+            }
+            if let Some(reply) = stored? {
+                return Ok(reply);
+            }
+            if let Some((reply, again)) =
+                attempt.recall(link.load_key(to.clone(), attempt.name().clone()).await?)?
+            {
+                link.commit_rows(to.clone(), again).await?;
+                wake(to.clone(), if self.is_job == Some(true) { Wakeup::Jobs } else { Wakeup::Messages });
+                return reply;
+            }
+            // Otherwise the jobs that it has met have changed.
+            if !may_meet || began.elapsed() >= self.time_left {
+                return Err(Error::new(
+                    ErrorKind::Conflict,
+                    "the message reached the store too late, and is not stored",
+                ));
+            }
         }
-        rows.extend(start);
-    } else {
-        let message = StoredMessage { id, ..StoredMessage::new(Queue::OUTSIDE, body.encode_to_vec().into()) };
-        rows.push(RowChange::Append { to: to.clone(), queue: Queue::OUTSIDE, message });
     }
-    let has_round = by_round.is_some();
-    let decision = match by_round {
-        Some(decision) => decision,
-        None => link.decide_rows(to.clone(), rows).await,
-    };
-    if !attempt.key().is_made() {
-        uses_key(attempt.name());
+
+    /// Returns `None` if the commit is refused.
+    async fn attempt(
+        &self,
+        link: &StoreLink,
+        options: &OperationOptions,
+        (attempt, now): (&KeyedAttempt, SystemTime),
+        offer: impl Fn(&ActorKey, &NewJob),
+        wake: Wake<'_>,
+    ) -> Result<Option<Bytes>> {
+        let (to, mut body, id) = (&self.to, self.body.clone(), MessageId::random());
+        let reply_for =
+            |id: MessageId| if self.body.is_tracked { id.to_string().into() } else { Bytes::new() };
+        if self.is_job != Some(false) && !attempt.key().is_made() {
+            body.key = Some(Box::new(StartKey::new(&attempt.row(&Ok(reply_for(id))), now)));
+        }
+        let (mut work, mut reply) = (Rows::default(), reply_for(id));
+        if self.is_job == Some(true) {
+            let job = StoredJob::new(JobId::new(to.clone(), id), Queue::OUTSIDE, now, body);
+            if job.body().terms.is_none()
+                && !options.job_timeouts.contains_key(job.method())
+                && let Some(decision) =
+                    NewJob::through(|job| offer(to, job), job.clone(), attempt.remember(&Ok(reply.clone())))
+                        .await
+            {
+                let Decision { outcome, .. } = decision?;
+                if outcome.is_stored() && outcome != Outcome::StoredAtFront {
+                    wake(to.clone(), Wakeup::Jobs);
+                }
+                return Ok(outcome.is_stored().then_some(reply));
+            }
+            let (rows, runs) = starts::plan(link, &job, false, wake).await?;
+            (work, reply) = (rows, reply_for(runs.message()));
+        } else {
+            let message =
+                StoredMessage { id, ..StoredMessage::new(Queue::OUTSIDE, body.encode_to_vec().into()) };
+            work.push(RowChange::Append { to: to.clone(), queue: Queue::OUTSIDE, message });
+        }
+        let mut rows = attempt.remember(&Ok(reply.clone()));
+        rows.append(work);
+        Ok(starts::commit(link, to, rows, None, wake).await?.then_some(reply))
     }
-    let Decision { outcome, .. } = decision?;
-    if !outcome.is_stored() {
-        let stored = link.load_key(to.clone(), attempt.name().clone()).await?;
-        let late =
-            || Error::new(ErrorKind::Conflict, "the message reached the store too late, and is not stored");
-        let again;
-        (reply, again) = attempt.recall(stored)?.ok_or_else(late)?;
-        link.commit_rows(to.clone(), again).await?;
-    }
-    if !has_round || outcome != Outcome::StoredAtFront {
-        wake(to, if is_job == Some(true) { Wakeup::Jobs } else { Wakeup::Messages });
-    }
-    reply
 }

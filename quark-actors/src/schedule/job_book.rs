@@ -4,7 +4,9 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, ErrorKind, Result};
 
-use super::{job_reads, job_retries};
+pub(crate) use super::job_signals::Signal;
+use super::wakeup::Wake;
+use super::{job_reads, job_retries, job_signals};
 use crate::operation::QueuedMessage;
 use crate::operation::job::{JobId, JobRecord, JobStatus, StoredJob};
 use crate::operation::journal::Entry;
@@ -31,6 +33,9 @@ pub(crate) enum Topic {
     Last = 5,
     /// The jobs of the actor's type; of all types if that is empty.
     List = 6,
+    Signal = 7,
+    /// The oldest job that has not ended, and has no verdict.
+    Oldest = 8,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -56,6 +61,8 @@ pub(crate) struct Question {
     pub(crate) actor_type: String,
     #[prost(string, tag = "8")]
     pub(crate) actor_id: String,
+    #[prost(message, optional, tag = "9")]
+    pub(crate) signal: Option<Signal>,
 }
 
 /// Clients send it back as they have got it. Those of Quark 0.2.0 would drop a further field.
@@ -95,6 +102,9 @@ pub(crate) struct Answer {
     /// Absent after the last page.
     #[prost(message, optional, tag = "3")]
     pub(crate) next: Option<Cursor>,
+    /// False for a job that has ended without the signal, and from a silo of Quark 0.2.0, which takes that question for another.
+    #[prost(bool, tag = "4")]
+    pub(crate) has_signal: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -122,7 +132,12 @@ impl Found {
 
 /// # Errors
 /// `INVALID_ARGUMENT` for a job that is not known, or cannot be retried; those of the store.
-pub(crate) async fn answer(link: &StoreLink, actor: &ActorKey, question: &Question) -> Result<Answer> {
+pub(crate) async fn answer(
+    link: &StoreLink,
+    actor: &ActorKey,
+    question: &Question,
+    wake: Wake<'_>,
+) -> Result<Answer> {
     let (topic, has_result) = (question.topic(), question.topic() == Topic::Outcome);
     let one = |job: Option<StoredJob>| {
         let jobs = job.map(|job| job.record().shortened(has_result)).into_iter().collect();
@@ -130,23 +145,31 @@ pub(crate) async fn answer(link: &StoreLink, actor: &ActorKey, question: &Questi
     };
     let id = match topic {
         Topic::Last => return Ok(one(last(link, actor, &question.subject).await?)),
+        Topic::Oldest => return Ok(one(job_signals::oldest(link, actor, wake).await?)),
         Topic::List => return list(link, actor, question).await,
         _ => JobId::new(actor.clone(), question.subject.parse()?),
     };
     let job = match topic {
-        Topic::Steps if question.after.is_some() => return steps(link, &id, question).await,
         Topic::Outcome if question.is_known => return Ok(one(job_reads::load_known(link, &id).await?)),
         _ => match find(link, &id).await? {
-            Found::Message(_) if topic == Topic::Cancel => {
-                let message =
-                    format!("the job {id} has not reached its actor yet, so it cannot be cancelled");
+            Found::Message(_) if matches!(topic, Topic::Cancel | Topic::Signal) => {
+                let what = if topic == Topic::Cancel { "be cancelled" } else { "take a signal" };
+                let message = format!("the job {id} has not reached its actor yet, so it cannot {what}");
                 return Err(Error::new(ErrorKind::Overloaded, message));
             }
             found => found.into_job(),
         },
     };
     match topic {
-        Topic::Steps => return Ok(Answer { jobs: one(Some(job)).jobs, ..steps(link, &id, question).await? }),
+        Topic::Steps => {
+            let steps = steps(link, job.id(), question).await?;
+            return Ok(Answer { jobs: one(Some(job)).jobs, ..steps });
+        }
+        Topic::Signal => {
+            let (job, has_signal) =
+                job_signals::send(link, job, &question.signal.clone().unwrap_or_default(), wake).await?;
+            return Ok(Answer { has_signal, ..one(job) });
+        }
         Topic::Cancel if !job.status().has_ended() => {
             link.commit_rows(actor.clone(), vec![job.cancelled("was cancelled")].into()).await?;
         }
@@ -224,7 +247,7 @@ async fn last(link: &StoreLink, actor: &ActorKey, method: &str) -> Result<Option
         return Ok(Some(message.into()));
     }
     let now = link.now().await?.shown;
-    for stage in [Stage::Ordered, Stage::Ended] {
+    for stage in [Stage::Delayed, Stage::Ordered, Stage::Ended] {
         let jobs = job_reads::rows_of(link, actor, stage)
             .await?
             .into_iter()
@@ -248,5 +271,5 @@ async fn list(link: &StoreLink, any: &ActorKey, question: &Question) -> Result<A
     let page = JobPages::of(link, query).after(after).next(PAGE.0).await?.unwrap_or_default();
     let (next, now) = (page.get(PAGE.0 - 1).map(|last| Cursor::of(&last.into())), link.now().await?.shown);
     let known = page.into_iter().map(StoredJob::listed).filter(|job| job.is_known(now));
-    Ok(Answer { jobs: known.map(|job| job.record()).collect(), next, rows: Vec::new() })
+    Ok(Answer { jobs: known.map(|job| job.record()).collect(), next, ..Answer::default() })
 }

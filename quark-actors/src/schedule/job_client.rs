@@ -1,32 +1,31 @@
 //! Asks about jobs from anywhere: through the silos of their type, or in the store itself.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
 use quark_core::host::CallKey;
 use quark_core::{Actor, Caller, Error, ErrorKind, MAX_TIMEOUT, Result};
-use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-use super::job_book::{self, ASK, Answer, Question, Topic};
+use super::intake;
+use super::job_book::{ASK, Answer, Question, Signal, Topic};
+use super::store_client::StoreClient;
 use super::wakeup::is_unknown;
-use super::{conversion, intake};
 use crate::operation::job::{JobId, JobRecord};
-use crate::persist::StoreLink;
 use crate::storage::ActorKey;
 
 /// The time for which a silo holds back the answer about an outcome.
 pub(super) const HOLD: Duration = Duration::from_secs(10);
+/// The first pause between two looks at the store for an outcome, and the longest.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(250));
 /// Every so many questions about an outcome make sure that the job is still there.
 const CHECK_EVERY: u32 = 6;
 
 #[derive(Clone)]
 pub(crate) enum JobClient {
     Silos(Caller),
-    /// The cell is set once all jobs are known to be rows.
-    Store(StoreLink, Arc<OnceCell<()>>),
+    Store(StoreClient),
 }
 
 impl JobClient {
@@ -39,10 +38,7 @@ impl JobClient {
     ) -> Result<Answer> {
         let caller = match self {
             Self::Silos(caller) => caller,
-            Self::Store(link, is_converted) => {
-                is_converted.get_or_try_init(|| conversion::check_is_done(link)).await?;
-                return job_book::answer(link, actor, question).await;
-            }
+            Self::Store(client) => return client.ask(actor, question).await,
         };
         let (actor_type, actor_id) = (actor.actor_type.to_string(), actor.actor_id.to_string());
         let request = Bytes::from(Question { actor_type, actor_id, ..question.clone() }.encode_to_vec());
@@ -87,6 +83,33 @@ impl JobClient {
         Ok(self.ask(job.actor(), &question, timeout).await?.jobs.pop().unwrap_or_default())
     }
 
+    /// Stores a signal with a job. Returns the job instead if that has ended.
+    pub(crate) async fn signal(
+        &self,
+        job: &JobId,
+        signal: Signal,
+        timeout: Option<Duration>,
+    ) -> Result<Option<JobRecord>> {
+        let question = Question {
+            topic: Topic::Signal as i32,
+            subject: job.message().to_string(),
+            signal: Some(signal),
+            ..Question::default()
+        };
+        let mut answer = self.ask(job.actor(), &question, timeout).await?;
+        match answer.jobs.pop() {
+            _ if answer.has_signal => Ok(None),
+            Some(open) if !open.status().has_ended() => {
+                let message = format!(
+                    "a silo of {} runs a version of Quark without signals; update it",
+                    job.actor().actor_type
+                );
+                Err(Error::new(ErrorKind::Incompatible, message))
+            }
+            ended => Ok(Some(ended.unwrap_or_default())),
+        }
+    }
+
     /// Waits until a job has ended. `is_known` if it was there a moment ago.
     pub(crate) async fn outcome(
         &self,
@@ -95,14 +118,8 @@ impl JobClient {
         timeout: Option<Duration>,
     ) -> Result<JobRecord> {
         let end = timeout.map(|timeout| Instant::now() + timeout.min(MAX_TIMEOUT));
-        let mut polls = if is_known { CHECK_EVERY - 1 } else { 0 };
-        let late = || {
-            let message = format!(
-                "the job {job} has not ended within {} s; it goes on",
-                timeout.unwrap_or_default().as_secs_f64()
-            );
-            Error::new(ErrorKind::Timeout, message)
-        };
+        let (mut polls, mut pause) = (if is_known { CHECK_EVERY - 1 } else { 0 }, PAUSES.0);
+        let (mut job, mut problem, mut has_asked) = (job.clone(), String::new(), false);
         loop {
             let is_known = polls % CHECK_EVERY != 0;
             let question = Question {
@@ -112,11 +129,24 @@ impl JobClient {
                 ..Question::default()
             };
             let asked = self.ask(job.actor(), &question, Some(3 * HOLD));
+            let late = || {
+                let seconds = timeout.unwrap_or_default().as_secs_f64();
+                Error::new(ErrorKind::Timeout, format!("the job {job} has not ended within {seconds} s; it goes on{problem}"))
+            };
             let answer = match end {
+                // A store in memory answers without a wait, which no timeout would interrupt.
+                Some(end) if has_asked && Instant::now() >= end => return Err(late()),
                 Some(end) => tokio::time::timeout_at(end, asked).await.map_err(|_| late())?,
                 None => asked.await,
             };
-            match answer.map(|mut answer| answer.jobs.pop()) {
+            has_asked = true;
+            let answer = answer.map(|mut answer| answer.jobs.pop());
+            if let Ok(Some(found)) = &answer {
+                // Another job may run in its place.
+                job = found.id.parse().unwrap_or(job);
+                problem = why_not_ended(found, matches!(self, Self::Store(_)));
+            }
+            match answer {
                 Ok(Some(job)) if job.status().has_ended() => return Ok(job),
                 // The id may have a wrong type, or the store an earlier format.
                 Err(error)
@@ -126,7 +156,11 @@ impl JobClient {
                 }
                 Err(error) if !self.may_pass(&error) => return Err(error),
                 Ok(_) if matches!(self, Self::Silos(_)) => polls += 1,
-                _ => tokio::time::sleep(HOLD / 20).await,
+                Ok(_) => {
+                    tokio::time::sleep(pause).await;
+                    pause = PAUSES.1.min(pause + pause / 2);
+                }
+                Err(_) => tokio::time::sleep(HOLD / 20).await,
             }
         }
     }
@@ -144,6 +178,17 @@ impl JobClient {
                 error.kind(),
                 Cancelled | InvalidArgument | PayloadTooLarge | Protocol | Unauthenticated
             )
+    }
+}
+
+/// Returns the end of the message about a job that has not ended in time. Only the store shows a job as it is at that moment.
+fn why_not_ended(job: &JobRecord, is_fresh: bool) -> String {
+    match &job.history.problem {
+        problem if !problem.is_empty() => format!("; its last error: {problem}"),
+        _ if is_fresh && job.body.is_task() && job.history.began.is_none() => {
+            ", and no worker has begun it yet".to_owned()
+        }
+        _ => String::new(),
     }
 }
 

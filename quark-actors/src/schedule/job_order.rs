@@ -5,12 +5,16 @@
 
 use quark_core::Result;
 
+use super::wakeup::Wake;
+use super::{job_reads, starts};
 use crate::operation::QueuedMessage;
 use crate::operation::job::StoredJob;
+use crate::persist::StoreLink;
 use crate::rows::Rows;
 use crate::storage::ActorKey;
 use crate::storage::commit::RowChange;
 use crate::storage::queues::Queue;
+use crate::terms::IfExists;
 use crate::type_context::TypeContext;
 
 /// Turns the jobs that an actor sends to itself in a commit into rows, as far as they need not wait. Leaves out those that it cancels.
@@ -37,6 +41,9 @@ pub(super) async fn arrange(
             must_wait = Some(true);
         } else if position < cancelled {
             continue;
+        } else if !message.body().delay().is_zero() || message.body().if_exists() != IfExists::Queue {
+            // Its terms need the time of this commit, or a look at the other jobs.
+            must_wait = Some(true);
         } else if must_wait.is_none() {
             must_wait = Some(context.link()?.first_message(actor.clone(), own.clone()).await?.is_some());
         }
@@ -46,11 +53,12 @@ pub(super) async fn arrange(
 }
 
 /// Returns the rows that take a job from the front of its queue to the end of the actor's jobs.
-pub(super) async fn moved(context: &TypeContext, message: &QueuedMessage) -> Result<Rows> {
+pub(super) async fn moved(link: &StoreLink, message: &QueuedMessage, wake: Wake<'_>) -> Result<Rows> {
     let (job, mut rows) = (StoredJob::from(message), message.rows_at(true, vec![message.removal()]));
     if message.is_fresh() {
-        rows.extend(job.started());
-    } else if super::job_reads::load(context.link()?, job.id()).await?.is_none() {
+        // A transaction has got the id of its message.
+        rows.append(starts::plan(link, &job, *message.queue() == Queue::TRANSACTIONS, wake).await?.0);
+    } else if job_reads::load(link, job.id()).await?.is_none() {
         rows.append(job.started_with(message.history()));
     }
     Ok(rows)

@@ -1,12 +1,13 @@
 //! Reads jobs and their entries.
 
+use std::collections::HashSet;
 use std::time::SystemTime;
 
 use futures_util::future::try_join_all;
 use quark_core::Result;
 
 use crate::operation::job::{JobId, StoredJob};
-use crate::operation::journal::{Entries, Entry};
+use crate::operation::journal::{Entries, Entry, EntryKind, StepPath};
 use crate::persist::{JobPages, StoreLink};
 use crate::storage::ActorKey;
 use crate::storage::commit::{Commit, RecordChange, RowChange};
@@ -20,8 +21,12 @@ pub(crate) async fn load(link: &StoreLink, id: &JobId) -> Result<Option<StoredJo
     Ok(link.load_job(id.actor().clone(), Some(id.message())).await?.map(StoredJob::of))
 }
 
+/// Returns a job that is known, or the one that runs in its place.
 pub(crate) async fn load_known(link: &StoreLink, id: &JobId) -> Result<Option<StoredJob>> {
-    let (job, now) = (load(link, id).await?, link.now().await?.shown);
+    let (mut job, now) = (load(link, id).await?, link.now().await?.shown);
+    if let Some(other) = job.as_ref().and_then(StoredJob::replaced_by) {
+        job = load(link, &other).await?;
+    }
     Ok(job.filter(|job| job.is_known(now)))
 }
 
@@ -32,6 +37,17 @@ pub(super) async fn first(link: &StoreLink, actor: &ActorKey) -> Result<Option<S
 
 pub(crate) async fn rows_of(link: &StoreLink, actor: &ActorKey, stage: Stage) -> Result<Vec<JobRow>> {
     JobPages::of(link, JobQuery::OfActor(actor.clone(), stage)).all().await
+}
+
+/// Returns the jobs of an actor that have not ended: the delayed ones, and then its order.
+pub(crate) async fn open_rows(link: &StoreLink, actor: &ActorKey) -> Result<Vec<JobRow>> {
+    let mut delayed = rows_of(link, actor, Stage::Delayed).await?;
+    let ordered = rows_of(link, actor, Stage::Ordered).await?;
+    if !delayed.is_empty() {
+        let joined: HashSet<_> = ordered.iter().map(|row| row.id.message()).collect();
+        delayed.retain(|row| !joined.contains(&row.id.message()));
+    }
+    Ok([delayed, ordered].concat())
 }
 
 /// Returns the change that has a job look again which waits for another state of this actor.
@@ -85,11 +101,17 @@ pub(crate) async fn entries(link: &StoreLink, job: &JobId) -> Result<Entries> {
 
 /// Returns true if a job has begun a step. Its row may not say so while it has a claim.
 pub(crate) async fn has_steps(link: &StoreLink, job: &StoredJob) -> Result<bool> {
-    // Few entries are those of the job itself.
-    const ENOUGH: usize = 4;
     if job.history().has_steps || job.history().claim.is_none() {
         return Ok(job.history().has_steps);
     }
-    let first = link.read_entries(job.id().clone(), 0, ENOUGH).await?;
-    Ok(first.iter().any(|(_, entry)| !entry.key.name.is_empty()))
+    // Few entries are signals, or those of the job itself.
+    let (mut after, signal) = (0, EntryKind::Signal.key(&StepPath::default()).kind);
+    loop {
+        let page = link.read_entries(job.id().clone(), after, 4).await?;
+        let has_step = page.iter().any(|(_, entry)| !entry.key.name.is_empty() && entry.key.kind != signal);
+        match page.get(3) {
+            Some((last, _)) if !has_step => after = *last,
+            _ => return Ok(has_step),
+        }
+    }
 }

@@ -15,7 +15,7 @@ use super::wakeup::Wakeup;
 use super::{intake, job_census};
 use crate::letter::Letter;
 use crate::long_poll::hold_time;
-use crate::operation::job::{JobRecord, JobStatus};
+use crate::operation::job::{JobId, JobRecord, JobStatus};
 use crate::type_context::{TypeContext, silo_ended};
 
 /// A call of a job is told this long before its deadline that the job goes on.
@@ -44,13 +44,18 @@ async fn answer_question(dispatcher: &Arc<Dispatcher>, request: &Request) -> Res
     let mut waiter = job
         .filter(|_| question.topic() == Topic::Outcome)
         .map(|job| dispatcher.waiters().add((actor.actor_id.clone(), job)));
+    let caller = context.caller().ok_or_else(silo_ended)?;
+    let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, dispatcher.work());
     let mut answer = match &waiter {
         Some(waiter) if waiter.is_open() => Answer::default(),
-        _ => job_book::answer(link, &actor, &question).await?,
+        _ => job_book::answer(link, &actor, &question, &wake).await?,
     };
     let status = answer.jobs.first().map(JobRecord::status);
+    // It may be another one, which runs in its place.
+    let found = answer.jobs.first().and_then(|job| job.id.parse().ok()).map(|id: JobId| id.message());
     if let Some(waiter) = &mut waiter
         && !status.is_some_and(JobStatus::has_ended)
+        && found.is_none_or(|found| Some(found) == job)
     {
         if !context.is_serving() {
             return Err(silo_ended());
@@ -58,12 +63,14 @@ async fn answer_question(dispatcher: &Arc<Dispatcher>, request: &Request) -> Res
         if let Ok(record) = tokio::time::timeout(hold_time(request, HOLD), waiter.wait()).await {
             answer = match record {
                 Some(record) => Answer { jobs: vec![record.shortened(true)], ..Answer::default() },
-                None => job_book::answer(link, &actor, &Question { is_known: false, ..question }).await?,
+                None => {
+                    job_book::answer(link, &actor, &Question { is_known: false, ..question }, &wake).await?
+                }
             };
         }
-    } else if let Some(job) = job.filter(|_| question.topic() == Topic::Cancel) {
+    } else if let Some(job) = found.filter(|_| question.topic() == Topic::Cancel) {
         dispatcher.has_cancelled(&actor.actor_id, job);
-    } else if let Some(caller) = context.caller().filter(|_| question.topic() == Topic::Retry) {
+    } else if question.topic() == Topic::Retry {
         dispatcher.wake(actor.actor_id.clone(), Wakeup::Jobs);
         job_census::announce(caller);
     }
@@ -90,6 +97,7 @@ pub(crate) async fn call(context: Arc<TypeContext>, mut request: Request) {
             envelope.payload.clone(),
             context.options().encoding.clone(),
         );
+        let letter = if context.is_task() { letter.with_terms(|terms| terms.is_task = true) } else { letter };
         let letter = letter.in_scope(RequestScope::of(&request)).seal(None, caller)?;
         // The first silo that has had this call may have started the job.
         let is_new = key.is_made();

@@ -60,7 +60,7 @@ impl JournalStore {
         }
         let used = |all: &Entries| -> Vec<_> {
             let granted = all.places().filter(|(_, is_granted)| *is_granted).map(|(asked, _)| asked.path());
-            granted.filter(|path| unused.binary_search(path).is_err()).collect()
+            granted.filter(|path| unused.binary_search(path).is_err() && !all.has_open_child(path)).collect()
         };
         for path in self.journal.entries(used) {
             self.free_place(&path, None);
@@ -145,7 +145,7 @@ impl JournalStore {
     }
 
     /// Takes what others have told the job. Returns false if the run has lost its claim.
-    pub(super) async fn take_news(&self) -> Result<bool> {
+    pub(crate) async fn take_news(&self) -> Result<bool> {
         let read = async {
             let (link, own, known) = (self.job.context().link()?, self.row().row(), self.journal.news());
             let row = job_reads::load(link, &own.id)
@@ -307,7 +307,10 @@ impl JournalStore {
     }
 
     /// Asks the store until it answers, or the run has ended.
-    async fn until_answered<T, F: Future<Output = Result<T>>>(&self, ask: impl Fn() -> F) -> Result<T> {
+    pub(crate) async fn until_answered<T, F: Future<Output = Result<T>>>(
+        &self,
+        ask: impl Fn() -> F,
+    ) -> Result<T> {
         self.ask_unless(|| self.job.is_cancelled(), ask).await
     }
 

@@ -4,6 +4,8 @@
 //! acknowledgements. The sender's silo then sends a [`Wakeup`] to the receiver's, whose [`Dispatcher`] reads the actor's queues and
 //! gives each message a run. Jobs take the same way, with a row each. What comes from outside of actors comes in through [`intake`].
 //!
+//! A task is a job that its owner does not run. Any silo's [`worker`] claims it from the store, and the owner does all else for it.
+//!
 //! The [`scanner`] of each silo looks through a share of the store for what has become due, or what a crash has left. It wakes the
 //! dispatchers of queues and jobs, and sends notices of reminders, each of which becomes a [`ReminderRun`] in its actor's turn.
 
@@ -31,6 +33,7 @@ mod job_order;
 pub(crate) mod job_reads;
 pub(crate) mod job_requests;
 pub(crate) mod job_retries;
+mod job_signals;
 mod journal_store;
 pub(crate) mod limits;
 mod new_job;
@@ -41,13 +44,17 @@ mod reminder_run;
 mod round;
 mod rounds;
 pub(crate) mod scanner;
+mod starts;
+mod store_client;
 mod suspects;
 mod waiters;
 mod wakeup;
+pub(crate) mod worker;
 
 pub(crate) use self::dispatcher::Dispatcher;
 pub(crate) use self::job_client::JobClient;
 pub(crate) use self::journal_store::JournalStore;
 pub(crate) use self::notice::REMIND;
 pub(crate) use self::reminder_run::{DueWork, ReminderRun};
+pub(crate) use self::store_client::StoreClient;
 pub(crate) use self::wakeup::{RESUME, WAKE, Wakeup};

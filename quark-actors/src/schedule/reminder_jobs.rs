@@ -102,7 +102,10 @@ fn new_job(
     call: &DueCall,
 ) -> Result<Rows> {
     let to = (actor.actor_type.clone(), actor.actor_id.clone());
-    let letter = Letter::encoded(to, method, reminder.arguments.clone(), reminder.encoding.clone());
+    let mut letter = Letter::encoded(to, method, reminder.arguments.clone(), reminder.encoding.clone());
+    if context.is_task() {
+        letter = letter.with_terms(|terms| terms.is_task = true);
+    }
     let mut letter = letter.seal(Some(actor), context.caller().ok_or_else(silo_ended)?)?;
     letter.body.due_call = Some(Box::new(StoredDueCall::from(call)));
     let mut rows = Rows::default();

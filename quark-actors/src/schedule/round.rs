@@ -9,17 +9,19 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
 use quark_core::Result;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 use super::courier::{Arrival, Begun, Courier};
 use super::rounds::{Kind, Next, Source};
 use super::wakeup::{NewestRead, Wakeup};
-use super::{cancelled_jobs, erasures, holders, job_census, job_order, job_reads, job_retries};
+use super::{cancelled_jobs, erasures, holders, job_census, job_order, job_reads, job_retries, starts};
 use crate::clock::WorkGuard;
 use crate::haste;
-use crate::operation::job::StoredJob;
+use crate::operation::job::{JobId, StoredJob};
 use crate::operation::journal::{Journal, Places};
 use crate::operation::{Ending, QueuedMessage};
+use crate::storage::jobs::JobRow;
 use crate::storage::queues::{DueMessages, PageSize, Queue, StoredMessage};
 
 /// The most that a round reads. It leaves half of the mailbox to calls.
@@ -49,6 +51,8 @@ pub(super) struct Round<'a> {
     pub(super) places: &'a Places,
     /// Lets another round begin while this one goes on.
     pub(super) make_room: &'a (dyn Fn() + Sync),
+    /// Takes the priority of the round's job. Returns true if a round with a higher one waits for room.
+    pub(super) gives_way: &'a (dyn Fn(i16) -> bool + Sync),
 }
 
 impl Round<'_> {
@@ -67,6 +71,7 @@ impl Round<'_> {
             Kind::Messages => self.run_messages(source, woken).await,
             Kind::Jobs => Box::pin(self.run_job(source, work)).await,
             Kind::Verdicts => Box::pin(self.carry_out_verdicts()).await,
+            Kind::Delays => Box::pin(self.end_delays()).await,
         };
         if self.courier.is_here() {
             return next.unwrap_or_else(|_| self.after(Progress::Interrupted));
@@ -77,6 +82,7 @@ impl Round<'_> {
                 Kind::Messages => Wakeup::Messages,
                 Kind::Jobs => Wakeup::Jobs,
                 Kind::Verdicts => Wakeup::Verdicts,
+                Kind::Delays => Wakeup::Delays,
             };
             wakeup.send(caller, actor.clone(), alarm.work());
             return Next::Nothing;
@@ -248,7 +254,8 @@ impl Round<'_> {
     }
 
     async fn move_to_jobs(&self, job: &QueuedMessage) -> Progress {
-        match async { self.courier.commit(job_order::moved(self.courier.context, job).await?).await }.await {
+        let (courier, wake) = (&self.courier, |to, wakeup| self.courier.wake(to, wakeup));
+        match async { courier.commit(job_order::moved(courier.link, job, &wake).await?).await }.await {
             Ok(true) => Progress::Gone,
             Ok(false) => Progress::Changed,
             Err(_) => Progress::Interrupted,
@@ -266,6 +273,13 @@ impl Round<'_> {
         Ok(Next::Nothing)
     }
 
+    async fn end_delays(&self) -> Result<Next> {
+        let Courier { link, actor, context, .. } = &self.courier;
+        let next = starts::catch_up(link, actor, &|to, wakeup| self.courier.wake(to, wakeup)).await?;
+        // The workers keep the times of tasks.
+        Ok(next.filter(|_| !context.is_task()).map_or(Next::Nothing, |due| self.at(due, context.now())))
+    }
+
     /// A last turn ends a job with its claim, so only the actor's last owner knows whether its method still runs there.
     async fn outwait_last_owner(&self, work: &mut WorkGuard) {
         let Courier { caller, mailboxes, actor, alarm, .. } = &self.courier;
@@ -279,31 +293,51 @@ impl Round<'_> {
 
     async fn run_job(&self, source: Source, work: &mut WorkGuard) -> Result<Next> {
         let Courier { caller, link, actor, .. } = &self.courier;
-        if let Source::New(new) = source {
-            return self.run_due_job(new.job().clone(), &Arrival::New(new), work).await;
-        }
-        let Some(job) = job_reads::first(link, actor).await? else { return Ok(Next::Nothing) };
+        let (job, slot) = match source {
+            Source::New(new) => {
+                return self.run_due_job(new.job().clone(), &Arrival::New(new), None, work).await;
+            }
+            Source::Task(id, slot) => {
+                let task = job_reads::load(link, &JobId::new(actor.clone(), id)).await?;
+                // Another worker may have been faster, or a start may have put it off.
+                let is_ready =
+                    |row: &JobRow| row.waits_for_worker() && (row.is_first || StoredJob::ends_at_once(row));
+                (task.filter(|task| is_ready(task.row())), Some(slot))
+            }
+            Source::Store | Source::Wakeups(_) => (job_reads::first(link, actor).await?, None),
+        };
+        let Some(job) = job else { return Ok(Next::Nothing) };
         let (Some(due), now) = (job.row().due(), link.now().await?.shown) else { return Ok(Next::Nothing) };
+        let is_task = job.row().start.is_task && self.courier.context.is_task();
+        let gives_way = (self.gives_way)(job.row().start.priority) && !is_task;
         if due > now {
-            return Ok(self.at(due, now));
+            return Ok(if is_task { Next::Nothing } else { self.at(due, now) });
         }
         if StoredJob::ends_at_once(job.row()) {
             cancelled_jobs::end(&self.courier, &job).await?;
         } else if let Some(cause) = job.retried_after() {
             self.courier.commit(job_retries::carried_out(link, &job, &cause, now).await?).await?;
             job_census::announce(caller);
-        } else {
-            return self.run_due_job(job, &Arrival::InTime, work).await;
+        } else if is_task && slot.is_none() {
+            return self.courier.release_task(job).await.map(|()| Next::Nothing);
+        } else if !gives_way {
+            return self.run_due_job(job, &Arrival::InTime, slot, work).await;
         }
         Ok(Next::Again)
     }
 
-    async fn run_due_job(&self, job: StoredJob, arrival: &Arrival, work: &mut WorkGuard) -> Result<Next> {
+    async fn run_due_job(
+        &self,
+        job: StoredJob,
+        arrival: &Arrival,
+        slot: Option<OwnedSemaphorePermit>,
+        work: &mut WorkGuard,
+    ) -> Result<Next> {
         let Courier { actor, waiters, .. } = &self.courier;
         if job.history().claim.is_none() {
             self.outwait_last_owner(work).await;
         }
-        let journal = Journal::new(self.places.clone(), job.history().has_steps).await;
+        let journal = Journal::new(self.places.clone(), slot, job.history().has_steps).await;
         // After those waits, because the job may have been cancelled, and only its claim shows that.
         let _witness =
             arrival.is_fresh().then(|| waiters.add_witness((actor.actor_id.clone(), job.id().message())));
@@ -330,7 +364,12 @@ impl Round<'_> {
         *work = WorkGuard::default();
         self.courier.attend_job(&mut begun, self.make_room).await;
         *work = alarm.work();
-        let progress = self.progress(&self.courier.finish(begun).await, false);
+        let ending = self.courier.finish(begun).await;
+        // The worker finds what follows a task. Only its owner sees to a claim that is left over.
+        if !self.courier.needs_ownership && ending.is_ok() {
+            return Ok(Next::Nothing);
+        }
+        let progress = self.progress(&ending, false);
         // All jobs behind one that was alone have come with wake-ups.
         Ok(self.after(if arrival.is_fresh() { progress } else { progress.max(Progress::Changed) }))
     }

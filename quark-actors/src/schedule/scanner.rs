@@ -19,7 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior, sleep_until};
 
 use super::due_queues::{CLOCK_TOLERANCE, DueQueues, INTERVAL};
 use super::due_reminders::DueReminders;
-use super::intake::{self, ENQUEUE, MESSAGES, START, partition_id};
+use super::intake::{self, ENQUEUE, MESSAGES, SCHEDULE, START, partition_id};
 use super::job_book::{self, ASK, Question, Topic};
 use super::job_census::CHANGED;
 use super::reminder_calls::{CompletedCall, ReminderCalls};
@@ -103,8 +103,8 @@ struct Shared {
 impl Shared {
     /// Does what the silo of an actor would.
     async fn stand_in(&self, caller: &Caller, request: &Request) -> Result<Bytes> {
+        let wake = &|to, wakeup: Wakeup| wakeup.send(caller, to, self.alarm.work());
         if request.method_name() != ASK {
-            let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, self.alarm.work());
             let options = &OperationOptions::default();
             return intake::take_in(request, &self.link, options, |_| Ok(None), |_, _| (), |_| (), wake)
                 .await;
@@ -112,7 +112,7 @@ impl Shared {
         let unreadable = |_| Error::new(ErrorKind::Protocol, "the question about a job cannot be read");
         let question = Question::decode(request.payload().clone()).map_err(unreadable)?;
         let actor = ActorKey::new(&*question.actor_type, &*question.actor_id);
-        let answer = job_book::answer(&self.link, &actor, &question).await?;
+        let answer = job_book::answer(&self.link, &actor, &question, wake).await?;
         if question.topic() == Topic::Outcome
             && !answer.jobs.first().is_some_and(|job| job.status().has_ended())
         {
@@ -249,7 +249,7 @@ impl Handler for ScannerHandler {
                 runtime.spawn(async move { shared.queues.job_census().refresh(&caller, &shared.link).await });
                 drop(request.reply(Bytes::new()));
             }
-            (ENQUEUE | START | ASK, Some((caller, runtime))) if self.is_for_messages => {
+            (ENQUEUE | START | SCHEDULE | ASK, Some((caller, runtime))) if self.is_for_messages => {
                 let caller = caller.clone();
                 runtime.spawn(async move {
                     match shared.stand_in(&caller, &request).await {

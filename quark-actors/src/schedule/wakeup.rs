@@ -16,7 +16,7 @@ use crate::clock::WorkGuard;
 use crate::letter::Body;
 use crate::rows::Rows;
 use crate::storage::commit::RowChange;
-use crate::storage::jobs::{EntryKey, JobChange, JobId};
+use crate::storage::jobs::{EntryKey, JobChange, JobId, JobStart};
 use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
 use crate::storage::{ActorKey, from_millis, to_millis};
 
@@ -35,6 +35,12 @@ pub(crate) enum Wakeup {
     Messages,
     /// The first job may be due, or have news.
     Jobs,
+    /// The same for a job whose priority is known, and is not 0.
+    Ranked(i16),
+    /// A task may wait for a worker.
+    Ready,
+    /// A delayed job may have another time.
+    Delays,
     /// And jobs may have a verdict, or be due for their erasure.
     Verdicts,
     /// A limit must read what it is told.
@@ -70,13 +76,23 @@ impl Wakeup {
         }
     }
 
+    /// Returns the one for a job that nobody runs, and that is due soon.
+    pub(super) fn of_due(job: &JobStart, is_delayed: bool) -> Self {
+        match job.priority {
+            _ if job.is_task => Self::Ready,
+            _ if is_delayed => Self::Delays,
+            0 => Self::Jobs,
+            priority => Self::Ranked(priority),
+        }
+    }
+
     /// Returns the one for the change of a job.
     fn of_job(job: &JobId, change: &JobChange) -> Option<Self> {
         match change {
             JobChange::Tell { entry, .. } if entry.key == EntryKey::VERDICT => Some(Self::Verdicts),
-            JobChange::Start(_) | JobChange::Tell { .. } | JobChange::Retry { .. } | JobChange::Wake => {
-                Some(Self::Jobs)
-            }
+            JobChange::Start(job) => Some(Self::of_due(&job.start, job.delayed_until.is_some())),
+            JobChange::Replace(_) => Some(Self::Delays),
+            JobChange::Tell { .. } | JobChange::Retry { .. } | JobChange::Wake => Some(Self::Jobs),
             JobChange::Update { .. } if change.ends_job() => Some(Self::Ended(job.message())),
             _ => None,
         }
@@ -93,6 +109,9 @@ impl Wakeup {
                 b"verdicts" => Self::Verdicts,
                 b"limit" => Self::Limit,
                 b"line" => Self::Line,
+                b"ready" => Self::Ready,
+                b"delays" => Self::Delays,
+                &[high, low] => Self::Ranked(i16::from_be_bytes([high, low])),
                 other => String::from_utf8_lossy(other).parse().map_or(Self::Jobs, Self::Ended),
             };
         }
@@ -115,10 +134,13 @@ impl Wakeup {
         carried().map_or(Self::Messages, Self::Carried)
     }
 
-    fn encode(self) -> Bytes {
+    pub(super) fn encode(self) -> Bytes {
         match self {
             Self::Messages => Bytes::new(),
             Self::Jobs => "jobs".into(),
+            Self::Ranked(priority) => Bytes::copy_from_slice(&priority.to_be_bytes()),
+            Self::Ready => "ready".into(),
+            Self::Delays => "delays".into(),
             Self::Verdicts => "verdicts".into(),
             Self::Limit => "limit".into(),
             Self::Line => "line".into(),
@@ -152,6 +174,9 @@ impl Wakeup {
 pub(super) fn is_unknown(method: &str, error: &Error) -> bool {
     error.kind() == ErrorKind::InvalidArgument && error.message().contains(method)
 }
+
+/// Sends a wake-up, if there is a way to.
+pub(crate) type Wake<'a> = &'a (dyn Fn(ActorKey, Wakeup) + Sync);
 
 /// Whom a commit concerns.
 pub(crate) struct Receivers {
@@ -188,15 +213,20 @@ impl Receivers {
 
     /// Wakes them after the commit. `at_front` is the time of its messages, if the store has put each at the front of its queue.
     pub(crate) fn wake(self, caller: &Caller, at_front: Option<SystemTime>, work: impl Fn() -> WorkGuard) {
+        self.each(at_front, &|actor, wakeup| wakeup.send(caller, actor, work()));
+    }
+
+    /// The same with any way to wake.
+    pub(super) fn each(self, at_front: Option<SystemTime>, wake: &dyn Fn(ActorKey, Wakeup)) {
         for (actor, wakeup) in self.of_jobs {
-            wakeup.send(caller, actor, work());
+            wake(actor, wakeup);
         }
         for (actor, queue, message) in self.queues {
             let carried = message
                 .zip(at_front)
                 .map(|(message, sent)| Wakeup::Carried(StoredMessage { sent, ..message }));
             if let Some(wakeup) = carried.or_else(|| Wakeup::of(&queue)) {
-                wakeup.send(caller, actor, work());
+                wake(actor, wakeup);
             }
         }
     }

@@ -167,6 +167,15 @@ pub fn open_with(url: &StorageUrl, cluster: &str, options: StoreOptions) -> Resu
     }
 }
 
+/// Returns the number of stores in SQLite that may have their file open. One that is dropped closes it a moment later, and a process
+/// should not fork before that. Not a stable interface.
+#[cfg(feature = "sqlite")]
+#[doc(hidden)]
+#[must_use]
+pub fn open_files() -> usize {
+    sqlite::threads::OPEN.load(std::sync::atomic::Ordering::Acquire)
+}
+
 /// Returns the SQL that creates the schema `quark` for the membership and the store, for administrators. It leaves alone what exists.
 #[cfg(feature = "postgres")]
 #[must_use]

@@ -17,6 +17,7 @@ use crate::gate::Gate;
 use crate::invoices;
 use crate::plan::{Fault, Feature, Storage, millis, one_in, pick, up_to};
 use crate::run::Run;
+use crate::tasks::Book;
 use crate::threads::Threads;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -37,6 +38,7 @@ pub(crate) struct Cluster {
     /// A link stays slow until it is reset.
     stalled: Vec<(&'static str, &'static str)>,
     database: Arc<Database>,
+    book: Option<Arc<Book>>,
     client: Client,
     members: BTreeMap<&'static str, Member>,
     stopping: BTreeMap<&'static str, (Gate, JoinHandle<()>)>,
@@ -50,6 +52,7 @@ impl Cluster {
         let (client, database) =
             (client.start().await.expect("the client starts"), Database::new(run.clone()));
         let mut this = Self {
+            book: run.plan().has(Feature::Task).then(|| Book::new(run.clone())),
             run,
             network,
             stalled: Vec::new(),
@@ -74,6 +77,10 @@ impl Cluster {
 
     pub(crate) fn client(&self) -> &Caller {
         &self.client
+    }
+
+    pub(crate) fn book(&self) -> Option<&Arc<Book>> {
+        self.book.as_ref()
     }
 
     pub(crate) fn database(&self) -> &Database {
@@ -183,6 +190,10 @@ impl Cluster {
         let silo =
             if plan.has(Feature::Thread) { Threads::join(run.clone(), id, &options, silo) } else { silo };
         let silo = if plan.has(Feature::RetriedJob) { invoices::join(&options, silo) } else { silo };
+        let silo = match &self.book {
+            Some(book) => book.join(id, &options, silo),
+            None => silo,
+        };
         let new = move |actor: &str| Journal::new(run.clone(), actor, id, schema);
         let silo = match has_queues {
             true => silo.actor_with(options, new),

@@ -24,7 +24,7 @@ use crate::plan::{Fault, Situation};
 use crate::run::Run;
 use crate::shelves::Shelves;
 use crate::state::{Contents, State, StoredReminder};
-use crate::{invoices, threads};
+use crate::{invoices, tasks, threads};
 
 const TYPE: &str = "Journal";
 /// The name of the limit that steps share.
@@ -293,7 +293,7 @@ fn limit() -> ActorKey {
 }
 
 fn is_outside_model(key: &ActorKey) -> bool {
-    *key == limit() || key.actor_type == invoices::TYPE
+    *key == limit() || key.actor_type == invoices::TYPE || tasks::TYPES.contains(&&*key.actor_type)
 }
 
 /// Those outside of the model have a number that no actor has.

@@ -136,7 +136,7 @@ async fn check_expiry(job: &JobHandle, retried: Instant) -> Result<(), String> {
 }
 
 /// Repeats a request through the faults, until it is answered or found invalid.
-async fn insist<T, F: IntoFuture<Output = Result<T>>>(request: impl Fn() -> F) -> Result<T> {
+pub(crate) async fn insist<T, F: IntoFuture<Output = Result<T>>>(request: impl Fn() -> F) -> Result<T> {
     loop {
         match request().await {
             Err(error) if error.kind() != ErrorKind::InvalidArgument => {}

@@ -28,6 +28,7 @@ mod runs;
 mod shelves;
 mod state;
 mod tally;
+mod tasks;
 mod threads;
 
 use std::collections::BTreeMap;
@@ -77,6 +78,8 @@ async fn live(plan: Plan, is_traced: bool) -> Outcome {
         tokio::spawn(calls::flood(run.clone(), cluster.client().clone()));
     }
     let invoice = run.plan().has(Feature::RetriedJob).then(|| tokio::spawn(invoices::follow(run.clone())));
+    let store = Arc::new(cluster.database().memory().clone());
+    let tasks = cluster.book().map(|book| tokio::spawn(tasks::follow(book.clone(), store)));
     while Instant::now() < end {
         if run.plan().has(Feature::Follower) && followers.len() < 6 && one_in(4) {
             followers.push(Follower::begin(&run, cluster.client()));
@@ -103,8 +106,8 @@ async fn live(plan: Plan, is_traced: bool) -> Outcome {
     if let Some(left) = cluster.database().leftover() {
         run.fail("in the end, no place is taken, and no request or erasure is left", left);
     }
-    if let Some(invoice) = invoice {
-        invoice.await.expect("its caller does not panic");
+    for caller in invoice.into_iter().chain(tasks) {
+        caller.await.expect("its caller does not panic");
     }
     run.report(Event::Calm);
     for actor in 0..run.plan().actors {
@@ -163,7 +166,7 @@ async fn check_that_it_works(run: &Arc<Run>, cluster: &Cluster, actor: usize) {
 
 fn one_seed(seed: u64) {
     fastrand::seed(seed);
-    let (plan, is_traced) = (Plan::choose(), std::env::var_os(TRACE).is_some());
+    let (plan, is_traced) = (Plan::choose(seed), std::env::var_os(TRACE).is_some());
     if is_traced {
         println!("seed {seed}: {plan:?}");
     }

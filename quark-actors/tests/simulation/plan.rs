@@ -104,6 +104,8 @@ listed! {
         Haste,
         /// The store's answers often come in the very instant in which a job may be suspended.
         Edges,
+        /// Workers claim tasks. These, and jobs of actors, have delays, priorities, `if_exists` and signals.
+        Task,
     }
 }
 
@@ -220,6 +222,9 @@ listed! {
         RenewedWait,
         ForgottenJob,
         ExpiredJob,
+        /// A task runs again on another worker, after a failure or a crash.
+        TaskAgainElsewhere,
+        ReplacedStart,
     }
 }
 
@@ -263,7 +268,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn choose() -> Self {
+    pub(crate) fn choose(seed: u64) -> Self {
         // Most faults excuse a second run. So some seeds have much stored work, and little but planned moves.
         let counts_runs = one_in(4);
         // A suspension needs many features at once, and an actor whose state rests.
@@ -273,7 +278,10 @@ impl Plan {
             1..4 if !counts_runs && !stresses_flows => Storage::ReleasedTraits,
             _ => Storage::Commits { batches_at_once: pick(&[None, Some(1), Some(2)]) },
         };
-        let mut features: BTreeSet<_> = Feature::ALL.iter().copied().filter(|_| fastrand::bool()).collect();
+        // Tasks draw no number, so that the seeds with rare situations keep their runs.
+        let is_chosen =
+            |feature: &Feature| if *feature == Feature::Task { seed % 5 < 2 } else { fastrand::bool() };
+        let mut features: BTreeSet<_> = Feature::ALL.iter().copied().filter(is_chosen).collect();
         if counts_runs {
             use Feature::{GivenKey, Job, Message, MessageFromOutside, Reminder, SlowTurn};
             features.extend([Message, MessageFromOutside, Job, GivenKey, Reminder, SlowTurn]);
@@ -325,6 +333,7 @@ impl Plan {
                 Thread,
                 Flow,
                 RetriedJob,
+                Task,
             ]
         };
         let odds = |fault| match fault {
@@ -353,6 +362,7 @@ impl Plan {
             features.remove(&Feature::MadeKey);
             // So is `keep_jobs`.
             features.remove(&Feature::RetriedJob);
+            features.remove(&Feature::Task);
         }
         let on_failure = pick(&[OnFailure::Resume, OnFailure::Resume, OnFailure::Restart, OnFailure::Stop]);
         // A flood leaves an actor little time for all else. With restarts, their pauses would outlast the run.

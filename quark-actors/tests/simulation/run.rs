@@ -91,6 +91,13 @@ impl Run {
         now
     }
 
+    /// Prints what is no event of the model.
+    pub(crate) fn trace(&self, what: std::fmt::Arguments<'_>) {
+        if self.is_traced {
+            println!("{:>14.3} {what}", self.began.elapsed().as_secs_f64());
+        }
+    }
+
     /// Records the breach of a promise that no event shows.
     pub(crate) fn fail(&self, promise: &str, problem: String) {
         self.inner().outcome.broken.entry(promise.to_owned()).or_insert(problem);

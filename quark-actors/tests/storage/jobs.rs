@@ -32,6 +32,7 @@ pub(crate) fn new_job(sent: u64) -> NewJob {
         encoding: "json".into(),
         parent: "".into(),
         priority: 0,
+        is_task: false,
     };
     NewJob { start, arguments: "[7]".into(), body: "trace".into(), delayed_until: None }
 }

@@ -12,7 +12,7 @@ pub(super) fn find(
     backlog: &Backlog,
     is_run: bool,
 ) -> impl Iterator<Item = ClusterProblem> {
-    let Backlog { waiting, set_aside, age, .. } = *backlog;
+    let Backlog { waiting, waiting_jobs, set_aside, age, .. } = *backlog;
     let some = |count: u64, one: &str, many: &str| match count {
         1 => format!("1 message for {actor_type} {one}"),
         _ => format!("{count} messages for {actor_type} {many}"),
@@ -21,7 +21,11 @@ pub(super) fn find(
     let aside =
         (set_aside > 0).then(|| format!("{} set aside; see `{list} --aside`", some(set_aside, "is", "are")));
     let unrun = (waiting > 0 && !is_run)
-        .then(|| format!("{}, because no silo runs this type", some(waiting, "waits", "wait")));
+        .then(|| match waiting_jobs {
+        _ if waiting_jobs < waiting => format!("{}, because no silo runs this type", some(waiting, "waits", "wait")),
+        1 => format!("1 job of {actor_type} waits, because no silo runs this type or task"),
+        _ => format!("{waiting} jobs of {actor_type} wait, because no silo runs this type or task"),
+    });
     // Old messages are named only if their reason is not.
     let old = (age >= OLD && is_run && waiting > 0).then(|| {
         format!("{}, the oldest for {:.0} min; see `{list}`", some(waiting, "waits", "wait"), age / 60.0)

@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub struct Backlog {
     /// Those that wait or run.
     pub waiting: u64,
+    /// The jobs among those.
+    pub waiting_jobs: u64,
     /// Those that were set aside.
     pub set_aside: u64,
     /// The jobs that are remembered as failed, or with an undo in doubt.
@@ -21,6 +23,7 @@ impl Backlog {
     /// Adds the messages of other actors.
     pub fn add(&mut self, other: &Self) {
         self.waiting += other.waiting;
+self.waiting_jobs += other.waiting_jobs;
         self.set_aside += other.set_aside;
         self.failed_jobs += other.failed_jobs;
         self.age = self.age.max(other.age);

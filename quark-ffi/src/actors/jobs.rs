@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quark_actors::jobs::{self, JobError, JobHandle, JobStatus, Jobs};
 use quark_core::{Caller, Error, ErrorKind, Result, host};
 
-use crate::actors::messages::{quark_letter_t, read};
+use crate::actors::messages::{quark_letter_t, quark_terms_t, read};
 use crate::base::byte_buffers::{quark_bytes_t, quark_bytes_view_t};
 use crate::base::pointer::Out;
 use crate::base::status::{quark_error_t, quark_status_t};
@@ -113,9 +113,27 @@ pub unsafe extern "C" fn quark_jobs_start(
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe {
+        quark_jobs_start_with(jobs, letter, std::ptr::null(), idempotency_key, timeout_ms, job_id, error)
+    }
+}
+
+/// The same with terms, which may be NULL. With `skip` and `replace`, the id is that of the job which runs.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_start_with(
+    jobs: *const quark_jobs_t,
+    letter: *const quark_letter_t,
+    terms: *const quark_terms_t,
+    idempotency_key: *const c_char,
+    timeout_ms: u64,
+    job_id: *mut *mut quark_bytes_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
         boundary::status_and_error(error, || {
             let (caller, job_id) = (quark_jobs_t::caller(jobs)?, Out::new(job_id, "job_id")?);
-            let starting = jobs::start(caller, read(letter, std::ptr::null(), None)?);
+            let starting =
+                jobs::start(caller, quark_terms_t::apply(terms, read(letter, std::ptr::null(), None)?)?);
             let key = pointer::optional_text(idempotency_key, "idempotency_key")?;
             let starting = key.into_iter().fold(starting, jobs::Starting::idempotency_key);
             let starting = timeout(timeout_ms).into_iter().fold(starting, jobs::Starting::timeout);
@@ -186,6 +204,58 @@ pub unsafe extern "C" fn quark_jobs_cancel(
         boundary::status_and_error(error, || {
             let job = quark_jobs_t::job(jobs, job_id)?;
             poll_then_block(async move { job.cancel().await })
+        })
+    }
+}
+
+/// Stores a value in JSON with a job. Its wait for the signal of this name gets that, now or later; see `quark_step_new_signal`. The
+/// first value counts.
+///
+/// Errors: any status code. `QUARK_INVALID_ARGUMENT` if the job has ended, or is not known.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_signal(
+    jobs: *const quark_jobs_t,
+    job_id: *const c_char,
+    name: *const c_char,
+    value: quark_bytes_view_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let (job, name, value) = (
+                quark_jobs_t::job(jobs, job_id)?,
+                pointer::text(name, "name")?.to_owned(),
+                value.copy("value")?,
+            );
+            poll_then_block(async move { job.signal_encoded(&name, value).await })
+        })
+    }
+}
+
+/// The same for the oldest job of a task and an id that has not ended. `has_job` tells whether there was one.
+///
+/// Errors: any status code.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_signal_task(
+    jobs: *const quark_jobs_t,
+    task: *const c_char,
+    id: *const c_char,
+    name: *const c_char,
+    value: quark_bytes_view_t,
+    has_job: *mut bool,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let (all, has_job) =
+                (Jobs::of(quark_jobs_t::caller(jobs)?), pointer::borrow_mut(has_job, "has_job")?);
+            let (task, id) = (pointer::text(task, "task")?.to_owned(), pointer::text(id, "id")?.to_owned());
+            let (name, value) = (pointer::text(name, "name")?.to_owned(), value.copy("value")?);
+            *has_job =
+                poll_then_block(async move { all.signal_task_encoded(&task, &id, &name, value).await })?;
+            Ok(())
         })
     }
 }

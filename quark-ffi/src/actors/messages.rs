@@ -1,7 +1,8 @@
 //! Messages: enqueued by a turn, or from outside of actors.
 
-use std::ffi::{c_char, c_void};
+use std::ffi::{CStr, c_char, c_void};
 use std::future::IntoFuture as _;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quark_actors::host::Command;
@@ -23,11 +24,11 @@ use crate::calls::silo::quark_silo_t;
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct quark_letter_t {
-    /// The receiver's type.
+    /// The receiver's type, or the name of a task.
     pub actor_type: *const c_char,
-    /// The receiver's id. It need not exist yet.
+    /// The receiver's id. It need not exist yet. For a task, NULL or empty stands for none.
     pub actor_id: *const c_char,
-    /// A method that takes a turn, or a job. Only the receiver itself may name one that begins with `_`.
+    /// A method that takes a turn, a job, or `QUARK_TASK`. Only the receiver itself may name one that begins with `_`.
     pub method_name: *const c_char,
     /// The arguments.
     pub arguments: quark_bytes_view_t,
@@ -38,19 +39,56 @@ impl quark_letter_t {
     /// The pointers are NULL or valid.
     unsafe fn copy(&self, scope: Option<&RequestScope>) -> Result<Letter> {
         // SAFETY: required of the caller.
-        let (to, method, arguments) = unsafe {
-            (
-                (pointer::text(self.actor_type, "actor_type")?, pointer::text(self.actor_id, "actor_id")?),
-                pointer::text(self.method_name, "method_name")?,
-                self.arguments.copy("arguments")?,
-            )
+        let letter = unsafe {
+            let actor_type = pointer::text(self.actor_type, "actor_type")?;
+            if !self.method_name.is_null() && CStr::from_ptr(self.method_name) == TASK {
+                let letter = Letter::encoded_task(actor_type, self.arguments.copy("arguments")?);
+                pointer::optional_text(self.actor_id, "id")?
+                    .filter(|id| !id.is_empty())
+                    .into_iter()
+                    .fold(letter, Letter::id)
+            } else {
+                let (to, method) = (
+                    (actor_type, pointer::text(self.actor_id, "actor_id")?),
+                    pointer::text(self.method_name, "method_name")?,
+                );
+                // Like calls from C, letters name no encoding.
+                Letter::encoded(to, method, self.arguments.copy("arguments")?, "")
+            }
         };
-        // Like calls from C, letters name no encoding.
-        let letter = Letter::encoded(to, method, arguments, "");
         Ok(match scope {
             Some(scope) => letter.in_scope(scope.clone()),
             None => letter,
         })
+    }
+}
+
+/// `QUARK_TASK` of quark.h.
+/// cbindgen:ignore
+const TASK: &CStr = c"quark.task";
+
+/// When a job or a task begins. All zeros stand for the defaults.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct quark_terms_t {
+    /// It joins the order of its id only after this time.
+    pub delay_ms: u64,
+    /// From -100 to 100. A higher one gets a slot first.
+    pub priority: i32,
+    /// What the start does if there is a job like it: `queue` (also NULL), `skip` or `replace`. A task needs an id for that.
+    pub if_exists: *const c_char,
+}
+
+impl quark_terms_t {
+    /// # Safety
+    /// `terms` is NULL or valid, and so is its pointer.
+    pub(crate) unsafe fn apply(terms: *const Self, letter: Letter) -> Result<Letter> {
+        // SAFETY: required of the caller.
+        let Some(terms) = (unsafe { terms.as_ref() }) else { return Ok(letter) };
+        // SAFETY: as above.
+        let way =
+            unsafe { pointer::optional_text(terms.if_exists, "if_exists") }?.unwrap_or("queue").parse()?;
+        Ok(letter.delay(Duration::from_millis(terms.delay_ms)).priority(terms.priority).if_exists(way))
     }
 }
 
@@ -96,6 +134,24 @@ pub unsafe extern "C" fn quark_turn_enqueue(
             // The turn may have been passed to another thread.
             let scope = RequestScope::current().or_else(|| turn.request_scope());
             turn.door.ask(Command::Enqueue(read(letter, on_error, scope.as_ref())?)).now().map(drop)
+        })
+    }
+}
+
+/// Same as `quark_turn_enqueue` for a job or a task with terms, which may be NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_start_job(
+    turn: *mut quark_turn_t,
+    letter: *const quark_letter_t,
+    terms: *const quark_terms_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live turn, NULL or a valid letter and terms, and NULL or a writable pointer.
+    unsafe {
+        change(turn, error, |turn| {
+            let scope = RequestScope::current().or_else(|| turn.request_scope());
+            let letter = quark_terms_t::apply(terms, read(letter, std::ptr::null(), scope.as_ref())?)?;
+            turn.door.ask(Command::Enqueue(letter)).now().map(drop)
         })
     }
 }

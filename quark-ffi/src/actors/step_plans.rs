@@ -169,7 +169,15 @@ pub unsafe extern "C" fn quark_step_new_sleep_until(name: *const c_char, due_ms:
     unsafe { new(name, || Ok((StepKind::SleepUntil(due()), Action::None))) }
 }
 
-/// Replaces the policy of the actor's type for this step. `quark_config_set_actor_retry_policy` describes the arguments.
+/// Describes a wait for the signal with this name; see `quark_jobs_signal`. Its result is the value in JSON. Never NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_step_new_signal(name: *const c_char) -> *mut quark_step_t {
+    // SAFETY: quark.h requires NULL or a string.
+    unsafe { new(name, || Ok((StepKind::Signal(None), Action::None))) }
+}
+
+/// Replaces the policy of the actor's type for this step, or that of its child. `quark_config_set_actor_retry_policy`
+/// describes the arguments.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, also for a wait.
 #[unsafe(no_mangle)]
@@ -190,8 +198,8 @@ pub unsafe extern "C" fn quark_step_set_retry_policy(
 }
 
 /// Limits each attempt of a function or a call; such a step contains no other. A function cannot be interrupted: it
-/// sees `quark_turn_is_cancelled`, and its attempt has failed when it ends. For `QUARK_STEP_UNTIL`, this limits the whole
-/// wait, whose result is then empty; there 0 means that it looks once.
+/// sees `quark_turn_is_cancelled`, and its attempt has failed when it ends. For `QUARK_STEP_UNTIL` and a signal, this limits
+/// the whole wait, whose result is then empty; there 0 means that it looks once. A child has it as its own timeout.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, also for a sleep, and for a turn, which has the `turn_timeout` of its type.
 #[unsafe(no_mangle)]
@@ -202,8 +210,8 @@ pub unsafe extern "C" fn quark_step_set_timeout_ms(
     let change = |plan: &mut StepPlan| {
         let limit = Some(Duration::from_millis(timeout_ms));
         match &mut plan.kind {
-            StepKind::Function | StepKind::Call => plan.timeout = limit,
-            StepKind::Until(timeout) => *timeout = limit,
+            StepKind::Function | StepKind::Call | StepKind::Child => plan.timeout = limit,
+            StepKind::Until(timeout) | StepKind::Signal(timeout) => *timeout = limit,
             _ => {
                 return Err(Error::invalid("step", &plan.name, "is a turn or a sleep, which has no timeout"));
             }

@@ -432,6 +432,21 @@ static quark_jobs_t *make_jobs(void) {
     return jobs;
 }
 
+static const quark_terms_t terms = {3600000, 1, "skip"};
+
+static const char *lend_delayed_job_id(void) {
+    static char id[128];
+    if (id[0] == '\0') {
+        quark_jobs_t *jobs = make_jobs();
+        quark_bytes_t *made = NULL;
+        CHECK(quark_jobs_start_with(jobs, &(quark_letter_t){"later", "1", QUARK_TASK, {NULL, 0}}, &terms, NULL, 60000, &made, NULL) == QUARK_OK);
+        snprintf(id, sizeof id, "%.*s", (int)quark_bytes_view(made).len, (const char *)quark_bytes_view(made).data);
+        quark_bytes_free(made);
+        quark_jobs_free(jobs);
+    }
+    return id;
+}
+
 /* That of a job which has ended. */
 static const char *lend_job_id(void) {
     static char id[128];

@@ -190,7 +190,7 @@ fn is_object(parameter: &Parameter) -> bool {
 fn may_be_null(function: &Function, parameter: &Parameter) -> bool {
     OPTIONAL.contains(&(function.name.as_str(), parameter.name.as_str()))
         || ["error", "user_data", "finalizer"].contains(&parameter.name.as_str()) && !is_object(parameter)
-        || ["idempotency_key", "on_error"].contains(&parameter.name.as_str())
+        || ["idempotency_key", "on_error", "terms"].contains(&parameter.name.as_str())
         || function.name.ends_with("_free")
 }
 
@@ -361,7 +361,11 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("quark_turn_t *", _) if function.name == "quark_turn_finish_job" => "make_turn_of_job()",
         ("quark_turn_t *", _) if function.name.starts_with("quark_turn_step") => "lend_job()",
         ("quark_step_t *", _) => "make_step()",
-        ("const quark_letter_t *", _) if function.name == "quark_jobs_start" => "&job_letter",
+        ("const quark_letter_t *", _) if function.name.starts_with("quark_jobs_start") || function.name == "quark_turn_start_job" => "&job_letter",
+("const quark_terms_t *", _) => "&terms",
+("const char *", "job_id") if function.name == "quark_jobs_signal" => "lend_delayed_job_id()",
+("const char *", "task" | "id") => "\"x\"",
+("quark_bytes_view_t", "value") if function.name.starts_with("quark_jobs_signal") => "QUARK_BYTES(\"true\")",
         ("const char *", "job_id") => "lend_job_id()",
         ("const char *", "status") => "\"done\"",
         ("quark_config_t *", _) if setter == "actor_job_timeout_ms" => "make_jobs_config()",

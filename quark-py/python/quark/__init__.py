@@ -19,7 +19,7 @@ within your program, and keeps their states in SQLite, PostgreSQL or Redis. This
 With a PostgreSQL or Redis URL as ``membership`` and ``storage``, several processes divide the actors among themselves, and take over
 from one that dies. They may be written in Python, Rust, C++ or C.
 
-Begin with :class:`Actor` and :class:`Silo`. :meth:`Actor.enqueue` sends a message that takes effect once, also through crashes, or
+For background work, begin with :func:`task`; otherwise with :class:`Actor` and :class:`Silo`. :meth:`Actor.enqueue` sends a message that takes effect once, also through crashes, or
 starts a :func:`job`, which goes on where it was if it has :func:`steps <step>`. :class:`Log` and :class:`Map` hold state that grows. ``quark.blocking`` has silos and clients for programs without
 an event loop, and ``quark.testing`` a cluster with simulated faults.
 """
@@ -47,6 +47,7 @@ __all__ = [
     "Actor",
     "ActorError",
     "AddressInUseError",
+    "BlockingJobHandle",
     "CallCancelledError",
     "Client",
     "ConflictError",
@@ -102,6 +103,7 @@ __all__ = [
     "StepFailed",
     "StepInfo",
     "StorageUnavailableError",
+    "Task",
     "Tls",
     "Transport",
     "UnauthenticatedError",
@@ -125,6 +127,7 @@ __all__ = [
     "sleep",
     "start",
     "step",
+    "task",
     "testing",
     "until",
 ]
@@ -136,13 +139,15 @@ if TYPE_CHECKING:
     from ._actors.interleaving import interleaved, job
     from ._actors.jobs import JobHandle, JobInfo, Jobs, StepInfo, last_job, start
     from ._actors.messages import enqueue
-    from ._actors.proxies import ref
+    from ._actors.references import ref
     from ._actors.retries import Retry, RetryLater
     from ._actors.step_levels import CurrentStep, current_step, in_job
     from ._actors.step_options import RESULT, Limit
     from ._actors.steps import Step, Wait, sleep, step, until
     from ._actors.times import cron
     from ._silo.asyncio_api import Client, Membership, Silo, Transport
+    from ._tasks.handles import BlockingJobHandle
+    from ._tasks.task import Task, task
 else:
     # Imported on first use, because blocking programs do not need asyncio, which takes a third of an idle silo's
     # memory, and programs without actors do not need msgspec.
@@ -159,7 +164,9 @@ else:
         **dict.fromkeys(("JobHandle", "JobInfo", "Jobs", "StepInfo", "last_job", "start"), "_actors.jobs"),
         "cron": "_actors.times",
         "enqueue": "_actors.messages",
-        "ref": "_actors.proxies",
+        "ref": "_actors.references",
+        **dict.fromkeys(("Task", "task"), "_tasks.task"),
+        "BlockingJobHandle": "_tasks.handles",
     }
 
     def __getattr__(name: str) -> Any:

@@ -1,4 +1,4 @@
-"""The pytest plugin with the fixtures ``quark_cluster`` and ``quark_django``, loaded by its entry point."""
+"""The pytest plugin with the fixtures ``quark_cluster``, ``quark_worker`` and ``quark_django``, loaded by its entry point."""
 
 from typing import TYPE_CHECKING, Iterator
 
@@ -14,6 +14,15 @@ def quark_cluster() -> "Iterator[Cluster]":
     from .testing import Cluster
 
     with Cluster() as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def quark_worker() -> "Iterator[Cluster]":
+    """A cluster in which a silo runs all tasks that are imported. Each begins again after each step and wait, as it may in production."""
+    from .testing import Cluster
+
+    with Cluster(restart_jobs=True) as cluster, cluster.worker():
         yield cluster
 
 

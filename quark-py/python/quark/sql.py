@@ -55,7 +55,7 @@ def start(connection: Any, method: Callable[..., Any], /, *values: Any, **names:
 
 
 def atomic(pool: Any) -> Callable[[Function], Function]:
-    """Runs a method of an actor in a transaction on a :func:`connection` of the pool. Its turn is stored in that transaction.
+    """Runs a method of an actor, a task or the function of a step in a transaction on a :func:`connection` of the pool. Its turn is stored in that transaction.
 
     A ``def`` method needs psycopg's ``ConnectionPool``; an ``async def`` one its ``AsyncConnectionPool``, or a pool of asyncpg. For a
     pool that the actor has as a dependency, give a function: ``@quark.sql.atomic(lambda self: self.pool)``.

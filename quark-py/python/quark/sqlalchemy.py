@@ -57,7 +57,7 @@ def start(session: Any, method: Callable[..., Any], /, *values: Any, **names: An
 
 
 def atomic(sessions: Any) -> Callable[[Function], Function]:
-    """Runs a method of an actor in a transaction of a new :func:`session`. Its turn is stored in that transaction.
+    """Runs a method of an actor, a task or the function of a step in a transaction of a new :func:`session`. Its turn is stored in that transaction.
 
     A ``def`` method needs a ``sessionmaker``, an ``async def`` one an ``async_sessionmaker``. For one that the actor has as a
     dependency, give a function: ``@quark.sqlalchemy.atomic(lambda self: self.sessions)``.

@@ -9,12 +9,16 @@ network between them can be cut, delayed and reset, and silos can be killed:
                 cluster.kill(a)
                 await b.call("Counter", "1", "get")
 
-The pytest fixture ``quark_cluster`` provides a cluster and closes it at the end of the test.
+The pytest fixture ``quark_cluster`` provides a cluster and closes it at the end of the test. ``quark_worker`` is one in which a silo runs
+all tasks.
 """
 
+import contextlib
+import sys
+import threading
 from datetime import timedelta
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, List, Optional, Type, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, List, Optional, Type, TypeVar, Union
 from uuid import uuid4
 
 from . import _package_conflict
@@ -63,9 +67,33 @@ class Cluster:
         """
         from ._silo.asyncio_api import Silo
 
-        if options.get("actors"):
+        if options.get("actors") or options.get("tasks"):
             options.setdefault("storage", self.url)
         return Silo(silo_id, membership=self.url, **options)
+
+    @contextlib.contextmanager
+    def worker(self, silo_id: str = "worker", **options: Any) -> "Iterator[Silo]":
+        """Runs a :meth:`silo` on a thread of its own, for tests with or without an event loop: ``with cluster.worker(tasks=[welcome]):``.
+
+        Without ``tasks`` and ``actors``, it runs all tasks that modules have defined so far.
+        """
+        import asyncio
+
+        if "tasks" not in options and "actors" not in options:
+            from ._tasks.task import all_tasks
+
+            options["tasks"] = all_tasks()
+        silo = self.silo(silo_id, **options)
+        with contextlib.closing(asyncio.new_event_loop()) as loop:
+            thread = threading.Thread(target=loop.run_forever, name="quark-worker", daemon=True)
+            thread.start()
+            try:
+                asyncio.run_coroutine_threadsafe(silo.start(), loop).result()
+                yield silo
+            finally:
+                asyncio.run_coroutine_threadsafe(silo.stop(), loop).result()
+                loop.call_soon_threadsafe(loop.stop)
+                thread.join()
 
     def client(self, **options: Any) -> "Client":
         """Creates a client in this cluster, to be started; takes the options of :class:`quark.Client`."""
@@ -164,6 +192,9 @@ class Cluster:
         if clock.cluster.get() == self._name:
             clock.cluster.set(None)
         self._network.close()
+        store = stand_in.store_of(self._name)
+        if store is not None and (stores := sys.modules.get(f"{__package__}._tasks.stores")) is not None:
+            stores.close(store[0])
         stand_in.remove(self._name)
         left = self._running()
         for native in left:

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use quark_actors::host::{Host, Insight, Job as CoreJob, Settings, Work};
+use quark_actors::host::{Host, Insight, Job as CoreJob, Settings, TaskSlots, Work};
 use quark_actors::messages::OperationOptions;
 use quark_actors::storage::Store;
 use quark_actors::{ActorType, Clock};
@@ -34,13 +34,15 @@ pub(crate) struct PythonActors {
     name: String,
     pub(crate) start: Arc<SharedCallable>,
     is_async: bool,
+    is_task: bool,
     settings: Mutex<Option<Settings>>,
 }
 
 impl PythonActors {
     pub(crate) fn new(py: Python<'_>, (name, start, is_async, settings): ActorSpec) -> PyResult<Self> {
+        let is_task = settings.bind(py).contains("is_task")?;
         let settings = Mutex::new(Some(actor_options_and_supervisor::settings(settings.bind(py))?));
-        Ok(Self { name, start: SharedCallable::new(start), is_async, settings })
+        Ok(Self { name, start: SharedCallable::new(start), is_async, is_task, settings })
     }
 
     /// Returns the function that adds the type to a silo. Without a store, states live in memory.
@@ -53,6 +55,7 @@ impl PythonActors {
         store: Option<&Arc<dyn Store>>,
         max_state: usize,
         clock: &Clock,
+        tasks: &TaskPool,
     ) -> PyResult<impl FnOnce(SiloBuilder) -> SiloBuilder + Send + use<>> {
         let mailbox = match (self.is_async, bridge) {
             (true, Some(bridge)) => Some(bridge.get().mailbox()),
@@ -66,30 +69,53 @@ impl PythonActors {
             (false, _) => None,
         };
         let insight = PythonInsight::new(&self.name, bridge.filter(|_| self.is_async))?;
-        let pool = |name, threads| {
-            Workers::with_hooks(name, threads, python_hooks(), run_on_thread).blocking_up_to(MAX_BLOCKED)
-        };
         let Settings { mut options, operations, silence_timeout, threads, .. } =
             self.settings.lock().expect("no panic while locked").take().unwrap_or_default();
-        let (turns, interleaved) = (pool("quark-actor", threads), pool("quark-interleaved", threads));
-        // The spare threads are for steps that run side by side, and for cancelled jobs that were given up and still run.
-        let jobs = pool("quark-job", operations.max_jobs.min(MAX_BLOCKED)).frugal(threads);
+        let [turns, interleaved, jobs] = match self.is_task {
+            true => tasks.threads.clone(),
+            false => pools(threads, operations.max_jobs),
+        };
         (options.store, options.max_state, options.clock) = (store.cloned(), max_state, clock.clone());
-        let actors = ActorType::new(
-            self.name.as_str(),
-            options,
-            PythonHost {
-                start: self.start.clone(),
-                mailbox,
-                turns,
-                interleaved,
-                jobs,
-                insight,
-                operations,
-                silence_timeout,
-            },
-        );
+        let host = PythonHost {
+            start: self.start.clone(),
+            mailbox,
+            turns,
+            interleaved,
+            jobs,
+            insight,
+            operations,
+            silence_timeout,
+        };
+        let actors = match self.is_task {
+            true => ActorType::task(self.name.as_str(), options, host, &tasks.slots),
+            false => ActorType::new(self.name.as_str(), options, host),
+        };
         Ok(move |silo| actors.join(silo))
+    }
+}
+
+/// Returns the threads for turns, interleaved methods and jobs.
+fn pools(threads: usize, max_jobs: usize) -> [Arc<Workers<ThreadWork>>; 3] {
+    let pool = |name, threads| {
+        Workers::with_hooks(name, threads, python_hooks(), run_on_thread).blocking_up_to(MAX_BLOCKED)
+    };
+    // The spare threads are for steps that run side by side, and for cancelled jobs that were given up and still run.
+    let jobs = pool("quark-job", max_jobs.min(MAX_BLOCKED)).frugal(threads);
+    [pool("quark-actor", threads), pool("quark-interleaved", threads), jobs].map(Arc::new)
+}
+
+/// The slots and threads that all tasks of a silo share.
+pub(crate) struct TaskPool {
+    slots: TaskSlots,
+    threads: [Arc<Workers<ThreadWork>>; 3],
+}
+
+impl TaskPool {
+    pub(crate) fn new(max_tasks: usize, clock: &Clock) -> quark_core::Result<Self> {
+        Ok(Self {
+            slots: TaskSlots::new(max_tasks, clock)?,
+            threads: pools(Settings::default().threads, max_tasks),
+        })
     }
 }
 
@@ -99,9 +125,9 @@ pub(crate) struct PythonHost {
     /// The event loop, if the class has coroutine functions.
     mailbox: Option<Arc<Mailbox<LoopEvent>>>,
     /// The threads of `def` methods. Interleaved ones and jobs have their own, so that slow ones hold up no turn.
-    turns: Workers<ThreadWork>,
-    interleaved: Workers<ThreadWork>,
-    jobs: Workers<ThreadWork>,
+    turns: Arc<Workers<ThreadWork>>,
+    interleaved: Arc<Workers<ThreadWork>>,
+    jobs: Arc<Workers<ThreadWork>>,
     insight: PythonInsight,
     operations: OperationOptions,
     silence_timeout: Duration,

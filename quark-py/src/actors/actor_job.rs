@@ -25,8 +25,7 @@ use crate::base::interpreter_state::call_python;
 use crate::bridge::async_or_blocking::{ReturnValue, begin, run};
 use crate::bridge::asyncio_bridge::{Bridge, CancelHandle, LoopEvent};
 use crate::bridge::request::Request;
-use crate::values::call_envelopes::CallArguments;
-use crate::values::operations::{self, Receipt};
+use crate::values::operations::{self, LetterFields, Receipt};
 use crate::values::retry_policy;
 use crate::values::times::Times;
 
@@ -415,7 +414,7 @@ impl Job {
     fn enqueue<'py>(
         &self,
         py: Python<'py>,
-        message: CallArguments<'py>,
+        message: LetterFields<'py>,
         current: Option<CallOrigin<'py>>,
         instead_of: Option<&Bound<'py, Receipt>>,
     ) -> PyResult<Py<PyAny>> {
@@ -440,12 +439,18 @@ impl Job {
         self.now(py, Command::Forget)
     }
 
-    /// Calls `encode` for the result of a `quark.job`, if that is remembered.
-    fn keep_result(&self, encode: &Bound<'_, PyAny>) {
+    /// The names of the exceptions that end a child at once, if its parent has given it a policy.
+    #[getter]
+    fn given_never(&self) -> Option<Vec<String>> {
+        self.with(CoreJob::given_never).flatten()
+    }
+
+    /// Calls `encode` for the result of a `quark.job`, if that is remembered. Returns the reason why it cannot be stored.
+    fn keep_result(&self, encode: &Bound<'_, PyAny>) -> Option<String> {
         let encoded = || call_python(encode, ()).and_then(|result| args::payload("result", &result));
-        if let Some(result) = self.with(CoreJob::job_result).flatten() {
-            result.keep(|| encoded().map_err(|error| error.to_string().into()));
-        }
+        let result = self.with(CoreJob::job_result).flatten()?;
+        result.keep(|| encoded().map_err(|error| error.to_string().into()));
+        result.error().map(|error| error.message().to_owned())
     }
 
     /// Makes this the last turn of the `quark.job` that takes it.

@@ -5,13 +5,17 @@ use std::sync::Arc;
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
+use quark_actors::host::SimulatedNetwork;
 use quark_actors::jobs::{self, JobInfo, StepInfo};
-use quark_core::Result;
+use quark_actors::storage::{self, StorageUrl, StoreOptions};
+use quark_core::{Result, host};
 
-use crate::base::args;
+use crate::actors::inherited_context::{self, CallOrigin};
 use crate::base::errors::OrRaise as _;
+use crate::base::{args, interpreter_state};
 use crate::bridge::async_or_blocking::{ReturnValue, run};
 use crate::bridge::asyncio_bridge::Bridge;
+use crate::values::operations::{self, LetterFields};
 
 type Reply<'py> = PyResult<Bound<'py, PyAny>>;
 
@@ -47,12 +51,76 @@ fn rows<T>(
     all.into_iter().map(|one| row(py, one)).collect::<PyResult<Vec<_>>>()?.into_py_any(py)
 }
 
+/// Returns the number of stores in SQLite that may have their file open.
+#[pyfunction]
+pub(crate) fn open_files() -> usize {
+    storage::open_files()
+}
+
 /// The jobs of a cluster.
 #[pyclass(frozen, module = "quark")]
 pub(crate) struct Jobs(pub(crate) jobs::Jobs);
 
 #[pymethods]
 impl Jobs {
+    /// Opens the store of a URL for a program that starts tasks. With `memory://`, it has the clock of that test cluster.
+    #[staticmethod]
+    fn in_store(py: Python<'_>, url: &str, cluster: &str) -> PyResult<Self> {
+        interpreter_state::check_fork().or_raise(py)?;
+        let (url, mut options) = (url.parse().or_raise(py)?, StoreOptions::default());
+        // Only silos update the format.
+        options.may_update = false;
+        let simulated =
+            if let StorageUrl::Memory(name) = &url { SimulatedNetwork::named(name) } else { None };
+        let clock = simulated.map(|simulated| simulated.clock).unwrap_or_default();
+        Ok(Self(jobs::Jobs::in_store_with(
+            &storage::open_with(&url, cluster, options).or_raise(py)?,
+            clock,
+            None,
+        )))
+    }
+
+    /// Has a job stored, and returns its handle.
+    #[pyo3(signature = (bridge, message, current, idempotency_key))]
+    #[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
+    fn start<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        message: LetterFields<'py>,
+        current: Option<CallOrigin<'py>>,
+        idempotency_key: Option<&Bound<'py, PyAny>>,
+    ) -> Reply<'py> {
+        let context = inherited_context::inherited(current.as_ref());
+        let letter = operations::letter(message, context.clone())?;
+        let mut starting = inherited_context::run_in(context.clone(), || self.0.start(letter));
+        if let Some(key) = idempotency_key {
+            starting = starting.idempotency_key(args::text("idempotency_key", key)?);
+        }
+        let started = inherited_context::run_in(context, || host::inheriting(starting.into_future()));
+        ask(py, bridge, started, |py, job| JobHandle(job).into_py_any(py))
+    }
+
+    /// Returns whether the task has a job with this id that has not ended.
+    #[pyo3(signature = (bridge, task, id, name, value))]
+    fn signal_task<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        task: String,
+        id: String,
+        name: &Bound<'py, PyAny>,
+        value: Vec<u8>,
+    ) -> Reply<'py> {
+        let (all, name) = (self.0.clone(), args::text("name", name)?);
+        ask(
+            py,
+            bridge,
+            async move { all.signal_task_encoded(&task, &id, &name, value.into()).await },
+            |py, has_job| has_job.into_py_any(py),
+        )
+    }
+
     fn job(&self, id: &Bound<'_, PyAny>) -> PyResult<JobHandle> {
         Ok(JobHandle(self.0.job(args::text("id", id)?.parse().or_raise(id.py())?)))
     }
@@ -139,6 +207,18 @@ impl JobHandle {
     fn cancel<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> Reply<'py> {
         let job = self.0.clone();
         ask(py, bridge, async move { job.cancel().await }, |py, ()| Ok(py.None()))
+    }
+
+    #[pyo3(signature = (bridge, name, value))]
+    fn signal<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        name: &Bound<'py, PyAny>,
+        value: Vec<u8>,
+    ) -> Reply<'py> {
+        let (job, name) = (self.0.clone(), args::text("name", name)?);
+        ask(py, bridge, async move { job.signal_encoded(&name, value.into()).await }, |py, ()| Ok(py.None()))
     }
 
     #[pyo3(signature = (bridge, force))]

@@ -15,8 +15,7 @@ use crate::base::args;
 use crate::base::errors::OrRaise as _;
 use crate::bridge::async_or_blocking::{ResultSink, ReturnValue, run};
 use crate::bridge::asyncio_bridge::Bridge;
-use crate::values::call_envelopes::CallArguments;
-use crate::values::operations::letter;
+use crate::values::operations::{LetterFields, letter};
 use crate::values::retry_policy;
 
 /// What is to begin, as `_Plan` has it.
@@ -31,7 +30,7 @@ pub(crate) struct Plan<'py> {
     place: String,
     has_undo: bool,
     limit: Option<Bound<'py, PyAny>>,
-    child: Option<CallArguments<'py>>,
+    child: Option<LetterFields<'py>>,
     /// What the child's trace continues.
     origin: Option<CallOrigin<'py>>,
 }
@@ -64,10 +63,13 @@ impl Plan<'_> {
             "sleep" => StepKind::Sleep(time.unwrap_or_default()),
             "sleep until" => StepKind::SleepUntil(SystemTime::UNIX_EPOCH + time.unwrap_or_default()),
             "until" => StepKind::Until(time),
+            "signal" => StepKind::Signal(time),
             _ => StepKind::Function,
         };
         let mut plan = StepPlan::new(args::text("name", &self.name)?, kind);
-        plan.retry = self.retry.as_ref().map(retry_policy::convert).transpose()?;
+        let convert =
+            if self.child.is_some() { retry_policy::convert_for_child } else { retry_policy::convert };
+        plan.retry = self.retry.as_ref().map(convert).transpose()?;
         (plan.timeout, plan.place) = (args::timeout("timeout", &self.timeout)?, self.place);
         (plan.has_undo, plan.limit) = (self.has_undo, self.limit.as_ref().map(limit).transpose()?);
         plan.child = self.child.map(|child| letter(child, inherited(self.origin.as_ref()))).transpose()?;
@@ -100,7 +102,7 @@ impl Steps {
         host::Step::begin(&self.0, plan).map(OpenStep).or_raise(py)
     }
 
-    fn check_undo(&self, py: Python<'_>, message: CallArguments<'_>) -> PyResult<()> {
+    fn check_undo(&self, py: Python<'_>, message: LetterFields<'_>) -> PyResult<()> {
         self.0.check_undo(letter(message, None)?).or_raise(py)
     }
 
@@ -199,7 +201,7 @@ impl OpenStep {
     fn set_undo(
         &self,
         py: Python<'_>,
-        message: CallArguments<'_>,
+        message: LetterFields<'_>,
         current: Option<CallOrigin<'_>>,
     ) -> PyResult<()> {
         self.0.set_undo(letter(message, inherited(current.as_ref()))?).or_raise(py)

@@ -12,7 +12,7 @@ use quark_core::{Caller as CoreCaller, ClusterWatch, Error, ErrorKind, Health, S
 
 use crate::actors::collections::{Pages, Source};
 use crate::actors::inherited_context::{self, CallOrigin};
-use crate::actors::jobs::{JobHandle, Jobs, ask};
+use crate::actors::jobs::Jobs;
 use crate::base::args;
 use crate::base::errors::{OrRaise as _, raise};
 use crate::base::interpreter_state;
@@ -26,7 +26,7 @@ use crate::silos::parts::Parts;
 use crate::values::call_envelopes::{self, CallArguments};
 use crate::values::envelope::Envelope;
 use crate::values::metrics;
-use crate::values::operations;
+use crate::values::operations::{self, LetterFields};
 use crate::values::ring::HashRing;
 use crate::values::views::{silo_info, silo_infos, version_and_silos};
 
@@ -154,7 +154,7 @@ impl Caller {
         &self,
         py: Python<'py>,
         bridge: Option<&Bound<'py, Bridge>>,
-        message: CallArguments<'py>,
+        message: LetterFields<'py>,
         timeout: &Bound<'py, PyAny>,
         current: Option<CallOrigin<'py>>,
         idempotency_key: Option<&Bound<'py, PyAny>>,
@@ -171,31 +171,6 @@ impl Caller {
         }
         let stored = async move { enqueuing.await.map(|()| ReturnValue::Nothing) };
         run(py, bridge, inherited_context::run_in(context, || host::inheriting(stored)))
-    }
-
-    /// Has a job stored, and returns its handle.
-    #[pyo3(signature = (bridge, message, timeout, current, idempotency_key))]
-    fn start_job<'py>(
-        &self,
-        py: Python<'py>,
-        bridge: Option<&Bound<'py, Bridge>>,
-        message: CallArguments<'py>,
-        timeout: &Bound<'py, PyAny>,
-        current: Option<CallOrigin<'py>>,
-        idempotency_key: Option<&Bound<'py, PyAny>>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        let caller = self.caller_for_calls(py)?;
-        let context = inherited_context::inherited(current.as_ref());
-        let letter = operations::letter(message, context.clone())?;
-        let mut starting = inherited_context::run_in(context.clone(), || jobs::start(&caller, letter));
-        if let Some(key) = idempotency_key {
-            starting = starting.idempotency_key(args::text("idempotency_key", key)?);
-        }
-        if let Some(timeout) = args::timeout("timeout", timeout)? {
-            starting = starting.timeout(timeout);
-        }
-        let started = inherited_context::run_in(context, || host::inheriting(starting.into_future()));
-        ask(py, bridge, started, |py, job| Ok(Py::new(py, JobHandle(job))?.into_any()))
     }
 
     /// Returns the jobs of the cluster. The timeout is that of each question.

@@ -7,16 +7,18 @@ use std::time::Duration;
 use pyo3::gc::{PyTraverseError, PyVisit};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use quark_actors::host::{SimulatedNetwork, open_store};
+use quark_actors::host::{SimulatedNetwork, TaskSlots, open_store};
 use quark_actors::storage::{StorageUrl, Store, StoreOptions};
+use quark_actors::{Clock, jobs};
 use quark_core::host::ProcessGeneration;
 use quark_core::{
     Caller as CoreCaller, Client, Endpoint, Error, ErrorKind, Handler, MembershipUrl, Silo, SiloConfig,
     SiloId, host,
 };
 
-use crate::actors::actor_host::{ActorSpec, PythonActors};
+use crate::actors::actor_host::{ActorSpec, PythonActors, TaskPool};
 use crate::actors::custom_store::CustomStore;
+use crate::actors::jobs::Jobs;
 use crate::base::args;
 use crate::base::errors::{OrRaise as _, raise};
 use crate::base::interpreter_state;
@@ -30,28 +32,29 @@ use crate::silos::constructor_options::{DEFAULT_HANDLER_THREADS, apply_option, p
 use crate::silos::placement::{self, PythonPolicy};
 
 enum RunningNode {
-    Silo(Silo),
+    /// With the jobs in its store, once they are asked for.
+    Silo(Silo, OnceLock<jobs::Jobs>),
     Client(Client),
 }
 
 impl RunningNode {
     fn silo(&self) -> quark_core::Result<&Silo> {
         match self {
-            Self::Silo(silo) => Ok(silo),
+            Self::Silo(silo, _) => Ok(silo),
             Self::Client(_) => Err(Error::new(ErrorKind::NotRunning, "no silo runs here")),
         }
     }
 
     fn http_endpoint(&self) -> Option<&Endpoint> {
         match self {
-            Self::Silo(silo) => silo.http_endpoint(),
+            Self::Silo(silo, _) => silo.http_endpoint(),
             Self::Client(client) => client.http_endpoint(),
         }
     }
 
     fn caller(&self) -> &CoreCaller {
         match self {
-            Self::Silo(silo) => silo.caller(),
+            Self::Silo(silo, _) => silo.caller(),
             Self::Client(client) => client.caller(),
         }
     }
@@ -73,6 +76,7 @@ pub(crate) struct SiloOrClient {
     store: OnceLock<Weak<dyn Store>>,
     /// Maximum size of an actor's state, in bytes.
     max_state: usize,
+    max_tasks: usize,
     /// Placement functions.
     policies: Vec<Arc<PythonPolicy>>,
     is_silo: bool,
@@ -110,6 +114,20 @@ impl SiloOrClient {
         matches!(self.storage, Some(StorageUrl::Postgres(_)))
     }
 
+    /// Returns the jobs in the store of this silo, which tells the cluster of their changes. None unless it runs, and has one of Quark's
+    /// own stores.
+    fn jobs_in_store(&self, py: Python<'_>) -> Option<Jobs> {
+        let (running, (caller, store)) =
+            (self.running(py).ok()?, self.with_store(py).filter(|_| self.storage.is_some())?);
+        let RunningNode::Silo(_, kept) = &*running else { return None };
+        let open = || {
+            let clock =
+                self.network.as_deref().and_then(SimulatedNetwork::named).map(|simulated| simulated.clock);
+            jobs::Jobs::in_store_with(&store, clock.unwrap_or_default(), Some(caller))
+        };
+        Some(Jobs(kept.get_or_init(open).clone()))
+    }
+
     /// Creates a silo or, if `silo_id` is None, a client. With `...`, the silo generates its id.
     #[new]
     fn new(
@@ -129,7 +147,7 @@ impl SiloOrClient {
         let mut config = SiloConfig::new(id.clone());
         let (mut threads, mut policies, mut storage, mut custom_store) =
             (DEFAULT_HANDLER_THREADS, Vec::new(), None, None);
-        let mut max_state = StoreOptions::default().max_state;
+        let (mut max_state, mut max_tasks) = (StoreOptions::default().max_state, TaskSlots::DEFAULT);
         for (name, value) in options.iter() {
             let name = args::text("option", &name)?;
             if name == "placement" && !value.is_none() {
@@ -140,6 +158,9 @@ impl SiloOrClient {
                 storage = Some(args::text(&name, &value)?.parse().or_raise(py)?);
             } else if name == "max_state" && !value.is_none() {
                 max_state = parse_max_state(&name, &value)?;
+            } else if name == "max_tasks" && !value.is_none() {
+                max_tasks =
+                    TaskSlots::new(args::number(&name, &value)?, &Clock::default()).or_raise(py)?.count();
             } else if !value.is_none() {
                 apply_option(&mut config, &mut threads, &name, &value)?;
             }
@@ -163,6 +184,7 @@ impl SiloOrClient {
             custom_store,
             store: OnceLock::new(),
             max_state,
+            max_tasks,
             policies,
             is_silo,
             has_generated_id,
@@ -212,10 +234,11 @@ impl SiloOrClient {
             SimulatedNetwork::of(&mut config).map(|simulated| (simulated.network, simulated.clock));
         let (network, clock) = simulated.unzip();
         let clock = clock.unwrap_or_default();
+        let tasks = TaskPool::new(self.max_tasks, &clock).or_raise(py)?;
         let actors = self
             .actors
             .iter()
-            .map(|actors| actors.registration(bridge, store.as_ref(), self.max_state, &clock));
+            .map(|actors| actors.registration(bridge, store.as_ref(), self.max_state, &clock, &tasks));
         let actors = actors.collect::<PyResult<Vec<_>>>()?;
         let (running, caller, bound) = (self.running.clone(), self.caller.clone(), self.endpoint.clone());
         let is_silo = self.is_silo;
@@ -233,7 +256,7 @@ impl SiloOrClient {
                 }
                 let silo = builder.start_closed().await?;
                 *bound.lock().expect("no panic while locked") = Some(silo.endpoint().clone());
-                RunningNode::Silo(silo)
+                RunningNode::Silo(silo, OnceLock::new())
             } else {
                 let builder = Client::from_config(config);
                 let builder = match &network {
@@ -244,7 +267,7 @@ impl SiloOrClient {
             };
             caller.set_started(started.caller().clone());
             let open = match &started {
-                RunningNode::Silo(silo) => Some(silo.opener()),
+                RunningNode::Silo(silo, _) => Some(silo.opener()),
                 RunningNode::Client(_) => None,
             };
             *running.lock().expect("no panic while locked") = Some(Arc::new(started));
@@ -272,7 +295,7 @@ impl SiloOrClient {
         run(py, bridge, async move {
             let _stopping = stopping.lock().await;
             match running.as_deref() {
-                Some(RunningNode::Silo(silo)) => silo.stop(drain).await,
+                Some(RunningNode::Silo(silo, _)) => silo.stop(drain).await,
                 Some(RunningNode::Client(client)) => client.stop(drain).await,
                 None => {}
             }
@@ -289,7 +312,7 @@ impl SiloOrClient {
         host::handle().or_raise(py)?.spawn(async move {
             let _stopping = stopping.lock().await;
             match &*running {
-                RunningNode::Silo(silo) => silo.stop(drain).await,
+                RunningNode::Silo(silo, _) => silo.stop(drain).await,
                 RunningNode::Client(client) => client.stop(drain).await,
             }
         });

@@ -1,10 +1,12 @@
 //! Converts what Python passes for keys, messages and jobs.
 
 use pyo3::prelude::*;
+use pyo3::types::PyTuple;
 use quark_actors::messages::{Letter, MessageId};
-use quark_core::host::RequestScope;
-use quark_core::{Call, Caller, Envelope};
+use quark_core::host::{self, RequestScope};
+use quark_core::{Call, Caller, Envelope, Error};
 
+use crate::base::args;
 use crate::base::errors::OrRaise as _;
 use crate::values::call_envelopes::{self, CallArguments};
 
@@ -12,8 +14,68 @@ use crate::values::call_envelopes::{self, CallArguments};
 #[pyclass(frozen, module = "quark")]
 pub(crate) struct Receipt(pub(crate) MessageId);
 
+/// A `Letter` of Python: the arguments of a call, and the terms of a job.
+pub(crate) struct LetterFields<'py>(CallArguments<'py>, Option<Terms<'py>>);
+
+impl<'py> FromPyObject<'_, 'py> for LetterFields<'py> {
+    type Error = PyErr;
+
+    fn extract(given: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
+        const OF_CALL: usize = 8;
+        let fields = given.cast::<PyTuple>()?;
+        let terms = if fields.len() > OF_CALL { fields.get_item(OF_CALL)?.extract()? } else { None };
+        Ok(Self(fields.get_slice(0, OF_CALL).extract()?, terms))
+    }
+}
+
+/// When a job begins, as `Terms` of Python has it.
+#[derive(FromPyObject)]
+pub(crate) struct Terms<'py> {
+    is_task: bool,
+    delay: Option<Bound<'py, PyAny>>,
+    priority: Option<Bound<'py, PyAny>>,
+    if_exists: Option<Bound<'py, PyAny>>,
+}
+
+impl Terms<'_> {
+    fn apply(&self, mut letter: Letter) -> PyResult<Letter> {
+        if let Some(delay) = &self.delay {
+            letter = letter.delay(args::delay("delay", delay)?);
+        }
+        if let Some(given) = &self.priority {
+            letter = letter.priority(args::number("priority", given)?);
+        }
+        if let Some(way) = &self.if_exists {
+            letter = letter.if_exists(args::text("if_exists", way)?.parse().or_raise(way.py())?);
+        }
+        Ok(letter)
+    }
+}
+
+/// Raises an error for terms that no start would take.
+#[pyfunction]
+#[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
+pub(crate) fn check_terms(py: Python<'_>, terms: Terms<'_>, has_id: bool) -> PyResult<()> {
+    let letter = Letter::encoded_task("", "");
+    terms.apply(if has_id { letter.id("") } else { letter })?.check_terms().or_raise(py)
+}
+
+/// Raises an error for a name under which no task can be stored.
+#[pyfunction]
+pub(crate) fn check_task_name(name: &Bound<'_, PyAny>) -> PyResult<()> {
+    let (py, name) = (name.py(), args::text("name", name)?);
+    if name.starts_with("quark.") {
+        return Err(Error::invalid("name", name, "is reserved for Quark")).or_raise(py);
+    }
+    let named = |error: Error| Error::new(error.kind(), error.message().replacen("actor_type", "name", 1));
+    host::check_call(&name, "-", "").map_err(named).or_raise(py)
+}
+
 /// Creates a letter whose author runs in `context`.
-pub(crate) fn letter(message: CallArguments<'_>, context: Option<RequestScope>) -> PyResult<Letter> {
+pub(crate) fn letter(
+    LetterFields(message, terms): LetterFields<'_>,
+    context: Option<RequestScope>,
+) -> PyResult<Letter> {
     let py = message.0.py();
     let envelope = call_envelopes::envelope(message, context.as_ref())?;
     let scope = match context {
@@ -22,8 +84,13 @@ pub(crate) fn letter(message: CallArguments<'_>, context: Option<RequestScope>) 
             RequestScope::with_trace(context, &envelope.traceparent, &envelope.tracestate).or_raise(py)?
         }
     };
-    let to = (envelope.actor_type, envelope.actor_id);
-    Ok(Letter::encoded(to, envelope.method_name, envelope.payload, envelope.encoding).in_scope(scope))
+    let Envelope { actor_type, actor_id, method_name, payload, encoding, .. } = envelope;
+    let letter = match &terms {
+        Some(Terms { is_task: true, .. }) if actor_id.is_empty() => Letter::encoded_task(actor_type, payload),
+        Some(Terms { is_task: true, .. }) => Letter::encoded_task(actor_type, payload).id(actor_id),
+        _ => Letter::encoded((actor_type, actor_id), method_name, payload, encoding),
+    };
+    terms.iter().try_fold(letter.in_scope(scope), |letter, terms| terms.apply(letter))
 }
 
 /// Creates a call with the given key, or else with one that Quark makes.

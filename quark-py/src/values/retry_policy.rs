@@ -26,6 +26,14 @@ pub(crate) fn convert(given: &Bound<'_, PyAny>) -> PyResult<Retry> {
     Ok(policy)
 }
 
+/// The same for a child, which gets the names of the classes in `never`. The core refuses a function.
+pub(crate) fn convert_for_child(given: &Bound<'_, PyAny>) -> PyResult<Retry> {
+    Ok(match given.call_method0("_never_names")?.extract()? {
+        Some(names) => convert(given)?.never_named(names),
+        None => convert(given)?.never(|_| false),
+    })
+}
+
 /// Converts `never`, `crash`, or the seconds until the next attempt.
 pub(crate) fn advice(given: &Bound<'_, PyAny>) -> PyResult<Option<RetryAdvice>> {
     Ok(match given.extract::<String>().as_deref() {

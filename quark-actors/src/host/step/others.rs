@@ -1,27 +1,38 @@
-//! How a step waits for others: for its child, and for a place of its limit. Both answer with an entry.
+//! How a step waits for others: for its child, a signal, or a place of its limit. All answer with an entry.
 
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use quark_core::Result;
 
 use super::{Next, Round, Shared};
+use crate::clock::{Clock, OneTime};
 use crate::host::child;
 use crate::limit::Limit;
 use crate::operation::job::PlaceEventKind;
 use crate::operation::journal::{Activity, Entries, Entry, EntryKind, Wait};
 use crate::rows::Rows;
 use crate::step_failed::JobError;
+use crate::typed_calls::JSON;
 
 impl Shared {
     /// Returns `None` if the step has ended.
     pub(super) async fn wait_for_child(&self) -> Result<Option<Next>> {
         self.check_may_run().await?;
         if let Some(child) = self.child.clone().filter(|_| self.entry(EntryKind::Begun).is_none()) {
+            if let Some(limit) = &self.plan.limit {
+                self.wait_for_place(limit).await?;
+            }
             self.outwait_errors().await;
             self.go_on().await?;
             self.check_may_run().await?;
             let (entry, start) = child::started(self.job(), &self.path, child, self.plan.has_undo);
             self.store(entry, start).await?;
+            self.tell_of_beginning();
         }
         let delivered = self.wait_for(|all| all.delivered(&self.path).cloned()).await?;
+        self.free_place();
         match delivered.outcome() {
             Ok(result) => {
                 *self.round.lock().expect("no panic while locked") = Round::Converting;
@@ -31,6 +42,49 @@ impl Shared {
             Err(refusal) => self.end_with(Err(refusal)).await?,
         }
         Ok(None)
+    }
+
+    /// Returns `None` if the time has run out. A signal that was sent later does not count, however late the job resumes.
+    pub(super) async fn wait_for_signal(&self, timeout: Option<Duration>) -> Result<Option<Next>> {
+        let (journal, store) = (self.journal(), self.steps.store());
+        let find = |all: &Entries| all.signal(self.path.name()).cloned();
+        let mut end =
+            self.entry(EntryKind::Wait).filter(|wait| wait.count() == 0).and_then(|wait| wait.due());
+        if journal.entries(find).is_none() {
+            end = self.end_of_wait(timeout.map(|time| self.now() + time.min(Clock::MAX_ADVANCE))).await?;
+            self.warn_of_effects(end);
+        }
+        let signal = loop {
+            let left = end.map(|end| end.duration_since(self.now()).unwrap_or_default());
+            if journal.is_leaving() {
+                self.go_on().await?;
+            }
+            if left == Some(Duration::ZERO) {
+                store.until_answered(|| store.take_news()).await?;
+                // A run that has left meanwhile takes no news.
+                self.go_on().await?;
+                break journal.entries(find);
+            }
+            if journal.entries(find).is_none() {
+                self.check_is_needed().await?;
+            }
+            let timer = left.map(|left| self.clock().timer(left));
+            let wait = Wait { until: end, seen: None, holds_thread: self.plan.holds_thread };
+            if let Some(signal) = journal.find_or_wait(self.number, wait, find) {
+                break Some(signal);
+            }
+            tokio::select! {
+                biased;
+                () = journal.new_entry(self.number) => {}
+                Some(()) = OptionFuture::from(timer.as_ref().map(OneTime::ring)) => {}
+            }
+            journal.set_activity(self.number, Activity::Works);
+        };
+        let Some(signal) = signal.filter(|signal| end.is_none() || signal.due() <= end) else {
+            return self.end_with(Ok(Bytes::new())).await.map(|()| None);
+        };
+        *self.round.lock().expect("no panic while locked") = Round::Converting;
+        Ok(Some(Next::Convert(JSON.to_owned(), signal.outcome()?)))
     }
 
     pub(super) async fn wait_for_place(&self, limit: &Limit) -> Result<()> {

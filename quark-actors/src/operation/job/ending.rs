@@ -40,9 +40,10 @@ pub(crate) fn is_remembered(context: &TypeContext, body: &Body) -> bool {
     body.is_tracked || context.operations().job_timeouts.contains_key(&*body.method) || has_hook(context)
 }
 
-/// Returns the changes that give up the places which a job has, or has asked for.
-pub(crate) fn places_freed(journal: JournalRows<'_>, entries: &Entries) -> Vec<RowChange> {
-    let freed = entries.places().map(|(asked, is_granted)| journal.freed(asked, is_granted, None));
+/// Returns the changes that give up the places which a job has, or has asked for. If it `goes_on`, its children keep theirs.
+pub(crate) fn places_freed(journal: JournalRows<'_>, entries: &Entries, goes_on: bool) -> Vec<RowChange> {
+    let unused = entries.places().filter(|(asked, _)| !goes_on || !entries.has_open_child(&asked.path()));
+    let freed = unused.map(|(asked, is_granted)| journal.freed(asked, is_granted, None));
     freed.flat_map(|(entry, told)| [told, journal.added(&entry)]).collect()
 }
 
@@ -123,7 +124,7 @@ impl JobEnd<'_> {
             return rows;
         }
         let (ended, record) = self.ended();
-        rows.extend(places_freed(job.journal(), self.entries));
+        rows.extend(places_freed(job.journal(), self.entries, false));
         if is_erased {
             rows.extend(verdicts::erased(job.id(), self.entries));
         } else {
@@ -181,16 +182,21 @@ impl JobEnd<'_> {
         let (body, status, now) = (self.job.body(), status_of(self.outcome), self.context.now());
         let kept_until = (now + self.context.operations().keep_jobs + Duration::from_secs(1)).min(*NEVER);
         let may_be_retried = body.parent.is_some() && status.may_be_retried();
+        // Every task has a handle, and few of those are used.
+        let has_listener = if body.is_task() { body.parent.is_some() } else { body.is_tracked };
         let doubts = self.entries.doubts(self.outcome.is_ok());
+        // A task that has failed stays until it is retried or dismissed.
+        let kept_until = Some(kept_until).filter(|_| !body.is_task() || status != JobStatus::Failed);
         let progress = JobProgress {
-            wakes: Some(to_millis(if may_be_retried { kept_until + RETRY_GRACE } else { kept_until })),
-            kept_until: Some(to_millis(kept_until)),
+            wakes: kept_until
+                .map(|until| to_millis(if may_be_retried { until + RETRY_GRACE } else { until })),
+            kept_until: kept_until.map(to_millis),
             ended: Some(to_millis(now)),
             error: self.outcome.as_ref().err().map(StoredError::from),
             is_problem: status == JobStatus::Failed || !doubts.is_empty(),
             doubts,
             has_sent_undos: self.outcome.is_err() && !self.entries.undos().is_empty(),
-            is_told: body.is_tracked || body.on_error.is_some() || has_hook(self.context),
+            is_told: has_listener || body.on_error.is_some() || has_hook(self.context),
             retries_done: self.job.progress().retries,
             holds_key_again: false,
             ..self.job.progress().due(status, &self.final_history())

@@ -9,6 +9,7 @@
 
 mod ending;
 mod old_queues;
+mod open_jobs;
 mod place_event;
 mod portable;
 mod progress;
@@ -18,6 +19,7 @@ pub(crate) mod verdicts;
 
 pub(crate) use self::ending::{JobEnd, is_remembered, places_freed};
 pub(crate) use self::old_queues::{Move, OldQueues};
+pub(crate) use self::open_jobs::OpenJobs;
 pub(crate) use self::place_event::{PlaceEvent, PlaceEventKind};
 pub(crate) use self::portable::PortableJob;
 pub(crate) use self::progress::JobProgress;

@@ -111,7 +111,7 @@ impl PortableJob {
     /// Returns the progress in a new row. A job that waits looks again, because it may have missed what it waits for.
     fn restored(&self) -> JobProgress {
         let progress = JobProgress { news_read: 0, read_up_to: None, ..self.progress.clone() };
-        if progress.status().has_ended() {
+        if progress.status().has_ended() || progress.is_delayed {
             return progress;
         }
         let has_verdict = self.entries.iter().any(|timed| timed.entry.kind() == EntryKind::Verdict);

@@ -62,11 +62,16 @@ pub(crate) struct JobProgress {
     /// The key of its start was still its own when it was retried.
     #[prost(bool, tag = "20")]
     pub(super) holds_key_again: bool,
+    #[prost(bool, tag = "21")]
+    pub(super) is_delayed: bool,
+    #[prost(string, tag = "22")]
+    pub(super) replaced_by: String,
 }
 
 impl JobProgress {
     /// The columns count, because a start and a retry write no note.
     pub(crate) fn of(state: &JobState) -> Self {
+        let note = Self::decode(state.note.clone()).unwrap_or_default();
         Self {
             status: state.status as i32,
             wakes: state.wakes.map(to_millis),
@@ -74,7 +79,8 @@ impl JobProgress {
             ended: state.ended.map(to_millis),
             retries: state.retries,
             is_problem: state.is_problem,
-            ..Self::decode(state.note.clone()).unwrap_or_default()
+            is_delayed: state.is_delayed && !note.is_incomplete,
+            ..note
         }
     }
 
@@ -90,7 +96,7 @@ impl JobProgress {
             status: self.status(),
             holder: history.claim.as_ref().map(|holder| (&holder.silo).into()).unwrap_or_default(),
             was_claimed: self.was_claimed,
-            is_delayed: self.is_incomplete,
+            is_delayed: self.is_delayed || self.is_incomplete,
             has_undos: history.has_undos,
             is_problem: self.is_problem,
             news_read: self.news_read,
@@ -103,15 +109,23 @@ impl JobProgress {
             retries: self.retries,
             waits_for: (&self.waits_for).into(),
             error: error.chars().take(MAX_ERROR).collect(),
+            replaced_by: (&self.replaced_by).into(),
             note: self.encode_to_vec().into(),
-            ..JobState::default()
         }
     }
 
     /// Returns that of a job which has not ended, and runs again at once.
     pub(super) fn due(&self, status: JobStatus, history: &History) -> Self {
         let (status, history) = (status as i32, history.clone());
-        Self { status, history, wakes: Some(0), retry_at: None, waits_for: String::new(), ..self.clone() }
+        Self {
+            status,
+            history,
+            wakes: Some(0),
+            retry_at: None,
+            waits_for: String::new(),
+            is_delayed: false,
+            ..self.clone()
+        }
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct StoredJob {
 }
 
 impl StoredJob {
-    /// Returns a job that is yet to be [started](Self::started). The epoch as `sent` stands for the time of that commit.
+    /// Returns a job that is yet to be [started](Self::started). Without a delay, the epoch as `sent` stands for the time of that commit.
     pub(crate) fn new(id: JobId, sender: Queue, sent: SystemTime, body: Body) -> Self {
         let start = JobStart {
             sender,
@@ -42,17 +42,14 @@ impl StoredJob {
             method: (&body.method).into(),
             encoding: (&body.encoding).into(),
             parent: body.parent.as_ref().map(|parent| (&parent.job).into()).unwrap_or_default(),
-            priority: 0,
+            priority: body.priority(),
+            is_task: body.is_task(),
         };
-        let row = JobRow {
-            id,
-            start,
-            state: JobState::default(),
-            number: 0,
-            is_first: true,
-            news: 0,
-            verdict: None,
-        };
+        let mut state = JobState::default();
+        if !body.delay().is_zero() {
+            (state.is_delayed, state.wakes) = (true, Some((sent + body.delay()).min(*NEVER)));
+        }
+        let row = JobRow { id, start, state, number: 0, is_first: true, news: 0, verdict: None };
         Self { progress: JobProgress::of(&row.state), row, body, result: Bytes::new(), read_up_to: None }
     }
 
@@ -132,11 +129,16 @@ impl StoredJob {
         JobRecord::new(&self.row, self.body.clone(), &self.progress, self.result.clone())
     }
 
-    /// Returns false once its time is over, and while it lacks entries.
+    /// Returns false once its time is over, while it lacks entries, and if it only leads to another job.
     pub(crate) fn is_known(&self, now: SystemTime) -> bool {
         let is_over = self.status().has_ended()
             && self.progress.kept_until.is_some_and(|until| from_millis(until) <= now);
-        !is_over && !self.progress.is_incomplete
+        !is_over && !self.progress.is_incomplete && self.replaced_by().is_none()
+    }
+
+    /// Returns the job that runs in its place.
+    pub(crate) fn replaced_by(&self) -> Option<JobId> {
+        Some(&self.progress.replaced_by).filter(|id| !id.is_empty())?.parse().ok()
     }
 
     /// Returns true if no run has read the entry at this position. After a crash, any may have been read.
@@ -190,7 +192,8 @@ impl StoredJob {
             ..self.body.clone()
         };
         let (start, arguments) = (self.row.start.clone(), self.body.arguments.clone());
-        NewJob { start, arguments, body: rest.encode_to_vec().into(), delayed_until: None }
+        let delayed_until = self.row.state.wakes.filter(|_| self.row.state.is_delayed);
+        NewJob { start, arguments, body: rest.encode_to_vec().into(), delayed_until }
     }
 
     pub(super) fn is_absent(&self) -> Condition {
@@ -252,6 +255,13 @@ impl StoredJob {
             _ => self.progress.due(JobStatus::Queued, history),
         };
         self.replaced(&JobProgress { news_read: news.count, read_up_to: news.position, ..progress })
+    }
+
+    /// Returns the rows that take the claim from a holder which runs it no more.
+    pub(crate) fn released(&self, has_crashed: bool) -> Rows {
+        let mut history = self.history().clone();
+        history.drop_claim(has_crashed);
+        self.replaced(&self.progress.due(JobStatus::Queued, &history))
     }
 
     /// Returns the rows that carry out a retry, as far as the row is concerned. `key` is what the store has for the key of its start.
@@ -320,9 +330,11 @@ impl StoredJob {
         has_begun_later.then(|| self.replaced(&self.progress.due(JobStatus::Queued, &history)))
     }
 
-    /// Returns the rows that end the alarm about it.
-    pub(crate) fn dismissed(&self) -> Rows {
-        self.replaced(&JobProgress { is_problem: false, ..self.progress.clone() })
+    /// Returns the rows that end the alarm about it. A task that was kept for that is forgotten at `until`.
+    pub(crate) fn dismissed(&self, until: SystemTime) -> Rows {
+        let [wakes, kept_until] =
+            [self.progress.wakes, self.progress.kept_until].map(|time| time.or(Some(to_millis(until))));
+        self.replaced(&JobProgress { is_problem: false, wakes, kept_until, ..self.progress.clone() })
     }
 
     /// Returns the rows that delete it. One that runs, has steps or is waited for must end by itself.

@@ -43,6 +43,11 @@ impl StepPath {
         &self.0
     }
 
+    /// Returns the name of the step, without those of its outer steps.
+    pub(crate) fn name(&self) -> &str {
+        self.0.rsplit('\n').next().unwrap_or_default()
+    }
+
     pub(super) fn outer_paths(&self) -> impl Iterator<Item = Self> {
         self.0.match_indices('\n').map(|(end, _)| Self(self.0[..end].into()))
     }
@@ -99,10 +104,12 @@ pub(crate) enum EntryKind {
     Handled = 13,
     /// For the job, beside its verdict: its number is a [`Dismissal`].
     Dismissed = 14,
+    /// For the job: the `value` of a signal in JSON, sent at `time` by the request `other`. Its path is its name, and no step.
+    Signal = 15,
 }
 
 /// The names under which stores keep the kinds, by their numbers.
-const KINDS: [&str; 15] = [
+const KINDS: [&str; 16] = [
     "",
     "wait",
     "call",
@@ -118,6 +125,7 @@ const KINDS: [&str; 15] = [
     "mark",
     "handled",
     "dismissed",
+    "signal",
 ];
 
 impl EntryKind {
@@ -127,7 +135,7 @@ impl EntryKind {
 
     /// Returns true for the entries that others add.
     pub(crate) fn is_news(self) -> bool {
-        matches!(self, Self::Delivered | Self::Granted | Self::Verdict | Self::Dismissed)
+        matches!(self, Self::Delivered | Self::Granted | Self::Verdict | Self::Dismissed | Self::Signal)
     }
 
     /// Returns true if `other` is stored as the value, where people can read it.
@@ -221,6 +229,16 @@ impl Entry {
     pub(crate) fn of_verdict(error: Error) -> Self {
         let count = error.is_explicit_refusal().into();
         Self { count, ..Self::with_outcome(&StepPath::default(), EntryKind::Verdict, Err(error)) }
+    }
+
+    /// # Errors
+    /// `INVALID_ARGUMENT` if the name cannot be used.
+    pub(crate) fn of_signal(name: &str, value: Bytes, sent: SystemTime, request: String) -> Result<Self> {
+        Ok(Self {
+            value,
+            other: request,
+            ..Self::new(&StepPath::default().with(name)?, EntryKind::Signal, Some(sent))
+        })
     }
 
     pub(crate) fn of_dismissal(how: Dismissal) -> Self {
@@ -359,6 +377,8 @@ impl Entry {
 pub(crate) struct Entries {
     steps: BTreeMap<StepPath, Vec<Entry>>,
     of_job: Vec<Entry>,
+    /// By their names.
+    signals: BTreeMap<String, Entry>,
     /// The steps with an undo that have begun, and have no outcome.
     unsettled: BTreeSet<StepPath>,
     /// The steps that have asked for a place, and have not given it up.
@@ -374,6 +394,10 @@ pub(crate) struct Entries {
 
 impl Entries {
     pub(crate) fn add(&mut self, entry: Entry) {
+        if entry.kind() == EntryKind::Signal {
+            self.signals.entry(entry.path.clone()).or_insert(entry);
+            return;
+        }
         let path = entry.path();
         let is_outdated =
             entry.kind() == EntryKind::Outcome && entry.number < self.number(&path, EntryKind::Wait);
@@ -440,6 +464,16 @@ impl Entries {
     /// Returns the outcome of a step's child, once that has come.
     pub(crate) fn delivered(&self, path: &StepPath) -> Option<&Entry> {
         self.get(path, EntryKind::Delivered).filter(|entry| entry.number % 2 == 0)
+    }
+
+    pub(crate) fn signal(&self, name: &str) -> Option<&Entry> {
+        self.signals.get(name)
+    }
+
+    /// Returns true for a step whose child was started, and has not ended. It keeps its place of a limit beyond its run.
+    pub(crate) fn has_open_child(&self, path: &StepPath) -> bool {
+        self.get(path, EntryKind::Begun).is_some_and(|begun| !begun.other.is_empty())
+            && self.delivered(path).is_none()
     }
 
     /// Returns the error with which a step has ended, and how many were stored before it.

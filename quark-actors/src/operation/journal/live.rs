@@ -147,9 +147,10 @@ impl Inner {
 }
 
 impl Journal {
-    /// Waits for a place. `is_used` if the job is known to have steps.
-    pub(crate) async fn new(places: Places, is_used: bool) -> Arc<Self> {
-        let (place, work) = (places.take().await, Some(places.alarm().work()));
+    /// Waits for a place, unless it is given one. `is_used` if the job is known to have steps.
+    pub(crate) async fn new(places: Places, place: Option<OwnedSemaphorePermit>, is_used: bool) -> Arc<Self> {
+        let place = if place.is_some() { place } else { places.take().await };
+        let work = Some(places.alarm().work());
         Arc::new(Self {
             inner: Mutex::new(Inner { is_used, is_unsure: is_used, place, work, ..Inner::default() }),
             places,
@@ -366,6 +367,9 @@ impl Journal {
             let is_running = *self.stage.borrow() < Stage::Left;
             for entry in entries.into_iter().filter(|entry| is_running || entry.path().depth() == 0) {
                 let path = entry.path();
+                if entry.kind() == EntryKind::Signal {
+                    inner.open.wake_named(path.name());
+                }
                 inner.entries.add(entry);
                 inner.open.wake(&path).inspect(|signal| signal.notify_one());
             }
@@ -451,7 +455,7 @@ impl Journal {
             .entries
             .places()
             .map(|(asked, _)| asked.path())
-            .filter(|path| !inner.open.is_waiting(path))
+            .filter(|path| !inner.open.is_waiting(path) && !inner.entries.has_open_child(path))
             .collect()
     }
 
@@ -566,6 +570,11 @@ impl Journal {
             let place = self.places.take().await;
             self.change(|inner| inner.place = place.filter(|_| !inner.is_over));
         }
+    }
+
+    /// Lets another job have the place, because this one's code has ended.
+    pub(crate) fn give_up_place(&self) {
+        self.lock().place = None;
     }
 
     pub(crate) fn add_turn(&self) {

@@ -204,6 +204,12 @@ impl OpenSteps {
         self.signal(number)
     }
 
+    /// The same for the steps with this name, at any depth, because a signal has come.
+    pub(super) fn wake_named(&mut self, name: &str) {
+        let named: Vec<_> = self.numbers.keys().filter(|path| path.name() == name).cloned().collect();
+        named.iter().filter_map(|path| self.wake(path)).for_each(|signal| signal.notify_one());
+    }
+
     fn update(&mut self, number: u64) {
         let works = |step: &Step| step.inner.is_empty() && matches!(step.activity, Activity::Works);
         if number != JOB && self.steps.get(&number).is_some_and(works) {

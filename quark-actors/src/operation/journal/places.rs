@@ -8,8 +8,10 @@ use tokio::time::Instant;
 
 use super::pace::Pace;
 use crate::clock::Alarm;
+use crate::task_slots::TaskSlots;
+use crate::type_context::TypeContext;
 
-/// The places of `max_jobs`, and the alarm on which a test clock waits for the jobs that have one.
+/// The places of `max_jobs` or the slots of tasks, and the alarm on which a test clock waits for the jobs that have one.
 #[derive(Clone)]
 pub(crate) struct Places {
     free: Arc<Semaphore>,
@@ -35,9 +37,10 @@ impl Drop for Waiting<'_> {
 }
 
 impl Places {
-    pub(crate) fn new(count: usize, alarm: Arc<Alarm>) -> Self {
+    pub(crate) fn new(context: &TypeContext, alarm: Arc<Alarm>) -> Self {
+        let own = || Arc::new(Semaphore::new(context.operations().max_jobs.min(Semaphore::MAX_PERMITS)));
         Self {
-            free: Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS))),
+            free: context.task_slots().map_or_else(own, TaskSlots::semaphore),
             alarm,
             usage: Arc::default(),
         }

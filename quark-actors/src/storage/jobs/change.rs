@@ -21,6 +21,8 @@ pub enum JobCondition {
     NoEntry(MessageId, EntryKey, u32),
     /// No job that has not ended [has undos](JobState::has_undos).
     NoUndos,
+    /// No job that has not ended has a higher [number](super::JobRow::number).
+    NoneAfter(u64),
 }
 
 /// A change of a job. All but a start do nothing if the job is not there.
@@ -52,6 +54,8 @@ pub enum JobChange {
     },
     /// Replaces the state if the job is first. After its start, this claims a job that can run at once.
     UpdateIfFirst(JobState),
+    /// Replaces the arguments.
+    Replace(Bytes),
     /// Counts news without an entry.
     Wake,
     /// Adds an entry of the job's own run.
@@ -89,6 +93,7 @@ impl JobChange {
     pub(in crate::storage) fn bytes(&self) -> usize {
         match self {
             Self::Start(job) => job.arguments.len() + job.body.len(),
+            Self::Replace(arguments) => arguments.len(),
             Self::Tell { entry, .. } | Self::Add { entry, .. } => entry.bytes(),
             Self::Update { result, .. } => result.as_ref().map_or(0, Bytes::len),
             _ => 0,

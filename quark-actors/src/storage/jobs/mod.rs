@@ -10,6 +10,8 @@
 //!    whatever order the news and its suspension have come.
 //! 7. Any actor's commit may start, tell, wake and retry a job. In a store of several shards that may take effect later, but once, and in
 //!    order with all else that the commit's actor sends to the job's.
+//! 8. A task that nobody runs is in the index of [workers](JobQuery::Ready), and not in that of [scanners](JobQuery::Due). So a backlog
+//!    costs nothing while it waits.
 
 mod change;
 mod entry;
@@ -24,8 +26,9 @@ use quark_core::{BoxFuture, Result};
 pub use self::change::{JobChange, JobCondition, NewJob};
 pub use self::entry::{EntryKey, StoredEntry};
 pub use self::id::JobId;
-pub(super) use self::query::end_of_prefix;
+pub(crate) use self::query::order_of_tasks;
 pub use self::query::{JobClass, JobCount, JobCursor, JobQuery};
+pub(super) use self::query::{end_of_prefix, ready_tasks};
 pub use self::row::{JobRow, JobStart, JobState, Stage, WholeJob};
 pub use self::status::JobStatus;
 pub(super) use self::tables::{Effect, JobTables};

@@ -48,6 +48,17 @@ impl JobRow {
         }
     }
 
+    /// Returns true for a task that a worker is to look at when it is due.
+    #[must_use]
+    pub fn waits_for_worker(&self) -> bool {
+        self.start.is_task && matches!(self.state.status, JobStatus::Queued | JobStatus::Waiting)
+    }
+
+    /// Returns the time under which the scanners find it. They leave a task to the workers, unless it has a verdict.
+    pub(in crate::storage) fn due_for_scanner(&self) -> Option<SystemTime> {
+        self.due().filter(|_| !self.waits_for_worker() || self.verdict.is_some())
+    }
+
     /// Returns the time by which lists are sorted: that of its end, or else that of its start.
     #[must_use]
     pub fn since(&self) -> SystemTime {
@@ -83,6 +94,8 @@ pub struct JobStart {
     pub parent: Text,
     /// Higher goes first where jobs wait for a slot. It does not change the order of an actor.
     pub priority: i16,
+    /// It is a task: any worker that has its type may claim it.
+    pub is_task: bool,
 }
 
 /// What the runs of a job change in its row.
@@ -196,6 +209,9 @@ pub enum Stage {
 }
 
 impl Stage {
+    /// Those of a job that has not ended, in the order in which it passes them.
+    pub(crate) const OPEN: [Self; 2] = [Self::Delayed, Self::Ordered];
+
     /// Reverses [`as_str`](Self::as_str).
     pub(crate) fn named(name: &str) -> Option<Self> {
         [Self::Delayed, Self::Ordered, Self::Ended].into_iter().find(|stage| stage.as_str() == name)

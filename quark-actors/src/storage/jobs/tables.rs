@@ -30,12 +30,17 @@ pub(in crate::storage) trait JobTables {
     /// Returns true if a job of the actor has undos, and has not ended.
     fn has_undos(&self, actor: &ActorKey) -> Result<bool, Self::Error>;
 
+    /// Returns true if a job of the actor has a higher number, and has not ended.
+    fn has_any_after(&self, actor: &ActorKey, number: u64) -> Result<bool, Self::Error>;
+
     /// Returns a number above those of the actor's jobs.
     fn next_number(&mut self, actor: &ActorKey) -> Result<u64, Self::Error>;
 
     fn insert(&mut self, row: JobRow, job: &NewJob) -> Result<(), Self::Error>;
 
     fn update(&mut self, row: JobRow, result: Option<&Bytes>) -> Result<(), Self::Error>;
+
+    fn set_arguments(&mut self, id: &JobId, arguments: &Bytes) -> Result<(), Self::Error>;
 
     /// Deletes a job with its entries.
     fn delete(&mut self, id: &JobId) -> Result<(), Self::Error>;
@@ -57,6 +62,7 @@ pub(in crate::storage) trait JobTables {
             JobCondition::News(id, news) => self.row(&of(*id))?.is_some_and(|row| row.news == *news),
             JobCondition::NoEntry(id, key, number) => self.entry_number(&of(*id), key)? < Some(*number),
             JobCondition::NoUndos => !self.has_undos(actor)?,
+            JobCondition::NoneAfter(number) => !self.has_any_after(actor, *number)?,
         })
     }
 
@@ -75,6 +81,7 @@ pub(in crate::storage) trait JobTables {
             JobChange::Update { state, result } => set_state(self, row, state.clone(), result.as_ref())?,
             JobChange::UpdateIfFirst(state) if row.is_first => set_state(self, row, state.clone(), None)?,
             JobChange::UpdateIfFirst(_) => {}
+            JobChange::Replace(arguments) => self.set_arguments(id, arguments)?,
             JobChange::Wake => self.update(JobRow { news: row.news + 1, ..row }, None)?,
             JobChange::Add { entry, news_read } => return add_own(self, row, entry, *news_read),
             JobChange::Remove(key) if *key == EntryKey::VERDICT => {}

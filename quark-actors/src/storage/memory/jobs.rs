@@ -6,13 +6,14 @@ use std::convert::Infallible;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use quark_core::Text;
 
-use crate::storage::ActorKey;
 use crate::storage::jobs::{
     EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobTables, NewJob, Stage, StoredEntry,
-    WholeJob,
+    WholeJob, ready_tasks,
 };
 use crate::storage::queues::MessageId;
+use crate::storage::{ActorKey, to_millis};
 
 #[derive(Default)]
 pub(super) struct Jobs {
@@ -20,6 +21,8 @@ pub(super) struct Jobs {
     by_number: BTreeMap<(ActorKey, Stage, u64), JobId>,
     /// By partition, time and number.
     by_due: BTreeMap<(u16, SystemTime, u64), JobId>,
+    /// The tasks that wait for a worker: by name, priority, due time and number.
+    ready: BTreeMap<(Text, i16, i64, u64), JobId>,
     with_undos: BTreeSet<JobId>,
     /// Numbers the jobs and the entries.
     counter: u64,
@@ -36,7 +39,12 @@ fn number_key(row: &JobRow) -> (ActorKey, Stage, u64) {
 }
 
 fn due_key(row: &JobRow) -> Option<(u16, SystemTime, u64)> {
-    Some((row.id.actor().partition(), row.due()?, row.number))
+    Some((row.id.actor().partition(), row.due_for_scanner()?, row.number))
+}
+
+fn ready_key(row: &JobRow) -> Option<(Text, i16, i64, u64)> {
+    let due = row.due().filter(|_| row.waits_for_worker())?;
+    Some((row.id.actor().actor_type.clone(), row.start.priority, to_millis(due), row.number))
 }
 
 impl Jobs {
@@ -77,6 +85,9 @@ impl Jobs {
                 let due = partitions.iter().flat_map(of_partition).filter(|(key, _)| Some(**key) > after);
                 due.take(most).map(|(_, id)| self.jobs[id].whole.row.clone()).collect()
             }
+            JobQuery::Ready { names, now, .. } => {
+                names.iter().flat_map(|name| self.ready(name, *now, most)).collect()
+            }
             // Only people ask this, and the stores of tests are small.
             JobQuery::Newest { class, actor_type } => {
                 let age = |row: &JobRow| Reverse((row.since(), row.number));
@@ -108,6 +119,19 @@ impl Jobs {
         counts.into_iter().map(|((actor_type, class), count)| JobCount { actor_type, class, count }).collect()
     }
 
+    fn ready(&self, name: &Text, now: SystemTime, most: usize) -> Vec<JobRow> {
+        let between = |(low, from), (high, to)| {
+            self.ready.range((name.clone(), low, from, 0)..=(name.clone(), high, to, u64::MAX))
+        };
+        let highest = |limit| Ok(between((i16::MIN, 0), (limit, i64::MAX)).next_back().map(|(key, _)| key.1));
+        let read = |priority, (from, to), most| {
+            let ids = between((priority, from), (priority, to)).take(most);
+            Ok::<_, Infallible>(ids.map(|(_, id)| self.jobs[id].whole.row.clone()).collect())
+        };
+        let Ok(found) = ready_tasks(now, most, highest, read);
+        found
+    }
+
     fn rows(&self) -> impl Iterator<Item = &JobRow> {
         self.jobs.values().map(|job| &job.whole.row)
     }
@@ -121,6 +145,7 @@ impl Jobs {
         let row = &job.whole.row;
         self.by_number.insert(number_key(row), row.id.clone());
         self.by_due.extend(due_key(row).map(|key| (key, row.id.clone())));
+        self.ready.extend(ready_key(row).map(|key| (key, row.id.clone())));
         if row.state.has_undos && !row.state.status.has_ended() {
             self.with_undos.insert(row.id.clone());
         }
@@ -132,6 +157,9 @@ impl Jobs {
         self.by_number.remove(&number_key(&job.whole.row));
         if let Some(key) = due_key(&job.whole.row) {
             self.by_due.remove(&key);
+        }
+        if let Some(key) = ready_key(&job.whole.row) {
+            self.ready.remove(&key);
         }
         self.with_undos.remove(id);
         Some(job)
@@ -154,6 +182,10 @@ impl JobTables for Jobs {
         Ok(next.is_some_and(|id| id.actor() == actor))
     }
 
+    fn has_any_after(&self, actor: &ActorKey, number: u64) -> Result<bool, Infallible> {
+        Ok(Stage::OPEN.into_iter().any(|stage| self.of_actor(actor, stage, number + 1).next().is_some()))
+    }
+
     fn next_number(&mut self, _: &ActorKey) -> Result<u64, Infallible> {
         self.counter += 1;
         Ok(self.counter)
@@ -171,6 +203,13 @@ impl JobTables for Jobs {
             job.whole.row = row;
             job.whole.result = result.unwrap_or(&job.whole.result).clone();
             self.put(job);
+        }
+        Ok(())
+    }
+
+    fn set_arguments(&mut self, id: &JobId, arguments: &Bytes) -> Result<(), Infallible> {
+        if let Some(job) = self.jobs.get_mut(id) {
+            job.whole.arguments = arguments.clone();
         }
         Ok(())
     }

@@ -32,7 +32,8 @@ pub(super) enum JobPart<'a> {
     Job(MessageId),
     News(MessageId),
     Entry(MessageId, &'a EntryKey),
-    Undos,
+    /// Which of them have not ended, and which of those have undos.
+    Open,
 }
 
 impl<'a> JobPart<'a> {
@@ -41,7 +42,7 @@ impl<'a> JobPart<'a> {
             JobCondition::IsAbsent(id) | JobCondition::Version(id, _) => [Some(Self::Job(*id)), None],
             JobCondition::News(id, _) => [Some(Self::Job(*id)), Some(Self::News(*id))],
             JobCondition::NoEntry(id, key, _) => [Some(Self::Job(*id)), Some(Self::Entry(*id, key))],
-            JobCondition::NoUndos => [Some(Self::Undos), None],
+            JobCondition::NoUndos | JobCondition::NoneAfter(_) => [Some(Self::Open), None],
         });
         parts.flatten()
     }
@@ -55,7 +56,7 @@ impl<'a> JobPart<'a> {
                 JobChange::Add { entry: StoredEntry { key, .. }, .. } | JobChange::Remove(key) => {
                     [Some(Self::Entry(id, key)), None]
                 }
-                _ => [Some(Self::Job(id)), Some(Self::Undos)],
+                _ => [Some(Self::Job(id)), Some(Self::Open)],
             };
             parts.into_iter().flatten().map(|part| (job.actor(), part))
         })
@@ -151,6 +152,7 @@ fn add_condition(all: &mut Records, actor: &ActorKey, condition: &JobCondition) 
             ("no entry", Some(id), (*number).into(), Some(key.joined()))
         }
         JobCondition::NoUndos => ("no undos", None, 0, None),
+        JobCondition::NoneAfter(number) => ("none after", None, *number, None),
     };
     all.push(&[
         &actor.actor_type.as_str(),
@@ -194,8 +196,12 @@ fn add_change(all: &mut Records, id: &JobId, change: &JobChange, mut version: Op
             "add"
         }
         JobChange::Remove(removed) => {
-            key = Some(removed.joined());
+            key = Some(Bytes::from(removed.joined()));
             "remove"
+        }
+        JobChange::Replace(arguments) => {
+            key = Some(arguments.clone());
+            "replace"
         }
         JobChange::Forget => "forget",
     };
@@ -206,7 +212,7 @@ fn add_change(all: &mut Records, id: &JobId, change: &JobChange, mut version: Op
         &action,
         &number.map(u64::cast_signed),
         &version.map(u64::cast_signed),
-        &key.as_deref().map(str::as_bytes),
+        &key.as_deref(),
         &starts,
         &states,
         &entries,
@@ -223,6 +229,7 @@ fn add_start(all: &mut Records, actor: &ActorKey, job: &NewJob) {
         &start.encoding.as_str(),
         &text_or_null(&start.parent).as_deref(),
         &i32::from(start.priority),
+        &start.is_task,
         &&job.arguments[..],
         &&job.body[..],
         &job.delayed_until.map(to_millis),

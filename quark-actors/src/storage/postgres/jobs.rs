@@ -19,7 +19,7 @@ use crate::storage::{ActorKey, from_millis, to_millis};
 macro_rules! select {
     ($rest:literal) => {
         concat!(
-            "SELECT type, id, job, sender, sent, method, encoding, parent, priority, number, is_first, news, verdict, version, status, holder,
+            "SELECT type, id, job, sender, sent, method, encoding, parent, priority, is_task, number, is_first, news, verdict, version, status, holder,
             was_claimed, is_delayed, has_undos, is_problem, news_read, wakes, retry_at, watched, began, ended, attempts, retries, waits_for,
             error, replaced_by, note FROM ",
             $rest
@@ -30,6 +30,7 @@ macro_rules! select {
 const OF_ACTOR: &str = select!("quark.jobs_of_actor_10($1, $2, $3, $4, $5, $6)");
 const OF_ACTORS: &str = select!("quark.jobs_of_actors_10($1, $2, $3, $4, $5, $6, $7)");
 const DUE: &str = select!("quark.due_jobs_10($1, $2, $3, $4, $5, $6, $7)");
+const READY: &str = select!("quark.ready_tasks_10($1, $2, $3, $4)");
 const NEWEST: &str = select!(
     "quark.newest_jobs_10($1, $2, $3, $4, $5, $6) ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT $6"
 );
@@ -136,6 +137,9 @@ async fn find(store: &Inner, query: JobQuery, after: Option<&JobCursor>, most: i
             let due = after.and_then(|after| after.due).map_or(-1, to_millis);
             store.read(DUE, &[&parts, &to_millis(until), &first, &due, &number, &most]).await
         }
+        JobQuery::Ready { names, now, .. } => {
+            store.read(READY, &[&names.join("\n").as_str(), &to_millis(now), &most]).await
+        }
         JobQuery::Newest { class, actor_type } => {
             let since = after.map_or(i64::MAX, |after| to_millis(after.since));
             let of = actor_type.as_ref().map_or("", Text::as_str);
@@ -169,6 +173,7 @@ impl<'a> Columns<'a> {
                     .get::<i32>("priority")?
                     .try_into()
                     .map_err(|_| PostgresError::unreadable("priority"))?,
+                is_task: self.get("is_task")?,
             },
             state: self.state()?,
             number: self.number("number")?,

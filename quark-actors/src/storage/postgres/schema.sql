@@ -16,7 +16,7 @@
 --   turn       A commit that waits for the end of an application's transaction.
 --
 -- Silos write with `commit_10` and `commit_with_jobs_10`. Applications use what has no number in its name: the views `states`, `jobs` and
--- `steps`, and the functions `enqueue`, `start` and `state_index`.
+-- `steps`, and the functions `enqueue`, `start`, `start_job`, `start_task` and `state_index`.
 --
 -- The number in a name is the format that has brought it. Silos of two releases share a database, so a function or a type that was
 -- released never changes; its successor gets a new name.
@@ -71,6 +71,7 @@ CREATE TABLE quark.message (
 -- What is empty is null. An actor's jobs at the `stage` 'ordered' run one after another, by `number`; the others are 'delayed' or
 -- 'ended'. `version` is the claim of the silo `holder`. `news` counts what others have told the job, and `verdict` is its value when
 -- the job was told to end. Without news that it has not read, the job is `due` when it `wakes`; one that has ended is forgotten then.
+-- A task that nobody runs is found by the workers, in `job_ready`.
 CREATE TABLE quark.job (
     journal int8 NOT NULL, number int8 NOT NULL, sent int8 NOT NULL, version int8 NOT NULL DEFAULT 0,
     news int8 NOT NULL DEFAULT 0, news_read int8 NOT NULL DEFAULT 0, verdict int8, wakes int8, retry_at int8, began int8, ended int8,
@@ -84,7 +85,7 @@ CREATE TABLE quark.job (
         WHEN news > news_read THEN coalesce(retry_at, 0)
         ELSE wakes END) STORED,
     part int4 NOT NULL, priority int4 NOT NULL,
-    is_first bool NOT NULL, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false, has_undos bool NOT NULL DEFAULT false,
+    is_task bool NOT NULL, is_first bool NOT NULL, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false, has_undos bool NOT NULL DEFAULT false,
     is_problem bool NOT NULL DEFAULT false,
     job bytea NOT NULL, cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
     stage text COLLATE "C" NOT NULL, status text COLLATE "C" NOT NULL DEFAULT 'queued',
@@ -96,7 +97,9 @@ CREATE TABLE quark.job (
 CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WHERE number > 0;
 CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WHERE status <> '';
 CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), number) WHERE is_problem;
-CREATE INDEX job_due ON quark.job (cluster, part, due, number) WHERE due IS NOT NULL;
+CREATE INDEX job_due ON quark.job (cluster, part, due, number)
+    WHERE due IS NOT NULL AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL);
+CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting');
 
 -- `key` is the `key_1` of `kind` and `name`.
 CREATE TABLE quark.entry (
@@ -142,11 +145,12 @@ CREATE TYPE quark.message_change_4 AS (action text, id bytea, sender bytea, sent
 CREATE TYPE quark.queue_change_4 AS (
     nth int4, type text, id text, part int4, name bytea, is_for_turns bool, changes quark.message_change_4[]);
 
--- `kind` is 'version' or 'news', which `job` must have as `number`; 'no entry' with `key` and at least that number; or 'no undos'.
+-- `kind` is 'version' or 'news', which `job` must have as `number`; 'no entry' with `key` and at least that number; 'no undos'; or
+-- 'none after': no job that has not ended has a higher `number`.
 CREATE TYPE quark.job_condition_10 AS (type text, id text, kind text, job bytea, number int8, key bytea);
 
 CREATE TYPE quark.job_start_10 AS (
-    part int4, sender text, sent int8, method text, encoding text, parent text, priority int4, arguments bytea, body bytea,
+    part int4, sender text, sent int8, method text, encoding text, parent text, priority int4, is_task bool, arguments bytea, body bytea,
     delayed_until int8);
 
 -- Without a `result`, the job keeps its own.
@@ -165,6 +169,7 @@ CREATE TYPE quark.job_entry_10 AS (key bytea, kind text, name text, number int8,
 --   'update', 'update if first'   states
 --   'add'                         entries; `number` is the news that the run has read. For `add_entries_10`, the job's `version`
 --   'remove'                      the `key` of the entry
+--   'replace'                     the new arguments as `key`
 --   'wake', 'forget'
 CREATE TYPE quark.job_change_10 AS (
     type text, id text, job bytea, action text, number int8, version int8, key bytea,
@@ -371,10 +376,38 @@ RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
     RETURN QUERY SELECT j.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
-        SELECT * FROM quark.job WHERE cluster = cl AND part = p.part AND due <= until
+        SELECT * FROM quark.job WHERE cluster = cl AND part = p.part AND due <= until AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL)
             AND (due, number) > (CASE WHEN p.part = a_part THEN its_due ELSE -1 END, its_number)
         ORDER BY due, number LIMIT most) j
     ORDER BY p.n LIMIT most;
+END $$;
+
+-- Returns up to `most` tasks of each name that wait for a worker, and are due by `until`: by priority, and first those that were due at
+-- a time. For each priority that it reaches, it adds the next one to become due. `names` has a line for each.
+CREATE OR REPLACE FUNCTION quark.ready_tasks_10(cl text, names text, until int8, most int8) RETURNS SETOF quark.job
+LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$
+DECLARE
+    name text; its_priority int4; room int8; times int8[]; n int8;
+BEGIN
+    FOREACH name IN ARRAY string_to_array(names, E'\n') LOOP
+        its_priority := 32768; room := most;
+        WHILE room > 0 LOOP
+            SELECT priority INTO its_priority FROM quark.job
+            WHERE cluster = cl AND type = name AND priority < its_priority AND due IS NOT NULL AND is_task AND status IN ('queued', 'waiting')
+            ORDER BY priority DESC LIMIT 1;
+            EXIT WHEN NOT FOUND;
+            FOREACH times SLICE 1 IN ARRAY ARRAY[[1, until], [0, 0], [until + 1, 9223372036854775807]] LOOP
+                RETURN QUERY SELECT * FROM quark.job
+                WHERE cluster = cl AND type = name AND priority = its_priority AND due BETWEEN times[1] AND times[2]
+                    AND is_task AND status IN ('queued', 'waiting')
+                ORDER BY due, number LIMIT CASE WHEN times[1] > until THEN 1 ELSE room END;
+                GET DIAGNOSTICS n = ROW_COUNT;
+                IF times[1] <= until THEN room := room - n; END IF;
+            END LOOP;
+        END LOOP;
+    END LOOP;
 END $$;
 
 -- Returns the newest jobs of each type, or of one, before the one that is named. `class` is a status, or 'problem'.
@@ -989,8 +1022,10 @@ BEGIN
         c := conditions[n];
         IF c.kind = 'no undos' THEN
             holds := (SELECT number FROM quark.job
-                WHERE cluster = cl AND type = c.type AND id = c.id AND stage IN ('delayed', 'ordered') AND number > 0 AND has_undos
-                ORDER BY stage, number LIMIT 1) IS NULL;
+                WHERE cluster = cl AND type = c.type AND id = c.id AND stage IN ('delayed', 'ordered') AND number > 0 AND has_undos ORDER BY stage, number LIMIT 1) IS NULL;
+        ELSIF c.kind = 'none after' THEN
+            holds := (SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage IN ('delayed', 'ordered')
+                AND number > 0 AND number > c.number ORDER BY stage, number LIMIT 1) IS NULL;
         ELSE
             SELECT journal, version, news INTO j FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
             IF c.kind = 'no entry' THEN
@@ -1035,10 +1070,10 @@ BEGIN
         IF c.action = 'start' THEN
             b := c.starts[1];
             is_front := b.delayed_until IS NULL AND quark.front_job_10(cl, c.type, c.id) IS NULL;
-            INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, parent, priority, arguments,
-                body, is_first, is_delayed, stage, wakes)
+            INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, parent, priority, is_task,
+                arguments, body, is_first, is_delayed, stage, wakes)
             VALUES (nextval('quark.numbers'), nextval('quark.numbers'), c.job, cl, c.type, c.id, b.part, b.sender, b.sent, b.method, b.encoding,
-                b.parent, b.priority, b.arguments, b.body, is_front, b.delayed_until IS NOT NULL,
+                b.parent, b.priority, b.is_task, b.arguments, b.body, is_front, b.delayed_until IS NOT NULL,
                 CASE WHEN b.delayed_until IS NULL THEN 'ordered' ELSE 'delayed' END, coalesce(b.delayed_until, 0))
             ON CONFLICT DO NOTHING;
             IF NOT (FOUND AND is_front) THEN verdicts := array_append(verdicts, concat('job behind,', n)); END IF;
@@ -1068,6 +1103,8 @@ BEGIN
             CONTINUE WHEN NOT quark.add_entry_10(j.journal, e);
             UPDATE quark.job SET news = news + 1, verdict = CASE WHEN e.key = 'verdict ' THEN news + 1 ELSE verdict END
             WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
+        WHEN 'replace' THEN
+            UPDATE quark.job SET arguments = c.key WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'wake' THEN
             UPDATE quark.job SET news = news + 1 WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'retry' THEN
@@ -1198,16 +1235,42 @@ CREATE OR REPLACE FUNCTION quark.job_id_6(a_type text, a_id text, message bytea)
     SELECT replace(replace(a_type, '%', '%25'), ':', '%3A') || ':' || a_id || ':' || encode(message, 'hex')
 $$;
 
--- Returns the id of the message, or that of the first one with its key.
-CREATE OR REPLACE FUNCTION quark.hand_in_10(is_tracked bool, cl text, a_type text, a_id text, method text, arguments jsonb, its_key text,
-    encoded bytea, its_encoding text, traceparent text)
-RETURNS bytea LANGUAGE plpgsql AS $$
+-- Returns a field of a Protocol Buffers message that is a number.
+CREATE OR REPLACE FUNCTION quark.number_field_10(number int4, value int8) RETURNS bytea LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
-    payload bytea := coalesce(encoded, convert_to(arguments::text, 'UTF8'));
-    its_id bytea := uuid_send(gen_random_uuid());
+    field bytea := set_byte('\x00', 0, number << 3);
+BEGIN
+    WHILE value > 127 LOOP field := field || set_byte('\x00', 0, (value & 127 | 128)::int4); value := value >> 7; END LOOP;
+    RETURN coalesce(field || set_byte('\x00', 0, value::int4), '');
+END $$;
+
+-- Checks the terms of a job, and returns them as a field of its body.
+CREATE OR REPLACE FUNCTION quark.terms_10(is_task bool, delay interval, priority int4, if_exists text) RETURNS bytea LANGUAGE plpgsql AS $$
+DECLARE
+    way int4 := array_position('{queue,skip,replace}', if_exists) - 1;
+BEGIN
+    IF priority NOT BETWEEN -100 AND 100 THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('priority=%s: must be -100 to 100', priority);
+    ELSIF delay NOT BETWEEN '0' AND '100 years' THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('delay=%L: must be 0 to 100 years', delay);
+    ELSIF way IS NULL THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('if_exists=%L: must be queue, skip or replace', if_exists);
+    END IF;
+    RETURN quark.field_6(14, quark.number_field_10(1, is_task::int4)
+        || quark.number_field_10(2, CASE WHEN priority < 0 THEN -2 * priority - 1 ELSE 2 * priority END)
+        || quark.number_field_10(3, ceil(date_part('epoch', delay) * 1000)::int8) || quark.number_field_10(4, way));
+END $$;
+
+-- Checks a message and claims its key. Returns its id, its arguments, and the rest of its body but the method and the encoding. If the
+-- key has had a message, it returns only the id of that. The key ends at `key_ends`, by default in 72 hours.
+CREATE OR REPLACE FUNCTION quark.seal_10(is_tracked bool, cl text, a_type text, a_id text, method text, arguments jsonb, its_key text,
+    encoded bytea, its_encoding text, traceparent text, key_ends int8, OUT its_id bytea, OUT payload bytea, OUT rest bytea)
+LANGUAGE plpgsql AS $$
+DECLARE
     its_name bytea := convert_to('quark.sql ' || method || E'\n' || its_key, 'UTF8');
     digest bytea; known bytea; key_field bytea := '';
 BEGIN
+    its_id := uuid_send(gen_random_uuid()); payload := coalesce(encoded, convert_to(arguments::text, 'UTF8'));
     PERFORM quark.check_name_6('type', a_type), quark.check_name_6('id', a_id), quark.check_name_6('method', method),
         quark.check_name_6('encoding', its_encoding), quark.check_name_6('key', coalesce(its_key, '-'));
     IF (cl ~ '^[A-Za-z0-9._-]{1,64}$') IS NOT TRUE THEN
@@ -1226,7 +1289,8 @@ BEGIN
         -- JSON is compared in one spelling. Only a transaction with the same key waits here.
         digest := sha256(is_tracked::text::bytea || coalesce(convert_to(quark.json_1(payload)::text, 'UTF8'), payload));
         DELETE FROM quark.answer WHERE cluster = cl AND type = a_type AND id = a_id AND key = quark.key_1(its_name) AND ends < quark.now_1();
-        INSERT INTO quark.answer VALUES (quark.now_1() + 72 * 3600000, cl, a_type, a_id, quark.key_1(its_name), its_name, its_id || digest)
+        INSERT INTO quark.answer
+        VALUES (coalesce(key_ends, quark.now_1() + 72 * 3600000), cl, a_type, a_id, quark.key_1(its_name), its_name, its_id || digest)
         ON CONFLICT DO NOTHING;
         IF NOT FOUND THEN
             SELECT body INTO STRICT known FROM quark.answer WHERE cluster = cl AND type = a_type AND id = a_id AND key = quark.key_1(its_name);
@@ -1234,21 +1298,31 @@ BEGIN
                 RAISE invalid_parameter_value USING MESSAGE = format(
                     'key=%L: was used for %s with other arguments, or with the other one of enqueue and start', its_key, method);
             END IF;
-            RETURN substr(known, 1, 16);
+            its_id := substr(known, 1, 16);
+            RETURN;
         END IF;
         -- A job keeps its key while it has not ended, and then for the 72 hours in the third field.
         key_field := quark.field_6(13, quark.field_6(1, its_name) || quark.field_6(2, its_id || digest) || '\x1880a8cc7b'::bytea);
     END IF;
 
-    INSERT INTO quark.message VALUES (quark.intake_6(cl), nextval('quark.numbers'), quark.now_1(), 0, 0, its_id,
-        convert_to(a_type, 'UTF8'), convert_to(a_id, 'UTF8'),
-        quark.field_6(1, convert_to(method, 'UTF8')) || quark.field_6(2, payload) || quark.field_6(3, convert_to(its_encoding, 'UTF8'))
-            || quark.field_6(6, convert_to(left(traceparent, 256), 'UTF8')) || CASE WHEN is_tracked THEN '\x5001'::bytea ELSE '' END
-            || key_field);
-    RETURN its_id;
+    rest := quark.field_6(6, convert_to(left(traceparent, 256), 'UTF8')) || CASE WHEN is_tracked THEN '\x5001'::bytea ELSE '' END || key_field;
 END $$;
 
--- These two are a released interface. They have their owner's rights, so that a role may be granted nothing else.
+-- Returns the id of the message, or that of the first one with its key.
+CREATE OR REPLACE FUNCTION quark.hand_in_10(is_tracked bool, cl text, a_type text, a_id text, method text, arguments jsonb, its_key text,
+    encoded bytea, its_encoding text, traceparent text, terms bytea DEFAULT '') RETURNS bytea LANGUAGE plpgsql AS $$
+DECLARE
+    sealed record := quark.seal_10(is_tracked, cl, a_type, a_id, method, arguments, its_key, encoded, its_encoding, traceparent, NULL);
+BEGIN
+    IF sealed.rest IS NOT NULL THEN
+        INSERT INTO quark.message VALUES (quark.intake_6(cl), nextval('quark.numbers'), quark.now_1(), 0, 0, sealed.its_id,
+            convert_to(a_type, 'UTF8'), convert_to(a_id, 'UTF8'), quark.field_6(1, convert_to(method, 'UTF8'))
+            || quark.field_6(2, sealed.payload) || quark.field_6(3, convert_to(its_encoding, 'UTF8')) || sealed.rest || terms);
+    END IF;
+    RETURN sealed.its_id;
+END $$;
+
+-- These four are a released interface. They have their owner's rights, so that a role may be granted nothing else.
 CREATE OR REPLACE FUNCTION quark.enqueue(type text, id text, method text, arguments jsonb DEFAULT '[]', key text DEFAULT NULL,
     cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
@@ -1261,7 +1335,55 @@ RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_
     RETURN quark.job_id_6(type, id, quark.hand_in_10(true, cluster, type, id, method, arguments, key, encoded, encoding, traceparent));
 END $$;
 
-REVOKE EXECUTE ON FUNCTION quark.enqueue, quark.start FROM PUBLIC;
+CREATE OR REPLACE FUNCTION quark.start_job(type text, id text, method text, arguments jsonb DEFAULT '[]', delay interval DEFAULT NULL,
+    priority int4 DEFAULT NULL, if_exists text DEFAULT 'queue', key text DEFAULT NULL, cluster text DEFAULT 'quark',
+    encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    RETURN quark.job_id_6(type, id, quark.hand_in_10(true, cluster, type, id, method, arguments, key, encoded, encoding, traceparent,
+        quark.terms_10(false, delay, priority, if_exists)));
+END $$;
+
+-- A task gets its row at once, so that no bulk holds it up. Only under the lock of its actor can a job join the order of others. So one
+-- with an id is delayed, and a worker lets it join. If it `wakes` at 0, that worker first applies its delay and its `if_exists`.
+CREATE OR REPLACE FUNCTION quark.start_task(name text, arguments jsonb DEFAULT '[]', id text DEFAULT NULL, delay interval DEFAULT NULL,
+    priority int4 DEFAULT NULL, if_exists text DEFAULT 'queue', key text DEFAULT NULL, cluster text DEFAULT 'quark',
+    encoded bytea DEFAULT NULL, traceparent text DEFAULT NULL) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    a_id text := coalesce(id, '~' || left(md5(coalesce(key, gen_random_uuid()::text)), 16));
+    hash bytea := decode(md5(convert_to(name || ':' || a_id, 'UTF8')), 'hex');
+    terms bytea := quark.terms_10(true, delay, priority, if_exists);
+    is_alone bool := id IS NULL AND coalesce(delay, '0') = '0';
+    at int8 := quark.now_1();
+    sealed record;
+BEGIN
+    PERFORM quark.check_name_6('name', name);
+    IF id IS NULL AND if_exists <> 'queue' THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('if_exists=%L: needs an id', if_exists);
+    END IF;
+    sealed := quark.seal_10(true, cluster, name, a_id, 'run', arguments, key, encoded, 'json', traceparent, 221845392000000);
+    IF sealed.rest IS NOT NULL THEN
+        INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task, arguments,
+            body, is_first, is_delayed, stage, wakes)
+        VALUES (nextval('quark.numbers'), nextval('quark.numbers'), sealed.its_id, cluster, name, a_id,
+            get_byte(hash, 3) << 2 | (get_byte(hash, 2) >> 6), 'transactions', at, 'run', 'json', coalesce(priority, 0), true, sealed.payload,
+            sealed.rest || terms, is_alone, NOT is_alone, CASE WHEN is_alone THEN 'ordered' ELSE 'delayed' END,
+            CASE WHEN if_exists = 'queue' AND delay > '0' THEN at + ceil(date_part('epoch', delay) * 1000)::int8 ELSE 0 END);
+    END IF;
+    RETURN quark.job_id_6(name, a_id, sealed.its_id);
+END $$;
+
+REVOKE EXECUTE ON FUNCTION quark.enqueue, quark.start, quark.start_job, quark.start_task FROM PUBLIC;
+
+-- A role that may start jobs may also use the later functions for that.
+DECLARE
+    role text;
+BEGIN
+    FOR role IN SELECT grantee::regrole::text FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.start'::regproc AND grantee <> 0 LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION quark.start_job, quark.start_task TO %s', role);
+    END LOOP;
+END;
 
 CREATE OR REPLACE FUNCTION quark.has_intake_6(cl text) RETURNS bool LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
@@ -1432,7 +1554,7 @@ IF to_regclass('quark.steps') IS NULL THEN
             bool_or(kind = 'outcome' AND substr(note, 1, 2) = '\xb801') AS has_undo, (array_agg(note) FILTER (WHERE kind = 'mark'))[1] AS mark,
             max(number) FILTER (WHERE kind = 'asked') AS asked, max(number) FILTER (WHERE kind IN ('granted', 'freed')) AS answered,
             convert_from((array_agg(value) FILTER (WHERE kind = 'asked'))[1], 'UTF8') AS limit_id
-        FROM quark.entry WHERE journal = j.journal AND position > 0 AND name <> '' GROUP BY name) s
+        FROM quark.entry WHERE journal = j.journal AND position > 0 AND name <> '' AND kind <> 'signal' GROUP BY name) s
     WHERE j.number > 0;
 END IF;
 
@@ -1467,7 +1589,8 @@ BEGIN
         CASE WHEN encoding = 'json' THEN quark.json_1(nullif(arguments, '')) END AS arguments,
         CASE WHEN encoding = 'json' THEN quark.json_1(nullif(result, '')) END AS result,
         to_timestamp(sent / 1000.0) AS sent, to_timestamp(began / 1000.0) AS began, attempts, parent, waits_for,
-        CASE WHEN status = 'waiting' THEN to_timestamp(wakes / 1000.0) END AS due, holder AS silo
+        CASE WHEN status = 'waiting' THEN to_timestamp(wakes / 1000.0) END AS due, holder AS silo, is_task, priority,
+        CASE WHEN is_delayed AND wakes > 0 THEN to_timestamp(wakes / 1000.0) END AS delayed_until, replaced_by
     FROM quark.job WHERE number > 0 AND status <> '';
 
     FOR old IN SELECT oid FROM pg_proc WHERE pronamespace = 'quark'::regnamespace

@@ -7,12 +7,13 @@
 //!   last                  the last number given to a job
 //!   h:<job>               the head, which has what scripts read: "<number> <is first> <news> <verdict> <sent ms> <version> <status>
 //!                         <is delayed> <was claimed> <has undos> <is problem> <news read> <wakes ms> <retry at ms> <ended ms> <retries>".
-//!                         A flag is 0 or 1, and what is missing is "-"
+//!                         A flag is 0 or 1, and what is missing is "-". That of a task ends with " <rank>": 50000 less its priority
 //!   b:<job>, s:<job>      the rest of its start and of its state, in Protocol Buffers
 //!   c:<class>:Cart        the number of such jobs
 //! <cluster>:{1a3}:job-index, a sorted set with the score 0
 //!   a:Cart:ann:<stage>:<number>:<job>    the jobs of an actor
 //!   t:<due ms>:<job>                     by due time
+//!   r:Cart:<rank>:<due ms>:<sent ms>:<job>   the tasks that wait for a worker
 //!   n:<class>:Cart:<since ms>:<job>      for lists
 //!   u:<job>                              the jobs that have undos, and have not ended
 //!   c:<class>:Cart                       the numbers that are not 0
@@ -34,14 +35,16 @@ use prost::Message;
 use super::format;
 use super::mail_format::parse;
 use crate::storage::jobs::{
-    EntryKey, JobClass, JobCursor, JobId, JobRow, JobStart, JobState, Stage, StoredEntry,
+    EntryKey, JobClass, JobCursor, JobId, JobRow, JobStart, JobState, NewJob, Stage, StoredEntry,
 };
-use crate::storage::names::escape;
+use crate::storage::names::{escape, unescape};
 use crate::storage::queues::Queue;
 use crate::storage::{ActorKey, from_millis, to_millis};
 
 pub(super) const JOBS: &str = "jobs";
 pub(super) const JOB_INDEX: &str = "job-index";
+/// That of the priority 0. Each rank has five digits.
+const MIDDLE_RANK: i64 = 50_000;
 
 /// Returns `<job>`.
 pub(super) fn name(id: &JobId) -> String {
@@ -74,6 +77,14 @@ pub(super) fn due_entry(job: &JobCursor) -> Option<String> {
     Some(format!("t:{:019}:{}", to_millis(job.due?), name(&job.id)))
 }
 
+/// Returns the name, the priority, the due time and the time of the start in an entry `r:`.
+pub(super) fn parse_ready_entry(entry: &str) -> Option<(String, i16, SystemTime, SystemTime)> {
+    let mut fields = entry.strip_prefix("r:")?.split(':');
+    let name = unescape(fields.next()?, ':');
+    let [rank, due, sent] = [(); 3].map(|()| fields.next()?.parse::<i64>().ok());
+    Some((name, (MIDDLE_RANK - rank?).try_into().ok()?, from_millis(due?), from_millis(sent?)))
+}
+
 /// Returns the end of its entries `n:`, by which jobs of all types are sorted.
 pub(super) fn age(job: &JobCursor) -> String {
     format!("{:019}:{}", to_millis(job.since), name(&job.id))
@@ -104,6 +115,8 @@ struct StartBody {
     parent: String,
     #[prost(sint32, tag = "5")]
     priority: i32,
+    #[prost(bool, tag = "6")]
+    is_task: bool,
 }
 
 /// A field `s:`.
@@ -155,6 +168,7 @@ pub(super) fn start(start: &JobStart) -> Bytes {
         encoding: start.encoding.to_string(),
         parent: start.parent.to_string(),
         priority: start.priority.into(),
+        is_task: start.is_task,
     };
     body.encode_to_vec().into()
 }
@@ -183,6 +197,13 @@ pub(super) fn state(state: &JobState) -> [Bytes; 2] {
     [head.into(), body.encode_to_vec().into()]
 }
 
+/// The same for a job that is started. Only then does the head of a task get its rank.
+pub(super) fn first_state(job: &NewJob) -> [Bytes; 2] {
+    let [head, body] = state(&job.state());
+    let rank = job.start.is_task.then(|| format!(" {}", MIDDLE_RANK - i64::from(job.start.priority)));
+    [[&head[..], rank.unwrap_or_default().as_bytes()].concat().into(), body]
+}
+
 /// Reads the fields `h:`, `b:` and `s:`.
 pub(super) fn parse_row(id: JobId, head: &[u8], start: Bytes, state: Bytes) -> Option<JobRow> {
     let (start, state) = (StartBody::decode(start).ok()?, StateBody::decode(state).ok()?);
@@ -201,6 +222,7 @@ pub(super) fn parse_row(id: JobId, head: &[u8], start: Bytes, state: Bytes) -> O
             encoding: start.encoding.into(),
             parent: start.parent.into(),
             priority: start.priority.try_into().ok()?,
+            is_task: start.is_task,
         },
         state: JobState {
             version: head.next()?,

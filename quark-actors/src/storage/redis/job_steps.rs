@@ -5,19 +5,20 @@ use prost::Message;
 
 use super::job_format;
 use super::script::{Part, Script, Table, text};
-use crate::storage::jobs::{JobChange, JobCondition, JobId, StoredEntry};
+use crate::storage::jobs::{JobChange, JobCondition, JobId, Stage, StoredEntry};
 use crate::storage::{ActorKey, to_millis};
 
 /// Begins a change of a job in an outbox. A message begins with a type, which has no space.
 const IN_OUTBOX: &[u8] = b" ";
 
 /// The steps that change a job, each with the part that defines it.
-const STEPS: [(&str, Part); 9] = [
+const STEPS: [(&str, Part); 10] = [
     ("start_job", Part::JobOrder),
     ("retry_job", Part::JobOrder),
     ("update_job", Part::JobOrder),
     ("update_first_job", Part::JobOrder),
     ("forget_job", Part::JobOrder),
+    ("replace_job", Part::JobOrder),
     ("tell_job", Part::JobNews),
     ("wake_job", Part::JobNews),
     ("add_entry", Part::JobEntry),
@@ -45,7 +46,7 @@ impl JobStep {
             JobChange::Start(job) => {
                 let start = [text(to_millis(job.start.sent)), job_format::start(&job.start)];
                 let values = [job.arguments.clone(), job.body.clone()];
-                ("start_job", [start, job_format::state(&job.state()), values].concat())
+                ("start_job", [start, job_format::first_state(job), values].concat())
             }
             JobChange::Tell { entry, retries } => {
                 ("tell_job", with_entry(entry, retries.map(text).unwrap_or_default()))
@@ -55,6 +56,7 @@ impl JobStep {
                 ("update_job", [&job_format::state(state), result.as_slice()].concat())
             }
             JobChange::UpdateIfFirst(state) => ("update_first_job", job_format::state(state).into()),
+            JobChange::Replace(arguments) => ("replace_job", vec![arguments.clone()]),
             JobChange::Wake => ("wake_job", Vec::new()),
             JobChange::Add { entry, news_read } => ("add_entry", with_entry(entry, text(news_read))),
             JobChange::Remove(key) => ("remove_entry", vec![key.joined().into()]),
@@ -89,6 +91,16 @@ pub(super) fn add_condition(script: &mut Script<'_>, actor: &ActorKey, condition
         JobCondition::Version(id, version) => ("job_has", id, ["version".into(), text(version)]),
         JobCondition::News(id, news) => ("job_has", id, ["news".into(), text(news)]),
         JobCondition::NoEntry(id, key, number) => ("lacks_entry", id, [key.joined().into(), text(number)]),
+        JobCondition::NoneAfter(number) => {
+            let [delayed, ordered] = Stage::OPEN.map(|stage| job_format::stage_prefix(actor, stage).into());
+            let arguments = [
+                script.table(actor.partition(), Table::Jobs),
+                format!("{:019}", number + 1).into(),
+                delayed,
+                ordered,
+            ];
+            return script.step(Part::Job, "has_none_from", arguments);
+        }
         JobCondition::NoUndos => {
             let arguments =
                 [script.table(actor.partition(), Table::Jobs), super::format::row_entry(actor, "").into()];

@@ -1,13 +1,16 @@
 //! Reads jobs and their entries.
 
 use std::collections::BTreeMap;
+use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
-use quark_core::{Error, RedisCommand, RedisValue, Result};
+use quark_core::{Error, RedisCommand, RedisValue, Result, Text};
+use tokio::sync::Mutex;
 
 use super::connection::LazyConnection;
 use super::job_format::{self, JOB_INDEX, JOBS};
 use super::listing::{self, items};
+use super::ready_tasks::ReadyTasks;
 use super::script::{Part, Script, Table, text};
 use super::{MAX_READS, format, mail_format};
 use crate::storage::jobs::{
@@ -19,15 +22,22 @@ use crate::storage::{ActorKey, MAX_LIST_BYTES, PARTITIONS};
 
 /// The most entries, or jobs of one type, that a script reads, because it stops the server.
 const MAX_PAGE: usize = 1_000;
+/// So many tasks of each name and priority are read from a partition. Few partitions have more of those that are next.
+const TASKS_OF_PARTITION: usize = 4;
 
 pub(super) struct Jobs<'a> {
     cluster: &'a str,
     connection: &'a LazyConnection,
+    ready: &'a Mutex<ReadyTasks>,
 }
 
 impl<'a> Jobs<'a> {
-    pub(super) fn new(cluster: &'a str, connection: &'a LazyConnection) -> Self {
-        Self { cluster, connection }
+    pub(super) fn new(
+        cluster: &'a str,
+        connection: &'a LazyConnection,
+        ready: &'a Mutex<ReadyTasks>,
+    ) -> Self {
+        Self { cluster, connection, ready }
     }
 
     pub(super) async fn load(&self, actor: ActorKey, id: Option<MessageId>) -> Result<Option<WholeJob>> {
@@ -51,6 +61,14 @@ impl<'a> Jobs<'a> {
         after: Option<JobCursor>,
         most: usize,
     ) -> Result<Vec<JobRow>> {
+        if let JobQuery::Ready { .. } = query {
+            let rows = self.rows(&self.search(query, None, most).await?).await?;
+            return Ok(rows
+                .into_iter()
+                .flatten()
+                .filter(|row| row.waits_for_worker() && row.due().is_some())
+                .collect());
+        }
         let (mut after, mut found) = (after.and_then(|row| place(query, &row)), Vec::new());
         // Jobs change between the two reads, and a short page would mark the end.
         while found.len() < most {
@@ -134,12 +152,52 @@ impl<'a> Jobs<'a> {
                 )
             }
             JobQuery::Due { partitions, until } => (partitions, mail_format::due_by(*until)),
+            JobQuery::Ready { names, now, changed } => {
+                return self.ready_tasks(names, *now, changed, most).await;
+            }
             JobQuery::Newest { class, actor_type } => {
                 let class = job_format::class_name(*class, actor_type.as_deref());
                 return self.newest(class, after, most).await;
             }
         };
         listing::find(self.connection, self.cluster, JOB_INDEX, partitions, bounds, after, most).await
+    }
+
+    async fn ready_tasks(
+        &self,
+        names: &[Text],
+        now: SystemTime,
+        changed: &[u16],
+        most: usize,
+    ) -> Result<Vec<Place>> {
+        let (mut ready, answers) = (self.ready.lock().await, self.connection.answers());
+        for partitions in ready.partitions_to_read(changed, Instant::now()).chunks(MAX_READS) {
+            let first = |partition: &u16| {
+                listing::first_of(&format::partition_key(self.cluster, *partition, JOB_INDEX), 'r')
+            };
+            let mut with_tasks = Vec::new();
+            for (partition, first) in
+                partitions.iter().zip(self.connection.read(partitions.iter().map(first).collect()).await?)
+            {
+                if answers.strings(&first)?.is_empty() {
+                    ready.set(*partition, Vec::new())
+                } else {
+                    with_tasks.push(*partition)
+                }
+            }
+            if with_tasks.is_empty() {
+                continue;
+            }
+            let lists = self.on_each(&with_tasks, Part::ReadyTasks, &[text(TASKS_OF_PARTITION)]).await?;
+            for (partition, list) in with_tasks.into_iter().zip(lists) {
+                let entries = answers
+                    .strings(&list)?
+                    .into_iter()
+                    .map(|entry| String::from_utf8_lossy(entry).into_owned());
+                ready.set(partition, entries.collect());
+            }
+        }
+        Ok(names.iter().flat_map(|name| ready.take(name, now, most)).collect())
     }
 
     async fn newest(&self, class: String, after: Option<Place>, most: usize) -> Result<Vec<Place>> {
@@ -238,6 +296,7 @@ fn place(query: &JobQuery, job: &JobCursor) -> Option<Place> {
         JobQuery::OfActor(..) | JobQuery::OfActors { .. } => job_format::stage_entry(job),
         JobQuery::Due { .. } => job_format::due_entry(job)?,
         JobQuery::Newest { .. } => job_format::age(job),
+        JobQuery::Ready { .. } => return None,
     };
     Some((job.id.actor().partition(), entry))
 }

@@ -14,6 +14,7 @@ mod jobs;
 mod listing;
 mod mail_format;
 mod queues;
+mod ready_tasks;
 mod reindex;
 mod relay;
 mod script;
@@ -26,12 +27,14 @@ use std::time::{Duration, SystemTime};
 use quark_core::{
     BoxFuture, Delivered, Error, RedisClient, RedisCommand, RedisUrl, RedisValue, Result, Text,
 };
+use tokio::sync::Mutex;
 
 use self::checks::Checks;
 use self::commits::{Setup, Unknown};
 use self::connection::LazyConnection;
 use self::jobs::Jobs;
 use self::queues::Queues;
+use self::ready_tasks::ReadyTasks;
 use self::relay::Relay;
 use self::sweeper::Sweeper;
 use super::by_commits::ByCommits;
@@ -67,6 +70,7 @@ struct Inner {
     sweeper: Arc<Sweeper>,
     /// Only in a Redis Cluster.
     relay: Option<Arc<Relay>>,
+    ready_tasks: Mutex<ReadyTasks>,
     cluster: String,
     replicas: u16,
     max_state: usize,
@@ -85,7 +89,17 @@ impl RedisStore {
         let relay =
             url.is_cluster().then(|| Arc::new(Relay::new(cluster, reads.clone(), writes.clone(), replicas)));
         let (cluster, max_state) = (cluster.to_owned(), options.max_state);
-        Ok(Self(Arc::new(Inner { reads, writes, checks, sweeper, relay, cluster, replicas, max_state })))
+        Ok(Self(Arc::new(Inner {
+            reads,
+            writes,
+            checks,
+            sweeper,
+            relay,
+            ready_tasks: Mutex::default(),
+            cluster,
+            replicas,
+            max_state,
+        })))
     }
 
     /// Runs an operation that holds the store, so that its future can outlive the handle.
@@ -339,7 +353,7 @@ impl Inner {
     }
 
     fn job_reads(&self) -> Jobs<'_> {
-        Jobs::new(&self.cluster, &self.reads)
+        Jobs::new(&self.cluster, &self.reads, &self.ready_tasks)
     }
 
     /// Returns entries of an index, with those of all partitions in one order.

@@ -74,6 +74,7 @@ parts! {
     ReadEntries: "read_entries";
     NewestJobs: "newest_jobs";
     CountJobs: "count_jobs";
+    ReadyTasks: "ready_tasks";
 }
 
 /// The parts without comments and indentation.

@@ -11,7 +11,7 @@ use rusqlite::{Connection, OptionalExtension as _, Params, Result, Row, ToSql, p
 
 use crate::storage::jobs::{
     EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart, JobState, JobStatus,
-    JobTables, NewJob, Stage, StoredEntry, WholeJob, end_of_prefix,
+    JobTables, NewJob, Stage, StoredEntry, WholeJob, end_of_prefix, ready_tasks,
 };
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{ActorKey, MAX_LIST_BYTES, from_millis, to_millis};
@@ -22,7 +22,7 @@ macro_rules! select {
         concat!(
             "SELECT type, id, job, sender, sent_ms, method, encoding, parent, priority, number, is_first, news, verdict, version, status,
             holder, was_claimed, is_delayed, has_undos, is_problem, news_read, wakes_ms, retry_at_ms, watched, began_ms, ended_ms, attempts,
-            retries, waits_for, error, replaced_by, note FROM job ",
+            retries, waits_for, error, replaced_by, note, is_task FROM job ",
             $rest
         )
     };
@@ -53,6 +53,11 @@ const DUE: &str = select!(
     "INDEXED BY job_due WHERE cluster = ?1 AND part = ?2 AND (due_ms, type, id, job) > (?3, ?4, ?5, ?6) AND due_ms <= ?7
     ORDER BY due_ms, type, id, job"
 );
+const READY: &str = select!(
+    "INDEXED BY job_ready WHERE cluster = ?1 AND type = ?2 AND priority = ?3 AND ready_ms BETWEEN ?4 AND ?5 ORDER BY ready_ms, journal"
+);
+const HIGHEST: &str = "SELECT max(priority) FROM job INDEXED BY job_ready
+    WHERE cluster = ?1 AND type = ?2 AND priority <= ?3 AND ready_ms IS NOT NULL";
 const WITH_STATUS: &str = select!(
     "INDEXED BY job_status WHERE cluster = ?1 AND type = ?2 AND (since_ms, id, job) < (?3, ?4, ?5) AND status = ?6
     ORDER BY since_ms DESC, id DESC, job DESC"
@@ -74,17 +79,18 @@ const LAST_NUMBER: &str = "SELECT max((
 const PUT: &str = "INSERT INTO job (
         cluster, type, id, job, part, sender, sent_ms, method, encoding, parent, priority, number, is_first, news, verdict, version, status,
         holder, was_claimed, is_delayed, has_undos, is_problem, news_read, wakes_ms, retry_at_ms, watched, began_ms, ended_ms, attempts,
-        retries, waits_for, error, replaced_by, note, stage, due_ms, since_ms)
+        retries, waits_for, error, replaced_by, note, stage, due_ms, since_ms, ready_ms, is_task)
     VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17, ?18, ?19, ?20, ?21, ?22, ?23, ?24, ?25, ?26, ?27, ?28,
-        ?29, ?30, ?31, ?32, ?33, ?34, ?35, ?36, ?37)
+        ?29, ?30, ?31, ?32, ?33, ?34, ?35, ?36, ?37, ?38, ?39)
     ON CONFLICT (cluster, type, id, job) DO UPDATE SET (
         number, is_first, news, verdict, version, status, holder, was_claimed, is_delayed, has_undos, is_problem, news_read, wakes_ms,
-        retry_at_ms, watched, began_ms, ended_ms, attempts, retries, waits_for, error, replaced_by, note, stage, due_ms, since_ms
-    ) = (?12, ?13, ?14, ?15, ?16, ?17, ?18, ?19, ?20, ?21, ?22, ?23, ?24, ?25, ?26, ?27, ?28, ?29, ?30, ?31, ?32, ?33, ?34, ?35, ?36, ?37)";
+        retry_at_ms, watched, began_ms, ended_ms, attempts, retries, waits_for, error, replaced_by, note, stage, due_ms, since_ms, ready_ms
+    ) = (?12, ?13, ?14, ?15, ?16, ?17, ?18, ?19, ?20, ?21, ?22, ?23, ?24, ?25, ?26, ?27, ?28, ?29, ?30, ?31, ?32, ?33, ?34, ?35, ?36, ?37, ?38)";
 const DELETE: &str =
     "DELETE FROM job INDEXED BY job_id WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND job = ?4";
 const VALUES: &str = with_journal!("SELECT arguments, body, result FROM job_value WHERE journal =", "");
 const ADD_VALUES: &str = with_journal!("INSERT INTO job_value VALUES (", ", ?5, ?6, x'')");
+const SET_ARGUMENTS: &str = with_journal!("UPDATE job_value SET arguments = ?5 WHERE journal =", "");
 const SET_RESULT: &str = with_journal!("UPDATE job_value SET result = ?5 WHERE journal =", "");
 const ENTRIES: &str = with_journal!(
     "SELECT position, kind, name, number, sent_ms, due_ms, error, note, value FROM entry INDEXED BY entry_order WHERE journal =",
@@ -147,6 +153,11 @@ impl<'a> Jobs<'a> {
                 }
             }
             JobQuery::Due { partitions, until } => self.due(partitions, *until, after, most),
+            JobQuery::Ready { names, now, .. } => Ok(names
+                .iter()
+                .map(|name| self.ready(name, *now, most))
+                .collect::<Result<Vec<_>>>()?
+                .concat()),
             JobQuery::Newest { class, actor_type } => {
                 let types = actor_type.clone().map_or_else(|| self.types(), |one| Ok(vec![one]))?;
                 let mut found = Vec::new();
@@ -233,6 +244,15 @@ impl<'a> Jobs<'a> {
             found.extend(self.rows(DUE, values, most - found.len())?);
         }
         Ok(found)
+    }
+
+    fn ready(&self, name: &str, now: SystemTime, most: usize) -> Result<Vec<JobRow>> {
+        let highest = |limit| {
+            self.connection.prepare_cached(HIGHEST)?.query_row((self.cluster, name, limit), |row| row.get(0))
+        };
+        ready_tasks(now, most, highest, |priority, (from, to), most| {
+            self.rows(READY, (self.cluster, name, priority, from, to), most)
+        })
     }
 
     /// Jobs of the same time follow each other by their ids, which begin with their types.
@@ -323,8 +343,10 @@ impl<'a> Jobs<'a> {
             &*state.replaced_by,
             &state.note[..],
             state.stage().as_str(),
-            millis(row.due()),
+            millis(row.due_for_scanner()),
             to_millis(row.since()),
+            millis(row.due().filter(|_| row.waits_for_worker())),
+            start.is_task,
         ];
         self.execute(PUT, &row.id, values)
     }
@@ -349,6 +371,11 @@ impl JobTables for Jobs<'_> {
         ))
     }
 
+    fn has_any_after(&self, actor: &ActorKey, number: u64) -> Result<bool> {
+        let [delayed, ordered] = Stage::OPEN.map(|stage| self.of_actor(actor, stage, number, 1));
+        Ok(delayed?.len() + ordered?.len() > 0)
+    }
+
     fn next_number(&mut self, actor: &ActorKey) -> Result<u64> {
         let values = (self.cluster, &*actor.actor_type, &*actor.actor_id);
         let last: Option<i64> =
@@ -364,6 +391,10 @@ impl JobTables for Jobs<'_> {
     fn update(&mut self, row: JobRow, result: Option<&Bytes>) -> Result<()> {
         self.put(&row)?;
         result.map_or(Ok(()), |result| self.execute(SET_RESULT, &row.id, params![&result[..]]))
+    }
+
+    fn set_arguments(&mut self, id: &JobId, arguments: &Bytes) -> Result<()> {
+        self.execute(SET_ARGUMENTS, id, params![&arguments[..]])
     }
 
     fn delete(&mut self, id: &JobId) -> Result<()> {
@@ -409,6 +440,7 @@ fn read_row(row: &Row<'_>) -> Result<JobRow> {
             encoding: text(row, 6)?,
             parent: text(row, 7)?,
             priority: row.get(8)?,
+            is_task: row.get(32)?,
         },
         number: unsigned(row, 9)?,
         is_first: row.get(10)?,

@@ -13,7 +13,7 @@ mod reminders;
 mod schema;
 mod states;
 mod sweep;
-mod threads;
+pub(super) mod threads;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -125,23 +125,24 @@ END";
 const CREATE_QUEUE_TIME: &str =
     "CREATE INDEX queue_time ON queue (cluster, part, due_ms, type, id, name) WHERE name <> 'aside'";
 
-/// The jobs, with the columns of [`JobRow`](crate::storage::jobs::JobRow). `stage`, `due_ms` and `since_ms` follow from the others. A
+/// The jobs, with the columns of [`JobRow`](crate::storage::jobs::JobRow). `stage` and `since_ms` follow from the others, and so do
+/// the times at which a job is due: `due_ms` for scanners, and `ready_ms` for workers. A
 /// job's values and entries are under its `journal`. The values have a table of their own, because SQLite writes a row as a whole.
 const CREATE_JOB: &str = "CREATE TABLE job (
     journal INTEGER PRIMARY KEY,
     cluster TEXT NOT NULL, type TEXT NOT NULL, id TEXT NOT NULL, job TEXT NOT NULL, part INTEGER NOT NULL,
-    sender TEXT NOT NULL, sent_ms INTEGER NOT NULL, method TEXT NOT NULL, encoding TEXT NOT NULL, parent TEXT NOT NULL,
-    priority INTEGER NOT NULL,
+    sender TEXT NOT NULL, sent_ms INTEGER NOT NULL, method TEXT NOT NULL, encoding TEXT NOT NULL, parent TEXT NOT NULL, priority INTEGER NOT NULL, is_task INTEGER NOT NULL,
     number INTEGER NOT NULL, is_first INTEGER NOT NULL, news INTEGER NOT NULL, verdict INTEGER,
     version INTEGER NOT NULL, status TEXT NOT NULL, holder TEXT NOT NULL, was_claimed INTEGER NOT NULL, is_delayed INTEGER NOT NULL,
     has_undos INTEGER NOT NULL, is_problem INTEGER NOT NULL, news_read INTEGER NOT NULL, wakes_ms INTEGER, retry_at_ms INTEGER,
     watched BLOB NOT NULL, began_ms INTEGER, ended_ms INTEGER, attempts INTEGER NOT NULL, retries INTEGER NOT NULL,
     waits_for TEXT NOT NULL, error TEXT NOT NULL, replaced_by TEXT NOT NULL, note BLOB NOT NULL,
-    stage TEXT NOT NULL, due_ms INTEGER, since_ms INTEGER NOT NULL
+    stage TEXT NOT NULL, due_ms INTEGER, ready_ms INTEGER, since_ms INTEGER NOT NULL
 ) STRICT;
 CREATE UNIQUE INDEX job_id ON job (cluster, type, id, job);
 CREATE INDEX job_order ON job (cluster, type, id, stage, number);
 CREATE INDEX job_due ON job (cluster, part, due_ms, type, id, job) WHERE due_ms IS NOT NULL;
+CREATE INDEX job_ready ON job (cluster, type, priority, ready_ms) WHERE ready_ms IS NOT NULL;
 CREATE INDEX job_status ON job (cluster, type, status, since_ms, id, job);
 CREATE INDEX job_problem ON job (cluster, type, since_ms, id, job) WHERE is_problem;
 CREATE TABLE job_value (journal INTEGER PRIMARY KEY, arguments BLOB NOT NULL, body BLOB NOT NULL, result BLOB NOT NULL) STRICT;

@@ -5,6 +5,7 @@
 //! neither use nor close the connections.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
 use quark_core::host::start_thread;
@@ -19,6 +20,9 @@ use crate::storage::commit::{Commit, Outcome, expired};
 pub(super) const QUEUE: usize = 64;
 /// The pause before a transaction that only sweeps, in which other processes get the lock.
 const SWEEP_PAUSE: Duration = Duration::from_millis(5);
+
+/// The number of stores whose threads have not closed their connections.
+pub(in crate::storage) static OPEN: AtomicUsize = AtomicUsize::new(0);
 
 #[derive(Clone)]
 pub(super) struct Threads {
@@ -57,7 +61,10 @@ impl Threads {
             run_writes(&mut writer, &cluster, queued_writes);
             // The last connection empties the `-wal` into the file. Of two that close at once, neither may be the last.
             let _ = reader_closed.blocking_recv();
+            drop(writer);
+            OPEN.fetch_sub(1, Ordering::Release);
         })?;
+        OPEN.fetch_add(1, Ordering::Relaxed);
         start_thread("quark-store-r", move || {
             while let Some(read) = queued_reads.blocking_recv() {
                 read(&mut reader);

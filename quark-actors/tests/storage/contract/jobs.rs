@@ -32,6 +32,8 @@ impl CheckCommits<'_> {
         check.a_verdict_ends_a_pause_and_reaches_a_new_job_anywhere().await?;
         check.a_retry_happens_once_and_drops_what_was_meant_for_the_try_before().await?;
         check.what_another_actor_sends_arrives_in_order().await?;
+        check.a_start_can_replace_arguments_and_require_that_no_job_has_come().await?;
+        check.tasks_are_found_by_workers_until_one_claims_them().await?;
         check.jobs_are_found_by_time_and_class().await
     }
 }
@@ -146,6 +148,7 @@ impl CheckJobs<'_> {
             encoding: "my json".into(),
             parent: job_of(&actor).to_string().into(),
             priority: -100,
+            is_task: true,
         };
         let (arguments, body) = (all_bytes.repeat(4_000).into(), all_bytes.clone());
         let new = NewJob { start: start.clone(), arguments, body, delayed_until: None };
@@ -446,6 +449,95 @@ impl CheckJobs<'_> {
         for child in &children {
             let found = arrives(child, 2).await;
             ensure!(found.state.retries == 1 && found.verdict == Some(2), "a child is {found:?}");
+        }
+        Ok(())
+    }
+
+    async fn a_start_can_replace_arguments_and_require_that_no_job_has_come(&self) -> Checked {
+        let actor = &self.actor("replace");
+        let (job, late) = (&self.started(actor).await?, &job_of(actor));
+        let none_after =
+            |number| requiring(JobCondition::NoneAfter(number), job, JobChange::Replace("[8]".into()));
+        let number = self.row(job).await?.number;
+        let delayed =
+            changes(late, [JobChange::Start(NewJob { delayed_until: Some(at(FAR)), ..new_job(1) })]);
+        let batch = [
+            (&none_after(number - 1), Outcome::Unmet(0)),
+            (&none_after(number), Outcome::Stored),
+            (&delayed, Outcome::Stored),
+            (&none_after(number), Outcome::Unmet(0)),
+            (&changes(late, [update(ended(JobStatus::Cancelled, 10))]), Outcome::Stored),
+            (&none_after(number), Outcome::Stored),
+        ];
+        self.commits.decides(&batch, "a batch that looks for newer jobs").await?;
+        let found = self.load(job).await?.map(|job| (job.arguments, job.body));
+        ensure!(found == Some(("[8]".into(), "trace".into())), "a replacement has left {found:?}");
+        Ok(())
+    }
+
+    async fn tasks_are_found_by_workers_until_one_claims_them(&self) -> Checked {
+        let actor = &self.commits.check.key("-tasks", "a");
+        // In Redis, only the tasks of one partition have an exact order.
+        let others = (0..).map(|id| ActorKey::new(actor.actor_type.clone(), id.to_string()));
+        let mut others = others.filter(|other| other.partition() == actor.partition());
+        let [plain, behind] = &[(); 2].map(|()| job_of(actor));
+        let [low, high, due, later] = &[(); 4].map(|()| job_of(&others.next().expect("ids have no end")));
+        for (task, priority, time) in [
+            (low, -1, None),
+            (plain, 0, None),
+            (behind, 9, None),
+            (high, 5, None),
+            (due, 0, Some(7)),
+            (later, 0, Some(FAR)),
+        ] {
+            let start = JobStart { is_task: true, priority, ..new_job(1).start };
+            self.change(task, JobChange::Start(NewJob { start, delayed_until: time.map(at), ..new_job(1) }))
+                .await?;
+        }
+        let are_ready = async |most, expected: &[&JobId], when: &str| -> Checked {
+            let query = JobQuery::Ready {
+                names: vec![actor.actor_type.clone()],
+                now: at(1_000),
+                changed: vec![actor.partition()],
+            };
+            let rows = done("find_jobs", self.store.find_jobs(query, None, most).await)?;
+            let found: Vec<_> =
+                rows.iter().filter(|row| row.due() <= Some(at(1_000))).map(|row| &row.id).collect();
+            let is_right = found.len() == expected.len() && expected.iter().all(|task| found.contains(task));
+            ensure!(is_right, "{when}, the first {most} tasks are {found:?} instead of {expected:?}");
+            ensure!(
+                most < 9 || rows.iter().any(|row| row.id == *later),
+                "{when}, the next task to become due is missing"
+            );
+            Ok(())
+        };
+        let scanned = async || -> Checked<Vec<JobId>> {
+            let due = self
+                .find(&JobQuery::Due { partitions: vec![actor.partition()], until: at(1_000) }, 50)
+                .await?;
+            Ok(due
+                .into_iter()
+                .map(|row| row.id)
+                .filter(|id| id.actor().actor_type == actor.actor_type)
+                .collect())
+        };
+        are_ready(1, &[high], "at first").await?;
+        are_ready(2, &[high, due], "at first").await?;
+        are_ready(9, &[high, due, plain, low], "at first").await?;
+        ensure!(scanned().await?.is_empty(), "scanners find tasks that wait for a worker");
+
+        self.change(high, update(running(1))).await?;
+        self.change(plain, update(ended(JobStatus::Done, FAR))).await?;
+        self.change(low, update(waiting(0))).await?;
+        are_ready(9, &[behind, due], "after a claim, an end and a suspension").await?;
+        ensure!(scanned().await? == [high.clone()], "scanners do not find just the task that is claimed");
+        self.change(low, tell(key("signal", "go"))).await?;
+        self.change(due, JobChange::Forget).await?;
+        are_ready(9, &[behind, low], "after a signal").await?;
+        self.change(low, tell(EntryKey::VERDICT)).await?;
+        ensure!(scanned().await?.contains(low), "scanners do not find a task that is cancelled");
+        for task in [plain, behind, low, high, later] {
+            self.change(task, JobChange::Forget).await?;
         }
         Ok(())
     }

@@ -30,6 +30,7 @@ Arguments = Tuple[Sequence[Any], Mapping[str, Any]]
 _NO_NAMES: Dict[str, Any] = {}
 _NO_ARGUMENTS: Arguments = ((), _NO_NAMES)
 EMPTY: Any = inspect.Parameter.empty
+_FURTHER = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 
 
 def cached(function: Function) -> Function:
@@ -50,7 +51,8 @@ class Method:
     """A method of an actor class that can be called from outside."""
 
     def __init__(self, kind: Any, name: str, member: Member) -> None:
-        self.name, self.full_name, self.member, self._kind = name, f"{kind.type_name}.{name}", member, kind
+        self.name, self.member, self._kind, self._is_task = name, member, kind, hasattr(kind, "_quark_task")
+        self.full_name: str = kind.type_name if self._is_task else f"{kind.type_name}.{name}"
         self.codec = CODECS[kind.encoding]
         try:
             self.signature = self._resolve(type_arguments(kind).get(member.owner, {}))
@@ -65,7 +67,7 @@ class Method:
             raise TypeError(f"{self.full_name}: a job cannot yield, because nobody would read its parts")
         is_marked = any(hasattr(layer, "_quark_is_interleaved") for layer in member.layers())
         self.is_interleaved = self.has_parts or self.is_job or is_marked
-        if self.is_interleaved and member.is_atomic:
+        if self.is_interleaved and member.is_atomic and not self._is_task:
             raise TypeError(f"{self.full_name}: an atomic method is a turn, so it is no job, is not interleaved and does not yield; in a job, make it a step")
 
     def without_loop(self) -> "Method":
@@ -85,7 +87,7 @@ class Method:
             raise TypeError(f"an annotation cannot be resolved: {error}") from error
         signature, parameters = inspect.signature(function), []
         for parameter in list(signature.parameters.values())[self.member.takes_self :]:
-            if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
+            if parameter.kind in _FURTHER and not self._is_task:
                 is_wrapper = "<locals>" in function.__qualname__ and function.__name__ != self.name
                 way_out = "its decorator needs functools.wraps" if is_wrapper else "take a list or a dict"
                 raise TypeError(f"{parameter} is not supported: {way_out}")
@@ -118,17 +120,29 @@ class Method:
         """The signature as in the source: ``(item: str) -> None``. Python itself shows ``NoneType``."""
         return re.sub(r"\bNoneType\b", "None", str(self.signature))
 
+    @property
+    def _described(self) -> str:
+        return f"the task is {self.full_name}{self.signature_text}" if self._is_task else f"the method is {self.name}{self.signature_text}"
+
     @cached_property
     def _parameters(self) -> List[_Parameter]:
         """The parameters with their converters."""
         found = []
         for name, parameter in self.signature.parameters.items():
+            if parameter.kind in _FURTHER:
+                continue
             annotation = Any if parameter.annotation is EMPTY else parameter.annotation
             converter = self._converter(annotation, Role.ARGUMENT, name)
             takes_position = parameter.kind is not parameter.KEYWORD_ONLY
             takes_name = parameter.kind is not parameter.POSITIONAL_ONLY
             found.append(_Parameter(name, annotation, parameter.default, takes_position, takes_name, converter))
         return found
+
+    @cached_property
+    def _further(self) -> Dict[Any, Converter]:
+        """The converters for the ``*args`` and ``**kwargs`` of a task, by their kinds."""
+        parameters = (parameter for parameter in self.signature.parameters.values() if parameter.kind in _FURTHER)
+        return {one.kind: self._converter(one.annotation, Role.ARGUMENT, one.name) for one in parameters}
 
     def spellings(self) -> List[Tuple[str, Optional[str], Optional[List[Place]]]]:
         """Returns the name of each parameter, its default as JSON, and the places of its sets. With these, the silo
@@ -178,7 +192,7 @@ class Method:
                 raise TypeError(f"{self.full_name}: with encoding='raw' it can take one argument only, by position")
             return self._raw_arguments
         needs_name = any(parameter.default is EMPTY and not parameter.takes_position for parameter in parameters)
-        if needs_name or not all(parameter.converter.native for parameter in parameters):
+        if needs_name or self._further or not all(parameter.converter.native for parameter in parameters):
             return self._bind
         allows_none = all(parameter.default is not EMPTY for parameter in parameters)
         # Decodes all positional arguments at once. Missing ones get their defaults.
@@ -209,7 +223,7 @@ class Method:
         try:
             given = self.signature.bind(*values, **names).arguments
         except TypeError as error:
-            raise InvalidArgumentError(f"{self.full_name}: {error}; the method is {self.name}{self.signature_text}") from None
+            raise InvalidArgumentError(f"{self.full_name}: {error}; {self._described}") from None
         for name, _, _, _, _, converter in self._parameters:
             try:
                 if given.get(name, unknown) is not unknown:
@@ -241,25 +255,32 @@ class Method:
                     raise ArgumentsError(f"{self.full_name}: {name} is missing")
                 value = default
             else:
-                try:
-                    value = converter.read(bytes(content))
-                except Exception as error:
-                    text = f"{self.full_name}: {name}={self._shown(content)}: {problem(error)}"
-                    raise ArgumentsError(text) from error
+                value = self._read(name, converter, content)
             if takes_position:
                 values.append(value)
             else:
                 named[name] = value
+        by_position, by_name = map(self._further.get, _FURTHER)
+        if by_position is not None:
+            values += [self._read("*args", by_position, content) for content in positions[len(values) :]]
+        if by_name is not None:
+            named.update({name: self._read(name, by_name, names.pop(name)) for name in list(names)})
         if names or len(positions) > len(values):
             raise self._too_many(positions[len(values) :], names)
         return values, named
+
+    def _read(self, name: str, converter: Converter, content: Any) -> Any:
+        try:
+            return converter.read(bytes(content))
+        except Exception as error:
+            raise ArgumentsError(f"{self.full_name}: {name}={self._shown(content)}: {problem(error)}") from error
 
     def _too_many(self, positions: List[Any], names: Dict[str, Any]) -> ArgumentsError:
         """Returns the error for the first argument without a parameter."""
         name, content = next(iter(names.items())) if names else ("", positions[0])
         value = self._shown(content)
         given = f"{cut(name)}={value} has no parameter" if names else f"{value} is one argument too many"
-        return ArgumentsError(f"{self.full_name}: {given}; the method is {self.name}{self.signature_text}")
+        return ArgumentsError(f"{self.full_name}: {given}; {self._described}")
 
     @property
     def _has_secrets(self) -> bool:

@@ -66,7 +66,7 @@ def job(method: Optional[Function] = None, *, timeout: Optional[Seconds] = None)
 class View:
     """The state as an interleaved method sees it: a copy, as last stored."""
 
-    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_turns", "_after_turns", "_values", "level", "state_reads")
+    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_turns", "_after_turns", "_values", "level", "state_reads", "effect")
 
     def __init__(self, job: "Job", actor: Any) -> None:
         self.job: "Job" = job
@@ -74,6 +74,8 @@ class View:
         #: Where the steps of a job begin; None until the first.
         self.level: "Optional[Level]" = None
         self.state_reads = 0
+        #: What a job has done outside of steps, and where. It would do so again after a wait.
+        self.effect: Optional[Tuple[str, str]] = None
         #: The number of turns that the method holds or waits for. Counted only for `async with`.
         self._turns = 0
         self._after_turns: Optional[Callable[[], object]] = None
@@ -158,9 +160,9 @@ def view_of(actor: Any) -> Optional[View]:
 class Turn:
     """A turn that an interleaved method takes. Returned by :meth:`Actor.turn`."""
 
-    __slots__ = ("_actor", "_view", "_wake", "_job", "_proceed", "_is_abandoned", "_is_last", "task", "method")
+    __slots__ = ("_actor", "_view", "_wake", "_job", "_proceed", "_is_abandoned", "_is_last", "task", "method", "is_atomic")
 
-    def __init__(self, actor: Any, is_last: bool = False, method: Optional[str] = None) -> None:
+    def __init__(self, actor: Any, is_last: bool = False, method: Optional[str] = None, is_atomic: bool = False) -> None:
         view = view_of(actor)
         if view is None:
             raise RuntimeError(f"{actor!r}: turn() is for interleaved methods; the others are turns, and turns do not nest")
@@ -172,6 +174,8 @@ class Turn:
         self._job: Any = None
         #: The name of the method that it runs, if it is a step.
         self.method: Optional[str] = method
+        #: It is taken for an atomic function that is no method.
+        self.is_atomic: bool = is_atomic
         #: The task that waits for the turn; None if a thread does.
         self.task: "Optional[asyncio.Task[Any]]" = None
 

@@ -9,11 +9,11 @@ from .._runtime.process import is_async
 from .._runtime.requests import current
 from .._runtime.types import Seconds
 from .._values.codecs import CODECS
-from .._values.messages import shortened
+from .._values.messages import problem, shortened
 from . import messages
 from .base import Actor
-from .encoding import EMPTY, checked, result_converter
-from .proxies import Target, target_of
+from .encoding import EMPTY, checked, result_converter, untyped
+from .proxies import Startable, Target, target_of
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -80,40 +80,51 @@ def step_infos(rows: Any) -> List[StepInfo]:
     return [StepInfo._make([*row[:2], *_times(row[2:5]), *row[5:8], CODECS[row[9]].plain(row[8]) if row[8] else None]) for row in rows]
 
 
-def _asked(caller: Any, ask: Callable[[Any], Any], convert: Callable[[Any], Any] = lambda answer: answer) -> Any:
-    """Returns the converted answer of a native function that takes a bridge, or for an asyncio silo or client a coroutine of it."""
+def asked(is_awaited: bool, ask: Callable[[Any], Any], convert: Callable[[Any], Any] = lambda answer: answer) -> Any:
+    """Returns the converted answer of a native function that takes a bridge, or a coroutine of it."""
 
     async def on_loop() -> Any:
         from .._runtime.event_loop import bridge, wait_for
 
         return convert(await wait_for(ask(bridge())))
 
-    return on_loop() if is_async(caller) else convert(ask(None))
+    return on_loop() if is_awaited else convert(ask(None))
+
+
+def signal_value(value: object) -> bytes:
+    try:
+        return untyped(CODECS["json"]).write(value)
+    except Exception as error:
+        raise TypeError(f"value={shortened(value)}: cannot be stored: {problem(error)}") from error
 
 
 class JobHandle(Generic[_Result]):
-    """Refers to a job, wherever it runs. Returned by :func:`start`, :func:`last_job` and :meth:`Silo.job`.
+    """Refers to a job, wherever it runs. Returned by :meth:`Task.astart`, :func:`start`, :func:`last_job` and :meth:`Silo.job`.
 
     With a blocking silo or client, its methods are called without ``await``. They raise :class:`InvalidArgumentError` if the job is
     not known: it is remembered for the ``keep_jobs`` of its class after its end.
     """
 
-    def __init__(self, caller: Any, native: _quark.JobHandle, annotation: Any) -> None:
-        self._caller, self._native = caller, native
+    def __init__(self, id: str, find: Callable[[], _quark.JobHandle], annotation: Any, is_awaited: bool) -> None:
+        self._id, self._find, self._is_awaited = id, find, is_awaited
         self._annotation = Any if annotation is EMPTY else annotation
 
     @property
     def id(self) -> str:
         """The text with which any process gets a handle. It names the actor."""
-        return self._native.id
+        return self._id
 
     def result(self, timeout: Optional[Seconds] = None) -> Awaitable[_Result]:
         """Waits until the job has ended, and returns its result.
 
         Raises the job's refusal, :class:`JobFailed`, :class:`JobCancelled`, or :class:`QuarkTimeoutError`, after which the job goes on.
         """
-        asked: Awaitable[_Result] = _asked(self._caller, lambda bridge: self._native.result(bridge, timeout), self._decoded)
-        return asked
+        self._check_may_wait()
+        answer: Awaitable[_Result] = asked(self._is_awaited, lambda bridge: self._find().result(bridge, timeout), self._decoded)
+        return answer
+
+    def _check_may_wait(self) -> None:
+        """Raises an error where the wait could keep the job from running."""
 
     def _decoded(self, answer: Tuple[str, bytes]) -> Any:
         encoding, data = answer
@@ -123,25 +134,34 @@ class JobHandle(Generic[_Result]):
 
     def status(self) -> Awaitable[JobStatus]:
         """Returns ``queued``, ``running`` or ``waiting``; after its end ``done``, ``refused``, ``failed`` or ``cancelled``."""
-        asked: Awaitable[JobStatus] = _asked(self._caller, self._native.info, lambda row: job_info(row).status)
-        return asked
+        answer: Awaitable[JobStatus] = asked(self._is_awaited, self._find().info, lambda row: job_info(row).status)
+        return answer
 
     def info(self) -> Awaitable[JobInfo]:
         """Returns the status with the job's times, attempts and error."""
-        asked: Awaitable[JobInfo] = _asked(self._caller, self._native.info, job_info)
-        return asked
+        answer: Awaitable[JobInfo] = asked(self._is_awaited, self._find().info, job_info)
+        return answer
 
     def steps(self) -> Awaitable[List[StepInfo]]:
         """Returns the steps and waits that the job has stored, in the order of their first entries."""
-        asked: Awaitable[List[StepInfo]] = _asked(self._caller, self._native.steps, step_infos)
-        return asked
+        answer: Awaitable[List[StepInfo]] = asked(self._is_awaited, self._find().steps, step_infos)
+        return answer
+
+    def signal(self, name: str, value: object = True) -> Awaitable[None]:
+        """Stores a value with the job, which its ``quark.until(name)`` returns, now or later. The first value counts.
+
+        Raises :class:`InvalidArgumentError` if the job has ended.
+        """
+        encoded = signal_value(value)
+        answer: Awaitable[None] = asked(self._is_awaited, lambda bridge: self._find().signal(bridge, name, encoded))
+        return answer
 
     def cancel(self) -> Awaitable[None]:
         """Cancels the job, unless it has ended. From the return on, no step with an undo and no child begins. The job ends when those
         that have begun have, and sends its undos.
         """
-        asked: Awaitable[None] = _asked(self._caller, self._native.cancel)
-        return asked
+        answer: Awaitable[None] = asked(self._is_awaited, self._find().cancel)
+        return answer
 
     def __repr__(self) -> str:
         return f"<quark.JobHandle {self.id!r}>"
@@ -153,8 +173,10 @@ class Jobs:
     """
 
     def __init__(self, caller: Any, actor: Any, status: Optional[str], timeout: Optional[Seconds]) -> None:
+        if isinstance(actor, Startable):
+            actor = actor._quark_target().actor_type
         if not (isinstance(actor, str) or isinstance(actor, type) and issubclass(actor, Actor)):
-            raise TypeError(f"actor={shortened(actor)}: must be a subclass of quark.Actor or the name of a type")
+            raise TypeError(f"actor={shortened(actor)}: must be a subclass of quark.Actor or the name of a type, or a task")
         self._caller, self._pages = caller, caller._native.jobs(timeout).list(getattr(actor, "type_name", actor), status)
 
     def __iter__(self) -> Iterator[JobInfo]:
@@ -165,7 +187,7 @@ class Jobs:
     async def __aiter__(self) -> AsyncIterator[JobInfo]:
         if not is_async(self._caller):
             raise TypeError("the jobs of a blocking silo or client are read with `for`")
-        while page := await _asked(self._caller, self._pages.next):
+        while page := await asked(True, self._pages.next):
             for row in page:
                 yield job_info(row)
 
@@ -184,7 +206,12 @@ def check_is_job(target: Target) -> None:
 
 
 def _handle(target: Target, native: Optional[_quark.JobHandle]) -> Optional[JobHandle[Any]]:
-    return native and JobHandle(target.caller, native, EMPTY if target.method is None else target.method.signature.return_annotation)
+    return native and handle_of(target.caller, native, EMPTY if target.method is None else target.method.signature.return_annotation)
+
+
+def handle_of(caller: Any, native: _quark.JobHandle, annotation: Any) -> JobHandle[Any]:
+    """Returns a handle that asks through a silo or client."""
+    return JobHandle(native.id, lambda: native, annotation, is_async(caller))
 
 
 @overload
@@ -201,15 +228,17 @@ def start(method: Callable[..., Any], /, *values: Any, **names: Any) -> Any:
 
     If the proxy has an ``idempotency_key`` that the job has had before, the handle is that of the first job.
     """
-    messages.check_is_outside_of_turns("start")
+    messages.check_is_outside_of_turns("quark.start")
     target = _job_of(method, 'start(order.fulfil, "tea")')
+    if target.is_task:
+        return messages.start_task(method, values, names)
     letter = messages.letter_for(target, values, names)
 
     def ask(bridge: Any) -> Any:
         with messages.sending(letter) as sent:
-            return target.caller._native.start_job(bridge, sent, target.timeout, current.get(), target.key)
+            return target.caller._native.jobs(target.timeout).start(bridge, sent, current.get(), target.key)
 
-    return _asked(target.caller, ask, lambda native: _handle(target, native))
+    return asked(is_async(target.caller), ask, lambda native: _handle(target, native))
 
 
 @overload
@@ -221,8 +250,10 @@ def last_job(method: Callable[..., _Other], /) -> Awaitable[Optional[JobHandle[_
 def last_job(method: Callable[..., Any], /) -> Any:
     """Returns the handle of the newest job of a method that its actor has or remembers, or None: ``await quark.last_job(order.fulfil)``."""
     target = _job_of(method, "last_job(order.fulfil)")
+    if target.is_task:
+        raise TypeError(f"method={target.actor_type!r}: is a task; keep the id of its handle, and give that to {target.actor_type}.job")
 
     def ask(bridge: Any) -> Any:
         return target.caller._native.jobs(target.timeout).last(bridge, target.actor_type, target.actor_id, target.name)
 
-    return _asked(target.caller, ask, lambda native: _handle(target, native))
+    return asked(is_async(target.caller), ask, lambda native: _handle(target, native))

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING, Any, Awaitable, Callable, ContextManager, Mapp
 
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.owner import running
-from .._runtime.process import Done, is_async
+from .._runtime.process import Done, has_running_loop, is_async
 from .._runtime.requests import current
 from .._values.messages import shortened
 from .encoding import Method, own_method
 from .functions import functions_of
 from .interleaving import View
-from .proxies import Target, target_of
+from .proxies import Target, Terms, target_of
 from .refusals import ArgumentsError
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class Letter(NamedTuple):
-    """A message, with the fields that the native module takes for a call."""
+    """A message, with the fields that the native module takes for a call, and the terms of a job."""
 
     actor_type: str
     actor_id: str
@@ -32,6 +32,7 @@ class Letter(NamedTuple):
     traceparent: Optional[str] = None
     tracestate: Optional[str] = None
     encoding: Optional[str] = None
+    terms: Optional[Terms] = None
 
 
 #: Surrounds the sending of a letter. ``quark.otel`` replaces it, to put a span into the letter.
@@ -47,16 +48,24 @@ def enqueue(
     Returns when the message is stored, once, also through crashes. If the proxy has an ``idempotency_key`` that the method
     has had before, nothing more is stored. Within a turn, use :meth:`Actor.enqueue`.
     """
-    check_is_outside_of_turns("enqueue")
+    check_is_outside_of_turns("quark.enqueue")
     target = target_of(method)
     if target is None:
         raise not_a_method(method, "a proxy, as in enqueue(account.deposit, 5)")
+    if target.is_task:
+        started: Awaitable[None] = start_task(method, values, names)
+        return started if has_running_loop() else Done()
     letter = letter_for(target, values, names)
     if is_async(target.caller):
         return _enqueue_on_loop(target, letter)
     with sending(letter) as letter:
         target.caller._native.enqueue(None, letter, target.timeout, current.get(), target.key)
     return Done()
+
+
+def start_task(task: Any, values: Sequence[Any], names: Mapping[str, Any]) -> Any:
+    """Starts a task in the way that suits the running code."""
+    return (task.astart if has_running_loop() else task.start)(*values, **names)
 
 
 async def _enqueue_on_loop(target: Target, letter: Letter) -> None:
@@ -77,7 +86,7 @@ def enqueue_in_turn(actor: Any, method: Any, values: Sequence[Any], names: Mappi
 def check_is_outside_of_turns(function: str) -> None:
     step = running.get()
     if step is not None and not isinstance(step, View) and step.actor_id is not None:
-        raise InvalidArgumentError(f"within a turn, use self.enqueue: quark.{function} would send even if the turn fails")
+        raise InvalidArgumentError(f"within a turn, use self.enqueue: {function} would send even if the turn fails")
 
 
 def target_in(actor: Any, method: Any) -> Target:
@@ -86,7 +95,7 @@ def target_in(actor: Any, method: Any) -> Target:
     if target.key is not None:
         problem = "a message from a turn takes effect once without a key, and nothing would compare it"
         raise InvalidArgumentError(f"idempotency_key={shortened(target.key)}: {problem}")
-    if target.caller._native is not actor.silo._native:
+    if not target.is_task and target.caller._native is not actor.silo._native:
         problem = f"its proxy belongs to {target.caller!r}, which may be of another cluster; use self.silo.actor(…)"
         raise InvalidArgumentError(f"method={target.name!r}: {problem}")
     return target
@@ -94,6 +103,8 @@ def target_in(actor: Any, method: Any) -> Target:
 
 def _own_target(actor: Any, function: Any) -> Target:
     kind, name = type(actor), getattr(function, "__name__", "")
+    if hasattr(kind, "_quark_task"):
+        raise not_a_method(function, "a proxy, or a function with @quark.task")
     if name.startswith("__") or getattr(actor, name, None) != function:  # A decorator may have renamed it.
         name = next((name for name in functions_of(kind) if getattr(actor, name) == function), None)
     if name is None:
@@ -106,7 +117,7 @@ def letter_for(target: Target, values: Sequence[Any], names: Mapping[str, Any]) 
     payload = target.encode(values, names)
     if target.method is not None:
         _check(target.method, payload)
-    return Letter(target.actor_type, target.actor_id, target.name, payload, encoding=target.encoding)
+    return Letter(target.actor_type, target.actor_id, target.name, payload, encoding=target.encoding, terms=target.terms)
 
 
 def check_takes_messages(method: Method) -> None:

@@ -2,9 +2,10 @@
 
 import functools
 import inspect
-from typing import TYPE_CHECKING, Any, Callable, Dict, Mapping, NamedTuple, Optional, Sequence, Type, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Callable, Dict, Literal, Mapping, NamedTuple, Optional, Sequence, Type, TypeVar
 from uuid import UUID
 
+from .. import _quark
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.parts import AsyncParts, BlockingParts
 from .._runtime.process import has_async_calls, is_async
@@ -87,25 +88,6 @@ class Unconnected:
         return "quark.ref"
 
 
-@overload
-def ref(actor: Type[ActorT], id: ActorId, *, idempotency_key: Optional[str] = None, cluster: Optional[str] = None) -> ActorT: ...
-@overload
-def ref(
-    actor: str, id: ActorId, *, idempotency_key: Optional[str] = None, cluster: Optional[str] = None, encoding: "Optional[_Encoding]" = None
-) -> Any: ...
-
-
-def ref(
-    actor: Any, id: ActorId, *, idempotency_key: Optional[str] = None, cluster: Optional[str] = None, encoding: "Optional[_Encoding]" = None
-) -> Any:
-    """Names an actor without a silo or client, for a message from a transaction:
-    ``quark.sql.enqueue(connection, quark.ref(Account, "ann").deposit, 5)``.
-
-    ``cluster`` is by default that of the running actor, that of ``QUARK_CLUSTER``, or ``quark``. The other arguments are those of :meth:`Silo.actor`.
-    """
-    return proxy(Unconnected(cluster), actor, id, encoding=encoding, idempotency_key=idempotency_key)
-
-
 def _key_options(idempotency_key: Optional[str], retry: bool, one_way: bool) -> _Key:
     if not isinstance(retry, bool):
         raise TypeError(f"retry={retry!r}: must be bool, not {type(retry).__name__}")
@@ -122,6 +104,25 @@ def _not_repeatable(key: _Key, what: str, advice: str = "") -> InvalidArgumentEr
     return InvalidArgumentError(f"{name}={value!r}: {what} cannot be repeated, because nothing is remembered of it{advice}")
 
 
+IfExists = Literal["queue", "skip", "replace"]
+
+
+class Terms(NamedTuple):
+    """When a job begins, and whether it is a task."""
+
+    is_task: bool = False
+    delay: Optional[Seconds] = None
+    priority: Optional[int] = None
+    if_exists: Optional[IfExists] = None
+
+    def check(self, has_id: bool) -> None:
+        if self[1:] != (None, None, None):
+            _quark.check_terms(self, has_id)
+
+    def __str__(self) -> str:
+        return ", ".join(f"{name}={value!r}" for name, value in zip(self._fields[1:], self[1:]) if value is not None)
+
+
 class Target(NamedTuple):
     """The method of one actor, to which a message goes."""
 
@@ -135,10 +136,29 @@ class Target(NamedTuple):
     method: Optional[Method]
     timeout: Optional[Seconds]
     key: Optional[str]
+    terms: Optional[Terms] = None
+
+    @property
+    def is_task(self) -> bool:
+        return self.terms is not None and self.terms.is_task
+
+    @property
+    def is_job(self) -> bool:
+        """Whether it is known to be one."""
+        return self.terms is not None or self.method is not None and self.method.is_job
+
+
+class Startable:
+    """A task, or a job with terms. It goes wherever the job of a proxy does."""
+
+    def _quark_target(self) -> Target:
+        raise NotImplementedError
 
 
 def target_of(function: Any) -> Optional[Target]:
-    """Returns what the method of a proxy calls; None for anything else."""
+    """Returns what the method of a proxy calls, or a task; None for anything else."""
+    if isinstance(function, Startable):
+        return function._quark_target()
     if isinstance(function, _UntypedMethod):
         proxy, name, method = function.args[0], function.func.__name__, None
         codec, encode = proxy._codec, payload_encoder(f"{proxy._type}.{name}", proxy._codec)

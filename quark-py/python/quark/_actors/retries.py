@@ -2,7 +2,7 @@
 
 import dataclasses
 import inspect
-from typing import Any, Callable, Optional, Sequence, Tuple, Type, Union
+from typing import Any, Callable, List, Optional, Sequence, Tuple, Type, TypeVar, Union
 
 from .. import _quark
 from .._runtime import logging
@@ -11,6 +11,7 @@ from .._values.messages import shortened
 from .refusals import members_of
 
 _Classes = Tuple[Type[BaseException], ...]
+_Error = TypeVar("_Error", bound=BaseException)
 
 
 @dataclasses.dataclass(frozen=True, init=False)
@@ -42,6 +43,14 @@ class Retry:
     ) -> None:
         vars(self).update(attempts=attempts, give_up_after=give_up_after, pauses=_pair(pauses), never=_never(never))
         _quark.check_retry_policy(self)
+
+    def _never_names(self) -> Optional[List[str]]:
+        """Returns `never` as a child stores it; None for a function."""
+        return list(map(_full_name, self.never)) if isinstance(self.never, tuple) else None
+
+
+def _full_name(kind: type) -> str:
+    return f"{kind.__module__}.{kind.__qualname__}"
 
 
 class RetryLater(Exception):
@@ -87,8 +96,18 @@ def sole_member(error: BaseException) -> BaseException:
     return members[0] if len(members) == 1 else error
 
 
-def is_final(policy: Retry, error: BaseException, actor_type: str) -> bool:
-    """Returns whether the policy never repeats this exception."""
+def final(error: _Error) -> _Error:
+    """Marks a mistake in the program, which no further attempt would mend."""
+    vars(error)["_quark_is_final"] = True
+    return error
+
+
+def is_final(policy: Retry, error: BaseException, actor_type: str, given: Optional[List[str]] = None) -> bool:
+    """Returns whether the policy never repeats this exception. The names that a child was `given` take its place."""
+    if "_quark_is_final" in vars(error):
+        return True
+    if given is not None:
+        return any(_full_name(kind) in given for kind in type(error).__mro__)
     try:
         return isinstance(error, policy.never) if isinstance(policy.never, tuple) else bool(policy.never(error))
     except BaseException as problem:  # The step must end, whatever the function does.

@@ -1,8 +1,9 @@
 """The job, or the attempt of a step, in which the running code begins steps; and what must be over when that ends."""
 
 import contextlib
+import sys
 import time
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, Set, TypeVar
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, Set, Tuple, TypeVar
 
 from .. import _quark
 from .._runtime.owner import running, running_step
@@ -14,6 +15,8 @@ if TYPE_CHECKING:
     from .._host.lifecycle import Job
 
 _Result = TypeVar("_Result")
+#: Their frames are left out when a line of the program is named.
+_LIBRARIES = ("quark", "django", "sqlalchemy", "contextlib")
 
 
 class CurrentStep(NamedTuple):
@@ -173,11 +176,40 @@ def state_reads() -> int:
     return 0 if view is None else view.state_reads
 
 
+def running_task() -> Optional[str]:
+    """Returns the name of the task to which the running code belongs, also within its steps and turns."""
+    owner = running.get()
+    view = owner.ticket._view if getattr(owner, "ticket", None) is not None else owner
+    is_task = isinstance(view, View) and view.job.actor_id is not None and hasattr(view.actor, "_quark_task")
+    return str(view.actor.type_name) if is_task else None
+
+
+def note_effect(what: str) -> None:
+    """Remembers that the running job does something outside of steps, with the line of the program."""
+    view = _job_view()
+    if view is None or view.effect is not None or running_step.get() is not None:
+        return
+    frame = sys._getframe(1)
+    while frame.f_back is not None and str(frame.f_globals.get("__name__")).partition(".")[0] in _LIBRARIES:
+        frame = frame.f_back
+    view.effect = what, f"{frame.f_code.co_filename}:{frame.f_lineno}"
+
+
+def effect_so_far() -> Optional[Tuple[str, str]]:
+    view = _job_view()
+    return None if view is None else view.effect
+
+
 def current_level(what: str) -> Level:
     view = _job_view()
     if view is None:
-        is_in_turn = getattr(running.get(), "ticket", None) is not None
-        advice = "not within a turn; end the turn first" if is_in_turn else "and this code is none; give the method @quark.job, and enqueue it"
+        ticket = getattr(running.get(), "ticket", None)
+        if ticket is None:
+            advice = "and this code is none; give the method @quark.job, and enqueue it, or give the function @quark.task, and start it"
+        elif ticket.is_atomic:
+            advice = "not within an atomic function; make that function a step of a task that is not atomic"
+        else:
+            advice = "not within a turn; end the turn first"
         raise RuntimeError(f"{what} works only in a job, {advice}")
     if view.level is None:
         view.level = Level(view.job, view.actor, view.job.steps())

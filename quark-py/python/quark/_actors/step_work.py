@@ -29,7 +29,7 @@ from .encoding import EMPTY, checked, is_hashable, own_method, result_converter
 from .functions import functions_of
 from .interleaving import Turn
 from .messages import Letter, letter_for
-from .proxies import Target, target_of
+from .proxies import Startable, Target, target_of
 from .step_levels import Level
 from .step_options import Undo
 
@@ -141,6 +141,10 @@ class Work:
     def annotation(self) -> Any:
         return returned_by(self._function)
 
+    def returned(self, stored: Any) -> Any:
+        """Returns what the job gets for the stored result."""
+        return stored
+
     def arguments(self) -> bytes:
         """Returns the arguments that can be stored, to compare them."""
         found = []
@@ -218,16 +222,16 @@ class Work:
 
 
 class TurnWork(Work):
-    """A method of the job's own actor, whose commit also stores its result."""
+    """A method of the job's own actor or, without a `method`, an atomic function. Its commit also stores its result."""
 
     kind = "turn"
 
-    def __init__(self, level: Level, function: Callable[..., Any], values: Sequence[Any], names: Mapping[str, Any], method: str) -> None:
+    def __init__(self, level: Level, function: Callable[..., Any], values: Sequence[Any], names: Mapping[str, Any], method: Optional[str]) -> None:
         super().__init__(level, function, values, names)
         self._method = method
 
     async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
-        async with Turn(self._level.actor, method=self._method):
+        async with Turn(self._level.actor, method=self._method, is_atomic=self._method is None):
             turn = self._level.actor._quark_turn
             turn.store_step(step, b"")
             result = await super().run(step, results)
@@ -235,7 +239,7 @@ class TurnWork(Work):
         return result
 
     def run_blocking(self, step: _quark.OpenStep, results: Results, timeout: Optional[float]) -> bytes:
-        with Turn(self._level.actor, method=self._method):
+        with Turn(self._level.actor, method=self._method, is_atomic=self._method is None):
             turn = self._level.actor._quark_turn
             turn.store_step(step, b"")
             result = super().run_blocking(step, results, timeout)
@@ -282,7 +286,7 @@ class CallWork(Work):
 
 
 class ChildWork(CallWork):
-    """A job of a proxy, which is started once."""
+    """A task or a job of a proxy, which is started once."""
 
     kind = "child"
 
@@ -291,15 +295,42 @@ class ChildWork(CallWork):
         self.child = letter_for(target, values, names)
 
 
+class StartWork(Work):
+    """The `start` or `astart` of a task, with the step's id as its key. The id of its job is stored, and no step waits for its end."""
+
+    def __init__(self, level: Level, start: Any, values: Sequence[Any], names: Mapping[str, Any]) -> None:
+        task = self._task = start.__self__
+        self._is_awaited = start.__name__ == "astart"
+        letter_for(task._quark_target(), values, names)
+
+        def keyed() -> Any:
+            return task.using(idempotency_key=task._key or requests.operation_id())
+
+        async def awaited(*values: Any, **names: Any) -> str:
+            return str((await keyed().astart(*values, **names)).id)
+
+        def blocking(*values: Any, **names: Any) -> str:
+            return str(keyed().start(*values, **names).id)
+
+        super().__init__(level, awaited if self._is_awaited else blocking, values, names)
+
+    def returned(self, stored: Any) -> Any:
+        return self._task.ajob(stored) if self._is_awaited else self._task.job(stored)
+
+
 def work_of(level: Level, function: Any, values: Tuple[Any, ...], names: Dict[str, Any]) -> Work:
     """Finds out what kind of step a function is."""
     if type(function) is types.FunctionType and not function.__code__.co_flags & _YIELDS:
+        if "_quark_is_atomic" in vars(function):
+            return TurnWork(level, function, values, names, None)
         return Work(level, function, values, names)
     while type(function) is functools.partial:
         function, values, names = function.func, (*function.args, *values), {**function.keywords, **names}
     target = target_of(function)
     if target is not None:
-        return (ChildWork if target.method and target.method.is_job else CallWork)(level, target, values, names)
+        return (ChildWork if target.is_job else CallWork)(level, target, values, names)
+    if isinstance(getattr(function, "__self__", None), Startable) and function.__name__ in ("start", "astart"):
+        return StartWork(level, function, values, names)
     if not callable(function):
         if inspect.iscoroutine(function):
             function.close()
@@ -316,6 +347,8 @@ def work_of(level: Level, function: Any, values: Tuple[Any, ...], names: Dict[st
             raise ReentrantError(f"function={method.full_name!r}: is a job of this actor, which runs one at a time; enqueue it in a turn")
         if not method.is_interleaved:
             return TurnWork(level, function, values, names, name)
+    if inspect.isfunction(function) and hasattr(function, "_quark_is_atomic"):
+        return TurnWork(level, function, values, names, None)
     return Work(level, function, values, names)
 
 

@@ -16,11 +16,11 @@ from .._runtime.owner import running, running_step
 from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
 from .._values.messages import shortened
-from .encoding import EMPTY
+from .encoding import EMPTY, checked, result_converter
 from .interleaving import View
 from .refusals import failure, first_verdict, is_own
-from .retries import Retry, RetryLater, is_final, sole_member
-from .step_levels import CurrentStep, Level, current_level
+from .retries import Retry, RetryLater, final, is_final, sole_member
+from .step_levels import CurrentStep, Level, current_level, effect_so_far
 from .step_options import Limit, Undo
 from .step_work import Unstorable, Work, results_of, returned_by, warn_once, work_of
 
@@ -140,6 +140,9 @@ class _Entry(Coroutine[Any, Any, _Result]):
         if level.before_step is not None:
             level.before_step(self._plan.name)
         level.begun.add(self._plan.name)
+        if (self._is_wait or self._plan.child) and (effect := effect_so_far()) is not None:
+            text = "%s %s outside of steps at %s, and then waits in %r; after the wait it does so again, so make that a step"
+            warn_once(effect[1], text, level.actor.type_name, *effect, self._plan.name)
         return level.steps.begin(self._plan, holds_thread, self._arguments() if level.steps.compares_arguments else b"")
 
     def _result(self, data: bytes) -> _Result:
@@ -200,7 +203,7 @@ class Step(_Entry[_Result]):
         self._work = work
 
     def retry(self, policy: Retry) -> "Self":
-        """Replaces the ``retry_policy`` of the actor's class for this step."""
+        """Replaces the policy of the task, or of the actor's class, for this step. A child has it in place of its own."""
         self._check_is_new()
         if not isinstance(policy, Retry):
             raise TypeError(f"policy={shortened(policy)}: must be a quark.Retry")
@@ -208,7 +211,9 @@ class Step(_Entry[_Result]):
         return self
 
     def timeout(self, seconds: Seconds) -> "Self":
-        """Limits each attempt. A function on a thread cannot be interrupted, so it delays the next attempt until it returns."""
+        """Limits each attempt. A function on a thread cannot be interrupted, so it delays the next attempt until it returns.
+        A child has it as its own timeout.
+        """
         self._check_is_new()
         self._plan.timeout = _quark.waiting_time("timeout", seconds)
         if not self._plan.timeout:
@@ -216,7 +221,7 @@ class Step(_Entry[_Result]):
         return self
 
     def limit(self, limit: Limit) -> "Self":
-        """Has each attempt wait for a place of this limit."""
+        """Has each attempt wait for a place of this limit. A child has one from its start to its end."""
         self._check_is_new()
         if not isinstance(limit, Limit):
             raise TypeError(f"limit={shortened(limit)}: must be a quark.Limit")
@@ -226,7 +231,7 @@ class Step(_Entry[_Result]):
         return self
 
     def undo(self, method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> "Self":
-        """Stores a message with the result, which the job sends if it ends without success. The method is one of this actor or of a
+        """Stores a message with the result, which the job sends if it ends without success. The method is a task, or one of this actor or of a
         proxy, and :data:`RESULT` stands for the step's result among its arguments.
         """
         self._check_is_new()
@@ -252,6 +257,10 @@ class Step(_Entry[_Result]):
 
     def _arguments(self) -> bytes:
         return self._work.arguments()
+
+    def _result(self, data: bytes) -> _Result:
+        result: _Result = self._work.returned(super()._result(data))
+        return result
 
     def _do_blocking(self, step: _quark.OpenStep, given: Any) -> _Report:
         level = self._level_of_attempt(step)
@@ -374,7 +383,7 @@ class Wait(_Entry[_Result]):
     def returns(self, annotation: Any) -> "Wait[Any]": ...
 
     def returns(self, annotation: Any) -> "Wait[Any]":
-        """Names the type of the condition's value, in place of its annotation."""
+        """Names the type of the signal's value, or of the condition's in place of its annotation."""
         self._check_is_new()
         self._annotation = annotation
         return self
@@ -385,7 +394,9 @@ class Wait(_Entry[_Result]):
             condition = condition.func
         return Any if condition is None else returned_by(condition)
 
-    def _do_blocking(self, step: _quark.OpenStep, given: Optional[Tuple[int, bytes]]) -> _Report:
+    def _do_blocking(self, step: _quark.OpenStep, given: Any) -> _Report:
+        if self._plan.kind == "signal":
+            return self._converted(given)
         value = contextvars.copy_context().run(self._look, given)
         if inspect.isawaitable(value):
             getattr(value, "close", lambda: None)()
@@ -393,6 +404,13 @@ class Wait(_Entry[_Result]):
         try:
             return self._results.write(self._plan.name, value) if value else False
         except Unstorable as error:
+            return requests.describe(TypeError(str(error))), None, False, "never", None
+
+    def _converted(self, signal: bytes) -> _Report:
+        try:
+            value = checked(f"the signal {self._plan.name!r}", result_converter(self._annotation, "json"))(signal)
+            return self._results.write(self._plan.name, value)
+        except Exception as error:
             return requests.describe(TypeError(str(error))), None, False, "never", None
 
     def _look(self, state: Optional[Tuple[int, bytes]]) -> Any:
@@ -436,8 +454,8 @@ def step(name: str, function: Callable[..., Any], /, *values: Any, **names: Any)
 
         receipt = await quark.step("charge", charge, price).retry(quark.Retry(attempts=5)).timeout(30)
 
-    A method of a proxy is called with a key, and a method of the job's own actor runs as a turn; both take effect once. A job of a
-    proxy is started once, as a child. Any other function runs again only after a failure, a crash, or a suspension within it. A failure is repeated by the ``retry_policy``, and
+    A method of a proxy is called with a key, and a method of the job's own actor runs as a turn; both take effect once. A task, or a job of a
+    proxy, is started once, as a child. Any other function runs again only after a failure, a crash, or a suspension within it. A failure is repeated by the ``retry_policy``, and
     raises :class:`StepFailed` when that ends. In a ``def`` job, end the chain with :meth:`Step.blocking`.
     """
     level = current_level("quark.step")
@@ -461,17 +479,31 @@ def sleep(name: str, seconds: Optional[Seconds] = None, *, until: Optional[datet
     return Wait(level, _Plan(name, "sleep until", until.timestamp()))
 
 
-def until(name: str, condition: Callable[[], _Other], timeout: Optional[Seconds] = None) -> Wait[Optional[_Other]]:
-    """In a job: waits until a plain function of ``self.state`` returns a true value, and stores that; None after the timeout.
+@overload
+def until(name: str, condition: None = None, timeout: Optional[Seconds] = None) -> Wait[Any]: ...
+@overload
+def until(name: str, condition: Callable[[], _Other], timeout: Optional[Seconds] = None) -> Wait[Optional[_Other]]: ...
+def until(name: str, condition: Optional[Callable[[], Any]] = None, timeout: Optional[Seconds] = None) -> Wait[Any]:
+    """In a job: waits for the :meth:`signal <JobHandle.signal>` of this name, and returns its value; None after the timeout.
+
+        is_approved = await quark.until("approved", timeout=timedelta(days=3))
+
+    In the job of an actor, it can instead wait until a plain function of ``self.state`` returns a true value, and stores that.
 
         is_approved = await quark.until("approved", lambda: self.state.is_approved, timeout=timedelta(days=3))
 
     A condition that stays true is never missed. One that becomes false again may be.
     """
     level, name = current_level("quark.until"), _checked(name)
+    seconds = None if timeout is None else _quark.waiting_time("timeout", timeout)
+    if condition is None:
+        return Wait(level, _Plan(name, "signal", seconds))
+    if hasattr(level.actor, "_quark_task"):
+        problem = "a task has no state whose change would end the wait; wait for a signal, as in quark.until(name, timeout=60)"
+        raise final(TypeError(f"condition={shortened(condition)}: {problem}"))
     if not callable(condition) or inspect.iscoroutinefunction(condition):
         raise TypeError(f"condition={shortened(condition)}: must be a plain function, as in lambda: self.state.is_approved")
-    return Wait(level, _Plan(name, "until", None if timeout is None else _quark.waiting_time("timeout", timeout)), condition)
+    return Wait(level, _Plan(name, "until", seconds), condition)
 
 
 def _checked(name: Any) -> str:

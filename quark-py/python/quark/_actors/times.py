@@ -12,7 +12,7 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 
 
 def cron(text: str, *, zone: Union[str, tzinfo, None] = None) -> Callable[[Function], Function]:
-    """Runs a method or a :func:`job` at the times of a cron text, once in the cluster: ``@quark.cron("0 3 * * *", zone="Europe/Berlin")``.
+    """Runs a :func:`task`, a method or a :func:`job` at the times of a cron text, once in the cluster: ``@quark.cron("0 3 * * *", zone="Europe/Berlin")``.
 
     It is a :meth:`reminder <Actor.remind>` of the class's actor with the id ``"cron"``, which needs no first call. The zone is a name
     or a ``ZoneInfo``, and UTC unless given. New times take effect when all silos of the class have them. A silo whose class lacks the decorator drops the reminder.
@@ -24,6 +24,7 @@ def cron(text: str, *, zone: Union[str, tzinfo, None] = None) -> Callable[[Funct
         if hasattr(method, "_quark_cron"):
             raise TypeError(f"cron={text!r}: the method has a @quark.cron already; give each text a method of its own")
         setattr(method, "_quark_cron", (text, name))
+        getattr(method, "_quark_set_cron", lambda cron: None)((text, name))  # Of a task.
         return method
 
     return mark

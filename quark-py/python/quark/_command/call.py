@@ -5,14 +5,16 @@ import json
 import os
 import sys
 import time
+from types import SimpleNamespace
 from typing import Dict, List
 
-from .._quark import Parts
+from .._quark import Jobs, Parts, variable
+from .._runtime.errors import InvalidArgumentError
 from ..blocking import Client
-from . import output
-from .options import Options, add_cluster, count, seconds
+from . import output, stores
+from .options import Options, UsageError, add_cluster, count, seconds
 
-HELP = "call an actor and print its reply"
+HELP = "call an actor or start a task, and print the reply"
 DESCRIPTION = """\
 Calls an actor, wherever it lives, and prints the bytes of its reply. On a terminal, a line break follows if the reply
 does not end with one; a pipe or a file gets only the bytes. An answer in parts is printed as it comes.
@@ -22,14 +24,16 @@ name. What is not JSON is text: apple is the same as '"apple"', but 3 is a numbe
 The reply is a line of JSON, or nothing if it is null. A job is started, and its result is printed; it goes on after --timeout.
 
 With --key, the call takes effect once, however often the command is run. With --enqueue, it is stored as a message, and the
-command does not wait for the method. Both take arguments, also for a type that no silo runs at the moment."""
+command does not wait for the method. Both take arguments, also for a type that no silo runs at the moment.
+
+A task has no ID and METHOD: quark call welcome Ann. With --enqueue, the id of its job is printed."""
 
 
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
-    sub.add_argument("actor_type", metavar="TYPE", help="the actor's type, as in Counter")
-    sub.add_argument("actor_id", metavar="ID", help="the actor's id, as in 42")
-    sub.add_argument("method", metavar="METHOD", help="the method to call")
+    sub.add_argument("actor_type", metavar="TYPE", help="the actor's type, as in Counter, or the name of a task")
+    sub.add_argument("actor_id", metavar="ID", nargs="?", help="the actor's id, as in 42")
+    sub.add_argument("method", metavar="METHOD", nargs="?", help="the method to call")
     sub.add_argument(
         "payload",
         metavar="PAYLOAD",
@@ -42,6 +46,10 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("--timeout", metavar="S", type=seconds, help="the timeout of a call, in seconds (default: 30)")
     sub.add_argument("--key", metavar="KEY", dest="idempotency_key", help="an idempotency key, as in order-17")
     sub.add_argument("--enqueue", action="store_true", help="store a message or a job, instead of calling")
+    sub.add_argument("--task", action="store_true", help="TYPE is a task; needed only while no worker runs it")
+    sub.add_argument("--id", metavar="ID", dest="task_id", help="the id of a task")
+    sub.add_argument("--delay", metavar="S", type=seconds, help="the delay of a task, in seconds")
+    sub.add_argument("--priority", metavar="N", type=int, help="the priority of a task, from -100 to 100")
     sub.add_argument(
         "--repeat",
         metavar="N",
@@ -53,52 +61,87 @@ def add_options(sub: argparse.ArgumentParser) -> None:
 
 def run(options: Options) -> int:
     """Makes the calls and prints the last reply."""
-    options.url()
-    if options.enqueue or options.idempotency_key is not None:
-        return _run_once(options)
+    is_once = options.enqueue or options.idempotency_key is not None
+    if options.repeat and is_once:
+        raise options.refused(f"--repeat does not go with {'--enqueue' if options.enqueue else '--key'}")
+    try:
+        options.url()
+    except UsageError:
+        if not options.task:
+            _check_is_call(options)
+            raise
+        options.storage = variable("QUARK_STORAGE")
+        return _run_task(options, stores.opened(options).jobs())
+    if is_once:
+        options.check_discovery()
     client = options.client(Client)
-    trips: List[float] = []
-    reply = b""
     try:
         client.start()
         takes_arguments = any(options.actor_type in silo.actors for silo in client.silos())
-        payload = arguments(options) if takes_arguments else _payload(options)
-        encoding = "json" if takes_arguments else None
-        if not options.repeat:
-            message = (options.actor_type, options.actor_id, options.method, payload, None, None, None, encoding)
-            _print_parts(client._native.call_parts(message, options.timeout, None, True), takes_arguments)
-            return 0
-        for _ in range(options.repeat):
-            began = time.perf_counter()
-            reply = client.call(
-                options.actor_type,
-                options.actor_id,
-                options.method,
-                payload,
-                timeout=options.timeout,
-                encoding=encoding,
-            )
-            trips.append(time.perf_counter() - began)
+        if options.task or takes_arguments and _is_task(options, client):
+            return _run_task(options, client._native.jobs(options.timeout))
+        _check_is_call(options)
+        return _run_once(options, client, takes_arguments) if is_once else _run_calls(options, client, takes_arguments)
     finally:
         client.stop(0.0)  # No calls are in progress.
+
+
+def _check_is_call(options: Options) -> None:
+    hint = "(hint: --task starts a task that no worker runs)"
+    if options.method is None:
+        raise options.refused(f"the following arguments are required: {'ID, METHOD' if options.actor_id is None else 'METHOD'} {hint}")
+    if (options.task_id, options.delay, options.priority) != (None, None, None):
+        raise options.refused(f"--id, --delay and --priority are for tasks {hint}")
+
+
+def _is_task(options: Options, client: Client) -> bool:
+    """Asks a silo of the type. Those of earlier releases refuse the question."""
+    try:
+        return client.call(options.actor_type, options.actor_id or "-", "quark.is_task", timeout=options.timeout) == b"true"
+    except InvalidArgumentError:
+        return False
+
+
+def _run_task(options: Options, jobs: Jobs) -> int:
+    if options.repeat:
+        raise options.refused("--repeat does not go with a task")
+    options.payload = [word for word in (options.actor_id, options.method, *options.payload) if word is not None]
+    terms = SimpleNamespace(is_task=True, delay=options.delay, priority=options.priority, if_exists=None)
+    letter = (options.actor_type, options.task_id or "", "run", arguments(options), None, None, None, "json", terms)
+    job = jobs.start(None, letter, None, options.idempotency_key)
+    if options.enqueue:
+        print(output.printable(job.id))
+    else:
+        _print_reply(job.result(None, options.timeout or 30.0)[1], True)
+    return 0
+
+
+def _run_calls(options: Options, client: Client, takes_arguments: bool) -> int:
+    call = (options.actor_type, options.actor_id, options.method, arguments(options) if takes_arguments else _payload(options))
+    encoding = "json" if takes_arguments else None
+    if not options.repeat:
+        _print_parts(client._native.call_parts((*call, None, None, None, encoding), options.timeout, None, True), takes_arguments)
+        return 0
+    trips: List[float] = []
+    reply = b""
+    for _ in range(options.repeat):
+        began = time.perf_counter()
+        reply = client.call(*call, timeout=options.timeout, encoding=encoding)
+        trips.append(time.perf_counter() - began)
     _print_reply(reply, takes_arguments)
     print(round_trips(trips), file=sys.stderr)
     return 0
 
 
-def _run_once(options: Options) -> int:
+def _run_once(options: Options, client: Client, has_silo: bool) -> int:
     """Enqueues a message, or makes a call with a key. Only actors take these."""
-    if options.repeat:
-        raise options.refused(f"--repeat does not go with {'--enqueue' if options.enqueue else '--key'}")
-    options.check_discovery()
     call, key = (options.actor_type, options.actor_id, options.method, arguments(options)), options.idempotency_key
-    with options.client(Client) as client:
-        if options.enqueue:
-            client._native.enqueue(None, (*call, None, None, None, "json"), options.timeout, None, key)
-            if not any(options.actor_type in silo.actors for silo in client.silos()):
-                output.warn(f"the message is stored, and waits until a silo runs the type {options.actor_type}")
-        else:
-            _print_reply(client.call(*call, timeout=options.timeout, encoding="json", idempotency_key=key), True)
+    if options.enqueue:
+        client._native.enqueue(None, (*call, None, None, None, "json"), options.timeout, None, key)
+        if not has_silo:
+            output.warn(f"the message is stored, and waits until a silo runs the type {options.actor_type}")
+    else:
+        _print_reply(client.call(*call, timeout=options.timeout, encoding="json", idempotency_key=key), True)
     return 0
 
 
@@ -142,11 +185,11 @@ def arguments(options: Options) -> bytes:
     for word in options.payload:
         name, equals, value = word.partition("=")
         if not equals or not name.isidentifier():
-            values.append(_as_json(word))
+            values.append(as_json(word))
         elif name in names:
             raise options.refused(f"{name} is given twice")
         else:
-            names[name] = _as_json(value)
+            names[name] = as_json(value)
     content = f"[{', '.join(values)}]"
     if names:
         fields = {"": content, **names}
@@ -157,7 +200,7 @@ def arguments(options: Options) -> bytes:
         raise options.refused("arguments must be UTF-8") from None
 
 
-def _as_json(word: str) -> str:
+def as_json(word: str) -> str:
     """Returns JSON unchanged, because parsing could round its numbers, and any other word as a JSON string."""
     try:
         json.loads(word, parse_constant=int)  # Python accepts NaN and Infinity as JSON; `int` rejects them.

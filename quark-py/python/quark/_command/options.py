@@ -43,6 +43,12 @@ class Options(argparse.Namespace):
     reload: bool
     workers: int
     drain: float
+    queues: List[str]
+    max_tasks: Optional[int]
+    task: bool
+    task_id: Optional[str]
+    delay: Optional[float]
+    priority: Optional[int]
     via: Optional[str]
 
     actor_type: str
@@ -78,11 +84,14 @@ class Options(argparse.Namespace):
     tls_key: Optional[str]
 
     def url(self) -> str:
-        """Returns the membership URL, which is required unless ``quark run`` runs in this folder."""
+        """Returns the membership URL, which is required unless ``quark run`` runs in this folder, or the store can be it."""
         if not self.membership:
-            from .._silo import local_cluster
+            from .._silo import environment, local_cluster
 
-            runs = local_cluster.runs()
+            runs, storage = local_cluster.runs(), getattr(self, "storage", None) or variable("QUARK_STORAGE")
+            if not runs and storage is not None and environment.is_server(storage):
+                self.membership = storage
+                return storage
             if not runs:
                 raise self.refused("--membership URL is missing, and QUARK_MEMBERSHIP is not set; no `quark run` runs in this folder")
             self.cluster = runs[0].cluster if self.cluster == "quark" else self.cluster

@@ -5,7 +5,7 @@ import contextvars
 import functools
 import inspect
 import time
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, Mapping, Optional, Protocol, Sequence, Set, Tuple, Union
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, List, Mapping, Optional, Protocol, Sequence, Set, Tuple, Union
 
 from .. import _quark
 from .._actors.encoding import Method, State, own_method, reminder_method, shortened, turn_method
@@ -45,6 +45,8 @@ class Job(Protocol):
     #: True if the called method is a `quark.job`, and if its run was cancelled.
     is_job: bool
     is_cancelled: bool
+    #: The names of the exceptions that end a child at once, if its parent has given it a policy.
+    given_never: Optional[List[str]]
     #: True in a message, a `quark.job` and a reminder, whose result nobody gets.
     drops_result: bool
     #: The reason for a deactivation or, with a ticket, for denying the turn.
@@ -96,8 +98,8 @@ class Job(Protocol):
     def collections(self) -> _quark.Collections: ...
     def cancel_jobs(self) -> None: ...
     def forget(self) -> None: ...
-    def keep_result(self, encode: Callable[[], Any]) -> None:
-        """Calls the function for the result of a `quark.job`, if that is remembered."""
+    def keep_result(self, encode: Callable[[], Any]) -> Optional[str]:
+        """Calls the function for the result of a `quark.job`, if that is remembered. Returns why it cannot be stored."""
     def finish_job(self) -> None:
         """Makes this the last turn of the `quark.job` that takes it."""
     def steps(self) -> _quark.Steps: ...
@@ -376,7 +378,9 @@ class Runner:
             changed = self.undo_turn(actor) or is_left_running
         if log and not is_refusal and not job.is_cancelled:
             what = f"timer {job.timer}" if job.timer else "start" if job.reason is None else "end"
-            step = job.request or f"the {what} of {self.actor_type} {job.actor_id!r}"
+            step: object = job.request or f"the {what} of {self.actor_type} {job.actor_id!r}"
+            if job.is_job and job.request is not None and hasattr(self._kind, "_quark_task"):
+                step = f"attempt {job.request.attempt} of the task {self.actor_type}:{job.actor_id}:{job.request._operation_id}"
             if isinstance(error, StorageUnavailableError):
                 logging.log_outage(step, error)
             else:
@@ -394,7 +398,7 @@ class Runner:
             return
         if isinstance(error, RetryLater):
             job.advise(error.after)
-        elif is_final(self.retry_policy, error, self.actor_type):
+        elif is_final(self.retry_policy, error, self.actor_type, job.given_never):
             job.advise("never")
         elif isinstance(error, SystemExit) and method.is_async:  # It ends the event loop.
             job.advise("crash")

@@ -26,13 +26,14 @@ NativeActor = Tuple[str, Callable[..., None], bool, Dict[str, Any]]
 
 
 def native_actors(
-    actors: Optional[Iterable[Any]], handler_context: requests.HandlerContext, silo: Any
+    actors: Optional[Iterable[Any]], tasks: Optional[Iterable[Any]], handler_context: requests.HandlerContext, silo: Any
 ) -> List[NativeActor]:
-    """Returns a silo's actor classes in the form that the native module expects. Each is given as a class or a
+    """Returns a silo's actor classes and tasks in the form that the native module expects. A class is given as a class or a
     ``functools.partial`` of it.
     """
-    if actors is None:
-        return []
+    actors, tasks = () if actors is None else actors, () if tasks is None else tasks
+    if not isinstance(tasks, Iterable):
+        raise TypeError(f"tasks={tasks!r}: must be a list of tasks, as in [welcome]")
     if isinstance(actors, (type, functools.partial)) or not isinstance(actors, Iterable):
         raise TypeError(f"actors={actors!r}: must be a list of classes, as in [Cart]")
     if is_async(silo):
@@ -40,17 +41,30 @@ def native_actors(
     silo_reference = weakref.ref(silo)  # The silo owns what is created here. A reference back would keep it alive.
     kinds: Dict[str, Type[Actor[Any]]] = {}
     found = []
-    for given in actors:
+    for given in [*actors, *dict.fromkeys(_class_of_task(task, silo) for task in tasks)]:
         create = given if isinstance(given, functools.partial) else functools.partial(given)
         kind = create.func
         if not isinstance(kind, type) or not issubclass(kind, Actor) or kind is Actor:
-            raise TypeError(f"actors: {given!r} is not a subclass of quark.Actor")
+            advice = "; give it in tasks=[…]" if hasattr(given, "_quark_kind") else ""
+            raise TypeError(f"actors: {given!r} is not a subclass of quark.Actor{advice}")
+        if kind.type_name in kinds and hasattr(kind, "_quark_task"):
+            first, second = (getattr(one, "_quark_task", one.__qualname__) for one in (kinds[kind.type_name], kind))
+            raise TypeError(f'tasks: {first} and {second} have the same name {kind.type_name!r}; give one @quark.task(name="…")')
         if kind.type_name in kinds:
             names = f"{kinds[kind.type_name].__qualname__} and {kind.__qualname__}"
             raise TypeError(f"actors: {names} have the same type_name {kind.type_name!r}")
         kinds[kind.type_name] = kind
         found.append(_native_actor(create, handler_context, silo_reference))
     return found
+
+
+def _class_of_task(task: Any, silo: Any) -> Any:
+    if not hasattr(task, "_quark_kind"):
+        raise TypeError(f"tasks: {shortened(task)} is not a function with @quark.task")
+    kind = task._quark_kind()
+    if not is_async(silo) and member_of(kind, "run").kind() is inspect.iscoroutinefunction:
+        raise TypeError(f"{kind._quark_task} is an `async def`, which needs an event loop: use quark.Silo")
+    return kind
 
 
 def _native_actor(
@@ -100,8 +114,10 @@ def _native_actor(
         try:
             runner.reminder_arguments(name, ())
         except (TypeError, InvalidArgumentError) as error:
-            raise TypeError(f"{kind.__name__}.{name}: @quark.cron cannot call it: {error}") from None
+            raise TypeError(f"{own_method(kind, name).full_name}: @quark.cron cannot call it: {error}") from None
     options["crons"] = crons
+    if hasattr(kind, "_quark_task"):
+        options["is_task"] = True
     options["parameters"] = [(method.name, method.spellings()) for method in methods.values()]
     options["has_collections"], options["logs"] = check_collections(kind)
     options["default_state"] = state.default

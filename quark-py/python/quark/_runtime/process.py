@@ -25,6 +25,8 @@ lock = threading.Lock()
 
 #: All silos and clients. Used by ``quark.testing``.
 silos_and_clients: "weakref.WeakSet[Any]" = weakref.WeakSet()
+#: For the silos that have one, the URL of the store and the name of the cluster. Tasks are started there.
+stores: "weakref.WeakKeyDictionary[_quark.SiloOrClient, tuple[str, str]]" = weakref.WeakKeyDictionary()
 
 
 def close_dead_bridges() -> None:

@@ -96,6 +96,8 @@ class HandlerContext:
         self.around: Optional[Surroundings] = None
         #: The name of the silo's cluster.
         self.cluster: Optional[str] = None
+        #: The URL of the silo's store, and that name.
+        self.store: Optional[tuple[str, str]] = None
         self.capture()
 
     def capture(self) -> None:
@@ -114,6 +116,12 @@ def running_cluster() -> Optional[str]:
     """Returns the name of the cluster whose handler or actor the running code is."""
     context = _running_context.get()
     return None if context is None else context.cluster
+
+
+def running_store() -> Optional[tuple[str, str]]:
+    """Likewise, the URL of its store with that name."""
+    context = _running_context.get()
+    return None if context is None else context.store
 
 
 def call_on_thread(work: Callable[[], Any], name: str = "the function") -> Any:

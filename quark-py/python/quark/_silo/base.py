@@ -24,7 +24,8 @@ if TYPE_CHECKING:
     from .._actors.base import Actor, StateT, _Encoding
     from .._actors.following import States
     from .._actors.jobs import JobHandle, Jobs, JobStatus
-    from .._actors.proxies import ActorT
+    from .._actors.proxies import ActorT, IfExists
+    from .._tasks.task import Task
     from ..storage import Store
 
 #: Takes a request. Returns its reply as an object with the buffer protocol, or None for an empty one. May be ``async def``.
@@ -89,6 +90,9 @@ class Base:
         one_way: bool = False,
         idempotency_key: Optional[str] = None,
         retry: bool = False,
+        delay: Optional[Seconds] = None,
+        priority: Optional[int] = None,
+        if_exists: "Optional[IfExists]" = None,
     ) -> "ActorT": ...
 
     @overload
@@ -102,6 +106,9 @@ class Base:
         encoding: "Optional[_Encoding]" = None,
         idempotency_key: Optional[str] = None,
         retry: bool = False,
+        delay: Optional[Seconds] = None,
+        priority: Optional[int] = None,
+        if_exists: "Optional[IfExists]" = None,
     ) -> Any: ...
 
     def actor(
@@ -114,6 +121,9 @@ class Base:
         encoding: "Optional[_Encoding]" = None,
         idempotency_key: Optional[str] = None,
         retry: bool = False,
+        delay: Optional[Seconds] = None,
+        priority: Optional[int] = None,
+        if_exists: "Optional[IfExists]" = None,
     ) -> Any:
         """Returns an object with the methods of an actor: ``await silo.actor(Cart, "ann").add("apple")``.
 
@@ -125,8 +135,15 @@ class Base:
         With ``idempotency_key``, a call of a method takes effect once, however often it is made: the actor remembers its
         reply or refusal for ``keep_keys``. Quark repeats such a call after crashes and outages, until its deadline.
         ``retry`` does the same with a new key for each call. Both need a silo with ``storage=``.
+
+        ``delay``, ``priority`` and ``if_exists`` are for jobs only; see :meth:`quark.Task.using`.
         """
-        return _proxy_function()(self, actor, actor_id, timeout, one_way, encoding, idempotency_key, retry)
+        plain = _proxy_function()(self, actor, actor_id, timeout, one_way, encoding, idempotency_key, retry)
+        if delay is None and priority is None and if_exists is None:
+            return plain
+        from .._actors.references import with_terms
+
+        return with_terms(plain, delay, priority, if_exists)
 
     @overload
     def states(self, actor: "Type[Actor[StateT]]", *, timeout: Optional[Seconds] = None) -> "States[StateT]": ...
@@ -155,12 +172,12 @@ class Base:
         """Returns the handle of a job, whose result is read as ``returns``. ``timeout`` limits each question, except that about the
         result.
         """
-        from .._actors.jobs import JobHandle
+        from .._actors.jobs import handle_of
 
-        return JobHandle(self, self._native.jobs(timeout).job(stand_in.job_id(id)), returns)
+        return handle_of(self, self._native.jobs(timeout).job(stand_in.job_id(id)), returns)
 
-    def jobs(self, actor: "Union[str, Type[Actor[Any]]]", *, status: "Optional[JobStatus]" = None, timeout: Optional[Seconds] = None) -> "Jobs":
-        """Lists the jobs of a class, or of the type with this name, that have not ended or are remembered:
+    def jobs(self, actor: "Union[str, Type[Actor[Any]], Task[..., Any]]", *, status: "Optional[JobStatus]" = None, timeout: Optional[Seconds] = None) -> "Jobs":
+        """Lists the jobs of a class, of a task, or of the type with this name, that have not ended or are remembered:
         ``async for job in silo.jobs(Order, status="failed")``, or ``for`` with a blocking silo or client.
         """
         from .._actors.jobs import Jobs
@@ -283,6 +300,8 @@ class SiloBase(Base):
         postgres_credentials: Optional[Credentials] = None,
         min_silos: int = 1,
         around: Optional[Around] = None,
+        tasks: "Optional[Iterable[Task[..., Any]]]" = None,
+        max_tasks: Optional[int] = None,
     ) -> None:
         """Creates a silo; :meth:`start` starts it.
 
@@ -296,7 +315,9 @@ class SiloBase(Base):
             handlers: Handlers by actor type. Without ``handler``, the silo owns only these types and its ``actors``.
             actors: Classes of actors, as in ``[Cart]``; see :class:`quark.Actor`. ``functools.partial(Order, payments)`` passes
                 dependencies to the objects.
-            storage: The store for the states of the actors: ``postgresql://…`` or ``redis://…`` in any form that
+            tasks: Functions with :func:`quark.task`, whose jobs the silo claims from the store.
+            max_tasks: The number of those that it runs at once, all together (default 8).
+            storage: The store for tasks, and for the states of the actors: ``postgresql://…`` or ``redis://…`` in any form that
                 ``membership`` accepts, ``sqlite:PATH`` for silos on one machine, or a :class:`quark.storage.Store`.
                 Without a store, states live in memory: they move with the actors, but a crash loses them.
             around: A function that takes a :class:`quark.Run` and returns a context manager, which surrounds that run of an actor's
@@ -394,16 +415,17 @@ class SiloBase(Base):
             "min_silos": min_silos,
             "storage": storage,
             "max_state": max_state,
+            "max_tasks": max_tasks,
         }
         self._context = requests.HandlerContext()
         self._context.cluster = cluster
         self._context.around = None if around is None else Surroundings(around)
         native_handlers = _handlers.native_handlers(handler, handlers, self._context)
         native_actors: List[Any] = []
-        if actors is not None:
+        if actors is not None or tasks is not None:
             from .._host.registration import native_actors as of_classes
 
-            native_actors = of_classes(actors, self._context, self)
+            native_actors = of_classes(actors, tasks, self._context, self)
         if around is not None and not native_actors:
             raise InvalidArgumentError("around surrounds the runs of actors, but actors=[…] is missing")
         if storage is not None and not isinstance(storage, str):
@@ -414,6 +436,9 @@ class SiloBase(Base):
             raise InvalidArgumentError("storage keeps the states of actors, but actors=[…] is missing")
         self._native = _quark.SiloOrClient(silo_id, options, native_handlers, native_actors)
         self._context.network = self._native.network
+        if isinstance(storage, str):
+            self._context.store = process.stores[self._native] = storage, cluster
+            stand_in.set_store(self._native.network, (storage, cluster))
         process.silos_and_clients.add(self._native)
 
     @classmethod

@@ -11,9 +11,11 @@ from . import local_cluster
 def silo_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
     """Returns the constructor arguments for ``Silo.from_env``."""
     found = _options(given, names)
+    if "membership" not in found and is_server(found.get("storage")):
+        found["membership"] = found["storage"]
     if "membership" not in found:
         raise InvalidArgumentError("membership is missing, and QUARK_MEMBERSHIP is not set")
-    if not found.get("actors") and "storage" not in given:
+    if not found.get("actors") and not found.get("tasks") and "storage" not in given:
         found.pop("storage", None)  # QUARK_STORAGE may be set for other programs on this machine.
     return found
 
@@ -23,9 +25,16 @@ def client_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any
     found = _options(given, names)
     # QUARK_HTTP is meant for a silo on the same machine.
     found = {name: value for name, value in found.items() if name in given or name != "http"}
+    if "membership" not in found and not local_cluster.runs() and is_server(url := _quark.variable("QUARK_STORAGE")):
+        found["membership"] = url
     if "membership" not in found:
         raise InvalidArgumentError(f"membership is missing, and QUARK_MEMBERSHIP is not set{_local_run()}")
     return found
+
+
+def is_server(storage: object) -> bool:
+    """Returns whether this is the URL of a store that can also be the membership."""
+    return isinstance(storage, str) and not storage.startswith(("sqlite:", "memory:"))
 
 
 def _local_run() -> str:

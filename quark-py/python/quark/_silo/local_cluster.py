@@ -57,6 +57,16 @@ def new_storage() -> str:
     return f"sqlite:{_STATES}"
 
 
+def can_be_joined() -> bool:
+    """Returns False in a folder that cannot be written, as in many containers."""
+    return os.access(FOLDER if FOLDER.exists() else ".", os.W_OK)
+
+
+def withdraw(name: str) -> None:
+    """Takes back the announcement of a run, because it has joined another cluster."""
+    (FOLDER / f"run-{name.removeprefix('local-')}.json").unlink(missing_ok=True)
+
+
 @contextlib.contextmanager
 def joined(cluster: str, silos: int, storage: str) -> Iterator[Tuple[str, List[str]]]:
     """Announces a run. Provides its name, and the membership URL for each of its silos.

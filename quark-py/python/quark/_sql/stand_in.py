@@ -1,6 +1,6 @@
 """A test cluster without PostgreSQL stands in for it: it holds the messages of transactions until its next `settle` or `advance`."""
 
-from typing import Callable, Dict, List, Optional
+from typing import Callable, Dict, List, Optional, Tuple
 
 from .. import _quark
 from .._runtime import clock, process
@@ -10,6 +10,8 @@ from .._runtime.errors import NoSiloError
 _held: Dict[str, List[Callable[[_quark.SiloOrClient], object]]] = {}
 #: Likewise, the ids of jobs by their aliases. A job gets its id when it is sent, but its transaction needs one before that.
 _job_ids: Dict[str, Dict[str, Optional[str]]] = {}
+#: Likewise, the URL of the store in which tasks are started, and the name of the cluster there.
+_stores: Dict[str, Tuple[str, str]] = {}
 
 
 def current() -> Optional[str]:
@@ -21,7 +23,17 @@ def current() -> Optional[str]:
 
 
 def add(cluster: str) -> None:
-    _held[cluster], _job_ids[cluster] = [], {}
+    _held[cluster], _job_ids[cluster], _stores[cluster] = [], {}, (f"memory://{cluster}", "quark")
+
+
+def set_store(cluster: Optional[str], store: Tuple[str, str]) -> None:
+    """Does nothing unless this is the name of an open test cluster."""
+    if cluster is not None and cluster in _stores:
+        _stores[cluster] = store
+
+
+def store_of(cluster: Optional[str]) -> Optional[Tuple[str, str]]:
+    return _stores.get(cluster or "")
 
 
 def hold(cluster: str, send: Callable[[_quark.SiloOrClient], object]) -> None:
@@ -53,6 +65,7 @@ def send_held(cluster: str) -> None:
 def remove(cluster: str) -> None:
     _held.pop(cluster, None)
     _job_ids.pop(cluster, None)
+    _stores.pop(cluster, None)
 
 
 def _any_of(cluster: str) -> _quark.SiloOrClient:

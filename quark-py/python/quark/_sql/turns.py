@@ -4,12 +4,13 @@ The method runs on a thread or in a task of its own, which keeps the transaction
 other, and its commit comes back there, to be run in place of the store.
 """
 
+import contextlib
 import contextvars
 import functools
 import inspect
 import weakref
 from concurrent.futures import Future
-from typing import Any, AsyncContextManager, Callable, ContextManager, Hashable, NamedTuple, Optional, Set, TypeVar, cast
+from typing import Any, AsyncContextManager, Callable, ContextManager, Hashable, Iterator, NamedTuple, Optional, Set, TypeVar, Union, cast
 
 from .. import _quark
 from .._actors.base import Actor
@@ -46,12 +47,16 @@ class Source(NamedTuple):
     origin: Any
     begin: Callable[[Any], ContextManager[Open]]
     begin_async: Optional[Callable[[Any], AsyncContextManager[Open]]]
+    #: In place of `begin` on a thread of the application.
+    begin_plain: Optional[Callable[[Any], ContextManager[Open]]] = None
 
 
 class _Running(NamedTuple):
+    #: None outside of actors and tasks.
     turn: Any
     source: Hashable
     given: Any
+    execute: Execute
 
 
 class _RolledBack(Exception):
@@ -64,10 +69,21 @@ _threads: "weakref.WeakKeyDictionary[Any, Threads]" = weakref.WeakKeyDictionary(
 _tasks: Set[Any] = set()
 
 
+def _open() -> Optional[_Running]:
+    found = _running.get()
+    return None if found is None or found.turn is not None and found.turn.actor_id is None else found
+
+
+def running_execute() -> Optional[Execute]:
+    """Returns the way into the transaction of the running atomic method or function."""
+    found = _open()
+    return None if found is None else found.execute
+
+
 def given_by(begin: Any, function: str) -> Any:
     """Returns the connection or session of the running atomic method, whose source has this `begin`."""
-    found = _running.get()
-    if found is None or found.turn.actor_id is None or cast(Any, found.source)[0] is not begin:
+    found = _open()
+    if found is None or cast(Any, found.source)[0] is not begin:
         raise InvalidArgumentError(f"{function}() works only within a method that has @{function.rpartition('.')[0]}.atomic")
     return found.given
 
@@ -83,21 +99,42 @@ def decorator(argument: str, source: Source) -> Callable[[Function], Function]:
 def atomic(source: Source, method: Function) -> Function:
     """Returns the method that runs in a transaction of the source."""
     if not inspect.isfunction(method):
-        raise TypeError(f"method={shortened(method)}: must be a function of an actor class")
+        raise TypeError(f"method={shortened(method)}: must be a function, or a method of an actor class; @quark.task goes above atomic")
     if inspect.iscoroutinefunction(method) and source.begin_async is None:
         raise TypeError(f"method={method.__qualname__!r}: is an `async def`, and these transactions need a `def` method")
 
-    @functools.wraps(method)
-    def blocking(actor: Any, /, *values: Any, **names: Any) -> Any:
-        return _Call(source, method, actor, functools.partial(method, actor, *values, **names)).run()
+    is_method = "." in method.__qualname__.rpartition("<locals>.")[2]
+
+    def call(values: Any, names: Any) -> "Union[_Call, _PlainCall]":
+        work, owner = functools.partial(method, *values, **names), running.get()
+        if values and (is_method or isinstance(values[0], Actor)):
+            return _Call(source, method, values[0], work, _origin(source, values[0]))
+        if owner is None:
+            return _PlainCall(source, work, _origin(source))
+        return _Call(source, method, _actor_of(owner), work, _origin(source))
 
     @functools.wraps(method)
-    async def awaited(actor: Any, /, *values: Any, **names: Any) -> Any:
-        return await _Call(source, method, actor, functools.partial(method, actor, *values, **names)).run_async()
+    def blocking(*values: Any, **names: Any) -> Any:
+        return call(values, names).run()
+
+    @functools.wraps(method)
+    async def awaited(*values: Any, **names: Any) -> Any:
+        return await call(values, names).run_async()
 
     wrapper = awaited if inspect.iscoroutinefunction(method) else blocking
     setattr(wrapper, "_quark_is_atomic", True)
     return cast(Function, wrapper)
+
+
+def _origin(source: Source, *actor: Any) -> Any:
+    """A function that gives it gets the actor of a method, and nothing for a plain function."""
+    return source.origin(*actor) if inspect.isfunction(source.origin) else source.origin
+
+
+def _actor_of(owner: Any) -> Any:
+    """Returns the actor of a turn, or of an interleaved method."""
+    view = owner.ticket._view if getattr(owner, "ticket", None) is not None else owner
+    return view.actor if hasattr(view, "actor") else view.object
 
 
 def _is_in_atomic_turn(actor: Any) -> bool:
@@ -107,19 +144,50 @@ def _is_in_atomic_turn(actor: Any) -> bool:
     turn = running.get()
     if not isinstance(actor, Actor) or turn is not cast(Any, actor)._quark_turn:
         return False
+    if turn.ticket and turn.ticket.is_atomic:
+        return True
     name = turn.ticket.method if turn.ticket else turn.timer or turn.request and turn.request.method_name
     return bool(name) and member_of(type(actor), name).is_atomic
+
+
+class _PlainCall:
+    """The call of an atomic function outside of actors and tasks, which is an ordinary transaction."""
+
+    def __init__(self, source: Source, work: Callable[[], Any], origin: Any) -> None:
+        self._source, self._work, self._origin, outer = source, work, origin, _open()
+        self._is_nested = outer is not None and outer.source == (source.begin, origin)
+
+    def run(self) -> Any:
+        if self._is_nested:
+            return self._work()
+        with (self._source.begin_plain or self._source.begin)(self._origin) as transaction, self._entered(transaction):
+            return self._work()
+
+    async def run_async(self) -> Any:
+        if self._is_nested:
+            return await self._work()
+        async with cast(Any, self._source.begin_async)(self._origin) as transaction:
+            with self._entered(transaction):
+                return await self._work()
+
+    @contextlib.contextmanager
+    def _entered(self, transaction: Open) -> Iterator[None]:
+        token = _running.set(_Running(None, (self._source.begin, self._origin), transaction.given, transaction.execute))
+        try:
+            yield
+        finally:
+            _running.reset(token)
 
 
 class _Call:
     """One call of an atomic method."""
 
-    def __init__(self, source: Source, method: Any, actor: Any, work: Callable[[], Any]) -> None:
+    def __init__(self, source: Source, method: Any, actor: Any, work: Callable[[], Any], origin: Any) -> None:
         if not _is_in_atomic_turn(actor):
             advice = "make the turn that calls it atomic too; in a job, make it a step; from a hook or an interleaved method, enqueue or call it"
             raise InvalidArgumentError(f"method={method.__qualname__!r}: is atomic, so it must be a turn of its own or part of one; {advice}")
         self._source, self._actor, self._work, self._name = source, actor, work, method.__qualname__
-        self._origin = source.origin(actor) if inspect.isfunction(source.origin) else source.origin
+        self._origin = origin
         self._turn, self._key, outer = running.get(), (source.begin, self._origin), _running.get()
         self._is_nested = outer is not None and outer.turn is self._turn and outer.source == self._key
         self._joined: Optional[_quark.Transaction] = None
@@ -210,7 +278,7 @@ class _Call:
         return self._joined
 
     def _enter(self, transaction: Open) -> None:
-        _running.set(_Running(self._turn, self._key, transaction.given))
+        _running.set(_Running(self._turn, self._key, transaction.given, transaction.execute))
         if transaction.after_commit is not None:
             transaction.after_commit(functools.partial(setattr, self, "_is_committed", True))
 

@@ -33,7 +33,7 @@ def start(method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", 
 
 def atomic(method: Function) -> Function:
     """Runs a ``def`` method of an actor in ``transaction.atomic()``. Its turn is stored in that transaction."""
-    return turns.atomic(turns.Source(lambda actor: _settings.database(), _begin, None), method)
+    return turns.atomic(turns.Source(lambda *actor: _settings.database(), _begin, None, _begin_plain), method)
 
 
 def _send(message: Message) -> Any:
@@ -57,8 +57,14 @@ def _begin(alias: str) -> Iterator[turns.Open]:
     try:
         if not transaction.get_autocommit(alias):
             raise InvalidArgumentError(f"DATABASES[{alias!r}]['AUTOCOMMIT']=False: an atomic method could not commit")
-        with transaction.atomic(alias):
-            yield turns.Open(None, functools.partial(_execute, alias), functools.partial(transaction.on_commit, using=alias))
+        with _begin_plain(alias) as opened:
+            yield opened
     finally:
         # A connection that stays open would keep a test's database from being dropped.
         (connections.close_all if stand_in.current() else close_old_connections)()
+
+
+@contextlib.contextmanager
+def _begin_plain(alias: str) -> Iterator[turns.Open]:
+    with transaction.atomic(alias):
+        yield turns.Open(None, functools.partial(_execute, alias), functools.partial(transaction.on_commit, using=alias))

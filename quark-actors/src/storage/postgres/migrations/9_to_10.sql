@@ -21,7 +21,7 @@ CREATE TABLE quark.job (
         WHEN news > news_read THEN coalesce(retry_at, 0)
         ELSE wakes END) STORED,
     part int4 NOT NULL, priority int4 NOT NULL,
-    is_first bool NOT NULL, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false, has_undos bool NOT NULL DEFAULT false,
+    is_task bool NOT NULL, is_first bool NOT NULL, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false, has_undos bool NOT NULL DEFAULT false,
     is_problem bool NOT NULL DEFAULT false,
     job bytea NOT NULL, cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
     stage text COLLATE "C" NOT NULL, status text COLLATE "C" NOT NULL DEFAULT 'queued',
@@ -32,7 +32,9 @@ CREATE TABLE quark.job (
 CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WHERE number > 0;
 CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WHERE status <> '';
 CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), number) WHERE is_problem;
-CREATE INDEX job_due ON quark.job (cluster, part, due, number) WHERE due IS NOT NULL;
+CREATE INDEX job_due ON quark.job (cluster, part, due, number)
+    WHERE due IS NOT NULL AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL);
+CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting');
 
 CREATE TABLE quark.entry (
     journal int8 NOT NULL, position int8 NOT NULL, number int8 NOT NULL, sent int8 NOT NULL, due int8,
@@ -44,7 +46,7 @@ CREATE INDEX entry_order ON quark.entry (journal, position) WHERE position > 0;
 CREATE TYPE quark.job_condition_10 AS (type text, id text, kind text, job bytea, number int8, key bytea);
 
 CREATE TYPE quark.job_start_10 AS (
-    part int4, sender text, sent int8, method text, encoding text, parent text, priority int4, arguments bytea, body bytea,
+    part int4, sender text, sent int8, method text, encoding text, parent text, priority int4, is_task bool, arguments bytea, body bytea,
     delayed_until int8);
 
 CREATE TYPE quark.job_state_10 AS (

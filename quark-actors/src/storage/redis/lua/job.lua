@@ -1,7 +1,7 @@
 -- What the steps for jobs share. KEYS[key] is the hash `jobs` of a partition, and the next key its index. KEYS[own] is the hash of the
 -- job, and the next key has the positions of its entries.
 local FIELDS = {'number', 'is_first', 'news', 'verdict', 'sent', 'version', 'status', 'is_delayed', 'was_claimed', 'has_undos',
-  'is_problem', 'news_read', 'wakes', 'retry_at', 'ended', 'retries'}
+  'is_problem', 'news_read', 'wakes', 'retry_at', 'ended', 'retries', 'rank'}
 -- Sets the fields of a job from this one on.
 local function fill(j, at, fields)
   for value in fields:gmatch('%S+') do j[FIELDS[at]], at = value, at + 1 end
@@ -22,4 +22,12 @@ function step.lacks_entry(_, own, _, name, number)
 end
 function step.has_no_undos(key, actor)
   return not call('ZRANGEBYLEX', KEYS[key + 1], '[u:' .. actor, '(u:' .. actor .. 'g', 'LIMIT', '0', '1')[1]
+end
+
+-- Takes the prefixes of an actor's entries `a:`.
+function step.has_none_from(key, number, ...)
+  for _, prefix in ipairs({...}) do
+    if call('ZRANGEBYLEX', KEYS[key + 1], '[' .. prefix .. number, '(' .. prefix .. ':', 'LIMIT', '0', '1')[1] then return false end
+  end
+  return true
 end

@@ -43,6 +43,10 @@ end
 function step.update_first_job(key, own, job, ...)
   if step.job_has(key, own, job, 'is_first', '1') then step.update_job(key, own, job, ...) end
 end
+function step.replace_job(key, own, job, arguments)
+  if open_job(key, job) then call('HSET', KEYS[own + 0], 'arguments', arguments) end
+end
+
 function step.retry_job(key, own, job, retries, version)
   local j = open_job(key, job)
   if not j or stage_of(j) ~= 'ended' or j.retries ~= retries then return end

@@ -11,20 +11,22 @@ from typing import Dict
 
 from ..._quark import new_silo_id, variable
 from ..._silo import local_cluster
+from ..._silo.environment import is_server
 from .. import output
 from ..options import Options, add_cluster, count, seconds
 
-HELP = "run the actors of a module"
+HELP = "run the tasks and actors of a module"
 DESCRIPTION = """\
-Runs a silo with the actors of a program until Ctrl-C or SIGTERM, then leaves the cluster.
+Runs a silo with the tasks and actors of a program until Ctrl-C or SIGTERM, then leaves the cluster.
 
-  quark run shop            the actor classes that the module or package defines, or lists in __all__
+  quark run shop            the tasks and actor classes that the module or package defines, or lists in __all__
   quark run shop.py         the same for a file
-  quark run shop:Cart       one class; the name may also be that of a functools.partial, or of a list
+  quark run shop:Cart       one class or task; the name may also be that of a functools.partial, or of a list
   quark run shop:lifespan   what a function with @contextlib.asynccontextmanager yields; it ends after the silo
 
-Settings come from the options and from the variables of Silo.from_env. Without a membership, the silo keeps the states in
-.quark/states.db, and other commands in this folder find it. With several workers, SIGHUP restarts one after the other."""
+Settings come from the options and from the variables of Silo.from_env. Without any, the store is .quark/states.db, and other
+programs in this folder find it. With tasks, a --storage in PostgreSQL or Redis is also the membership, unless that is given.
+With several workers, SIGHUP restarts one after the other."""
 
 #: The options that stand for a variable.
 _SETTINGS = (
@@ -37,6 +39,8 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("words", metavar="MODULE", nargs="+", help="a module, a file, or MODULE:NAME")
     sub.add_argument("--reload", action="store_true", help="restart when a Python file changes")
     sub.add_argument("--workers", metavar="N", type=count, default=1, help="run N silos, each in a process (default: 1)")
+    sub.add_argument("--queue", metavar="NAME", dest="queues", action="append", default=[], help="run only the tasks of this queue; may be repeated")
+    sub.add_argument("--max-tasks", metavar="N", type=count, help="the tasks that each process runs at once (default: 8)")
     sub.add_argument("--drain", metavar="S", type=seconds, default=10.0, help="the time for a stop, in seconds (default: 10)")
     for option, name, value, text in (
         ("--id", "silo_id", "ID", "the silo's id (default: generated)"),
@@ -57,15 +61,18 @@ def run(options: Options) -> int:
     shared = {name: getattr(options, name) for name in _SETTINGS if getattr(options, name) is not None}
     if options.allow_plaintext:
         shared["allow_plaintext"] = "true"
-    service = Service(options.words, options.drain, options.start_timeout, options.verbose)
+    queues = [name for given in options.queues for name in given.split(",")]
+    service = Service(options.words, options.drain, options.start_timeout, options.verbose, queues, options.max_tasks)
     is_supervised = options.reload or options.workers > 1
     with contextlib.ExitStack() as stack:
+        if options.membership is None and is_server(options.storage) and not local_cluster.can_be_joined():
+            options.membership = options.storage
         if options.membership is None:
             shared["storage"] = options.storage or local_cluster.new_storage()
             name, urls = stack.enter_context(local_cluster.joined(options.cluster, options.workers, shared["storage"]))
             shared.setdefault("silo_id", name)
-            if not shared["storage"].startswith(("sqlite:", "memory:")):
-                output.warn("without a membership, only silos in this folder share the work (hint: give --membership the store's URL)")
+            if is_server(options.storage):
+                service = service._replace(local_name=name)
         else:
             urls = [options.membership] * options.workers
             if options.storage is None:

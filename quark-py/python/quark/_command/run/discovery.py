@@ -1,4 +1,4 @@
-"""Imports a program's modules, and finds their actors."""
+"""Imports a program's modules, and finds their actors and tasks."""
 
 import contextlib
 import functools
@@ -13,6 +13,7 @@ from typing import Any, Callable, Dict, List, Mapping, Sequence
 from ..._actors.base import Actor
 from ..._actors.encoding import methods_of
 from ..._actors.functions import functions_of
+from ..._tasks.task import Task
 from .. import output
 from ..options import UsageError
 
@@ -38,21 +39,27 @@ class Program:
                 self._actors += [actor for actor in (_named(module, name) if colon else _own(module)) if actor not in self._actors]
             self._modules += [] if colon else [module]
 
-    async def options(self, stack: contextlib.AsyncExitStack) -> Dict[str, Any]:
-        """Enters the lifespans, and returns the options of the silo."""
+    async def options(self, stack: contextlib.AsyncExitStack, queues: Sequence[str]) -> Dict[str, Any]:
+        """Enters the lifespans, and returns the options of the silo. With `queues`, it runs only the tasks of those."""
         options: Dict[str, Any] = {}
         actors = list(self._actors)
         for target, lifespan in self._lifespans.items():
             given = await _entered(target, lifespan, stack)
             given = dict(given) if isinstance(given, Mapping) else {"actors": given}
             actors += _listed(given.pop("actors", ()), f"what {target} yields", "; or a dict of the silo's options")
+            actors += _listed(given.pop("tasks", ()), f"the tasks that {target} yields", "")
             if given.keys() & options.keys():
                 raise _refused(f"{target} yields {min(given.keys() & options.keys())}, as another lifespan has")
             options.update(given)
         if not actors:
             raise _refused(f"{' and '.join(self._lifespans)} yields no actors")
         _warn_of_imported(actors, self._modules)
-        return {**options, "actors": actors}
+        tasks = [task for task in actors if isinstance(task, Task)]
+        for queue in sorted(set(queues) - {task.queue for task in tasks}):
+            there = ", ".join(sorted({task.queue for task in tasks})) or "none"
+            raise _refused(f"--queue {queue}: no task has this queue; they have {there}")
+        chosen = [task for task in tasks if not queues or task.queue in queues]
+        return {**options, "actors": [actor for actor in actors if not isinstance(actor, Task)], "tasks": chosen}
 
 
 def _is_lifespan(value: Any) -> bool:
@@ -72,7 +79,7 @@ async def _entered(target: str, lifespan: Callable[[], Any], stack: contextlib.A
 def _warn_of_imported(found: List[Any], modules: List[ModuleType]) -> None:
     kinds = list(map(_class_of, found))
     for kind in {kind for module in modules for kind in _classes(module)}:
-        if not any(issubclass(run, kind) for run in kinds):
+        if kind not in kinds and not any(isinstance(run, type) and isinstance(kind, type) and issubclass(run, kind) for run in kinds):
             text = "%s is only imported, and does not run here; add %s:%s to the command if it should"
             logging.getLogger("quark.run").warning(text, kind.__name__, kind.__module__, kind.__name__)
 
@@ -119,13 +126,14 @@ def _class_of(actor: Any) -> Any:
 
 def _is_actor(value: Any) -> bool:
     kind = _class_of(value)
-    return isinstance(kind, type) and issubclass(kind, Actor) and kind is not Actor
+    return isinstance(value, Task) or isinstance(kind, type) and issubclass(kind, Actor) and kind is not Actor
 
 
 def _classes(module: ModuleType) -> List[Any]:
-    """Returns the actor classes in a module, except those that can only be bases."""
+    """Returns the tasks and actor classes in a module, except those that can only be bases."""
     public = [value for name, value in vars(module).items() if not name.startswith("_") and isinstance(value, type)]
-    return [kind for kind in public if _is_actor(kind) and not inspect.isabstract(kind) and _has_work(kind)]
+    tasks = (value._quark_plain for value in vars(module).values() if type(value) is Task)
+    return [*(kind for kind in public if _is_actor(kind) and not inspect.isabstract(kind) and _has_work(kind)), *dict.fromkeys(tasks)]
 
 
 def _has_work(kind: Any) -> bool:
@@ -133,7 +141,7 @@ def _has_work(kind: Any) -> bool:
 
 
 def defined(module: ModuleType) -> List[Any]:
-    """Returns the classes of a module itself. It may import others only to call them."""
+    """Returns the classes and tasks of a module itself. It may import others only to call them."""
     exported = [getattr(module, name, None) for name in getattr(module, "__all__", ())]
     return [kind for kind in _classes(module) if kind in exported or f"{kind.__module__}.".startswith(f"{module.__name__}.")]
 
@@ -143,7 +151,7 @@ def _own(module: ModuleType) -> List[Any]:
     if not own:
         imported = [f"{kind.__module__}:{kind.__name__}" for kind in _classes(module)]
         hint = f"; to run those that it imports: quark run {' '.join(imported)}" if imported else ""
-        raise _refused(f"{module.__name__} defines no subclass of quark.Actor with a public method{hint}")
+        raise _refused(f"{module.__name__} defines no subclass of quark.Actor with a public method, and no task{hint}")
     return own
 
 
@@ -160,5 +168,5 @@ def _named(module: ModuleType, name: str) -> List[Any]:
 def _listed(value: Any, what: str, other_form: str) -> List[Any]:
     listed = list(value) if isinstance(value, (list, tuple)) else [value]
     if not all(map(_is_actor, listed)):
-        raise _refused(f"{what} must be a subclass of quark.Actor, a functools.partial of one, or a list of them{other_form}")
+        raise _refused(f"{what} must be a subclass of quark.Actor, a functools.partial of one, a task, or a list of them{other_form}")
     return listed

@@ -12,7 +12,7 @@ import traceback
 from types import FrameType
 from typing import Any, Callable, Dict, List, NamedTuple, Optional
 
-from ..._quark import variable
+from ..._quark import new_silo_id, variable
 from ..._runtime.errors import NotRunningError
 from ..._silo import local_cluster
 from ..._silo.asyncio_api import Silo
@@ -36,6 +36,10 @@ class Service(NamedTuple):
     drain: float
     start_timeout: Optional[float]
     verbose: int
+    queues: List[str]
+    max_tasks: Optional[int]
+    #: The name of a run that has the cluster of its folder, although its store could be the membership.
+    local_name: Optional[str] = None
 
     def run_alone(self) -> int:
         """Runs the silo in this process. Returns the exit code."""
@@ -61,7 +65,7 @@ class Service(NamedTuple):
 
     async def _live(self, program: discovery.Program, tell: Callable[[str], object], supervisor: Optional[socket.socket], greets: bool) -> int:
         async with contextlib.AsyncExitStack() as lifespans:
-            return await _Life(self, await program.options(lifespans), tell, greets).run(supervisor)
+            return await _Life(self, await program.options(lifespans, self.queues), tell, greets).run(supervisor)
         return 1  # A lifespan has caught the silo's error.
 
 
@@ -72,12 +76,25 @@ class _Life:
         self._service, self._tell, self._greets = service, tell, greets
         self._types = [getattr(actor, "func", actor).type_name for actor in options["actors"]]
         self._storage = options.get("storage", variable("QUARK_STORAGE")) or "memory://"
+        self._tasks = [task.name for task in options["tasks"]]
         self._signalled_at: Optional[float] = None
+        given = {name: value for name, value in {"max_tasks": service.max_tasks}.items() if value is not None}
         try:
-            self._silo = Silo.from_env(**{"start_timeout": service.start_timeout, **options})
+            self._silo = Silo.from_env(**{"start_timeout": service.start_timeout, **self._joining(), **options, **given})
         except TypeError as error:
             hint = ", and run that as MODULE:NAME" if "functools.partial" in str(error) else ""
             raise UsageError(output.printable(f"{error}{hint}"), "quark run") from error
+
+    def _joining(self) -> Dict[str, Any]:
+        """Returns the options that let the workers of all machines find each other. Programs without tasks may be older than that."""
+        name = self._service.local_name
+        if name is not None and not self._tasks and self._greets:
+            output.warn("without a membership, only silos in this folder share the work (hint: give --membership the store's URL)")
+        if name is None or not self._tasks:
+            return {}
+        local_cluster.withdraw(name)
+        has_local_id = str(variable("QUARK_SILO_ID")).startswith(name)
+        return {"membership": variable("QUARK_STORAGE"), **({"silo_id": new_silo_id()} if has_local_id else {})}
 
     async def run(self, supervisor: Optional[socket.socket]) -> int:
         loop, leave = asyncio.get_running_loop(), asyncio.Event()
@@ -122,12 +139,17 @@ class _Life:
                 print("\n".join(map(output.printable, self._greeting())), flush=True)
 
     def _greeting(self) -> List[str]:
-        lines = [f"running {', '.join(self._types)}; states are in {_place_of(self._storage)}"]
+        stored = "states" if self._types else "jobs"
+        lines = [f"running {', '.join([*self._types, *self._tasks])}; {stored} are in {_place_of(self._storage)}"]
         if self._silo.http_endpoint:
             lines.append(f"the page is at http://{self._silo.http_endpoint}")
         if local_cluster.runs():
             lines.append("in another terminal, in this folder:")
-            lines += [f"  {suggestions.program()} {words}" for words in ("actors", f"call {self._types[0]} ID METHOD", "top")]
+            if self._types:
+                commands = "actors", f"call {self._types[0]} ID METHOD", "top"
+            else:
+                commands = f"call {self._tasks[0]} ARGUMENT…", "jobs list", "top"
+            lines += [f"  {suggestions.program()} {words}" for words in commands]
         return lines
 
     def _signalled(self, number: int, frame: Optional[FrameType]) -> None:

@@ -1,0 +1,487 @@
+"""Tasks: their starts, results, order, signals and children, in every store."""
+
+import asyncio
+import dataclasses
+import logging
+import pickle
+import threading
+from datetime import timedelta
+
+import pytest
+from boxes import each_store  # noqa: F401
+
+import quark
+from quark import blocking
+from quark.testing import Cluster
+from support import LIMIT, until
+
+QUICK = quark.Retry(attempts=3, pauses=(0.01, 0.01))
+
+
+@dataclasses.dataclass
+class Receipt:
+    number: int
+
+
+class Declined(quark.ActorError):
+    reason: str
+
+
+@quark.task
+def double_of(number: int) -> int:
+    """Doubles."""
+    return 2 * number
+
+
+@pytest.fixture
+def store(each_store):  # noqa: F811
+    return each_store
+
+
+async def test_a_task_runs_once_and_its_result_has_its_type(quark_cluster, store):
+    runs = []
+
+    @quark.task
+    def charge(amount: int, *, note: str = "") -> Receipt:
+        runs.append((amount, note))
+        return Receipt(amount)
+
+    @quark.task
+    async def welcome(name: str) -> str:
+        await quark.step("greet", runs.append, name)
+        await quark.sleep("pause", 3600)
+        return f"{name} is on board"
+
+    async with quark_cluster.silo("a", tasks=[charge, welcome], **store) as silo:
+        job = await charge.astart(5, note="tea")
+        assert await job.result(LIMIT) == Receipt(5)
+        assert await charge.ajob(job.id).result() == Receipt(5) == await silo.job(job.id, returns=Receipt).result()
+        slow = await quark.start(welcome, "Ann")
+        await quark_cluster.settle()
+        assert await slow.status() in ("running", "waiting")
+        await quark_cluster.advance(hours=1)
+        assert await slow.result(LIMIT) == "Ann is on board"
+        assert runs == [(5, "tea"), "Ann"]
+        assert [one.id async for one in silo.jobs(welcome)] == [slow.id]
+
+
+def test_a_task_is_a_plain_function_and_needs_no_worker_to_be_started_or_cancelled(quark_cluster):
+    assert (double_of(4), double_of.__doc__, double_of.name, double_of.queue) == (8, "Doubles.", "double_of", "default")
+    assert pickle.loads(pickle.dumps(double_of)) is double_of
+    kept, dropped = double_of.start(4), double_of.start(5)
+    with pytest.raises(quark.QuarkTimeoutError, match="no worker has begun it yet"):
+        kept.result(0.05)
+    dropped.cancel()
+    assert (kept.status(), dropped.status()) == ("queued", "cancelled")
+    with blocking.Silo(membership=quark_cluster.url, storage=quark_cluster.url, tasks=[double_of]):
+        assert kept.result(LIMIT) == 8
+    assert double_of.job(kept.id).info().status == "done"
+
+
+def test_the_fixture_runs_all_tasks_that_are_imported(quark_worker):
+    assert double_of.using(delay=timedelta(days=1)).start(1).status() == "queued"
+    assert double_of.start(21).result(LIMIT) == 42
+
+
+async def test_a_task_takes_any_number_of_arguments(quark_cluster):
+    @quark.task
+    def collect(first: int, *more: Receipt, **named: int) -> str:
+        return repr((first, more, named))
+
+    async with quark_cluster.silo("a", tasks=[collect]):
+        assert await (await collect.astart(1, Receipt(2), a=3)).result(LIMIT) == "(1, (Receipt(number=2),), {'a': 3})"
+        with pytest.raises(quark.InvalidArgumentError, match="collect: a='x'"):
+            await collect.astart(1, a="x")
+
+
+async def test_workers_share_tasks_by_their_free_slots(quark_cluster, store):
+    began, go_on = [], threading.Event()
+
+    @quark.task
+    def long(number: int) -> None:
+        began.append(number)
+        go_on.wait(LIMIT)
+
+    @quark.task
+    async def other(number: int) -> None:
+        await asyncio.to_thread(long, number)
+
+    silos = [quark_cluster.silo(f"w{number}", tasks=[long, other], max_tasks=1, **store) for number in range(8)]
+    await asyncio.gather(*(silo.start() for silo in silos))
+    try:
+        jobs = [await (other if number % 4 == 0 else long).astart(number) for number in range(10)]
+        await until("eight run at once", lambda: len(began) >= 8)
+        await asyncio.sleep(0.3)
+        assert len(began) == 8
+        go_on.set()
+        await asyncio.gather(*(job.result(LIMIT) for job in jobs))
+        assert sorted(began) == list(range(10))
+    finally:
+        go_on.set()
+        await asyncio.gather(*(silo.stop() for silo in silos))
+
+
+async def test_a_running_task_stays_while_workers_join_and_its_own_stops(quark_cluster):
+    runs, go_on = [], asyncio.Event()
+
+    @quark.task
+    async def long(number: int) -> None:
+        runs.append(number)
+        await go_on.wait()
+
+    async with quark_cluster.silo("a", tasks=[long]) as first:
+        jobs = [await long.astart(number) for number in range(8)]
+        await until("all run", lambda: len(runs) == 8)
+        async with quark_cluster.silo("b", tasks=[long]):
+            stopping = asyncio.ensure_future(first.stop())
+            await asyncio.sleep(0.3)
+            assert not stopping.done()
+            go_on.set()
+            await asyncio.gather(stopping, *(job.result(LIMIT) for job in jobs))
+    assert sorted(runs) == list(range(8))
+
+
+async def test_a_task_resumes_on_another_worker_after_a_crash(quark_cluster, store):
+    runs = []
+
+    @quark.task
+    async def two_steps() -> int:
+        await quark.step("first", runs.append, "first")
+        runs.append("between")
+        if runs.count("between") == 1:
+            await asyncio.Event().wait()
+        return 7
+
+    first = quark_cluster.silo("a", tasks=[two_steps], **store)
+    await first.start()
+    job = await two_steps.astart()
+    await until("it hangs", lambda: "between" in runs)
+    async with quark_cluster.silo("b", tasks=[two_steps], **store):
+        quark_cluster.kill(first)
+        assert await job.result(LIMIT) == 7
+    assert runs == ["first", "between", "between"]
+
+
+async def test_priority_goes_first_then_the_names_take_turns_and_an_id_keeps_its_order(quark_cluster):
+    runs = []
+
+    @quark.task
+    def bulk(what: str) -> None:
+        runs.append(what)
+
+    @quark.task
+    def mail(what: str) -> None:
+        runs.append(what)
+
+    for number in range(3):
+        await bulk.using(id="one", priority=-number).astart(f"bulk{number}")
+    await mail.using(priority=-5).astart("low")
+    await mail.using(priority=5).astart("high")
+    async with quark_cluster.silo("a", tasks=[bulk, mail], max_tasks=1):
+        await quark_cluster.settle()
+    assert runs[0] == "high" and [run for run in runs if "bulk" in run] == ["bulk0", "bulk1", "bulk2"]
+
+    runs.clear()
+    for task in [bulk] * 4 + [mail] * 2:
+        await task.astart(task.name[0])
+    async with quark_cluster.silo("b", tasks=[bulk, mail], max_tasks=1):
+        await quark_cluster.settle()
+    assert "".join(runs) == "bmbmbb"
+
+
+async def test_a_delayed_job_joins_the_order_when_it_is_due(quark_cluster, store):
+    runs = []
+
+    @quark.task
+    def note(what: str) -> None:
+        runs.append(what)
+
+    class Order(quark.Actor[None]):
+        @quark.job
+        def note(self, what: str) -> str:
+            runs.append(what)
+            return what
+
+        def put_off(self) -> None:
+            self.enqueue(self.silo.actor(Order, self.id, delay=7200).note, "job from a turn")
+            self.enqueue(note.using(delay=10_800), "task from a turn")
+
+    async with quark_cluster.silo("a", tasks=[note], actors=[Order], **store) as silo:
+        await note.using(id=1, delay=600).astart("late task")
+        await quark.enqueue(silo.actor(Order, 1, delay=timedelta(hours=1)).note, "late job")
+        await silo.actor(Order, 1).put_off()
+        await (await note.using(id=1).astart("task")).result(LIMIT)
+        assert await silo.actor(Order, 1, priority=3).note("job") == "job"
+        await quark_cluster.settle()
+        assert runs == ["task", "job"]
+        await quark_cluster.advance(hours=4)
+        await quark_cluster.settle()
+        assert runs[2:] == ["late task", "late job", "job from a turn", "task from a turn"]
+
+
+async def test_many_starts_of_a_debounced_task_make_one_run_with_the_last_arguments(quark_cluster, store):
+    runs = []
+
+    @quark.task
+    def reindex(version: int) -> int:
+        runs.append(version)
+        return version
+
+    debounced = reindex.using(id=7, delay=3600, if_exists="replace")
+    async with quark_cluster.silo("a", tasks=[reindex], **store):
+        jobs = await asyncio.gather(*(debounced.astart(0) for _ in range(50)))
+        jobs += [await debounced.astart(version) for version in range(1, 51)]
+        await quark_cluster.advance(minutes=59)
+        assert runs == []
+        await quark_cluster.advance(minutes=2)
+        assert {await job.result(LIMIT) for job in jobs} == {50} and runs == [50]
+
+        for version in range(12):
+            await debounced.astart(version)
+            await quark_cluster.advance(minutes=55)
+        await quark_cluster.settle()
+        assert runs == [50, 10], "it is put off by ten delays at most"
+
+
+async def test_skip_and_keys_add_nothing_and_lead_to_the_job_that_runs(quark_cluster, store):
+    @quark.task
+    async def sync(number: int) -> int:
+        await quark.until("go")
+        return number
+
+    once = sync.using(id="a", if_exists="skip")
+    async with quark_cluster.silo("a", tasks=[sync], **store):
+        first, second = await once.astart(1), await once.astart(2)
+        await second.signal("go")
+        assert await first.result(LIMIT) == await second.result(LIMIT) == 1
+        assert (await once.astart(3)).id != first.id
+        keyed = [await sync.using(idempotency_key="k").astart(4) for _ in range(2)]
+        assert keyed[0].id == keyed[1].id
+        with pytest.raises(quark.InvalidArgumentError, match="idempotency_key"):
+            await sync.using(idempotency_key="k").astart(5)
+
+
+async def test_a_signal_reaches_the_oldest_job_of_an_id_before_or_during_its_wait(store):
+    @quark.task
+    async def buy() -> str:
+        receipt = await quark.until("paid", timeout=86_400).returns(Receipt)
+        return repr(receipt)
+
+    async with Cluster(restart_jobs=True) as cluster:
+        store = {**store, "storage": cluster.url} if store["storage"].startswith("memory") else store
+        async with cluster.silo("a", tasks=[buy], **store):
+            assert await buy.using(id=7).asignal("paid") is False
+            first, second, third = [await buy.using(id=7).astart() for _ in range(3)]
+            await second.signal("paid", Receipt(2))
+            await second.signal("paid", Receipt(99))
+            await cluster.settle()
+            assert await buy.using(id=7).asignal("paid", {"number": 1}) is True
+            assert [await job.result(LIMIT) for job in (first, second)] == ["Receipt(number=1)", "Receipt(number=2)"]
+            await cluster.settle()
+            await cluster.advance(days=1)
+            assert await third.result(LIMIT) == "None"
+            with pytest.raises(quark.InvalidArgumentError, match="has ended as done"):
+                await third.signal("paid")
+
+            wrong = await buy.astart()
+            await wrong.signal("paid", "yes")
+            with pytest.raises(quark.JobFailed, match="the signal 'paid'.*does not fit"):
+                await wrong.result(LIMIT)
+
+
+async def test_tasks_are_children_and_undos_of_each_other_in_one_slot(quark_cluster, store):
+    runs = []
+
+    @quark.task
+    def refund(receipt: Receipt) -> None:
+        runs.append(f"refund {receipt.number}")
+
+    @quark.task
+    def charge(amount: int) -> Receipt:
+        runs.append("charge")
+        return Receipt(amount)
+
+    @quark.task
+    def ship() -> None:
+        raise Declined("sold out")
+
+    @quark.task
+    def buy(amount: int) -> None:
+        quark.step("charge", charge, amount).undo(refund, quark.RESULT).blocking()
+        quark.step("ship", ship).blocking()
+
+    async with quark_cluster.silo("a", tasks=[buy, charge, ship, refund], max_tasks=1, **store):
+        with pytest.raises(Declined, match="sold out"):
+            await (await buy.astart(5)).result(LIMIT)
+        await quark_cluster.settle()
+    assert runs == ["charge", "refund 5"]
+
+
+async def test_a_child_takes_a_policy_a_timeout_and_a_limit(quark_cluster):
+    attempts, running, most = [], set(), []
+
+    @quark.task
+    async def work(what: str) -> None:
+        attempts.append(what)
+        running.add(what)
+        try:
+            most.append(len(running))
+            await asyncio.sleep(60 if what == "slow" else 0.02)
+        finally:
+            running.discard(what)
+        if what in ("flaky", "fatal"):
+            raise KeyError(what) if what == "fatal" else ValueError(what)
+
+    @quark.task
+    async def parent() -> list[str]:
+        one = quark.Limit("one", at_once=1)
+        await asyncio.gather(*(quark.step(name, work, name).limit(one) for name in "abc"))
+        policy, failures = quark.Retry(attempts=2, pauses=(0.01, 0.01), never=LookupError), []
+        for name in ("flaky", "fatal", "slow"):
+            try:
+                await quark.step(name, work, name).retry(policy).timeout(0.5)
+            except quark.StepFailed as error:
+                failures.append(str(error))
+        return failures
+
+    async with quark_cluster.silo("a", tasks=[parent, work]):
+        flaky, fatal, slow = await (await parent.astart()).result(LIMIT)
+    assert "ValueError" in flaky and "KeyError" in fatal and "timeout=0.5" in slow
+    assert (sorted(attempts), max(most)) == (["a", "b", "c", "fatal", "flaky", "flaky", "slow"], 1)
+
+
+async def test_a_task_has_five_attempts_and_then_stays_until_it_is_retried(quark_cluster):
+    times = []
+
+    @quark.task
+    def flaky() -> None:
+        times.append(quark.now().timestamp())
+        raise ValueError("no")
+
+    async with quark_cluster.silo("a", tasks=[flaky]):
+        job = await flaky.astart()
+        for _ in range(20):
+            await quark_cluster.advance(10)
+            await asyncio.sleep(0.02)
+        with pytest.raises(quark.JobFailed, match="ValueError: no"):
+            await job.result(LIMIT)
+        with pytest.raises(quark.HandlerFailedError, match="the job flaky:.* has failed: ValueError"):
+            await quark_cluster.settle()
+        assert len(times) == 5 and times[1] - times[0] >= 8 and times[4] - times[3] >= 64
+        await quark_cluster.advance(days=30)
+        assert await job.status() == "failed"
+
+
+async def test_cron_works_above_and_below_the_decorator(quark_cluster, store):
+    runs = []
+
+    @quark.cron("0 3 * * *")
+    @quark.task
+    def above() -> None:
+        runs.append("above")
+
+    @quark.task
+    @quark.cron("0 3 * * *")
+    async def below() -> None:
+        runs.append("below")
+
+    async with quark_cluster.silo("a", tasks=[above, below], **store), quark_cluster.silo("b", tasks=[above, below], **store):
+        await quark_cluster.settle()
+        for _ in range(2):
+            await quark_cluster.advance(days=1)
+            await quark_cluster.settle()
+    assert sorted(runs) == ["above", "above", "below", "below"]
+
+
+async def test_a_start_before_a_wait_is_warned_of_and_as_a_step_it_happens_once(caplog):
+    runs = []
+
+    @quark.task
+    def mail(to: str) -> str:
+        runs.append(to)
+        return to
+
+    @quark.task
+    async def careless() -> None:
+        await mail.astart("again")
+        await quark.sleep("pause", 1)
+
+    @quark.task
+    async def careful() -> str:
+        job = await quark.step("mail", mail.astart, "once")
+        await quark.sleep("pause", 1)
+        return job.id
+
+    async with Cluster(restart_jobs=True) as cluster, cluster.silo("a", tasks=[mail, careless, careful]):
+        _, job = await careless.astart(), await careful.astart()
+        await cluster.settle()
+        await cluster.advance(2)
+        await cluster.settle()
+        assert await mail.ajob(await job.result(LIMIT)).result(LIMIT) == "once"
+    [warning] = [record.getMessage() for record in caplog.records if record.levelno == logging.WARNING]
+    assert "careless starts mail outside of steps at " in warning and "test_tasks.py:" in warning
+    assert runs.count("once") == 1 and runs.count("again") > 1
+
+
+async def test_waiting_within_a_task_and_starting_within_a_turn_are_refused(quark_cluster):
+    @quark.task
+    def waits() -> int:
+        return double_of.start(1).result()
+
+    class Cart(quark.Actor[None]):
+        def add(self) -> None:
+            double_of.start(1)
+
+    async with quark_cluster.silo("a", tasks=[waits, double_of], actors=[Cart]) as silo:
+        job = await waits.astart()
+        with pytest.raises(quark.JobFailed, match=r"within the task waits.*quark\.step"):
+            await job.result(LIMIT)
+        with pytest.raises(quark.HandlerFailedError, match="within a turn, use self.enqueue: double_of.start"):
+            await silo.actor(Cart, "ann").add()
+        with pytest.raises(RuntimeError, match=r"await double_of\.astart"):
+            double_of.start(1)
+        with pytest.raises(quark.InvalidArgumentError, match="delay=5: is only for jobs, and add is none"):
+            await silo.actor(Cart, "ann", delay=5).add()
+        with pytest.raises(quark.InvalidArgumentError, match="is no job, so it takes no delay"):
+            await quark.enqueue(silo.actor("Cart", "ann", priority=1).add)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "kind", "text"),
+    [
+        (lambda: double_of.start(object()), TypeError, "double_of: argument 1=<object.* cannot be encoded"),
+        (lambda: double_of.start("x"), quark.InvalidArgumentError, "double_of: number='x'"),
+        (lambda: double_of.start(1, 2), quark.InvalidArgumentError, r"the task is double_of\(number: int\)"),
+        (lambda: double_of.using(priority=101), quark.InvalidArgumentError, "priority=101: must be -100 to 100"),
+        (lambda: double_of.using(priority="high"), TypeError, "priority='high'"),
+        (lambda: double_of.using(delay="soon"), TypeError, "delay='soon'"),
+        (lambda: double_of.using(id=1.5), TypeError, "id=1.5"),
+        (lambda: double_of.using(if_exists="drop"), quark.InvalidArgumentError, "must be queue, skip or replace"),
+        (lambda: double_of.using(if_exists="skip").start(1), quark.InvalidArgumentError, "if_exists=.skip.: needs an id"),
+        (lambda: double_of.signal("go"), quark.InvalidArgumentError, "a signal needs an id"),
+        (lambda: double_of.start(1).signal("go", object()), TypeError, "value=<object"),
+        (lambda: double_of.job("Order:7:1"), quark.InvalidArgumentError, "handle of double_of"),
+        (lambda: quark.task("name"), TypeError, r"@quark.task\(name="),
+        (lambda: quark.task(lambda: None), quark.InvalidArgumentError, "name='<lambda>'"),
+        (lambda: quark.task(retry=5)(print_nothing), TypeError, "retry=5"),
+        (lambda: quark.task(name="quark.x")(print_nothing), quark.InvalidArgumentError, "reserved"),
+        (lambda: quark.task(name="double_of")(print_nothing), quark.InvalidArgumentError, "double_of and .*print_nothing"),
+        (lambda: quark.task(Receipt.__init__), TypeError, "is a method"),
+        (lambda: quark.Silo(membership="memory://x", tasks=[print_nothing]), TypeError, "is not a function with"),
+        (lambda: quark.Silo(membership="memory://x", actors=[double_of]), TypeError, r"tasks=\["),
+        (lambda: quark.Silo(membership="memory://x", tasks=[double_of], max_tasks=0), quark.InvalidArgumentError, "max_tasks=0"),
+        (lambda: blocking.Silo(membership="memory://x", tasks=[double_of]).start(), quark.InvalidArgumentError, "double_of is a task.*stor"),
+    ],
+)
+def test_a_mistake_is_named_at_once(quark_cluster, mistake, kind, text):
+    with pytest.raises(kind, match=text):
+        mistake()
+
+
+def print_nothing() -> None: ...
+
+
+def test_a_task_and_a_class_cannot_share_a_name():
+    kind = type("double_of", (quark.Actor,), {"get": lambda self: None})
+    with pytest.raises(TypeError, match="double_of and .*double_of have the same name"):
+        quark.Silo(membership="memory://x", actors=[kind], tasks=[double_of])

@@ -1,0 +1,112 @@
+"""Tasks with real processes: `quark run`, the programs that start them, and the other commands."""
+
+import contextlib
+import json
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from command_for_tests import ENVIRONMENT, Child, child, printed, run, wrong
+from support import LIMIT
+from time_limits import keep_waiting
+
+HELLO = """\
+import os, quark
+
+@quark.task
+async def welcome(name: str) -> str:
+    await quark.step("greet", print, "hello", name, flush=True)
+    await quark.sleep("pause", 2)
+    return f"{name} is on board"
+
+@quark.task(queue="billing")
+async def approve(amount: int, extra: int = 0) -> int:
+    return amount + extra + await quark.until("more")
+
+@quark.task
+def pid() -> int:
+    return os.getpid()
+
+if __name__ == "__main__":
+    print(welcome.start("Ann").result())
+"""
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "hello.py").write_text(HELLO)
+    return tmp_path
+
+
+@contextlib.contextmanager
+def worker(*arguments, cwd=None, **variables):
+    with child("run", "hello", *arguments, stderr=subprocess.STDOUT, env={**ENVIRONMENT, **variables}, cwd=cwd) as started:
+        started.wait_for("^running ")
+        yield started
+
+
+def python(code, **variables):
+    command = [sys.executable, "-c", f"from hello import *\n{code}"]
+    return subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, env={**ENVIRONMENT, **variables})
+
+
+def test_the_first_program_goes_through_a_kill():
+    assert "set QUARK_STORAGE" in python("welcome.start('Ann')").stderr
+    with worker() as first, contextlib.closing(Child("hello.py", command=[sys.executable])) as program:
+        first.wait_for("^hello Ann")
+        [job] = [json.loads(line) for line in printed("jobs", "list", "--json").splitlines()]
+        end = time.monotonic() + LIMIT
+        while "pause" not in printed("jobs", "show", job["id"]):
+            keep_waiting(end, "the step is stored")
+        first.end(signal.SIGKILL)
+        with worker() as second:
+            program.wait_for("^Ann is on board")
+            assert "hello Ann" not in second.text
+
+
+def test_a_start_that_has_returned_is_kept_without_a_worker_also_around_a_fork():
+    with worker():
+        pass
+    code = "a = pid.start()\nchild = os.fork()\nprint(pid.start().id, a.status(), flush=True)\nchild and os.wait()\nos._exit(0)"
+    ended = python(code)
+    assert ended.stdout.count("queued") == 2, ended
+    assert ended.stderr.count("no worker has .quark/states.db open") == 1
+    with worker() as running:
+        for line in ended.stdout.splitlines():
+            assert python(f"print(pid.job({line.split()[0]!r}).result())").stdout == f"{running.process.pid}\n"
+
+
+def test_commands_start_show_and_signal_tasks_and_name_those_without_a_worker():
+    with worker("--queue", "default") as first:
+        first.wait_for("^running welcome, pid; jobs are in")
+        assert printed("call", "pid") == f"{first.process.pid}\n"
+        assert "--task" in wrong("call", "approve", "5", code=2)
+        job = printed("call", "--task", "approve", "5", "extra=1", "--priority", "7", "--enqueue").strip()
+        late = printed("call", "welcome", "Bob", "--delay", "3600", "--enqueue").strip()
+        assert "priority  7" in printed("jobs", "show", job) and "due  " in printed("jobs", "show", late)
+        end = time.monotonic() + 2 * LIMIT
+        while "1 job of approve waits, because no silo runs" not in (status := run("status").stdout):
+            keep_waiting(end, status)
+        assert printed("jobs", "signal", job, "more", "10") == "sent\n"
+        with worker("--queue", "billing", "--max-tasks", "1"):
+            assert python(f"print(approve.job({job!r}).result())").stdout == "16\n"
+        assert "has ended as done" in wrong("jobs", "signal", job, "more")
+    assert "--queue mail: no task has this queue; they have billing, default" in wrong("run", "hello", "--queue", "mail", code=2)
+
+
+@pytest.mark.parametrize("server", ["postgres_url", "redis_url"])
+def test_one_variable_joins_the_workers_of_different_folders(request, server, cluster_name, folder):
+    variables = {"QUARK_STORAGE": request.getfixturevalue(server), "QUARK_CLUSTER": cluster_name}
+    early = python("print(pid.start().id)", **variables).stdout.strip()
+    (folder / "other").mkdir()
+    (folder / "other" / "hello.py").write_text(HELLO)
+    with worker(**variables) as one, worker(cwd=folder / "other", **variables) as other:
+        assert int(python(f"print(pid.job({early!r}).result())", **variables).stdout) == one.process.pid
+        assert len(json.loads(run("status", "--json", env=variables).stdout)["silos"]) == 2
+        assert int(printed("call", "pid", env=variables)) in (one.process.pid, other.process.pid)
+        assert "only silos in this folder" not in one.text

@@ -1,0 +1,141 @@
+"""Tasks and the application's transactions: their starts, and atomic functions."""
+
+import asyncio
+
+import psycopg
+import pytest
+from drivers import database, driver, one_driver, server  # noqa: F401
+
+import quark
+from support import LIMIT
+
+ONCE = quark.Retry(attempts=1)
+
+
+@pytest.fixture
+def db(database, monkeypatch):  # noqa: F811
+    monkeypatch.setenv("QUARK_CLUSTER", database.cluster)
+    return database
+
+
+@pytest.fixture
+def sql(driver):  # noqa: F811
+    return driver
+
+
+async def test_a_task_starts_if_the_transaction_commits_and_has_its_terms(db, sql):
+    runs = []
+
+    @quark.task
+    async def note(what: str) -> str:
+        runs.append(what)
+        return what if what != "approved" else await quark.until("answer")
+
+    class Order(quark.Actor[None]):
+        @quark.job
+        async def note(self, what: str) -> str:
+            return what
+
+    debounced = note.using(id=7, delay=1.0, if_exists="replace")
+    await sql.send("start", note, "lost", commits=False)
+    low, high = await sql.send("start", note, "low"), await sql.send("start", note.using(priority=9), "high")
+    replaced = [await sql.send("start", debounced, what) for what in ("old", "new")]
+    async with db.silo(Order, tasks=[note], max_tasks=1) as silo:
+        assert [await note.ajob(job).result(LIMIT) for job in (low, high, *replaced)] == ["low", "high", "new", "new"]
+        assert runs == ["high", "low", "new"]
+        job = await sql.send("start", note.using(id=8), "approved")
+        assert await note.using(id=8).asignal("answer", "yes")
+        assert await silo.job(job).result(LIMIT) == "yes"
+        late = await sql.send("start", db.ref(Order, 1, delay=0.2, priority=1).note, "late")
+        assert await silo.job(late).result(LIMIT) == "late"
+
+
+async def test_sql_starts_a_task_by_its_name(db):
+    @quark.task
+    def add(one: int, other: int) -> int:
+        return one + other
+
+    [(job,)] = db.rows("""SELECT quark.start_task('add', '{"one": 1, "other": 2}', cluster => %s)""", db.cluster)
+    for wrong, text in [("priority => 101", "priority"), ("if_exists => 'skip'", "needs an id")]:
+        with pytest.raises(psycopg.errors.InvalidParameterValue, match=text):
+            db.rows(f"SELECT quark.start_task('add', {wrong})")
+    async with db.silo(tasks=[add]):
+        assert await add.ajob(job).result(LIMIT) == 3
+    assert db.rows("SELECT is_task, status FROM quark.jobs WHERE cluster = %s", db.cluster) == [(True, "done")]
+
+
+async def test_the_rows_of_an_atomic_function_are_stored_with_its_outcome(db, sql):
+    mails = []
+
+    @quark.task
+    def mail(item: int) -> None:
+        mails.append(item)
+
+    def result(item, then):
+        if then == "fail":
+            raise ValueError("failed")
+        return object() if then == "unstorable" else item
+
+    if sql.is_async:
+
+        @sql.atomic
+        async def bill(item: int, then: str = ""):
+            await sql.execute(f"INSERT INTO invoice VALUES ('ann', 0, {item})")
+            await mail.astart(item)
+            return result(item, then)
+
+    else:
+
+        @sql.atomic
+        def bill(item: int, then: str = ""):
+            sql.execute(f"INSERT INTO invoice VALUES ('ann', 0, {item})")
+            mail.start(item)
+            return result(item, then)
+
+    billing = quark.task(retry=ONCE)(bill)
+
+    def directly(item):
+        returned = billing(item)
+        with sql.transaction():  # It closes Django's connection.
+            return returned
+
+    @quark.task(retry=ONCE)
+    async def workflow(item: int) -> int:
+        billed = await quark.step("bill", bill, item)
+        await quark.until("go")
+        return billed
+
+    @quark.task(retry=ONCE)
+    async def careless() -> None:
+        await bill(9) if sql.is_async else bill(9)
+
+    async with db.silo(tasks=[billing, workflow, careless, mail]) as silo:
+        assert await (await billing.astart(1)).result(LIMIT) == 1
+        for then, text in [("fail", "ValueError"), ("unstorable", "cannot be encoded")]:
+            with pytest.raises(quark.JobFailed, match=text):
+                await (await billing.astart(2, then)).result(LIMIT)
+        with pytest.raises(quark.JobFailed, match="make it a step"):
+            await (await careless.astart()).result(LIMIT)
+        job = await workflow.astart(3)
+        while await job.status() != "waiting":
+            await asyncio.sleep(0.05)
+        await job.signal("go")
+        assert await job.result(LIMIT) == 3
+        assert await (billing(4) if sql.is_async else asyncio.to_thread(directly, 4)) == 4
+        for sent in [one async for one in silo.jobs(mail)]:
+            await mail.ajob(sent.id).result(LIMIT)
+    assert sorted(item for *_, item in db.invoices()) == sorted(mails) == [1, 3, 4]
+
+
+@one_driver
+async def test_an_atomic_task_whose_commit_fails_has_not_ended(db, sql):
+    @quark.task(retry=quark.Retry(attempts=2, pauses=(0.01, 0.01)))
+    @sql.atomic
+    def bill() -> int:
+        attempt = quark.current_request().attempt
+        sql.execute(f"INSERT INTO invoice VALUES ('{'nobody' if attempt == 1 else 'ann'}', 0, 1)")
+        return attempt
+
+    async with db.silo(tasks=[bill]):
+        assert await (await bill.astart()).result(LIMIT) == 2
+    assert db.invoices() == [("ann", 0, 1)]

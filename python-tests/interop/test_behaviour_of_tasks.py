@@ -1,0 +1,55 @@
+"""The table of behaviour, in every language: signals, and tasks that are started by their names."""
+
+import asyncio
+
+from behaviour import MARKS, scenario
+
+import quark
+from support import LIMIT
+
+pytestmark = MARKS
+
+
+@quark.task(retry=quark.Retry(attempts=1))
+async def answer_plus(number: int) -> int:
+    return number + await quark.until("answer")
+
+
+@quark.task(retry=quark.Retry(attempts=1))
+def second_attempt_plus(number: int) -> int:
+    if quark.current_request().attempt < 2:
+        raise ValueError("not yet")
+    return number + 2
+
+
+def worker(stage):
+    tasks = [answer_plus, second_attempt_plus]
+    return quark.Silo(membership=stage.url, storage=stage.url, cluster=stage.cluster, tasks=tasks)
+
+
+@scenario()
+async def a_job_gets_a_signal_before_or_during_its_wait_and_none_after_its_timeout(stage):
+    script = f"@step=a={stage.gate} @signal=early=60000 @signal=late=60000 @signal=never=1 {stage.outcomes}"
+    job = await quark.start(stage.client.actor("Probe", "ann").work, script)
+    await job.signal("early", 5)
+    stage.gate.open()
+    while "late" not in [step.name for step in await job.steps()]:
+        await asyncio.sleep(0.01)
+    await job.signal("late", 6)
+    await stage.outcomes.are("1 5 6 none")
+
+
+@scenario()
+async def a_task_is_a_child_with_the_policy_of_its_step(stage):
+    async with worker(stage):
+        await stage.run(f"job:ann @task=a=40 {stage.outcomes}")
+        await stage.outcomes.are("42")
+
+
+@scenario()
+async def a_task_is_started_with_terms_signalled_and_awaited_by_its_name(stage):
+    async with worker(stage):
+        await stage.run(f"job:ann @start=a=40 {stage.outcomes}")
+        await stage.outcomes.are("42")
+        [job] = [job async for job in stage.client.jobs(answer_plus, timeout=LIMIT)]
+        assert job.id.startswith("answer_plus:a:") and (job.began - job.sent).total_seconds() >= 0.09

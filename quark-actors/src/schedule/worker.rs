@@ -1,0 +1,186 @@
+//! Claims tasks from the store while its silo has a free slot. A silo has one worker for all its tasks.
+//!
+//! 1. **Nothing is claimed ahead**, so no task waits for one worker while another is idle.
+//! 2. **The highest priority goes first, and the names take turns.** Among equals, a worker prefers the ids that its silo owns, so that
+//!    workers seldom reach for the same task.
+//! 3. **A worker only takes what has no holder.** The owner of a task's id frees the claim of a silo that has ended.
+//! 4. **It needs no wake-up**, because a program that has only the store sends none.
+
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use quark_core::{Caller, Result, host};
+use tokio::time::{Instant, sleep};
+
+use super::dispatcher::Dispatcher;
+use super::wakeup::Wakeup;
+use crate::storage::jobs::{JobId, JobQuery, order_of_tasks};
+use crate::task_slots::TaskSlots;
+use crate::type_context::TypeContext;
+
+/// The pause after a look that has begun a task. It doubles up to the second.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
+/// For this long, tasks are taken from the last read. An urgent one may wait as long.
+const FRESH: Duration = Duration::from_millis(50);
+/// The time between two reads without a free slot, which let delayed tasks join their order; and after a read that has failed.
+const LONG_PAUSE: Duration = Duration::from_secs(1);
+/// The least that is read of each name, and the most workers for which that is multiplied.
+const WINDOW: (usize, usize) = (32, 4);
+
+/// The dispatchers of a silo's tasks.
+#[derive(Default)]
+struct Tasks(Mutex<Vec<Weak<Dispatcher>>>);
+
+/// Has the silo's worker claim the jobs of this type, if it is that of a task.
+pub(crate) fn add(dispatcher: &Arc<Dispatcher>, caller: &Caller) {
+    let (context, tasks) = (dispatcher.context(), host::silo_data::<Tasks>(caller));
+    let Some(slots) = context.task_slots().cloned() else { return };
+    let mut all = tasks.0.lock().expect("no panic while locked");
+    all.push(Arc::downgrade(dispatcher));
+    // At once, so that a test clock waits for the first look.
+    slots.alarm().set(slots.alarm().now());
+    if all.len() == 1 {
+        slots.follow_clock();
+        let (caller, tasks) = (caller.clone(), tasks.clone());
+        let worker =
+            Worker { context: context.clone(), caller, slots, tasks, lines: VecDeque::new(), read_at: None };
+        context.spawn(worker.run());
+    }
+}
+
+struct Worker {
+    /// That of any task: they share the store, the clock and the stop.
+    context: Arc<TypeContext>,
+    caller: Caller,
+    slots: TaskSlots,
+    tasks: Arc<Tasks>,
+    /// One for each name, the one that has had a task last at the end.
+    lines: VecDeque<Line>,
+    read_at: Option<Instant>,
+}
+
+/// What the last read has found of one name.
+struct Line {
+    dispatcher: Weak<Dispatcher>,
+    /// Each with its priority.
+    ready: VecDeque<(i16, JobId)>,
+}
+
+impl Worker {
+    async fn run(mut self) {
+        let (context, alarm) = (self.context.clone(), self.slots.alarm().clone());
+        let work = async {
+            let mut pause = PAUSES.0;
+            loop {
+                tokio::select! {
+                    _ = alarm.wait() => {}
+                    () = sleep(pause) => {}
+                }
+                let work = alarm.work();
+                pause = match self.look().await {
+                    Ok(true) => PAUSES.0,
+                    Ok(false) => PAUSES.1.min(2 * pause),
+                    // The silo's health names the trouble.
+                    Err(_) => {
+                        drop(work);
+                        sleep(LONG_PAUSE).await;
+                        PAUSES.0
+                    }
+                };
+            }
+        };
+        tokio::select! {
+            biased;
+            () = context.stop_begins() => {}
+            () = work => {}
+        }
+        alarm.end();
+    }
+
+    /// Fills the free slots. Returns true if it has begun a task.
+    async fn look(&mut self) -> Result<bool> {
+        let view = self.caller.view();
+        if host::is_absent(&self.caller)
+            || view.silo(self.caller.id().as_str()).is_none_or(|own| own.is_draining())
+        {
+            return Ok(false);
+        }
+        let is_older = |read_at: Option<Instant>, age| read_at.is_none_or(|read_at| read_at.elapsed() >= age);
+        // A test must see each task in its order, and at its time.
+        let is_exact = self.context.options().clock.is_test_clock();
+        let has_begun = !is_exact && !is_older(self.read_at, FRESH) && self.begin_tasks();
+        if is_exact || self.slots.has_free() || is_older(self.read_at, LONG_PAUSE) {
+            self.read().await?;
+            return Ok(self.begin_tasks() || has_begun);
+        }
+        Ok(has_begun)
+    }
+
+    async fn read(&mut self) -> Result<()> {
+        let added = self.tasks.0.lock().expect("no panic while locked")[self.lines.len()..].to_vec();
+        self.lines.extend(added.into_iter().map(|dispatcher| Line { dispatcher, ready: VecDeque::new() }));
+        let dispatchers: Option<Vec<_>> = self.lines.iter().map(|line| line.dispatcher.upgrade()).collect();
+        let names: Vec<_> =
+            dispatchers.into_iter().flatten().map(|dispatcher| dispatcher.context().name().clone()).collect();
+        let (link, workers) = (self.context.link()?, self.caller.view().ring(self.context.name()).len());
+        let (now, most) =
+            (link.now().await?.shown, WINDOW.0.max(2 * self.slots.count()) * workers.clamp(1, WINDOW.1));
+        let query = JobQuery::Ready { names: names.clone(), now, changed: self.slots.take_changed() };
+        let (mut due, later): (Vec<_>, Vec<_>) =
+            link.find_jobs(query, None, most).await?.into_iter().partition(|row| row.due() <= Some(now));
+        self.read_at = Some(Instant::now());
+        if let Some(next) = later.iter().filter_map(|row| row.due()).min() {
+            let alarm = self.slots.alarm();
+            alarm.set(alarm.now() + next.duration_since(self.context.now()).unwrap_or_default());
+        }
+        due.sort_by_cached_key(|row| {
+            let (actor, priority) = (row.id.actor(), row.start.priority);
+            let is_foreign =
+                workers > 1 && !self.caller.owns(&actor.actor_type, &actor.actor_id).unwrap_or(false);
+            (Reverse(priority), is_foreign, order_of_tasks(priority, row.due().unwrap_or(now)))
+        });
+        for (line, name) in self.lines.iter_mut().zip(names) {
+            line.ready.clear();
+            for row in due.extract_if(.., |row| row.id.actor().actor_type == name) {
+                if !row.state.is_delayed || row.verdict.is_some() {
+                    line.ready.push_back((row.start.priority, row.id));
+                } else if let Some(dispatcher) = line.dispatcher.upgrade() {
+                    dispatcher.wake(row.id.actor().actor_id.clone(), Wakeup::Delays);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if it has begun any.
+    fn begin_tasks(&mut self) -> bool {
+        let (mut has_begun, mut spare) = (false, None);
+        while let Some(place) = self.next_line()
+            && let Some(slot) = spare.take().or_else(|| self.slots.take())
+        {
+            let line = &mut self.lines[place];
+            let (Some((_, task)), Some(dispatcher)) = (line.ready.pop_front(), line.dispatcher.upgrade())
+            else {
+                break;
+            };
+            spare = dispatcher.take_task(&task, slot);
+            if spare.is_none() {
+                has_begun = true;
+                let line = self.lines.remove(place);
+                self.lines.extend(line);
+            }
+        }
+        has_begun
+    }
+
+    fn next_line(&self) -> Option<usize> {
+        let fronts = self
+            .lines
+            .iter()
+            .enumerate()
+            .filter_map(|(place, line)| Some((Reverse(line.ready.front()?.0), place)));
+        fronts.min().map(|(_, place)| place)
+    }
+}

@@ -1,0 +1,99 @@
+//! The slots that all tasks of a silo share, and the alarm that has their worker look for tasks.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+
+use quark_core::{Error, Result};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::clock::{Alarm, Clock, Poller};
+use crate::storage::PARTITIONS;
+
+const MAX_SLOTS: usize = 4_096;
+
+/// Limits how many tasks a silo runs at once. All [its tasks](crate::ActorType::task) get clones of one.
+#[derive(Clone)]
+pub struct TaskSlots(Arc<Shared>);
+
+struct Shared {
+    count: usize,
+    free: Arc<Semaphore>,
+    clock: Clock,
+    alarm: Arc<Alarm>,
+    /// The partitions that are known to have changed since the worker has last read.
+    changed: Mutex<BTreeSet<u16>>,
+}
+
+impl TaskSlots {
+    /// The number that a silo has unless it is given another.
+    pub const DEFAULT: usize = 8;
+
+    /// `clock` is that of the silo's types.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` for a count out of range.
+    pub fn new(count: usize, clock: &Clock) -> Result<Self> {
+        if !(1..=MAX_SLOTS).contains(&count) {
+            return Err(Error::invalid("max_tasks", count, &format!("must be 1 to {MAX_SLOTS}")));
+        }
+        let (free, alarm) = (Arc::new(Semaphore::new(count)), Alarm::new(clock.clone()));
+        Ok(Self(Arc::new(Shared { count, free, clock: clock.clone(), alarm, changed: Mutex::default() })))
+    }
+
+    /// Returns their number.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.0.count
+    }
+
+    pub(crate) fn semaphore(&self) -> Arc<Semaphore> {
+        self.0.free.clone()
+    }
+
+    pub(crate) fn has_free(&self) -> bool {
+        self.0.free.available_permits() > 0
+    }
+
+    /// Tasks that resume after a short wait get theirs first.
+    pub(crate) fn take(&self) -> Option<OwnedSemaphorePermit> {
+        self.0.free.clone().try_acquire_owned().ok()
+    }
+
+    pub(crate) fn alarm(&self) -> &Arc<Alarm> {
+        &self.0.alarm
+    }
+
+    /// Has a test clock wake the worker before it moves.
+    pub(crate) fn follow_clock(&self) {
+        self.0.clock.add_poller(Arc::downgrade(&(self.0.clone() as Arc<dyn Poller>)));
+    }
+
+    /// Says that a task of this partition may be ready, or a slot free. In a test, all workers hear that, because none may wait for its
+    /// next look.
+    pub(crate) fn wake(&self, partition: u16) {
+        if !self.0.clock.wake_pollers(Some(partition)) {
+            self.0.request_poll(Some(partition));
+        }
+    }
+
+    pub(crate) fn take_changed(&self) -> Vec<u16> {
+        std::mem::take(&mut *self.0.changed.lock().expect("no panic while locked")).into_iter().collect()
+    }
+}
+
+impl Poller for Shared {
+    fn request_poll(&self, partition: Option<u16>) {
+        self.changed
+            .lock()
+            .expect("no panic while locked")
+            .extend(partition.map_or(0..PARTITIONS, |one| one..one + 1));
+        self.alarm.set(self.alarm.now());
+    }
+}
+
+impl fmt::Debug for TaskSlots {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("TaskSlots").field(&self.0.count).finish()
+    }
+}

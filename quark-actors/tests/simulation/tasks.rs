@@ -1,0 +1,358 @@
+//! Tasks, and jobs with a delay, a priority or `if_exists`. Their types are outside of the model: a [`Book`] checks each run, and
+//! their callers check the results.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use quark_actors::host::{Options, TaskSlots};
+use quark_actors::jobs::{IfExists, JobError, JobHandle, Jobs};
+use quark_actors::messages::{Letter, Retry};
+use quark_actors::steps::{child_step, signal, step};
+use quark_actors::storage::Store;
+use quark_actors::{__add_type, Beside, Result, SiloBuilder, actor};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::event::SiloId;
+use crate::invoices::insist;
+use crate::plan::{Feature, Situation, millis, one_in, pick, up_to};
+use crate::run::Run;
+
+pub(crate) const TYPES: [&str; 3] = ["Errand", "Approval", "Visit"];
+/// The most by which a silo is wrong about the store's time.
+const TOLERANCE: Duration = millis(50);
+
+/// A job without steps, or the function of a step.
+struct Piece {
+    /// Its type and id, if it has one.
+    line: Option<(&'static str, &'static str)>,
+    is_task: bool,
+    /// Those that must have ended before it begins.
+    follows: Vec<usize>,
+    not_before: Instant,
+    fails_once: bool,
+    runs: Vec<Attempt>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Attempt {
+    silo: SiloId,
+    ending: Option<Ending>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ending {
+    Returned,
+    Failed,
+    Interrupted,
+}
+
+pub(crate) struct Book {
+    run: Arc<Run>,
+    pieces: Mutex<Vec<Piece>>,
+    slots: Mutex<BTreeMap<SiloId, usize>>,
+}
+
+/// Notes the end of a run, also if its future is dropped.
+struct Running<'a> {
+    book: &'a Book,
+    place: (usize, usize),
+    ending: Ending,
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.book.pieces.lock().unwrap()[self.place.0].runs[self.place.1].ending = Some(self.ending);
+    }
+}
+
+impl Book {
+    pub(crate) fn new(run: Arc<Run>) -> Arc<Self> {
+        Arc::new(Self { run, pieces: Mutex::default(), slots: Mutex::default() })
+    }
+
+    pub(crate) fn join(
+        self: &Arc<Self>,
+        silo: SiloId,
+        options: &Options,
+        builder: SiloBuilder,
+    ) -> SiloBuilder {
+        let options = || Options {
+            store: options.store.clone(),
+            turn_timeout: options.turn_timeout,
+            ..Options::default()
+        };
+        let slots = TaskSlots::new(pick(&[1, 2, 8]), &options().clock).expect("the count is valid");
+        self.slots.lock().unwrap().insert(silo, slots.count());
+        let [one, two, three] = [(); 3].map(|()| self.clone());
+        let builder = __add_type(builder, options(), Some(&slots), move |_| Errand(one.clone(), silo));
+        let builder = __add_type(builder, options(), Some(&slots), move |_| Approval(two.clone(), silo));
+        __add_type(builder, options(), None, move |_| Visit(three.clone(), silo))
+    }
+
+    fn add(&self, change: impl FnOnce(&mut Piece)) -> usize {
+        let mut piece = Piece {
+            line: None,
+            is_task: true,
+            follows: Vec::new(),
+            not_before: Instant::now(),
+            fails_once: false,
+            runs: Vec::new(),
+        };
+        change(&mut piece);
+        let mut pieces = self.pieces.lock().unwrap();
+        pieces.push(piece);
+        pieces.len() - 1
+    }
+
+    async fn work(&self, number: usize, silo: SiloId) -> Result<usize> {
+        // The tasks of a silo that was dropped go on, unlike those of a killed process.
+        if self.run.ask(|model| model.silo(silo).is_gone) {
+            return std::future::pending().await;
+        }
+        if let Some((rule, problem)) = self.broken_by(number, silo) {
+            self.run.fail(rule, format!("{number} on silo {silo}: {problem}"));
+        }
+        let (place, fails) = {
+            let piece = &mut self.pieces.lock().unwrap()[number];
+            piece.runs.push(Attempt { silo, ending: None });
+            ((number, piece.runs.len() - 1), piece.fails_once && piece.runs.len() == 1)
+        };
+        self.run.trace(format_args!("piece {number} begins on silo {silo}"));
+        let mut running = Running { book: self, place, ending: Ending::Interrupted };
+        sleep(up_to(pick(&[millis(5), millis(400)]))).await;
+        running.ending = if fails { Ending::Failed } else { Ending::Returned };
+        if fails { Err("not this time".into()) } else { Ok(number) }
+    }
+
+    /// Returns the rule that the beginning of a run breaks.
+    fn broken_by(&self, number: usize, silo: SiloId) -> Option<(&'static str, String)> {
+        let pieces = self.pieces.lock().unwrap();
+        let piece = &pieces[number];
+        let (is_split, is_timed) =
+            self.run.ask(|model| (model.is_split(), !model.runs().has_unsure_clocks()));
+        let has_crashed = |silo| self.run.ask(|model| model.silo(silo).has_crashed);
+        let runs_now = |piece: &Piece, is_there: &dyn Fn(SiloId) -> bool| {
+            piece.runs.iter().any(|run| run.ending.is_none() && is_there(run.silo))
+        };
+        if let Some(last) = piece.runs.last() {
+            let is_excused = match last.ending {
+                _ if is_split || has_crashed(last.silo) => true,
+                Some(Ending::Failed) => true,
+                // The job of an actor moves with it.
+                _ => !piece.is_task,
+            };
+            if !is_excused {
+                return Some(("without a crash, a task runs once", format!("it follows {last:?}")));
+            }
+            if piece.is_task && last.silo != silo {
+                self.run.count(Situation::TaskAgainElsewhere);
+            }
+        }
+        let lives = |silo| !self.run.ask(|model| model.silo(silo).is_gone);
+        let beside = pieces.iter().position(|other| {
+            piece.is_task && piece.line.is_some() && other.line == piece.line && runs_now(other, &lives)
+        });
+        if let Some(other) = beside.filter(|_| !is_split) {
+            return Some(("the tasks of one id run one at a time", format!("{other} still runs")));
+        }
+        let has_returned =
+            |other: &&usize| pieces[**other].runs.iter().any(|run| run.ending == Some(Ending::Returned));
+        if let Some(other) = piece.follows.iter().find(|other| !has_returned(other)) {
+            return Some(("the jobs of one id run in order", format!("{other} has not ended")));
+        }
+        let busy =
+            pieces.iter().filter(|other| other.is_task && runs_now(other, &|other| other == silo)).count();
+        if piece.is_task && busy >= self.slots.lock().unwrap()[&silo] {
+            return Some(("a worker runs no more tasks than it has slots", format!("{busy} run")));
+        }
+        let early = piece.not_before.saturating_duration_since(Instant::now());
+        (is_timed && early > TOLERANCE)
+            .then(|| ("a delayed job does not begin early", format!("{early:?} are left")))
+    }
+}
+
+fn policy() -> Retry {
+    Retry::new().pauses(millis(200), millis(500))
+}
+
+struct Errand(Arc<Book>, SiloId);
+
+#[actor(retry_policy = policy())]
+impl Errand {
+    #[job]
+    async fn run(&self, _job: Beside<()>, piece: usize) -> Result<usize> {
+        self.0.work(piece, self.1).await
+    }
+}
+
+/// The same as the job of an actor.
+struct Visit(Arc<Book>, SiloId);
+
+#[actor(retry_policy = policy())]
+impl Visit {
+    #[job]
+    async fn run(&self, _job: Beside<()>, piece: usize) -> Result<usize> {
+        self.0.work(piece, self.1).await
+    }
+}
+
+struct Approval(Arc<Book>, SiloId);
+
+#[actor(retry_policy = policy())]
+impl Approval {
+    #[job]
+    async fn run(&self, job: Beside<()>, pieces: [usize; 3]) -> Result<Option<u32>> {
+        let [before, child, after] = pieces;
+        step(&job, "before", || self.0.work(before, self.1)).await?;
+        child_step::<usize, _>(&job, "child", Letter::task("Errand", (child,)))
+            .retry(policy().attempts(50))
+            .await?;
+        let answer = signal(&job, "answer", None).await?;
+        step(&job, "after", || self.0.work(after, self.1)).await?;
+        Ok(answer)
+    }
+}
+
+/// Starts jobs while the faults last, and checks their results.
+pub(crate) async fn follow(book: Arc<Book>, store: Arc<dyn Store>) {
+    book.run.count(Feature::Task);
+    let jobs = [Jobs::of(book.run.client()), Jobs::in_store(&store)];
+    let starter = Starter { book: &book, jobs };
+    let lines = [("Errand", Some("x")), ("Errand", Some("y")), ("Errand", None), ("Visit", Some("x"))];
+    let checks = async {
+        let in_lines = try_join_all(lines.map(|(name, id)| starter.in_line(name, id)));
+        tokio::try_join!(
+            in_lines,
+            starter.debounce(pick(&["Errand", "Visit"])),
+            starter.approve(),
+            starter.cancel()
+        )
+    };
+    let problem = match timeout(crate::LIMIT, checks).await {
+        Ok(Ok(_)) => return,
+        Ok(Err(problem)) => problem,
+        Err(_) => format!("a caller still waits; open: {:?}", starter.open().await),
+    };
+    book.run.fail("each task that was started ends with its result", problem);
+}
+
+struct Starter<'a> {
+    book: &'a Book,
+    /// Through the silos, and in the store.
+    jobs: [Jobs; 2],
+}
+
+impl Starter<'_> {
+    fn any(&self) -> &Jobs {
+        &self.jobs[fastrand::usize(..2)]
+    }
+
+    async fn open(&self) -> Vec<String> {
+        let all = self.jobs[1].list("", None).next().await.unwrap_or_default();
+        all.iter()
+            .filter(|job| job.ended.is_none() && TYPES.iter().any(|name| job.id.starts_with(name)))
+            .map(|job| job.to_json())
+            .collect()
+    }
+
+    async fn start(&self, letter: Letter) -> Result<JobHandle, String> {
+        let key = fastrand::u64(..).to_string();
+        let started = insist(|| self.any().start(letter.clone()).idempotency_key(key.clone())).await;
+        started.map_err(|error| format!("start: {error}"))
+    }
+
+    async fn in_line(&self, name: &'static str, id: Option<&'static str>) -> Result<(), String> {
+        let (mut started, mut last) = (Vec::new(), None);
+        for _ in 0..fastrand::usize(..6) {
+            sleep(up_to(millis(1_000))).await;
+            let delay = pick(&[0, 0, 0, 300, 2_000].map(millis));
+            let number = self.book.add(|piece| {
+                (piece.line, piece.is_task) = (id.map(|id| (name, id)), name != "Visit");
+                (piece.fails_once, piece.follows) = (one_in(5), last.into_iter().collect());
+                piece.not_before += delay;
+            });
+            last = if id.is_some() && delay.is_zero() { Some(number) } else { last };
+            started.push((
+                number,
+                self.start(letter(name, id, number).delay(delay).priority(pick(&[-1, 0, 0, 5]))).await?,
+            ));
+        }
+        for (number, job) in started {
+            let result = job.result::<usize>(None).await;
+            if result != Ok(number) {
+                return Err(format!("{number} has ended with {result:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn debounce(&self, name: &'static str) -> Result<(), String> {
+        let mut started = Vec::new();
+        for _ in 0..fastrand::usize(..8) {
+            sleep(up_to(millis(600))).await;
+            let number = self
+                .book
+                .add(|piece| (piece.line, piece.is_task) = (Some((name, "debounced")), name != "Visit"));
+            let letter =
+                letter(name, Some("debounced"), number).delay(millis(400)).if_exists(IfExists::Replace);
+            started.push((number, self.start(letter).await?));
+        }
+        let results = join_all(started.iter().map(|(_, job)| job.result::<usize>(None))).await;
+        for ((number, job), result) in started.iter().zip(results) {
+            // The job runs with the arguments of the last start that has led to it.
+            let last = started.iter().rfind(|(_, other)| other.id() == job.id()).map(|(last, _)| *last);
+            if result.as_ref().ok() != last.as_ref() {
+                return Err(format!("the start of {number} has led to {result:?}, not {last:?}"));
+            }
+            if last != Some(*number) {
+                self.book.run.count(Situation::ReplacedStart);
+            }
+        }
+        Ok(())
+    }
+
+    async fn approve(&self) -> Result<(), String> {
+        sleep(up_to(millis(2_000))).await;
+        // After an outage, only the silo of a step knows that it has ended.
+        let before = self.book.add(|piece| piece.is_task = false);
+        let child = self.book.add(|piece| (piece.follows, piece.fails_once) = (vec![before], one_in(3)));
+        let after = self.book.add(|piece| (piece.follows, piece.is_task) = (vec![child], false));
+        let letter = Letter::task("Approval", ([before, child, after],)).id("7").if_exists(IfExists::Skip);
+        let (job, again) = (self.start(letter.clone()).await?, self.start(letter).await?);
+        if again.id() != job.id() {
+            return Err("a start that is to be skipped has added a job".to_owned());
+        }
+        sleep(up_to(millis(3_000))).await;
+        // After a lost answer, the job may have ended.
+        insist(|| self.any().signal_task("Approval", "7", "answer", 1))
+            .await
+            .map_err(|error| format!("signal: {error}"))?;
+        drop(job.signal("answer", 2).await);
+        match job.result::<Option<u32>>(None).await {
+            Ok(Some(1)) => Ok(()),
+            other => Err(format!("the approval has ended with {other:?}")),
+        }
+    }
+
+    async fn cancel(&self) -> Result<(), String> {
+        sleep(up_to(millis(3_000))).await;
+        let (name, delay) = (pick(&["Errand", "Visit"]), Duration::from_secs(30 * 86_400));
+        let number = self.book.add(|piece| piece.not_before += delay);
+        let job = self.start(letter(name, Some("x"), number).delay(delay)).await?;
+        insist(|| job.cancel()).await.map_err(|error| format!("cancel: {error}"))?;
+        match job.result::<usize>(None).await.as_ref().map_err(JobError::of) {
+            Err(Some(JobError::Cancelled)) => Ok(()),
+            other => Err(format!("a cancelled job has ended with {other:?}")),
+        }
+    }
+}
+
+fn letter(name: &'static str, id: Option<&'static str>, piece: usize) -> Letter {
+    match id {
+        Some(id) if name == "Visit" => Letter::new((name, id), "run", (piece,)),
+        Some(id) => Letter::task(name, (piece,)).id(id),
+        None => Letter::task(name, (piece,)),
+    }
+}

@@ -1,0 +1,106 @@
+"""``quark.ref``, and proxies whose jobs have a delay, a priority or ``if_exists``."""
+
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING, Any, Optional, TypeVar, Union, overload
+
+from .._runtime.errors import InvalidArgumentError
+from .._runtime.process import is_async
+from .._runtime.types import ActorId, Seconds
+from .base import Actor
+from .jobs import start
+from .proxies import IfExists, Startable, Target, Terms, Unconnected, proxy, target_of
+
+if TYPE_CHECKING:
+    from .base import _Encoding
+
+ActorT = TypeVar("ActorT", bound=Actor[Any])
+
+
+@overload
+def ref(
+    actor: type[ActorT],
+    id: ActorId,
+    *,
+    idempotency_key: Optional[str] = None,
+    cluster: Optional[str] = None,
+    delay: Optional[Seconds] = None,
+    priority: Optional[int] = None,
+    if_exists: Optional[IfExists] = None,
+) -> ActorT: ...
+@overload
+def ref(
+    actor: str,
+    id: ActorId,
+    *,
+    idempotency_key: Optional[str] = None,
+    cluster: Optional[str] = None,
+    encoding: "Optional[_Encoding]" = None,
+    delay: Optional[Seconds] = None,
+    priority: Optional[int] = None,
+    if_exists: Optional[IfExists] = None,
+) -> Any: ...
+def ref(
+    actor: Union[str, type[Actor[Any]]],
+    id: ActorId,
+    *,
+    idempotency_key: Optional[str] = None,
+    cluster: Optional[str] = None,
+    encoding: "Optional[_Encoding]" = None,
+    delay: Optional[Seconds] = None,
+    priority: Optional[int] = None,
+    if_exists: Optional[IfExists] = None,
+) -> Any:
+    """Names an actor without a silo or client, for a message from a transaction:
+    ``quark.sql.enqueue(connection, quark.ref(Account, "ann").deposit, 5)``.
+
+    ``cluster`` is by default that of the running actor, that of ``QUARK_CLUSTER``, or ``quark``. The other arguments
+    are those of :meth:`Silo.actor`.
+    """
+    plain = proxy(Unconnected(cluster), actor, id, encoding=encoding, idempotency_key=idempotency_key)
+    return with_terms(plain, delay, priority, if_exists)
+
+
+def with_terms(plain: Any, delay: Optional[Seconds], priority: Optional[int], if_exists: Optional[IfExists]) -> Any:
+    """Returns a proxy whose jobs start on these terms."""
+    terms = Terms(False, delay, priority, if_exists)
+    if terms == Terms():
+        return plain
+    terms.check(has_id=True)
+    if plain._one_way:
+        raise InvalidArgumentError(f"one_way=True: does not go with {terms}; use quark.enqueue")
+    return _Jobs(plain, terms)
+
+
+class _Jobs:
+    """A proxy that has only jobs."""
+
+    def __init__(self, plain: object, terms: Terms) -> None:
+        self._plain, self._terms = plain, terms
+
+    def __getattr__(self, name: str) -> "_Job":
+        if name.startswith("_"):
+            raise AttributeError(f"this proxy has no attribute {name!r}")
+        target = target_of(getattr(self._plain, name))
+        if target is None or (target.method is not None and not target.method.is_job):
+            raise InvalidArgumentError(f"{self._terms}: is only for jobs, and {name} is none; give it @quark.job")
+        return _Job(target._replace(terms=self._terms))
+
+    def __repr__(self) -> str:
+        return f"{repr(self._plain).removesuffix('>')} with {self._terms}>"
+
+
+class _Job(Startable):
+    """One of those. A call starts it, and waits for its result."""
+
+    def __init__(self, target: Target) -> None:
+        self._target = target
+
+    def _quark_target(self) -> Target:
+        return self._target
+
+    def __call__(self, /, *values: Any, **names: Any) -> Any:
+        started: Any = start(self, *values, **names)
+        return self._awaited(started) if is_async(self._target.caller) else started.result(self._target.timeout)
+
+    async def _awaited(self, started: Awaitable[Any]) -> Any:
+        return await (await started).result(self._target.timeout)

@@ -1,0 +1,124 @@
+"""What ``@quark.task`` says of a function, and the hidden class by which a silo runs it."""
+
+import functools
+import inspect
+import weakref
+from typing import Any, Callable, Optional
+
+from .. import _quark
+from .._actors.base import Actor
+from .._actors.encoding import Method, own_method
+from .._actors.interleaving import Turn, job
+from .._actors.retries import Retry, final
+from .._runtime.errors import InvalidArgumentError
+from .._runtime.owner import running
+from .._runtime.types import Seconds
+from .._values.messages import shortened
+
+#: The one method of each task, as the core names it.
+METHOD = "run"
+_RETRY = Retry(attempts=5, pauses=(10, 600))
+_NO_LIMIT = 10 * 365 * 86_400
+
+#: The tasks at the top level of modules, by their names.
+defined: "weakref.WeakValueDictionary[str, Definition]" = weakref.WeakValueDictionary()
+
+
+class Definition:
+    """A function as a task. All that :meth:`Task.using` returns share it."""
+
+    def __init__(
+        self, function: Any, name: Optional[str], queue: str, retry: Optional[Retry], timeout: Optional[Seconds]
+    ) -> None:
+        _check_function(function)
+        self.function: Callable[..., Any] = function
+        self.name = _checked_name("name", function.__name__ if name is None else name)
+        self.queue = _checked_name("queue", queue)
+        if retry is not None and not isinstance(retry, Retry):
+            raise TypeError(f"retry={shortened(retry)}: must be a quark.Retry, as in quark.Retry(attempts=20)")
+        self._retry, self._mark = retry or _RETRY, job(timeout=timeout)
+        #: The text and the zone of a ``@quark.cron`` above ``@quark.task``.
+        self.cron: Optional[tuple[str, Optional[str]]] = None
+        _quark.check_task_name(self.name)
+        if "<locals>" not in function.__qualname__:
+            self._claim_name()
+
+    @property
+    def place(self) -> str:
+        """Its module and its name there."""
+        return f"{self.function.__module__}.{self.function.__qualname__}"
+
+    def _claim_name(self) -> None:
+        """A file may be imported twice, or changed and loaded again."""
+        other = defined.get(self.name)
+        if other is not None and _source(other.function) != _source(self.function):
+            problem = f"{other.place} and {self.place} are tasks with the same name"
+            raise InvalidArgumentError(f'name={self.name!r}: {problem}; give one @quark.task(name="…")')
+        defined[self.name] = self
+
+    @functools.cached_property
+    def kind(self) -> type[Actor[Any]]:
+        """The class is made on first use, because annotations may name what the module defines later."""
+        is_atomic = hasattr(self.function, "_quark_is_atomic")
+        run = staticmethod(self._in_last_turn() if is_atomic else self.function)
+        if self.cron is not None:
+            vars(run)["_quark_cron"] = self.cron
+        members = {
+            METHOD: self._mark(run),
+            "retry_policy": self._retry,
+            "_quark_task": self.place,
+            "__module__": self.function.__module__,
+            **({"turn_timeout": _NO_LIMIT} if is_atomic else {}),
+        }
+        return type(self.name, (Actor,), members)
+
+    @functools.cached_property
+    def method(self) -> Method:
+        """Its arguments and its result, checked."""
+        method: Method = own_method(self.kind, METHOD)
+        method.check_types()
+        return method
+
+    def _in_last_turn(self) -> Callable[..., Any]:
+        """Returns an atomic function as a job whose end, with its result, is stored in the function's transaction."""
+
+        def kept(view: Any, result: object) -> object:
+            if problem := view.job.keep_result(functools.partial(self.method.reply, result)):
+                raise final(TypeError(problem.removeprefix("TypeError: ")))
+            return result
+
+        def blocking(*values: Any, **names: Any) -> object:
+            view = running.get()
+            with Turn(view.actor, is_last=True, is_atomic=True):
+                return kept(view, self.function(*values, **names))
+
+        async def awaited(*values: Any, **names: Any) -> object:
+            view = running.get()
+            async with Turn(view.actor, is_last=True, is_atomic=True):
+                return kept(view, await self.function(*values, **names))
+
+        return functools.wraps(self.function)(awaited if inspect.iscoroutinefunction(self.function) else blocking)
+
+
+def _source(function: Any) -> tuple[object, str]:
+    code = getattr(inspect.unwrap(function), "__code__", None)
+    return getattr(code, "co_filename", None), function.__qualname__
+
+
+def _check_function(function: Any) -> None:
+    if not inspect.isfunction(inspect.unwrap(function) if callable(function) else function):
+        advice = '; a name is given as @quark.task(name="…")' if isinstance(function, str) else ""
+        raise TypeError(f"function={shortened(function)}: must be a `def` or `async def` function{advice}")
+    name = function.__qualname__.rpartition("<locals>.")[2]
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise TypeError(f"function={name!r}: yields, but a task has one result")
+    if "." in name and next(iter(inspect.unwrap(function).__code__.co_varnames), None) in ("self", "cls"):
+        raise TypeError(f"function={name!r}: is a method; a task is a plain function, and actors have @quark.job")
+
+
+def _checked_name(argument: str, name: object) -> str:
+    if not isinstance(name, str):
+        raise TypeError(f"{argument}={shortened(name)}: must be str, not {type(name).__name__}")
+    if name in ("", "<lambda>"):
+        raise InvalidArgumentError(f"{argument}={name!r}: must be a name")
+    return name

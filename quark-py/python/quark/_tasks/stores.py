@@ -1,0 +1,116 @@
+"""Finds the store in which this process starts its tasks, and keeps it open."""
+
+import functools
+import os
+import threading
+import time
+from typing import Callable, NamedTuple, Optional
+
+from .. import _quark
+from .._runtime import clock, logging, process
+from .._runtime.errors import InvalidArgumentError
+from .._runtime.requests import running_store
+from .._silo import local_cluster
+from .._sql import stand_in
+
+#: The seconds for which a fork waits until a file of SQLite is closed.
+_CLOSING = 2.0
+
+_lock = threading.Lock()
+_open: "dict[Location, _quark.Jobs]" = {}
+#: What a forked child has inherited, and must neither use nor close.
+_inherited: list[_quark.Jobs] = []
+
+#: Returns the store of a framework's settings, if it has any.
+of_framework: "Callable[[], Optional[Location]]" = lambda: None  # noqa: E731
+
+
+class Location(NamedTuple):
+    """A store, and the cluster within it."""
+
+    url: str
+    cluster: str
+
+    def jobs(self) -> _quark.Jobs:
+        """Returns its jobs: through a silo of this process if one has the store, because that tells the workers."""
+        for native, location in list(process.stores.items()):
+            if location == self and (found := native.jobs_in_store()) is not None:
+                return found
+        with _lock:
+            if self not in _open:
+                logging.install()
+                _open[self] = _quark.Jobs.in_store(self.url, self.cluster)
+            return _open[self]
+
+    def __repr__(self) -> str:
+        return f"<the store of the cluster {self.cluster!r}>"  # The URL may have a password.
+
+
+def location(task: str) -> Location:
+    """Returns the first store there is."""
+    found = running_store() or stand_in.store_of(clock.cluster.get()) or of_framework() or _of_silos(task)
+    found = found or _of_variables() or _of_folder()
+    if found is None:
+        raise InvalidArgumentError(
+            f"{task} has no store to be started in: set QUARK_STORAGE to the URL of a database, or run "
+            "`quark run MODULE` in this folder first; in a test, use the fixture quark_worker"
+        )
+    return Location(*found)
+
+
+def _of_silos(task: str) -> Optional[tuple[str, str]]:
+    found = {location for native, location in list(process.stores.items()) if native.is_running}
+    if len(found) > 1:
+        problem = "the silos of this process have different stores or clusters"
+        raise InvalidArgumentError(f"{task} cannot be started from here: {problem}; start it within an actor or a task")
+    return next(iter(found), None)
+
+
+def _of_variables() -> Optional[tuple[str, str]]:
+    url = _quark.variable("QUARK_STORAGE")
+    if url is not None and url.startswith("memory:"):
+        raise InvalidArgumentError(f"QUARK_STORAGE={url!r}: is within one process, and this one runs no silo")
+    return None if url is None else (url, _quark.variable("QUARK_CLUSTER") or "quark")
+
+
+def _of_folder() -> Optional[tuple[str, str]]:
+    url, runs = local_cluster.storage(), local_cluster.runs()
+    if url is None:
+        return None
+    if not runs:
+        _warn_of_no_worker(url.removeprefix("sqlite:"))
+    cluster = _quark.variable("QUARK_CLUSTER") or next((run.cluster for run in runs), "quark")
+    return "sqlite:" + os.path.abspath(url.removeprefix("sqlite:")), cluster
+
+
+@functools.cache
+def _warn_of_no_worker(path: str) -> None:
+    text = "no worker has %s open, so tasks wait there until `quark run MODULE` runs in this folder"
+    logging.logger("quark.handler").warning(text, path)
+
+
+def close(url: str) -> None:
+    """Lets go of the store of a test that has ended."""
+    with _lock:
+        for location in [location for location in _open if location.url == url]:
+            del _open[location]
+
+
+def _before_fork() -> None:
+    """SQLite would take the parent's locks for the child's own, so no file may be open."""
+    _lock.acquire()
+    files = [location for location in _open if location.url.startswith("sqlite:")]
+    left, end = _quark.open_files() - len(files), time.monotonic() + _CLOSING
+    for location in files:
+        del _open[location]
+    while files and _quark.open_files() > left and time.monotonic() < end:
+        time.sleep(0.001)
+
+
+def _in_child() -> None:
+    _inherited.extend(_open.values())
+    _open.clear()
+    _lock.release()
+
+
+os.register_at_fork(before=_before_fork, after_in_parent=_lock.release, after_in_child=_in_child)

@@ -1,0 +1,291 @@
+"""``@quark.task``, and how a task is started and signalled."""
+
+import copy
+import functools
+import types
+from collections.abc import Coroutine, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Callable, Generic, Optional, TypeVar, overload
+
+from .._actors import messages
+from .._actors.jobs import JobHandle, asked, signal_value
+from .._actors.proxies import IfExists, Startable, Target, Terms, Unconnected, id_text
+from .._actors.retries import Retry
+from .._actors.step_levels import note_effect
+from .._runtime.errors import InvalidArgumentError
+from .._runtime.process import has_running_loop
+from .._runtime.requests import current
+from .._runtime.types import ActorId, Seconds
+from .._sql import outbox, turns
+from .._values.messages import shortened
+from . import stores
+from .definition import METHOD, Definition, defined
+from .handles import BlockingJobHandle, TaskHandle
+
+if TYPE_CHECKING:
+    from typing_extensions import Never, ParamSpec, Self
+
+    _Parameters = ParamSpec("_Parameters")
+else:
+    _Parameters = TypeVar("_Parameters")  # Python 3.9 has no ParamSpec.
+
+_Returned = TypeVar("_Returned", covariant=True)
+_Result = TypeVar("_Result")
+
+#: Stores a start through a framework's connection, and returns the id of its job; None if that is not the way now.
+start_in_framework: Callable[[outbox.Message], Optional[str]] = lambda message: None  # noqa: E731
+
+
+class Task(Startable, Generic[_Parameters, _Returned]):
+    """A function that workers run as a job. Made by :func:`task`. Called directly, it is the plain function."""
+
+    __name__: str
+
+    if not TYPE_CHECKING:
+        __class_getitem__ = classmethod(types.GenericAlias)
+
+    def __init__(self, definition: Definition) -> None:
+        functools.update_wrapper(self, definition.function)
+        self._definition, self._terms = definition, Terms(is_task=True)
+        self._id: Optional[str] = None
+        self._key: Optional[str] = None
+        #: The task without options.
+        self._quark_plain: Task[..., Any] = self
+
+    @property
+    def name(self) -> str:
+        """The name under which its jobs are stored."""
+        return self._definition.name
+
+    @property
+    def queue(self) -> str:
+        """The name by which ``quark run --queue`` selects it."""
+        return self._definition.queue
+
+    def __call__(self, /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> _Returned:
+        """Calls the function, here and now."""
+        returned: _Returned = self._definition.function(*values, **names)
+        return returned
+
+    def using(
+        self,
+        *,
+        id: Optional[ActorId] = None,
+        delay: Optional[Seconds] = None,
+        priority: Optional[int] = None,
+        if_exists: Optional[IfExists] = None,
+        idempotency_key: Optional[str] = None,
+    ) -> "Self":
+        """Returns the task with options for its start: ``reindex.using(id=7, delay=5, if_exists="replace").start(7)``.
+
+        Args:
+            id: The jobs of one task and id run one at a time, in order.
+            delay: The seconds after which the job joins that order.
+            priority: From -100 to 100. A higher one gets a slot first. A child has that of its parent.
+            if_exists: Needs an id. ``skip`` adds nothing while such a job has not ended. ``replace`` gives one that has
+                not begun the new arguments and time. The default is ``queue``.
+            idempotency_key: Further starts with this key add nothing, and return the handle of the first.
+        """
+        if idempotency_key is not None and not isinstance(idempotency_key, str):
+            raise TypeError(f"idempotency_key={shortened(idempotency_key)}: must be str")
+        if id == "":
+            raise InvalidArgumentError("id='': must not be empty")
+        changed = copy.copy(self)
+        changed._id = self._id if id is None else id_text(id)
+        changed._key = self._key if idempotency_key is None else idempotency_key
+        given: dict[str, Any] = {"delay": delay, "priority": priority, "if_exists": if_exists}
+        changed._terms = self._terms._replace(**{name: value for name, value in given.items() if value is not None})
+        changed._terms.check(has_id=True)  # A later call may give the id.
+        return changed
+
+    @overload
+    def start(  # type: ignore[overload-overlap]
+        self: "Task[_Parameters, Coroutine[object, Never, _Result]]",
+        /,
+        *values: "_Parameters.args",
+        **names: "_Parameters.kwargs",
+    ) -> BlockingJobHandle[_Result]: ...
+    @overload
+    def start(self, /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> BlockingJobHandle[_Returned]: ...
+    def start(self, /, *values: Any, **names: Any) -> Any:
+        """Stores a job with these arguments, and returns its handle. It needs no running worker."""
+        self._check_may_block("start")
+        message, location = self._prepared(values, names)
+        if (execute := turns.running_execute()) is not None:
+            id = message.send(execute)
+        else:
+            id = start_in_framework(message) or self._store(location, message, is_awaited=False)
+        return self._handle(location, id, is_awaited=False)
+
+    @overload
+    async def astart(  # type: ignore[overload-overlap]
+        self: "Task[_Parameters, Coroutine[object, Never, _Result]]",
+        /,
+        *values: "_Parameters.args",
+        **names: "_Parameters.kwargs",
+    ) -> JobHandle[_Result]: ...
+    @overload
+    async def astart(self, /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> JobHandle[_Returned]: ...
+    async def astart(self, /, *values: Any, **names: Any) -> Any:
+        """Same as :meth:`start` on an event loop."""
+        message, location = self._prepared(values, names)
+        if (execute := turns.running_execute()) is not None:
+            id = await message.send_async(execute)
+        else:
+            id = await self._store(location, message, is_awaited=True)
+        return self._handle(location, id, is_awaited=True)
+
+    @overload
+    def job(  # type: ignore[overload-overlap]
+        self: "Task[..., Coroutine[object, Never, _Result]]", id: str
+    ) -> BlockingJobHandle[_Result]: ...
+    @overload
+    def job(self, id: str) -> BlockingJobHandle[_Returned]: ...
+    def job(self, id: str) -> Any:
+        """Returns the handle of one of its jobs by the handle's ``id``, in any process."""
+        return self._handle(stores.location(self.name), self._own(id), is_awaited=False)
+
+    @overload
+    def ajob(  # type: ignore[overload-overlap]
+        self: "Task[..., Coroutine[object, Never, _Result]]", id: str
+    ) -> JobHandle[_Result]: ...
+    @overload
+    def ajob(self, id: str) -> JobHandle[_Returned]: ...
+    def ajob(self, id: str) -> Any:
+        """Same as :meth:`job` for an event loop. The methods of the handle are awaited."""
+        return self._handle(stores.location(self.name), self._own(id), is_awaited=True)
+
+    def signal(self, name: str, value: object = True) -> bool:
+        """Stores a value for ``quark.until(name)`` in the oldest job with this id that has not ended:
+        ``buy.using(id=7).signal("approved")``. Returns whether there was such a job.
+        """
+        self._check_may_block("signal")
+        return bool(self._signal(name, value, is_awaited=False))
+
+    async def asignal(self, name: str, value: object = True) -> bool:
+        """Same as :meth:`signal` on an event loop."""
+        return bool(await self._signal(name, value, is_awaited=True))
+
+    def _signal(self, name: str, value: object, is_awaited: bool) -> Any:
+        if (id := self._id) is None:
+            raise InvalidArgumentError(f"a signal needs an id, as in {self.name}.using(id=7).signal({name!r})")
+        encoded, location = signal_value(value), stores.location(self.name)
+        outbox.send_held_in_test()
+        return asked(is_awaited, lambda bridge: location.jobs().signal_task(bridge, self.name, id, name, encoded))
+
+    def _check_may_block(self, method: str) -> None:
+        if has_running_loop():
+            advice = f"use `await {self.__name__}.a{method}(…)`"
+            raise RuntimeError(f"{self.__name__}.{method}() would block the event loop; {advice}")
+
+    def _own(self, id: object) -> str:
+        if not isinstance(id, str) or not id.startswith(self.name.replace("%", "%25").replace(":", "%3A") + ":"):
+            raise InvalidArgumentError(f"id={shortened(id)}: must be the id of a handle of {self.name}")
+        return id
+
+    def _prepared(self, values: Sequence[Any], names: Mapping[str, Any]) -> tuple[outbox.Message, stores.Location]:
+        if turns.running_execute() is None:
+            messages.check_is_outside_of_turns(f"{self.__name__}.start")
+        message = outbox.Message(self, values, names, has_handle=True)
+        if self._key is None and self._terms.if_exists in (None, "queue"):
+            note_effect(f"starts {self.name}")
+        return message, stores.location(self.name)
+
+    def _store(self, location: stores.Location, message: outbox.Message, is_awaited: bool) -> Any:
+        def ask(bridge: Any) -> Any:
+            with messages.sending(message.letter) as letter:
+                return location.jobs().start(bridge, letter, current.get(), self._key)
+
+        return asked(is_awaited, ask, lambda native: native.id)
+
+    def _handle(self, location: stores.Location, id: str, is_awaited: bool) -> Any:
+        handle: Any = TaskHandle(location, id, self._definition.method.signature.return_annotation, is_awaited)
+        return handle if is_awaited else BlockingJobHandle(handle)
+
+    def _quark_target(self) -> Target:
+        method, id = self._definition.method, self._id or ""
+        self._terms.check(has_id=bool(id))
+        return Target(Unconnected(None), self.name, id, METHOD, "json", method.payload, method, None, self._key, self._terms)
+
+    def _quark_kind(self) -> type:
+        """Returns the class by which a silo runs it."""
+        if self is not self._quark_plain:
+            raise TypeError(f"tasks: {self.name} has options of using(), which are for a start; give the task itself")
+        self._definition.method.check_types()
+        return self._definition.kind
+
+    def _quark_set_cron(self, cron: tuple[str, Optional[str]]) -> None:
+        self._definition.cron = cron
+
+    def __copy__(self) -> "Self":
+        other = object.__new__(type(self))
+        vars(other).update(vars(self))
+        return other
+
+    def __reduce__(self) -> str:
+        return self._definition.function.__qualname__
+
+    def __repr__(self) -> str:
+        return f"<quark.Task {self.name}>"
+
+
+class _Decorator:
+    """Returned by ``quark.task(…)`` with options."""
+
+    def __init__(self, *options: Any) -> None:
+        self._options = options
+
+    @overload
+    def __call__(  # type: ignore[overload-overlap]
+        self, function: "Callable[_Parameters, Coroutine[Any, Any, _Result]]", /
+    ) -> "Task[_Parameters, Coroutine[object, Never, _Result]]": ...
+    @overload
+    def __call__(self, function: "Callable[_Parameters, _Result]", /) -> "Task[_Parameters, _Result]": ...
+    def __call__(self, function: Any, /) -> Any:
+        if isinstance(function, Task):
+            raise TypeError(f"function={function.__name__!r}: is a task already")
+        return Task(Definition(function, *self._options))
+
+
+@overload
+def task(  # type: ignore[overload-overlap]
+    function: "Callable[_Parameters, Coroutine[Any, Any, _Result]]", /
+) -> "Task[_Parameters, Coroutine[object, Never, _Result]]": ...
+@overload
+def task(function: "Callable[_Parameters, _Result]", /) -> "Task[_Parameters, _Result]": ...
+@overload
+def task(
+    *,
+    name: Optional[str] = None,
+    queue: str = "default",
+    retry: Optional[Retry] = None,
+    timeout: Optional[Seconds] = None,
+) -> _Decorator: ...
+def task(
+    function: Any = None,
+    /,
+    *,
+    name: Optional[str] = None,
+    queue: str = "default",
+    retry: Optional[Retry] = None,
+    timeout: Optional[Seconds] = None,
+) -> Any:
+    """Makes a function a task: a job that any worker runs, and that may have :func:`steps <step>`.
+
+        @quark.task
+        def welcome(name: str) -> None: ...
+
+        welcome.start("Ann")
+
+    Args:
+        name: The name under which its jobs are stored; by default that of the function, without the module.
+        queue: The name by which ``quark run --queue`` selects it.
+        retry: By default five attempts, with pauses that double from 10 s.
+        timeout: The job is cancelled if it has not ended this long after its first run has begun.
+    """
+    decorator = _Decorator(name, queue, retry, timeout)
+    return decorator if function is None else decorator(function)
+
+
+def all_tasks() -> "list[Task[..., Any]]":
+    """Returns the tasks at the top level of the modules that are imported."""
+    return [Task(definition) for definition in list(defined.values())]
