@@ -96,6 +96,12 @@
  * appended. The library never prints or aborts, and exits only in a forked child (see Threads).
  */
 
+/**
+ * The `method_name` of a letter that starts a task by its name: `{"welcome", NULL, QUARK_TASK, QUARK_BYTES("[\"Ann\"]")}`. Such a
+ * letter goes wherever that of a job does. Its arguments are JSON. See docs/TASKS.md.
+ */
+#define QUARK_TASK "quark.task"
+
 /** A view of the bytes of a string literal, without its NUL. */
 #ifdef __cplusplus
 #define QUARK_BYTES(literal) \
@@ -773,15 +779,15 @@ void quark_turn_free(quark_turn_t *turn);
  */
 typedef struct {
     /**
-     * The receiver's type.
+     * The receiver's type, or the name of a task.
      */
     const char *actor_type;
     /**
-     * The receiver's id. It need not exist yet.
+     * The receiver's id. It need not exist yet. For a task, NULL or empty stands for none.
      */
     const char *actor_id;
     /**
-     * A method that takes a turn, or a job. Only the receiver itself may name one that begins with `_`.
+     * A method that takes a turn, a job, or `QUARK_TASK`. Only the receiver itself may name one that begins with `_`.
      */
     const char *method_name;
     /**
@@ -789,14 +795,6 @@ typedef struct {
      */
     quark_bytes_view_t arguments;
 } quark_letter_t;
-
-/**
- * Returns the letter that starts a task by its name. It goes wherever that of a job does, and points to what it is given. `id` may be
- * NULL or empty for none. The arguments are JSON: an array, or an object with names. See docs/TASKS.md.
- */
-quark_letter_t quark_task_letter(const char *name,
-                                 const char *id,
-                                 quark_bytes_view_t arguments);
 
 /**
  * When a job or a task begins. All zeros stand for the defaults.

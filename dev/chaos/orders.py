@@ -1,4 +1,4 @@
-"""The program of a run with jobs: orders with steps and waits, and the sagas of `purchases.py`. It is started as `orders.py STORAGE silo|client …`, like `silo.py`.
+"""The program of a run with jobs: orders with steps and waits, tasks, and the sagas of `purchases.py`. It is started as `orders.py STORAGE silo|client …`, like `silo.py`.
 
 Only the client makes orders, so each gets its approval. `src/orders.rs` describes the lines of the ledger.
 """
@@ -11,7 +11,7 @@ import random
 import sys
 import time
 from dataclasses import dataclass, field
-from typing import Any, Awaitable, Dict, Iterator, List, Optional, Tuple
+from typing import Any, Awaitable, Callable, ContextManager, Dict, Iterator, List, Optional, Tuple
 
 import quark
 from purchases import CUSTOMERS, ITEMS, TIMEOUT, Book, Parcel, Purchase, Wish, outcome_of
@@ -76,6 +76,51 @@ def incarnation(silo: Any) -> int:
     return next((info.incarnation for info in silo.silos() if info.silo_id == silo.silo_id), 0)
 
 
+@contextlib.contextmanager
+def noted(record: Record, what: str, attempt: int, where: str, failures: int) -> Iterator[str]:
+    """Notes a run of a function, and gives it a name that no other run has."""
+    run, ending = f"{what} {random.getrandbits(64):x}", "cut"
+    record.write(f"orders began {run} {attempt} {where} {now()}")
+    try:
+        yield run
+        ending = "failed" if attempt <= failures else "done"
+    finally:
+        record.write(f"orders ended {run} {ending} {now()}")
+    if ending == "failed":
+        raise ConnectionError("as planned")
+
+
+class Tasks:
+    """A task without steps, and one that has it as a child, and waits for a signal. Each returns the names of its runs."""
+
+    def __init__(self, record: Record, life: str) -> None:
+        self.silo: Any = None
+
+        @quark.task(retry=quark.Retry())
+        def errand(order: str, part: str) -> List[str]:
+            plan, request = Plan(order), quark.current_request()
+            assert request is not None
+            with noted(record, f"{order} {part}", request.attempt, f"{life} {incarnation(self.silo)}", plan.failures) as run:
+                time.sleep(plan.slow / 3)
+            return [run]
+
+        @quark.task(retry=quark.Retry())
+        async def approval(order: str) -> List[str]:
+            before = await quark.step("before", errand, order, "before")
+            await quark.step("take", self.silo.actor(Stock, Plan(order).item).enter, order, "taken", await quark.until("count"))
+            return before + await quark.step("after", errand, order, "after")
+
+        self.errand, self.approval = errand, approval
+
+
+async def insisting(request: Callable[[], Awaitable[Any]]) -> Any:
+    """A program that has only the store hears of its outages."""
+    while True:
+        with contextlib.suppress(quark.StorageUnavailableError):
+            return await request()
+        await asyncio.sleep(0.5)
+
+
 class Order(quark.Actor[Facts]):
     def __init__(self, record: Record, life: str) -> None:
         self._record, self._life = record, life
@@ -133,20 +178,10 @@ class Order(quark.Actor[Facts]):
             time.sleep(seconds)
         return run
 
-    @contextlib.contextmanager
-    def _running(self, failures: int) -> Iterator[str]:
-        """Notes a run of a step's function, and gives it a name that no other run has."""
+    def _running(self, failures: int) -> ContextManager[str]:
         step = quark.current_step()
         assert step is not None
-        run, ending = f"{self.id} {step.name} {random.getrandbits(64):x}", "cut"
-        self._record.write(f"orders began {run} {step.attempt} {self._life} {incarnation(self.silo)} {now()}")
-        try:
-            yield run
-            ending = "failed" if step.attempt <= failures else "done"
-        finally:
-            self._record.write(f"orders ended {run} {ending} {now()}")
-        if ending == "failed":
-            raise ConnectionError("as planned")
+        return noted(self._record, f"{self.id} {step.name}", step.attempt, f"{self._life} {incarnation(self.silo)}", failures)
 
     async def _got(self, step: Awaitable[str]) -> str:
         run = await step
@@ -155,8 +190,10 @@ class Order(quark.Actor[Facts]):
 
 
 class Orders(Load):
-    def __init__(self, node: Any, record: Record, who: str, tables: Optional[Tables]) -> None:
+    def __init__(self, node: Any, record: Record, who: str, tables: Optional[Tables], tasks: Tasks) -> None:
         super().__init__(node, record, who)
+        self._tasks = tasks
+        self._started: Dict[str, quark.JobHandle[List[str]]] = {}
         self._tables = tables
         self._made: List[str] = []
         self._outcomes: "Dict[str, asyncio.Future[str]]" = {}
@@ -165,6 +202,8 @@ class Orders(Load):
         return [self._pick_actor()]
 
     async def _make(self, actor: str, call: str) -> None:
+        if random.random() < 0.3:
+            return await self._send(call, "call", TIMEOUT * 1000, 0, functools.partial(self._start_task, call))
         if random.random() < 0.4:
             return await self._send(call, "call", TIMEOUT * 1000, 0, functools.partial(self._buy, call))
         plan, order = Plan(call), self._node.actor(Order, call, timeout=TIMEOUT, idempotency_key=call)
@@ -173,6 +212,17 @@ class Orders(Load):
         if plan.approved_after is not None:
             await asyncio.sleep(plan.approved_after)
             await self._finish(call, order.approve)
+
+    async def _start_task(self, call: str) -> None:
+        options: Dict[str, Any] = {"idempotency_key": call, "priority": random.randint(-1, 1), "delay": random.choice([0, 0, 2])}
+        plan, errand, approval = Plan(call), self._tasks.errand.using(**options), self._tasks.approval.using(id=call, **options)
+        if plan.approved_after in (None, 30):
+            self._started[call] = await insisting(functools.partial(errand.astart, call, "alone"))
+            return
+        self._started[call] = await insisting(functools.partial(approval.astart, call))
+        self._record.write(f"orders expects {call} taken {plan.item} {plan.count}")
+        await asyncio.sleep(random.choice([0, 3]))
+        await insisting(functools.partial(approval.asignal, "count", plan.count))
 
     async def _buy(self, call: str) -> None:
         if self._tables and random.random() < 0.5:
@@ -196,6 +246,11 @@ class Orders(Load):
         for order in self._made:
             for effect in Plan(order).effects():
                 self._record.write(f"orders expects {order} {effect}")
+        for order, job in self._started.items():
+            self._record.write(f"orders expects {order} task done")
+            self._record.write(f"orders effect {order} task {(status := await job.status())}")
+            for run in await job.result() if status == "done" else []:
+                self._record.write(f"orders got {run}")
         for place in _quark.Store(storage, cluster).list("quark.limit", None):
             self._record.write(f"queue {place[1]} places 1")
         kinds = [(Stock, ITEMS), (Account, CUSTOMERS), (Order, self._made), (Purchase, self._outcomes), (Parcel, self._outcomes)]
@@ -238,8 +293,10 @@ async def main(storage: str, role: str, silo_id: str, number: str, url: str, clu
         await tables.create()
     purchase = functools.partial(NotingPurchase, record, tables) if tables else functools.partial(Purchase, record)
     actors = [functools.partial(Order, record, life), purchase, Parcel, Stock, Account]
-    node = await start(role, silo_id, url, cluster, host, actors=actors, storage=storage)
-    load = Orders(node, record, life, tables)
+    tasks = Tasks(record, life)
+    os.environ.update(QUARK_STORAGE=storage, QUARK_CLUSTER=cluster)
+    node = tasks.silo = await start(role, silo_id, url, cluster, host, actors=actors, tasks=[tasks.errand, tasks.approval], storage=storage)
+    load = Orders(node, record, life, tables, tasks)
     if role == "client":
         return await follow_commands(node, load, rate, functools.partial(load.read, storage, cluster))
     load.stop()

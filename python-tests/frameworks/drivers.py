@@ -120,6 +120,9 @@ class Psycopg(Blocking):
     def execute(self, sql):
         quark.sql.connection().execute(sql)
 
+    def savepoint(self):
+        return quark.sql.connection().transaction()
+
 
 class AsyncPsycopg(Async):
     module = quark.sql
@@ -132,6 +135,8 @@ class AsyncPsycopg(Async):
 
     async def execute(self, sql):
         await quark.sql.connection().execute(sql)
+
+    savepoint = Psycopg.savepoint
 
 
 class Asyncpg(AsyncPsycopg):
@@ -166,6 +171,9 @@ class SqlAlchemy(Blocking):
     def execute(self, sql):
         quark.sqlalchemy.session().execute(sqlalchemy.text(sql))
 
+    def savepoint(self):
+        return quark.sqlalchemy.session().begin_nested()
+
 
 class AsyncSqlAlchemy(Async):
     module = quark.sqlalchemy
@@ -180,6 +188,8 @@ class AsyncSqlAlchemy(Async):
 
     async def execute(self, sql):
         await quark.sqlalchemy.session().execute(sqlalchemy.text(sql))
+
+    savepoint = SqlAlchemy.savepoint
 
 
 class Django(Blocking):
@@ -211,6 +221,11 @@ class Django(Blocking):
 
         with connection.cursor() as cursor:
             cursor.execute(sql)
+
+    def savepoint(self):
+        from django.db import transaction
+
+        return transaction.atomic()
 
 
 DRIVERS = {kind.__name__: kind for kind in (Psycopg, AsyncPsycopg, Asyncpg, SqlAlchemy, AsyncSqlAlchemy, Django)}

@@ -1,113 +1,14 @@
-"""`quark.django`, in a project of its own for each test."""
+"""`quark.django` with actors: the command, clients, settings and the fixture."""
 
 import contextlib
-import json
-import signal
-import subprocess
-import sys
 
 import psycopg
 import pytest
+from django_project import project  # noqa: F401
 
-import command_for_tests
 import quark
 from quark import blocking
-from support import LIMIT, ends_well
-
-FILES = {
-    "manage.py": "import sys\nfrom django.core.management import execute_from_command_line\nexecute_from_command_line(sys.argv)\n",
-    "plain/__init__.py": "",
-    "plain/actors.py": "CAST = ['no class of Quark']\n",
-    "shop/__init__.py": "",
-    "shop/tracing.py": """
-import contextlib
-
-runs = []
-
-def around(run):
-    runs.append(run.name)
-    return contextlib.nullcontext()
-""",
-    "shop/actors.py": """
-import quark
-from asgiref.sync import sync_to_async
-from django.db import connection
-from . import tracing
-
-def backend() -> int:
-    with connection.cursor() as cursor:
-        cursor.execute("SELECT pg_backend_pid()")
-        return cursor.fetchone()[0]
-
-class Cart(quark.Actor[int]):
-    threads = 1
-
-    def add(self) -> int:
-        self.state += 1
-        return self.state
-
-    def add_tomorrow(self) -> None:
-        self.remind("add", after=86400)
-
-    def runs(self) -> list:
-        return tracing.runs
-
-    def backend(self) -> int:
-        return backend()
-
-    @quark.job
-    def steps(self) -> int:
-        return len({backend(), quark.step("first", backend).blocking(), backend()})
-
-class Awaited(quark.Actor):
-    async def backend(self) -> int:
-        return await sync_to_async(backend)()
-""",
-}
-
-
-class Project:
-    def __init__(self, folder, url, cluster):
-        self.folder, self.cluster = folder, cluster
-        given = psycopg.conninfo.conninfo_to_dict(url)
-        self.database = {"ENGINE": "django.db.backends.postgresql", "NAME": given["dbname"], "TEST": {"NAME": cluster}}
-        self.database.update(USER=given["user"], HOST=given["host"], PORT=given["port"])
-        for name, text in FILES.items():
-            (folder / name).parent.mkdir(exist_ok=True)
-            (folder / name).write_text(text)
-        self.configure()
-
-    def configure(self, apps=("plain", "shop"), database={}, **options):
-        settings = {
-            "USE_TZ": True,
-            "INSTALLED_APPS": ["quark.django", *apps],
-            "DATABASES": {"default": {**self.database, **database}},
-            "QUARK": {"cluster": self.cluster, "around": "shop.tracing.around", **options},
-        }
-        (self.folder / "settings.py").write_text("".join(f"{name} = {value!r}\n" for name, value in settings.items()))
-
-    def python(self, *words):
-        return subprocess.run([sys.executable, *words], cwd=self.folder, text=True, capture_output=True, timeout=3 * LIMIT)
-
-    def call(self, *words):
-        ended = self.python("manage.py", "quark", "call", *words)
-        assert ended.returncode == 0, ended
-        return json.loads(ended.stdout)
-
-    @contextlib.contextmanager
-    def silo(self, *words):
-        """Runs `manage.py quark` from another folder."""
-        command = [sys.executable, str(self.folder / "manage.py"), "quark"]
-        with command_for_tests.child(*words, command=command, stderr=subprocess.STDOUT, env=None, cwd=self.folder / "plain") as running:
-            running.wait_for("^running Cart, Awaited; states are in postgresql$")
-            yield running
-            assert running.end(signal.SIGTERM) == 0
-
-
-@pytest.fixture
-def project(tmp_path, postgres_url, cluster_name, monkeypatch):
-    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
-    return Project(tmp_path, postgres_url, cluster_name)
+from support import ends_well
 
 
 def test_importing_quark_loads_no_framework():
@@ -149,7 +50,7 @@ def test_the_command_runs_the_actors_of_the_apps_and_clients_call_them_also_afte
 def test_connections_last_as_in_requests_and_broken_ones_are_renewed(project, postgres_url, age):
     project.configure(database={"CONN_MAX_AGE": age})
     with project.silo(), blocking.Client(membership=postgres_url, cluster=project.cluster) as client:
-        assert client.actor("Cart", 1).steps() == 1, "a job keeps its connection"
+        assert client.actor("Cart", 1).steps() == (3 if age == 0 else 1)
         assert len({client.actor("Cart", 1).backend() for _ in range(3)}) == (3 if age == 0 else 1)
         for actor in (client.actor("Cart", 1), client.actor("Awaited", 1)):
             first = actor.backend()
@@ -174,7 +75,7 @@ def test_the_settings_of_a_database_become_the_login(project, postgres_url):
 @pytest.mark.parametrize(
     ("settings", "problem"),
     [
-        ({"database": {"ENGINE": "django.db.backends.sqlite3"}}, "is SQLite, not PostgreSQL, so QUARK['membership'] must be set"),
+        ({"connections": 1}, "QUARK['connections']=1: must be an int from 2 on"),
         ({"clutser": "a"}, "QUARK['clutser']: is unknown"),
         ({"apps": ["plain"]}, "no app of INSTALLED_APPS has an actors.py"),
     ],
@@ -206,3 +107,49 @@ def test_the_fixture_runs_the_actors_anew_for_each_test_and_leaves_no_connection
     assert ended.returncode == 0 and "2 passed" in ended.stdout, ended.stdout
     with psycopg.connect(postgres_url) as connection:
         assert connection.execute("SELECT FROM pg_database WHERE datname = %s", [project.cluster]).fetchall() == []
+
+
+LIVE = """
+import urllib.request, quark.django
+from django.http import HttpResponse
+from django.urls import path
+from shop.actors import Cart
+
+def add(request):
+    quark.django.enqueue(quark.ref(Cart, 1).add)
+    return HttpResponse()
+
+urlpatterns = [path("", add)]
+
+def test_it(quark_django, live_server):
+    urllib.request.build_opener(urllib.request.ProxyHandler({})).open(live_server.url).close()
+    quark_django.settle()
+    assert quark.django.client().actor(Cart, 1).add() == 2
+"""
+
+
+def test_a_live_server_sends_to_the_cluster_of_the_fixture(project):
+    project.configure(more="ROOT_URLCONF, STATIC_URL, MEDIA_URL, SECRET_KEY = 'test_live', '/s/', '/m/', 'key'")
+    project.write({"test_live.py": LIVE})
+    ended = project.python("-m", "pytest", "-p", "no:asyncio", "-p", "no:anyio", "--liveserver=127.0.0.1")
+    assert ended.returncode == 0, ended.stdout
+
+
+FORK = """
+import concurrent.futures, os, time, quark.django
+from shop.actors import Cart
+
+with concurrent.futures.ThreadPoolExecutor() as pool:
+    call = pool.submit(lambda: quark.django.client().actor(Cart, 1).wait_for(os.path.abspath("gate")))
+    while not os.path.exists("gate.reached"):
+        time.sleep(0.01)
+    if os.fork() == 0:
+        open("gate", "w").close()
+        os._exit(0)
+    call.result()
+"""
+
+
+def test_a_fork_lets_the_calls_of_other_threads_go_on(project):
+    with project.silo():
+        project.view(FORK)

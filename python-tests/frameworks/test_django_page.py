@@ -25,4 +25,4 @@ def test_the_tests_of_the_page_pass(tmp_path, postgres_url, cluster_name):
             file.write(text)
     command = [sys.executable, "-m", "pytest", "-q", "--ds=settings"]
     ended = subprocess.run(command, cwd=tmp_path, text=True, capture_output=True, timeout=3 * LIMIT)
-    assert ended.returncode == 0 and "2 passed" in ended.stdout, ended.stdout + ended.stderr
+    assert ended.returncode == 0 and "3 passed" in ended.stdout, ended.stdout + ended.stderr

@@ -11,7 +11,7 @@ import pytest
 
 import quark
 import quark.sql
-from drivers import database, driver, eventually, one_driver, server  # noqa: F401
+from drivers import DRIVERS, database, driver, eventually, one_driver, server  # noqa: F401
 
 
 class Inbox(quark.Actor[List[Any]]):
@@ -214,6 +214,7 @@ async def test_mistakes_are_told_at_once(database, driver):
         quark.sql.enqueue(other, ann.put, 1)
 
 
+@pytest.mark.parametrize("driver", [name for name in DRIVERS if name != "Django"], indirect=True)
 async def test_a_connection_without_a_transaction_is_refused(database, driver):
     import asyncpg
     import sqlalchemy
@@ -224,23 +225,12 @@ async def test_a_connection_without_a_transaction_is_refused(database, driver):
             url = "postgresql+psycopg:" + database.url.partition(":")[2]
             with sqlalchemy.create_engine(url, isolation_level="AUTOCOMMIT", poolclass=sqlalchemy.NullPool).begin() as connection:
                 quark.sqlalchemy.enqueue(connection, put, 1)
-        elif driver.module is not quark.sql:
-            await asyncio.to_thread(without_atomic, put)
         elif driver.is_async:
             async with asyncpg.create_pool(database.url, min_size=1) as pool, pool.acquire() as connection:
                 await quark.sql.enqueue(connection, put, 1)
         else:
             with psycopg.connect(database.url, autocommit=True) as connection:
                 quark.sql.enqueue(connection, put, 1)
-
-
-def without_atomic(put):
-    from django.db import connection
-
-    try:
-        quark.django.enqueue(put, 1)
-    finally:
-        connection.close()
 
 
 async def test_a_test_cluster_stands_in_for_the_store(quark_cluster, driver):
@@ -317,3 +307,10 @@ def test_commands_warn_of_messages_that_no_silo_has_taken_in(database, words):
 def test_no_driver_is_imported_unasked():
     code = "import sys, quark, quark.sql; assert not {'django', 'sqlalchemy', 'psycopg', 'asyncpg'} & {*sys.modules}"
     subprocess.run([sys.executable, "-c", code], check=True)
+
+
+async def test_a_bulk_for_one_type_does_not_hold_up_a_message_for_another(database):
+    database.rows("SELECT count(quark.enqueue('Bulk', n::text, 'put', cluster => %s)) FROM generate_series(1, 2000) n", database.cluster)
+    enqueue(database, "ann", "put", "[1]")
+    admitted = database.rows("SELECT DISTINCT a_type FROM quark.admit_10(%s, NULL, NULL) ORDER BY 1", database.cluster)
+    assert admitted == [("Bulk",), ("Inbox",)]

@@ -223,11 +223,16 @@ fn take_step<'a>(
                 return steps::child_step(tally, name, task).retry(policy.attempts(2)).await.map(Some);
             }
             "@start" => {
-                let (jobs, task) = (Jobs::of(tally.silo()), Letter::encoded_task("answer_plus", format!("[{script}]")));
+                let (jobs, task) =
+                    (Jobs::of(tally.silo()), Letter::encoded_task("answer_plus", format!("[{script}]")));
                 let task = task.id(name).delay(10 * pause).priority(1).if_exists(IfExists::Skip);
                 jobs.start(task.clone()).await?;
                 let job = jobs.start(task).await?;
-                return if jobs.signal_task("answer_plus", name, "answer", 2).await? { job.result(None).await } else { Ok(None) };
+                return if jobs.signal_task("answer_plus", name, "answer", 2).await? {
+                    job.result(None).await
+                } else {
+                    Ok(None)
+                };
             }
             "@child" => {
                 return steps::child_step(tally, name, Probe::to("card").work(script))

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import quark
-from behaviour import MARKS, Declined, Refused, scenario
+from behaviour import MARKS, SHORT, Declined, Refused, scenario
 from support import LIMIT
 
 pytestmark = MARKS
@@ -65,6 +65,19 @@ async def a_message_from_outside_is_stored_once_for_its_key(stage):
         await quark.enqueue(stage.client.actor("Probe", "ann", idempotency_key=key).run, script)
     await stage.reaches(1, "bob")
     await stage.reaches(2)
+
+
+@scenario(timeout=SHORT)
+async def a_message_whose_thread_outlasts_its_timeout_is_not_repeated_beside_it(stage):
+    await stage.run(f"send:bob {stage.runs} {stage.gate} add")
+    await stage.gate.reached()
+    assert (await stage.run(who="bob")).count == 0  # It has waited for the timeout.
+    stage.gate.open()
+    if stage.host.name in ("rust", "async"):  # Its method was cancelled.
+        await stage.reaches(1, "bob")
+    else:
+        await stage.reaches(1000)
+        assert (stage.runs.take(), (await stage.run(who="bob")).count) == ("1", 0)
 
 
 async def is_given_up(stage, ending, attempts):

@@ -156,6 +156,28 @@ impl Jobs {
         Starting { jobs: self.clone(), letter, key: None, timeout: None, is_in_turn }
     }
 
+    /// Stores a message or, under this id, a job, after the commit of a transaction on another database. Not a stable interface.
+    ///
+    /// # Errors
+    /// Those of [`start`](Self::start).
+    #[doc(hidden)]
+    pub async fn store_as(
+        &self,
+        letter: Letter,
+        id: MessageId,
+        is_job: bool,
+        key: Option<String>,
+    ) -> Result<()> {
+        self.in_store_only()?.store_as(letter, id, is_job, key.map(CallKey::given)).await
+    }
+
+    fn in_store_only(&self) -> Result<&StoreClient> {
+        match &self.client {
+            JobClient::Store(client) => Ok(client),
+            JobClient::Silos(_) => Err(Error::new(ErrorKind::InvalidArgument, "this needs the store itself")),
+        }
+    }
+
     /// Sends a [signal](JobHandle::signal) to the oldest job of a task and an id that has not ended. Returns false if there is none.
     ///
     /// # Errors
@@ -350,6 +372,12 @@ impl JobHandle {
     pub async fn retry(&self, force: bool) -> Result<()> {
         let question = Question { is_forced: force, ..self.question(Topic::Retry) };
         self.jobs.client.ask(self.id.actor(), &question, self.jobs.timeout).await.map(drop)
+    }
+
+    /// Returns its arguments and its priority, from the store itself. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn start_values(&self) -> Result<(Bytes, i16)> {
+        self.jobs.in_store_only()?.start_values(&self.id).await
     }
 
     fn question(&self, topic: Topic) -> Question {

@@ -40,6 +40,10 @@ struct Lists {
 /// The queue of a message, and when it was sent.
 type Origin = (Queue, SystemTime);
 
+/// The numbers of changes, cancellations and bytes that rows had.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct RowsMark(usize, usize, usize);
+
 impl Rows {
     pub(crate) fn new(conditions: Vec<Condition>, changes: Vec<RowChange>) -> Self {
         Self(Some(Box::new(Lists { conditions, changes, ..Lists::default() })))
@@ -219,6 +223,21 @@ impl Rows {
         if let Some(lists) = &mut self.0 {
             (lists.items, lists.cancellations) = Default::default();
             lists.changes.retain(|change| matches!(change, RowChange::Append { to, .. } if is_other(to)));
+        }
+    }
+
+    pub(crate) fn mark(&self) -> RowsMark {
+        self.0.as_ref().map_or_else(RowsMark::default, |lists| {
+            RowsMark(lists.changes.len(), lists.cancellations.len(), lists.bytes)
+        })
+    }
+
+    /// Drops the messages and cancellations that have come since.
+    pub(crate) fn cut_back(&mut self, RowsMark(changes, cancellations, bytes): RowsMark) {
+        if let Some(lists) = &mut self.0 {
+            lists.changes.truncate(changes);
+            lists.cancellations.truncate(cancellations);
+            lists.bytes = lists.bytes.min(bytes);
         }
     }
 

@@ -9,7 +9,7 @@ use quark_core::{Error, MAX_TIMEOUT, Result, Text};
 use crate::collection_rows::{Edits, Index};
 use crate::letter::OutgoingMessage;
 use crate::reminder::{ReminderOp, Schedule};
-use crate::rows::Rows;
+use crate::rows::{Rows, RowsMark};
 
 /// The settings of a timer. A [`Duration`] converts to a timer with that interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +84,17 @@ pub struct TurnChanges {
     step: Option<Box<StepResult>>,
 }
 
+/// How far the changes of a turn had come. Not a stable interface.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct Savepoint {
+    then: Option<Then>,
+    timers: usize,
+    reminders: usize,
+    rows: RowsMark,
+    edits: u64,
+}
+
 /// The path of the step that a turn is, its result, and its undo.
 pub(crate) type StepResult = (String, Bytes, Option<OutgoingMessage>);
 
@@ -129,6 +140,24 @@ impl TurnChanges {
     #[must_use]
     pub fn read_error(&self) -> Option<Error> {
         self.used_edits()?.read_error().cloned()
+    }
+
+    pub(crate) fn savepoint(&self) -> Savepoint {
+        let (timers, reminders) = (self.timers.len(), self.reminders.len());
+        Savepoint { then: self.then, timers, reminders, rows: self.rows.mark(), edits: self.edit_count() }
+    }
+
+    /// Takes back all since a savepoint but the changes of collections. Returns true if there are any of those.
+    pub(crate) fn roll_back(&mut self, to: Savepoint) -> bool {
+        self.then = to.then;
+        self.timers.truncate(to.timers);
+        self.reminders.truncate(to.reminders);
+        self.rows.cut_back(to.rows);
+        self.edit_count() != to.edits
+    }
+
+    fn edit_count(&self) -> u64 {
+        self.used_edits().filter(|edits| edits.has_changes()).map_or(0, |edits| edits.index().version())
     }
 
     pub(crate) fn then(&self) -> Option<Then> {

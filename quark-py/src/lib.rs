@@ -54,6 +54,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(actors::steps::waiting_time, module)?)?;
     module.add_function(wrap_pyfunction!(values::times::check_cron, module)?)?;
     module.add_class::<actors::transactions::Transaction>()?;
+    module.add_class::<actors::transactions::Savepoint>()?;
     module.add_class::<silos::transport::Transport>()?;
     module.add_class::<commands::web_command::Catalog>()?;
     module.add_function(wrap_pyfunction!(values::ring::hash, module)?)?;

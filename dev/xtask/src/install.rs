@@ -78,6 +78,7 @@ const FILES: [(&str, &str); 73] = [
     ("docs/STATE.md", "share/doc/quark/STATE.md"),
     ("docs/STORES.md", "share/doc/quark/STORES.md"),
     ("docs/STREAMING.md", "share/doc/quark/STREAMING.md"),
+    ("docs/TASKS.md", "share/doc/quark/TASKS.md"),
     ("docs/TESTING.md", "share/doc/quark/TESTING.md"),
     ("docs/THROTTLING.md", "share/doc/quark/THROTTLING.md"),
     ("docs/TRANSPORT.md", "share/doc/quark/TRANSPORT.md"),

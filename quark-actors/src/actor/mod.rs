@@ -56,6 +56,14 @@ use crate::storage::Reminder;
 use crate::storage::commit::{Found, Outcome};
 use crate::turn_changes::{Then, Timer, TurnChanges};
 
+const TOOK_LONGER: &str = "took longer than ";
+
+/// Returns true for the error with which the silo ends a turn that has outlasted its time.
+pub(crate) fn is_turn_timeout(error: &Error) -> bool {
+    error.kind() == ErrorKind::HandlerFailed
+        && error.message().contains(&format!("{TOOK_LONGER}turn_timeout="))
+}
+
 /// The shortest time between two idle checks of a busy actor. Without it, an idle timeout of zero would loop for ever.
 const MIN_RECHECK: Duration = Duration::from_millis(1);
 
@@ -1018,7 +1026,7 @@ impl<O: Clone, T> Actor<O, T> {
 
     fn timeout_error(&self, cx: &Context<'_, O, T>) -> Error {
         let (name, limit) = self.task_limit(cx);
-        cx.error(ErrorKind::HandlerFailed, &format!("took longer than {name}={}", limit.as_secs_f64()))
+        cx.error(ErrorKind::HandlerFailed, &format!("{TOOK_LONGER}{name}={}", limit.as_secs_f64()))
     }
 
     /// Enforces the timeout of the running task, if there is one. `begun` is the last task that a host has begun to run.

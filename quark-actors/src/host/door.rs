@@ -22,7 +22,7 @@ use super::task::{Host, HostTask};
 use super::task_handle::TaskHandle;
 use crate::operation::Operation;
 use crate::refusal::is_refusal;
-use crate::turn_changes::TurnChanges;
+use crate::turn_changes::{Savepoint, TurnChanges};
 
 /// Takes the commands of one run of a method or hook, and collects its changes.
 pub struct Door {
@@ -153,6 +153,20 @@ impl Door {
     #[must_use]
     pub fn read_error(&self) -> Option<Error> {
         self.changes().read_error()
+    }
+
+    /// Marks how far the changes have come, for a savepoint of the application's transaction. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn savepoint(&self) -> Savepoint {
+        self.changes().savepoint()
+    }
+
+    /// Takes back the messages, reminders and timers since then. Returns true if a collection has changed, which stays so.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn roll_back(&self, to: Savepoint) -> bool {
+        self.changes().roll_back(to)
     }
 
     /// Returns the changes with which to complete the task.

@@ -50,6 +50,8 @@ pub use crate::simulated_network::SimulatedNetwork;
 use crate::storage::{self, StorageUrl, Store, StoreOptions};
 pub use crate::task_slots::TaskSlots;
 pub use crate::terms::TASK_METHOD;
+#[doc(hidden)]
+pub use crate::turn_changes::Savepoint;
 pub use crate::turn_changes::{Then, TurnChanges};
 
 /// Opens the store of a starting silo. The store uses the credentials of `config` for its kind of server, and removes them from

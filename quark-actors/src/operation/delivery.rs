@@ -8,6 +8,7 @@ use bytes::Bytes;
 use quark_core::host::{self, RetryAdvice};
 use quark_core::{Delivered, Error, ErrorKind, Request, Result};
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 
 use super::job::verdicts::{cancellation, children_cancelled};
 use super::job::{JobEnd, JobRecord, StoredJob, places_freed};
@@ -16,6 +17,7 @@ use super::message::report_given_up;
 use super::run::{Context, Ending, Event, Run, State};
 use super::stored_work::StoredWork;
 use super::{Operation, OperationKind};
+use crate::actor::is_turn_timeout;
 use crate::persist::StoredState;
 use crate::rehearsal::{Course, Rehearsal};
 use crate::reminder::DueCall;
@@ -25,6 +27,9 @@ use crate::storage::commit::RowChange;
 use crate::storage::{ActorKey, NEVER, from_millis, whole_millis};
 use crate::turn_changes::{Then, TurnChanges};
 use crate::type_context::{Stage, TypeContext};
+
+/// A thread that outlasts its turn's timeout counts as hung after this many more of those, and at least this time.
+const OVERDUE: (u32, Duration) = (12, Duration::from_secs(60));
 
 const REMEMBERED: &str =
     "; if a call with a key was refused, that refusal is remembered, and a retry gets it again";
@@ -77,6 +82,8 @@ pub(crate) struct Delivery {
     /// What a job waits for, if it is suspended.
     rest: OnceLock<Box<Rest>>,
     result: OnceLock<Result<Bytes>>,
+    /// The error of a message whose turn was given up.
+    overdue: OnceLock<Error>,
     /// That was known when the last turn ended, which has stored it.
     has_result_in_turn: AtomicBool,
     stop_calls: Mutex<Option<Box<dyn FnOnce() + Send>>>,
@@ -110,6 +117,7 @@ impl Delivery {
             journal,
             rest,
             result,
+            overdue: OnceLock::new(),
             has_result_in_turn: AtomicBool::new(false),
             stop_calls,
             is_interrupted,
@@ -406,7 +414,50 @@ impl Delivery {
             rows.set_message(message.queue(), message.sent());
         }
         self.report(Event::HandedIn { has_succeeded: ending == Ending::Done });
-        move |stored| self.report(stored.clone().map_or_else(Event::Failed, |_| Event::Committed(ending)))
+        move |stored| {
+            let late = self.overdue.get().or(stored.as_ref().err().filter(|error| is_turn_timeout(error)));
+            self.report(match (stored, late) {
+                (Ok(_), _) => Event::Committed(ending),
+                // It has had its effects outside, and would take as long again.
+                (Err(_), Some(late)) if ending == Ending::Done => {
+                    let message = format!(
+                        "{}, and then returned; it is not repeated, and nothing is stored",
+                        late.message()
+                    );
+                    Event::Failed(Error::new(late.kind(), message).with_retry_advice(RetryAdvice::Never))
+                }
+                (Err(error), _) => Event::Failed(error.clone()),
+            });
+        }
+    }
+
+    /// Takes the error with which the silo has answered in place of the method. A message whose thread still runs is not repeated beside
+    /// that, unless it seems to hang, or its actor has to leave.
+    pub(crate) fn reject(self: Arc<Self>, error: Error) {
+        if self.is_job() || !is_turn_timeout(&error) || self.read(|run| *run.state() != State::Running) {
+            return self.report(Event::Rejected(error));
+        }
+        let _ = self.overdue.set(error.clone());
+        self.context.clone().spawn(async move {
+            let (context, actor) = (&self.context, self.work.actor());
+            let end =
+                Instant::now() + context.options().turn_timeout.saturating_mul(OVERDUE.0).max(OVERDUE.1);
+            let is_here = || {
+                context.is_serving()
+                    && context
+                        .caller()
+                        .is_some_and(|caller| caller.owns(&actor.actor_type, &actor.actor_id) == Ok(true))
+            };
+            while is_here() && Instant::now() < end {
+                if timeout(Duration::from_millis(100), self.until(|run| *run.state() != State::Running))
+                    .await
+                    .is_ok()
+                {
+                    return;
+                }
+            }
+            self.report(Event::Rejected(error));
+        });
     }
 
     // ---- Jobs ----------------------------------------------------------------------------------------------------

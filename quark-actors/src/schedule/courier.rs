@@ -207,8 +207,7 @@ impl Courier<'_> {
         (envelope.traceparent, envelope.tracestate) =
             (body.traceparent.as_str().into(), body.tracestate.as_str().into());
         let delivery = delivery.clone();
-        match host::local_request(self.caller, envelope, move |error| delivery.report(Event::Rejected(error)))
-        {
+        match host::local_request(self.caller, envelope, move |error| delivery.clone().reject(error)) {
             Ok(request) => Ok(Some(request)),
             Err(error) if error.is_retryable() || !self.caller.is_running() => Ok(None),
             Err(error) => Err(error),

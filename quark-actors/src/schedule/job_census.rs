@@ -87,7 +87,10 @@ async fn count(link: &StoreLink) -> Result<Findings> {
     for JobCount { actor_type, class, count } in link.count_jobs(false).await? {
         match class {
             JobClass::Status(status) if status.has_ended() => {}
-            JobClass::Status(_) => { let jobs = Backlog { waiting: count, waiting_jobs: count, ..Backlog::default() }; findings.backlogs.entry(actor_type.into()).or_default().add(&jobs); }
+            JobClass::Status(_) => {
+                let jobs = Backlog { waiting: count, waiting_jobs: count, ..Backlog::default() };
+                findings.backlogs.entry(actor_type.into()).or_default().add(&jobs);
+            }
             JobClass::Problem => {
                 let (count, troubles) = problems(link, &actor_type, count).await?;
                 findings.backlogs.entry(actor_type.into()).or_default().failed_jobs = count;

@@ -131,7 +131,10 @@ impl JobClient {
             let asked = self.ask(job.actor(), &question, Some(3 * HOLD));
             let late = || {
                 let seconds = timeout.unwrap_or_default().as_secs_f64();
-                Error::new(ErrorKind::Timeout, format!("the job {job} has not ended within {seconds} s; it goes on{problem}"))
+                Error::new(
+                    ErrorKind::Timeout,
+                    format!("the job {job} has not ended within {seconds} s; it goes on{problem}"),
+                )
             };
             let answer = match end {
                 // A store in memory answers without a wait, which no timeout would interrupt.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quark_core::host::CallKey;
 use quark_core::{Caller, Delivered, ErrorKind, Result, TransportConfig, View};
 use tokio::sync::OnceCell;
@@ -88,6 +89,51 @@ impl StoreClient {
             sleep(pause).await;
             pause = STORE_PAUSES.1.min(2 * pause);
         }
+    }
+
+    /// Stores what a transaction on another database has sent. It has told others the `id` of a job, which a repeated key gets again.
+    pub(crate) async fn store_as(
+        &self,
+        letter: Letter,
+        id: MessageId,
+        is_job: bool,
+        key: Option<CallKey>,
+    ) -> Result<()> {
+        self.check_format().await?;
+        let defaults = TransportConfig::default();
+        let (mut letter, link) =
+            (letter.seal_within(None, &View::default(), defaults.max_payload)?, &self.link);
+        let (id, wake) = (JobId::new(letter.to(), id), &|to, wakeup| self.wake(to, wakeup));
+        if !is_job {
+            let (key, is_job) =
+                (key.unwrap_or_else(CallKey::made), letter.body.terms.is_some().then_some(true));
+            let incoming = Incoming {
+                to: letter.to(),
+                body: *letter.body,
+                key,
+                is_job,
+                time_left: defaults.default_timeout,
+            };
+            return incoming
+                .store(link, &OperationOptions::default(), |_, _| (), |_| (), wake)
+                .await
+                .map(drop);
+        }
+        letter.body.is_tracked = true;
+        let job = StoredJob::new(id.clone(), Queue::OUTSIDE, link.now().await?.shown, *letter.body);
+        while job_reads::load(link, &id).await?.is_none() {
+            let (rows, _) = starts::plan(link, &job, true, wake).await?;
+            if starts::commit(link, id.actor(), rows, None, wake).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the arguments of a job, and its priority.
+    pub(crate) async fn start_values(&self, id: &JobId) -> Result<(Bytes, i16)> {
+        let job = job_book::find(&self.link, id).await?.into_job();
+        Ok((job.body().arguments.clone(), job.row().start.priority))
     }
 
     async fn attempt(

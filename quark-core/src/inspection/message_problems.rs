@@ -20,9 +20,10 @@ pub(super) fn find(
     let list = format!("quark messages list {actor_type}");
     let aside =
         (set_aside > 0).then(|| format!("{} set aside; see `{list} --aside`", some(set_aside, "is", "are")));
-    let unrun = (waiting > 0 && !is_run)
-        .then(|| match waiting_jobs {
-        _ if waiting_jobs < waiting => format!("{}, because no silo runs this type", some(waiting, "waits", "wait")),
+    let unrun = (waiting > 0 && !is_run).then(|| match waiting_jobs {
+        _ if waiting_jobs < waiting => {
+            format!("{}, because no silo runs this type", some(waiting, "waits", "wait"))
+        }
         1 => format!("1 job of {actor_type} waits, because no silo runs this type or task"),
         _ => format!("{waiting} jobs of {actor_type} wait, because no silo runs this type or task"),
     });

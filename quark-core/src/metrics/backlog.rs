@@ -23,7 +23,7 @@ impl Backlog {
     /// Adds the messages of other actors.
     pub fn add(&mut self, other: &Self) {
         self.waiting += other.waiting;
-self.waiting_jobs += other.waiting_jobs;
+        self.waiting_jobs += other.waiting_jobs;
         self.set_aside += other.set_aside;
         self.failed_jobs += other.failed_jobs;
         self.age = self.age.max(other.age);

@@ -361,11 +361,17 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("quark_turn_t *", _) if function.name == "quark_turn_finish_job" => "make_turn_of_job()",
         ("quark_turn_t *", _) if function.name.starts_with("quark_turn_step") => "lend_job()",
         ("quark_step_t *", _) => "make_step()",
-        ("const quark_letter_t *", _) if function.name.starts_with("quark_jobs_start") || function.name == "quark_turn_start_job" => "&job_letter",
-("const quark_terms_t *", _) => "&terms",
-("const char *", "job_id") if function.name == "quark_jobs_signal" => "lend_delayed_job_id()",
-("const char *", "task" | "id") => "\"x\"",
-("quark_bytes_view_t", "value") if function.name.starts_with("quark_jobs_signal") => "QUARK_BYTES(\"true\")",
+        ("const quark_letter_t *", _)
+            if function.name.starts_with("quark_jobs_start") || function.name == "quark_turn_start_job" =>
+        {
+            "&job_letter"
+        }
+        ("const quark_terms_t *", _) => "&terms",
+        ("const char *", "job_id") if function.name == "quark_jobs_signal" => "lend_delayed_job_id()",
+        ("const char *", "task" | "id") => "\"x\"",
+        ("quark_bytes_view_t", "value") if function.name.starts_with("quark_jobs_signal") => {
+            "QUARK_BYTES(\"true\")"
+        }
         ("const char *", "job_id") => "lend_job_id()",
         ("const char *", "status") => "\"done\"",
         ("quark_config_t *", _) if setter == "actor_job_timeout_ms" => "make_jobs_config()",

@@ -8,7 +8,7 @@ import functools
 from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterator, overload
 
 from ._runtime.errors import InvalidArgumentError
-from ._sql import turns
+from ._sql import savepoints, turns
 from ._sql.outbox import Message, without_transaction
 from ._sql.statements import Statement
 from ._sql.turns import Function
@@ -109,8 +109,8 @@ async def _execute_async(connection: Any, statement: Statement) -> Any:
 def _begin(pool: Any) -> Iterator[turns.Open]:
     if _kind(pool) not in ("psycopg_pool.ConnectionPool", "psycopg_pool.NullConnectionPool"):
         raise InvalidArgumentError(f"pool: a `def` method needs a ConnectionPool of psycopg, not {_kind(pool)}")
-    with pool.connection() as taken, taken.transaction():
-        yield turns.Open(taken, functools.partial(_execute, taken))
+    with pool.connection() as taken, taken.transaction(), savepoints.watching_psycopg(taken, turns.begin_savepoint):
+        yield turns.Open(taken, functools.partial(_execute, taken), taken.transaction)
 
 
 @contextlib.asynccontextmanager
@@ -119,4 +119,6 @@ async def _begin_async(pool: Any) -> AsyncIterator[turns.Open]:
     if kind not in ("asyncpg.Pool", "psycopg_pool.AsyncConnectionPool", "psycopg_pool.AsyncNullConnectionPool"):
         raise InvalidArgumentError(f"pool: an `async def` method needs a pool of asyncpg or an AsyncConnectionPool of psycopg, not {kind}")
     async with pool.acquire() if kind == "asyncpg.Pool" else pool.connection() as taken, taken.transaction():
-        yield turns.Open(taken, functools.partial(_execute_async, taken))
+        watching = savepoints.watching_asyncpg if kind == "asyncpg.Pool" else savepoints.watching_psycopg
+        with watching(taken, turns.begin_savepoint):
+            yield turns.Open(taken, functools.partial(_execute_async, taken), taken.transaction)

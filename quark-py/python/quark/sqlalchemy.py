@@ -8,11 +8,13 @@ import functools
 import inspect
 from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterator, Union, overload
 
-from sqlalchemy import Connection, text
+from sqlalchemy import Connection, Engine, event, text
+from sqlalchemy import inspect as inspect_mapped
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
+from ._actors.step_work import warn_once
 from ._runtime.errors import InvalidArgumentError
-from ._sql import stand_in, turns
+from ._sql import stand_in, turns, writes
 from ._sql.outbox import Message, without_transaction
 from ._sql.statements import Statement
 from ._sql.turns import Function
@@ -85,8 +87,41 @@ def _execute(session: Any, statement: Statement) -> Any:
         raise InvalidArgumentError(f"session: must be one of PostgreSQL, not of {connection.dialect.name}")
     if getattr(connection.connection.dbapi_connection, "autocommit", False):
         raise without_transaction('give the engine another isolation_level than "AUTOCOMMIT"')
+    if not isinstance(session, Connection) and turns.running_transaction() is None:
+        _note_engines(session, "quark.sent", {connection.engine})
     values = {f"value{number}": value for number, value in enumerate(statement.values, 1)}
     return connection.execute(text(statement.text(":value{}")), values).scalar()
+
+
+def _name_of(engine: Engine) -> str:
+    return f"the database {engine.url.database!r} through another connection"
+
+
+@event.listens_for(Engine, "before_cursor_execute")
+def _observe(connection: Connection, cursor: object, statement: str, *others: object) -> None:
+    writes.observe(statement, connection, _name_of(connection.engine))
+
+
+@event.listens_for(Session, "after_flush")
+def _note_writes(session: Session, context: object) -> None:
+    kinds = {type(row) for row in (*session.new, *session.dirty, *session.deleted)}
+    _note_engines(session, "quark.written", {session.get_bind(inspect_mapped(kind)).engine for kind in kinds})
+
+
+def _note_engines(session: Any, what: str, engines: "set[Engine]") -> None:
+    """A session with several engines commits one after the other."""
+    session.info.setdefault(what, set()).update(engines)
+    sent = session.info.get("quark.sent")
+    for other in session.info.get("quark.written", set()) - sent if sent else ():
+        text = "a session sends work through one engine, and writes to %s; a crash between their commits keeps only one of the two"
+        warn_once(f"session with {other.url!r}", text, _name_of(other))
+
+
+@event.listens_for(Session, "after_transaction_end")
+def _forget_engines(session: Session, transaction: Any) -> None:
+    if transaction.parent is None:
+        for what in ("quark.sent", "quark.written"):
+            session.info.pop(what, None)
 
 
 def _flush_and_execute(session: Session, statement: Statement) -> Any:
@@ -108,7 +143,7 @@ def _begin(sessions: Any) -> Iterator[turns.Open]:
         raise InvalidArgumentError(f"sessions: a `def` method needs a sessionmaker, not {type(sessions).__name__}")
     _check_commits(sessions)
     with sessions.begin() as taken:
-        yield turns.Open(taken, functools.partial(_flush_and_execute, taken))
+        yield turns.Open(taken, functools.partial(_flush_and_execute, taken), taken.begin_nested, taken.connection())
 
 
 @contextlib.asynccontextmanager
@@ -117,4 +152,5 @@ async def _begin_async(sessions: Any) -> AsyncIterator[turns.Open]:
         raise InvalidArgumentError(f"sessions: an `async def` method needs an async_sessionmaker, not {type(sessions).__name__}")
     _check_commits(sessions)
     async with sessions.begin() as taken:
-        yield turns.Open(taken, functools.partial(taken.run_sync, _flush_and_execute))
+        connection = (await taken.connection()).sync_connection
+        yield turns.Open(taken, functools.partial(taken.run_sync, _flush_and_execute), taken.begin_nested, connection)

@@ -18,7 +18,7 @@ use crate::actors::actor_host::{ActorTask, PythonHost};
 use crate::actors::collections::{Collections, to_python};
 use crate::actors::inherited_context::{self, CallOrigin, Scope};
 use crate::actors::steps::{OpenStep, Steps};
-use crate::actors::transactions::Transaction;
+use crate::actors::transactions::{Savepoint, Transaction};
 use crate::base::args;
 use crate::base::errors::OrRaise as _;
 use crate::base::interpreter_state::call_python;
@@ -472,6 +472,20 @@ impl Job {
     fn join_transaction(&self, py: Python<'_>) -> PyResult<Transaction> {
         let (transaction, coming) = transactions::Transaction::new();
         self.now(py, Command::Join(transaction)).map(|_| Transaction::new(coming))
+    }
+
+    fn savepoint(&self) -> PyResult<Savepoint> {
+        let job = self.job.lock().expect("no panic while locked");
+        job.as_ref().map(|(_, door)| Savepoint(door.savepoint())).ok_or_else(ended)
+    }
+
+    /// Takes back the messages, reminders and timers since a savepoint. Returns true if a collection has changed.
+    fn roll_back(&self, savepoint: &Savepoint) -> bool {
+        self.job
+            .lock()
+            .expect("no panic while locked")
+            .as_ref()
+            .is_some_and(|(_, door)| door.roll_back(savepoint.0))
     }
 
     /// Same as `ask_turn`, and blocks until the ticket calls the function that `prepare` is given. Another thread of the class

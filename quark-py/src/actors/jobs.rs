@@ -101,6 +101,23 @@ impl Jobs {
         ask(py, bridge, started, |py, job| JobHandle(job).into_py_any(py))
     }
 
+    /// Stores a message or, under this id, a job. Blocks.
+    #[pyo3(signature = (message, id, is_job, idempotency_key))]
+    fn store_as<'py>(
+        &self,
+        py: Python<'py>,
+        message: LetterFields<'py>,
+        id: &str,
+        is_job: bool,
+        idempotency_key: Option<String>,
+    ) -> Reply<'py> {
+        let (all, letter, id) =
+            (self.0.clone(), operations::letter(message, None)?, id.parse().or_raise(py)?);
+        ask(py, None, async move { all.store_as(letter, id, is_job, idempotency_key).await }, |py, ()| {
+            Ok(py.None())
+        })
+    }
+
     /// Returns whether the task has a job with this id that has not ended.
     #[pyo3(signature = (bridge, task, id, name, value))]
     fn signal_task<'py>(
@@ -207,6 +224,15 @@ impl JobHandle {
     fn cancel<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> Reply<'py> {
         let job = self.0.clone();
         ask(py, bridge, async move { job.cancel().await }, |py, ()| Ok(py.None()))
+    }
+
+    /// Returns the arguments and the priority.
+    #[pyo3(signature = (bridge))]
+    fn start_values<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> Reply<'py> {
+        let job = self.0.clone();
+        ask(py, bridge, async move { job.start_values().await }, |py, (arguments, priority)| {
+            (PyBytes::new(py, &arguments), priority).into_py_any(py)
+        })
     }
 
     #[pyo3(signature = (bridge, name, value))]

@@ -46,3 +46,7 @@ impl Transaction {
         }
     }
 }
+
+/// How far the changes of a turn had come when a savepoint began.
+#[pyclass(frozen, module = "quark")]
+pub(crate) struct Savepoint(pub(crate) quark_actors::host::Savepoint);

@@ -97,6 +97,14 @@ pub(crate) fn check(ledger: &Ledger, interference: &Interference) -> (Vec<Broken
                 .count(),
             limited.len()
         ),
+        format!(
+            "{} orders were tasks",
+            orders
+                .effects
+                .values()
+                .filter(|effects| effects.found.iter().any(|one| one == "task done"))
+                .count()
+        ),
         format!("{} queues left", ledger.queues.len()),
     ];
     (broken, summary)

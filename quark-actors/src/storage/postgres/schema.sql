@@ -67,6 +67,7 @@ CREATE TABLE quark.message (
     id bytea NOT NULL, sender bytea, note bytea NOT NULL, body bytea NOT NULL,
     PRIMARY KEY (queue, place), UNIQUE (id, queue)
 ) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
+CREATE INDEX message_intake ON quark.message (queue, sender, place) WHERE queue < 0;
 
 -- What is empty is null. An actor's jobs at the `stage` 'ordered' run one after another, by `number`; the others are 'delayed' or
 -- 'ended'. `version` is the claim of the silo `holder`. `news` counts what others have told the job, and `verdict` is its value when
@@ -1391,19 +1392,26 @@ AS $$ BEGIN
     RETURN (SELECT place FROM quark.message WHERE queue = quark.intake_6(cl) ORDER BY place LIMIT 1) IS NOT NULL;
 END $$;
 
--- Moves the oldest rows of the intake, or only those for one actor, to their receivers, and returns these. Rows are deleted, and not
--- passed by a cursor, so a transaction that commits late is not missed. One silo does it at a time, which keeps the order.
+-- Moves the oldest rows of the intake for each type, or only those for one actor, to their receivers, and returns these. So a bulk for
+-- one type holds up no other. Rows are deleted, and not passed by a cursor,
+-- so a transaction that commits late is not missed. One silo does it at a time, which keeps the order.
 CREATE OR REPLACE FUNCTION quark.admit_10(cl text, only_type text, only_id text) RETURNS TABLE (a_type text, a_id text) LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET lock_timeout = '4s'
 AS $$
-DECLARE taken tid[] := '{}'; room int8 := 4194304; one record; queues quark.queue_change_4[];
+DECLARE intake int8 := quark.intake_6(cl); its_type bytea := ''; taken tid[] := '{}'; room int8; one record; queues quark.queue_change_4[];
 BEGIN
     PERFORM pg_advisory_xact_lock(quark.intake_6(cl));
-    FOR one IN SELECT ctid, octet_length(body) AS size FROM quark.message WHERE queue = quark.intake_6(cl)
-        AND (only_type IS NULL OR sender = convert_to(only_type, 'UTF8') AND note = convert_to(only_id, 'UTF8')) ORDER BY place LIMIT 256
     LOOP
-        taken := taken || one.ctid; room := room - one.size;
-        EXIT WHEN room <= 0;
+        SELECT sender INTO its_type FROM quark.message WHERE queue = intake AND queue < 0 AND sender > its_type ORDER BY sender LIMIT 1;
+        EXIT WHEN its_type IS NULL;
+        CONTINUE WHEN its_type <> convert_to(only_type, 'UTF8');
+        room := 4194304;
+        FOR one IN SELECT ctid, octet_length(body) AS size FROM quark.message WHERE queue = intake AND queue < 0 AND sender = its_type
+            AND (only_type IS NULL OR note = convert_to(only_id, 'UTF8')) ORDER BY place LIMIT 256
+        LOOP
+            taken := taken || one.ctid; room := room - one.size;
+            EXIT WHEN room <= 0;
+        END LOOP;
     END LOOP;
     WITH deleted AS (
         DELETE FROM quark.message WHERE ctid = ANY (taken) RETURNING *

@@ -198,7 +198,7 @@ def failure(error: BaseException) -> Tuple[str, Optional[bytes], bool]:
     if not isinstance(error, ActorError) and "_quark_sent" not in vars(error):
         if isinstance(error, HandlerFailedError) and "_quark_is_refusal" in vars(error):  # One without fields, from C or C++.
             return error.message, None, True
-        return requests.describe(error), _cause_data(error), False
+        return requests.describe(error) + requests.encodable(vars(error).get("_quark_details", "")), _cause_data(error), False
     sent: Optional[Tuple[str, bytes]] = vars(error).get("_quark_sent")
     if sent is not None:  # Passed on unchanged, even if this program does not have its class.
         return sent[0], sent[1], True

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 _Result = TypeVar("_Result")
 #: Their frames are left out when a line of the program is named.
-_LIBRARIES = ("quark", "django", "sqlalchemy", "contextlib")
+_LIBRARIES = ("quark", "django", "sqlalchemy", "contextlib", "asgiref", "functools")
 
 
 class CurrentStep(NamedTuple):
@@ -182,6 +182,12 @@ def running_task() -> Optional[str]:
     view = owner.ticket._view if getattr(owner, "ticket", None) is not None else owner
     is_task = isinstance(view, View) and view.job.actor_id is not None and hasattr(view.actor, "_quark_task")
     return str(view.actor.type_name) if is_task else None
+
+
+def is_in_atomic_task() -> bool:
+    """Returns whether the running code is an atomic task, whose one turn is the whole job."""
+    ticket = getattr(running.get(), "ticket", None)
+    return ticket is not None and bool(ticket.is_atomic and ticket._is_last)
 
 
 def note_effect(what: str) -> None:

@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Generator, NoReturn, Optional, Tuple, Type, TypeVar, overload
 
 from .. import _quark
-from .._runtime import logging, requests
+from .._runtime import around, logging, requests
 from .._runtime.errors import CallCancelledError, ConflictError, HandlerFailedError, InvalidArgumentError
 from .._runtime.owner import running, running_step
 from .._runtime.process import has_running_loop
@@ -96,9 +96,13 @@ class _Entry(Coroutine[Any, Any, _Result]):
         try:
             step = self._begin(holds_thread=True)
             try:
-                what, given = step.next_blocking(False)
-                while what != "done":
-                    what, given = step.next_blocking(self._do_blocking(step, given))
+                report: _Report = False
+                while True:
+                    around.between_steps()
+                    what, given = step.next_blocking(report)
+                    if what == "done":
+                        break
+                    report = self._do_blocking(step, given)
             finally:
                 step.end()
         except CallCancelledError as error:

@@ -23,6 +23,9 @@ class Run(NamedTuple):
 #: Returns the context manager for a run.
 Around = Callable[[Run], ContextManager[object]]
 
+#: Called on the thread of a `def` job before and after each step and wait. A framework lets go of its connections there.
+between_steps: Callable[[], None] = lambda: None  # noqa: E731
+
 _FORM = "must be a function that takes a quark.Run and returns a context manager, as with @contextlib.contextmanager"
 
 

@@ -8,7 +8,6 @@ from .. import _quark
 from .._actors import messages
 from .._actors.jobs import check_is_job
 from .._actors.proxies import Terms, Unconnected, target_of
-from .._runtime import clock
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.requests import running_cluster
 from . import stand_in
@@ -32,17 +31,25 @@ class Message:
         self.letter, self._key, self._has_handle = messages.letter_for(target, values, names), target.key, has_handle
         self._cluster: Optional[str] = target.caller.cluster
 
+    @property
+    def is_task(self) -> bool:
+        return self.letter.terms is not None and self.letter.terms.is_task
+
     def send(self, execute: Execute, cluster: Optional[str] = None, after_commit: Optional[Callable[..., object]] = None) -> Any:
         """`cluster` counts if the reference names none. `after_commit` takes a function, and is used only in tests."""
-        if (test := stand_in.current()) is not None:
-            return self._send_in_test(test, after_commit)
+        if (test := stand_in.current()) is None:
+            return self.send_in_sql(execute, cluster)
+        (after_commit or (lambda hold: hold()))(functools.partial(self.hold, test))
+        return self.id
+
+    def send_in_sql(self, execute: Execute, cluster: Optional[str]) -> Any:
         with messages.sending(self.letter) as letter, explained():
             sent = execute(self._statement(letter, cluster))
         return sent if self._has_handle else None
 
     async def send_async(self, execute: Execute) -> Any:
         if (test := stand_in.current()) is not None:
-            return self._send_in_test(test, None)
+            return self.hold(test)
         with messages.sending(self.letter) as letter, explained():
             sent = await execute(self._statement(letter, None))
         return sent if self._has_handle else None
@@ -57,24 +64,40 @@ class Message:
         values = (*letter[:3], self._key, cluster, bytes(letter.payload), letter.encoding, letter.traceparent)
         return Statement(_CALL % ("start" if self._has_handle else "enqueue"), values)
 
-    def _send_in_test(self, cluster: str, after_commit: Optional[Callable[..., object]]) -> Optional[str]:
-        message = (None, self.letter, None, None, self._key)
-        alias = self._alias() if self._has_handle else None
-        if alias is None:
-            hold = functools.partial(stand_in.hold, cluster, lambda native: native.enqueue(*message))
-        else:
-            hold = functools.partial(stand_in.hold_job, cluster, alias, lambda native: native.jobs(None).start(None, self.letter, None, self._key).id)
-        if after_commit is None:
-            hold()
-        else:
-            after_commit(hold)
-        return alias
+    def hold(self, cluster: str, holds: Callable[[], bool] = lambda: True, id: Optional[str] = None) -> Optional[str]:
+        """Has a test cluster keep it until its next `settle`, and send it if it `holds` by then. Returns the id of its job."""
 
-    def _alias(self) -> str:
-        """Returns a text in the form of a job's id. As in PostgreSQL, a repeated key gets the same one."""
-        actor_type, actor_id, method = self.letter[:3]
-        number = uuid.uuid4() if self._key is None else uuid.uuid5(uuid.NAMESPACE_OID, repr((method, self._key)))
-        return f"{actor_type}:{actor_id}:{number.hex}"
+        def start() -> Optional[str]:
+            jobs = stand_in.jobs_of(cluster) if self.is_task else stand_in.any_of(cluster).jobs(None)
+            return str(jobs.start(None, self.letter, None, self._key).id)
+
+        def enqueue() -> None:
+            stand_in.any_of(cluster).enqueue(None, self.letter, None, None, self._key)
+
+        if (id := id or self.id) is not None:
+            stand_in.hold_job(cluster, id, lambda: start() if holds() else None)
+        else:
+            stand_in.hold(cluster, lambda: (start if self.is_task else enqueue)() if holds() else None)
+        return id
+
+    def store(self, jobs: _quark.Jobs) -> None:
+        """Stores it now, under its `id`, in a store that no transaction of the application reaches."""
+        with messages.sending(self.letter._replace(actor_id=self._actor_id)) as letter:
+            jobs.store_as(letter, self._number.hex, self._has_handle, self._key)
+
+    @property
+    def id(self) -> Optional[str]:
+        """The id of its job before that is stored. As in PostgreSQL, a repeated key gets the same one."""
+        actor_type = self.letter.actor_type.replace("%", "%25").replace(":", "%3A")
+        return f"{actor_type}:{self._actor_id}:{self._number.hex}" if self._has_handle else None
+
+    @property
+    def _actor_id(self) -> str:
+        return self.letter.actor_id or f"~{self._number.hex[:16]}"
+
+    @functools.cached_property
+    def _number(self) -> uuid.UUID:
+        return uuid.uuid4() if self._key is None else uuid.uuid5(uuid.NAMESPACE_OID, repr((self.letter.method, self._key)))
 
 
 def _values_of(terms: Terms) -> Tuple[Optional[float], Optional[int], str]:
@@ -84,7 +107,7 @@ def _values_of(terms: Terms) -> Tuple[Optional[float], Optional[int], str]:
 
 def send_held_in_test() -> None:
     """Has a test cluster take what transactions have sent, as PostgreSQL would have by now."""
-    if (cluster := clock.cluster.get()) is not None:
+    if (cluster := stand_in.test_cluster()) is not None:
         stand_in.send_held(cluster)
 
 

@@ -21,6 +21,7 @@ from .._runtime.errors import ConflictError, InvalidArgumentError
 from .._runtime.owner import running
 from .._values.messages import shortened
 from . import stand_in
+from .savepoints import Savepoints
 from .statements import Execute, Statement, explained, server_error
 from .threads import Threads
 
@@ -36,8 +37,14 @@ class Open(NamedTuple):
     #: The connection or session for the method.
     given: Any
     execute: Execute
+    #: Returns the context manager of a savepoint.
+    nested: Callable[[], Any]
+    #: What the framework names as the connection of each statement.
+    connection: Any = None
     #: Takes a function to call after the commit, before any code of the application.
     after_commit: Optional[Callable[[Callable[[], None]], object]] = None
+    #: Starts a task in place of `execute`, and returns the id of its job.
+    send: Optional[Callable[[Any], str]] = None
 
 
 class Source(NamedTuple):
@@ -49,43 +56,48 @@ class Source(NamedTuple):
     begin_async: Optional[Callable[[Any], AsyncContextManager[Open]]]
     #: In place of `begin` on a thread of the application.
     begin_plain: Optional[Callable[[Any], ContextManager[Open]]] = None
+    #: Returns False if the store is elsewhere, so that the transaction commits by itself.
+    can_join: Callable[[], bool] = lambda: True
 
 
-class _Running(NamedTuple):
-    #: None outside of actors and tasks.
+class Running(NamedTuple):
+    """The transaction of the running atomic method."""
+
+    #: None outside of actors and tasks, as are the savepoints.
     turn: Any
     source: Hashable
-    given: Any
-    execute: Execute
+    open: Open
+    method: str
+    savepoints: Optional[Savepoints] = None
 
 
 class _RolledBack(Exception):
     """The turn has ended without a commit."""
 
 
-_running: "contextvars.ContextVar[Optional[_Running]]" = contextvars.ContextVar("quark_transaction", default=None)
+_running: "contextvars.ContextVar[Optional[Running]]" = contextvars.ContextVar("quark_transaction", default=None)
 _threads: "weakref.WeakKeyDictionary[Any, Threads]" = weakref.WeakKeyDictionary()
 #: An event loop has only weak references to its tasks.
 _tasks: Set[Any] = set()
 
 
-def _open() -> Optional[_Running]:
+def running_transaction() -> Optional[Running]:
     found = _running.get()
     return None if found is None or found.turn is not None and found.turn.actor_id is None else found
 
 
-def running_execute() -> Optional[Execute]:
-    """Returns the way into the transaction of the running atomic method or function."""
-    found = _open()
-    return None if found is None else found.execute
+def begin_savepoint() -> Callable[[], None]:
+    """Returns the function to call if the savepoint that begins now is rolled back."""
+    found = running_transaction()
+    return (lambda: None) if found is None or found.savepoints is None else found.savepoints.begin()
 
 
 def given_by(begin: Any, function: str) -> Any:
     """Returns the connection or session of the running atomic method, whose source has this `begin`."""
-    found = _open()
+    found = running_transaction()
     if found is None or cast(Any, found.source)[0] is not begin:
         raise InvalidArgumentError(f"{function}() works only within a method that has @{function.rpartition('.')[0]}.atomic")
-    return found.given
+    return found.open.given
 
 
 def decorator(argument: str, source: Source) -> Callable[[Function], Function]:
@@ -110,7 +122,7 @@ def atomic(source: Source, method: Function) -> Function:
         if values and (is_method or isinstance(values[0], Actor)):
             return _Call(source, method, values[0], work, _origin(source, values[0]))
         if owner is None:
-            return _PlainCall(source, work, _origin(source))
+            return _PlainCall(source, method, work, _origin(source))
         return _Call(source, method, _actor_of(owner), work, _origin(source))
 
     @functools.wraps(method)
@@ -153,26 +165,29 @@ def _is_in_atomic_turn(actor: Any) -> bool:
 class _PlainCall:
     """The call of an atomic function outside of actors and tasks, which is an ordinary transaction."""
 
-    def __init__(self, source: Source, work: Callable[[], Any], origin: Any) -> None:
-        self._source, self._work, self._origin, outer = source, work, origin, _open()
-        self._is_nested = outer is not None and outer.source == (source.begin, origin)
+    def __init__(self, source: Source, method: Any, work: Callable[[], Any], origin: Any) -> None:
+        self._source, self._name, self._work, self._origin = source, method.__qualname__, work, origin
+        outer = running_transaction()
+        self._outer = outer if outer is not None and outer.source == (source.begin, origin) else None
 
     def run(self) -> Any:
-        if self._is_nested:
-            return self._work()
+        if self._outer is not None:
+            with self._outer.open.nested():
+                return self._work()
         with (self._source.begin_plain or self._source.begin)(self._origin) as transaction, self._entered(transaction):
             return self._work()
 
     async def run_async(self) -> Any:
-        if self._is_nested:
-            return await self._work()
+        if self._outer is not None:
+            async with self._outer.open.nested():
+                return await self._work()
         async with cast(Any, self._source.begin_async)(self._origin) as transaction:
             with self._entered(transaction):
                 return await self._work()
 
     @contextlib.contextmanager
     def _entered(self, transaction: Open) -> Iterator[None]:
-        token = _running.set(_Running(None, (self._source.begin, self._origin), transaction.given, transaction.execute))
+        token = _running.set(Running(None, (self._source.begin, self._origin), transaction, self._name))
         try:
             yield
         finally:
@@ -189,14 +204,15 @@ class _Call:
         self._source, self._actor, self._work, self._name = source, actor, work, method.__qualname__
         self._origin = origin
         self._turn, self._key, outer = running.get(), (source.begin, self._origin), _running.get()
-        self._is_nested = outer is not None and outer.turn is self._turn and outer.source == self._key
+        self._outer = outer if outer is not None and outer.turn is self._turn and outer.source == self._key else None
         self._joined: Optional[_quark.Transaction] = None
         self._outcome: "Future[Any]" = Future()
         self._has_joined = self._is_committed = False
 
     def run(self) -> Any:
-        if self._is_nested:
-            return self._work()
+        if self._outer is not None:
+            with self._outer.open.nested():
+                return self._work()
         runner = self._actor._quark_runner
         most = inspect.getattr_static(type(self._actor), "threads", None)
         threads = _threads.get(runner) or _threads.setdefault(runner, Threads(most if type(most) is int and most > 0 else 32))
@@ -227,8 +243,9 @@ class _Call:
     async def run_async(self) -> Any:
         import asyncio
 
-        if self._is_nested:
-            return await self._work()
+        if self._outer is not None:
+            async with self._outer.open.nested():
+                return await self._work()
         task = asyncio.ensure_future(self._hold_async())
         _tasks.add(task)
         task.add_done_callback(_tasks.discard)
@@ -270,15 +287,15 @@ class _Call:
             self._ended(result)
 
     def _join(self) -> Optional[_quark.Transaction]:
-        """Returns None in a test cluster without PostgreSQL, where the transaction commits by itself."""
+        """Returns None in a test cluster, and with any other store than PostgreSQL, where the transaction commits by itself."""
         try:
-            self._joined = None if stand_in.current() else self._turn.join_transaction()
+            self._joined = None if stand_in.current() or not self._source.can_join() else self._turn.join_transaction()
         except ConflictError as moved:
             raise own(moved)
         return self._joined
 
     def _enter(self, transaction: Open) -> None:
-        _running.set(_Running(self._turn, self._key, transaction.given, transaction.execute))
+        _running.set(Running(self._turn, self._key, transaction, self._name, Savepoints(self._actor, self._turn, self._name)))
         if transaction.after_commit is not None:
             transaction.after_commit(functools.partial(setattr, self, "_is_committed", True))
 

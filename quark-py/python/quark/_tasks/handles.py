@@ -4,12 +4,13 @@ import functools
 from typing import Any, Generic, Optional, TypeVar
 
 from .. import _quark
-from .._actors.jobs import JobHandle, JobInfo, JobStatus, StepInfo
+from .._actors.jobs import JobHandle, JobInfo, JobStatus, StepInfo, job_info
 from .._actors.retries import final
 from .._actors.step_levels import running_task
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Seconds
 from .._sql import stand_in
+from . import stores
 from .stores import Location
 
 _Result = TypeVar("_Result", covariant=True)
@@ -26,6 +27,11 @@ class TaskHandle(JobHandle[_Result]):
             problem = "would wait for another task, and keep the slot that this may need"
             advice = 'make that a child, as in quark.step("name", task, …)'
             raise final(InvalidArgumentError(f"result() within the task {task} {problem}; {advice}"))
+        if not self._is_awaited and stores.framework is not None and stores.framework.before_wait():
+            info = job_info(self._find().info(None))
+            if info.ended is None:
+                reason = f"has failed so far with {info.error}" if info.error else "waits"
+                raise InvalidArgumentError(f"the job {self.id} {reason}; in a test, quark.django.advance(…) lets time pass")
 
 
 def _find(location: Location, id: str) -> _quark.JobHandle:

@@ -4,14 +4,15 @@ import functools
 import os
 import threading
 import time
-from typing import Callable, NamedTuple, Optional
+from typing import Any, NamedTuple, Optional, Protocol
 
 from .. import _quark
-from .._runtime import clock, logging, process
+from .._runtime import logging, process
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.requests import running_store
 from .._silo import local_cluster
 from .._sql import stand_in
+from .._sql.outbox import Message
 
 #: The seconds for which a fork waits until a file of SQLite is closed.
 _CLOSING = 2.0
@@ -20,9 +21,6 @@ _lock = threading.Lock()
 _open: "dict[Location, _quark.Jobs]" = {}
 #: What a forked child has inherited, and must neither use nor close.
 _inherited: list[_quark.Jobs] = []
-
-#: Returns the store of a framework's settings, if it has any.
-of_framework: "Callable[[], Optional[Location]]" = lambda: None  # noqa: E731
 
 
 class Location(NamedTuple):
@@ -46,10 +44,36 @@ class Location(NamedTuple):
         return f"<the store of the cluster {self.cluster!r}>"  # The URL may have a password.
 
 
+class Framework(Protocol):
+    """A web framework whose settings name the store, and whose transactions take the starts of tasks."""
+
+    def location(self) -> Location: ...
+
+    def plain(self, value: Any) -> Any:
+        """Returns arguments without the framework's lazy values."""
+
+    def send(self, message: Message) -> str:
+        """Starts a task, and returns the id of its job."""
+
+    async def send_async(self, message: Message) -> str: ...
+
+    def before_wait(self) -> bool:
+        """Runs what a test has started. Returns whether a job that has not ended by now will not end by itself."""
+
+
+framework: Optional[Framework] = None
+
+
+def sender() -> Optional[Framework]:
+    """Returns the framework, unless the running code belongs to a silo or a test that has another store."""
+    is_elsewhere = stand_in.test_cluster() is None and running_store() is not None
+    return None if framework is None or is_elsewhere and running_store() != framework.location() else framework
+
+
 def location(task: str) -> Location:
     """Returns the first store there is."""
-    found = running_store() or stand_in.store_of(clock.cluster.get()) or of_framework() or _of_silos(task)
-    found = found or _of_variables() or _of_folder()
+    found = running_store() or stand_in.store_of(stand_in.test_cluster()) or (framework and framework.location())
+    found = found or _of_silos(task) or _of_variables() or _of_folder()
     if found is None:
         raise InvalidArgumentError(
             f"{task} has no store to be started in: set QUARK_STORAGE to the URL of a database, or run "

@@ -31,9 +31,6 @@ else:
 _Returned = TypeVar("_Returned", covariant=True)
 _Result = TypeVar("_Result")
 
-#: Stores a start through a framework's connection, and returns the id of its job; None if that is not the way now.
-start_in_framework: Callable[[outbox.Message], Optional[str]] = lambda message: None  # noqa: E731
-
 
 class Task(Startable, Generic[_Parameters, _Returned]):
     """A function that workers run as a job. Made by :func:`task`. Called directly, it is the plain function."""
@@ -110,10 +107,12 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         """Stores a job with these arguments, and returns its handle. It needs no running worker."""
         self._check_may_block("start")
         message, location = self._prepared(values, names)
-        if (execute := turns.running_execute()) is not None:
-            id = message.send(execute)
+        if (running := turns.running_transaction()) is not None:
+            id = running.open.send(message) if running.open.send else message.send(running.open.execute)
+        elif (framework := stores.sender()) is not None:
+            id = framework.send(message)
         else:
-            id = start_in_framework(message) or self._store(location, message, is_awaited=False)
+            id = self._store(location, message, is_awaited=False)
         return self._handle(location, id, is_awaited=False)
 
     @overload
@@ -128,8 +127,10 @@ class Task(Startable, Generic[_Parameters, _Returned]):
     async def astart(self, /, *values: Any, **names: Any) -> Any:
         """Same as :meth:`start` on an event loop."""
         message, location = self._prepared(values, names)
-        if (execute := turns.running_execute()) is not None:
-            id = await message.send_async(execute)
+        if (running := turns.running_transaction()) is not None and running.open.send is None:
+            id = await message.send_async(running.open.execute)
+        elif (framework := stores.sender()) is not None:
+            id = await framework.send_async(message)
         else:
             id = await self._store(location, message, is_awaited=True)
         return self._handle(location, id, is_awaited=True)
@@ -168,7 +169,8 @@ class Task(Startable, Generic[_Parameters, _Returned]):
     def _signal(self, name: str, value: object, is_awaited: bool) -> Any:
         if (id := self._id) is None:
             raise InvalidArgumentError(f"a signal needs an id, as in {self.name}.using(id=7).signal({name!r})")
-        encoded, location = signal_value(value), stores.location(self.name)
+        encoded = signal_value(value if stores.framework is None else stores.framework.plain(value))
+        location = stores.location(self.name)
         outbox.send_held_in_test()
         return asked(is_awaited, lambda bridge: location.jobs().signal_task(bridge, self.name, id, name, encoded))
 
@@ -183,8 +185,10 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         return id
 
     def _prepared(self, values: Sequence[Any], names: Mapping[str, Any]) -> tuple[outbox.Message, stores.Location]:
-        if turns.running_execute() is None:
+        if turns.running_transaction() is None:
             messages.check_is_outside_of_turns(f"{self.__name__}.start")
+        if stores.framework is not None:
+            values, names = stores.framework.plain(tuple(values)), stores.framework.plain(dict(names))
         message = outbox.Message(self, values, names, has_handle=True)
         if self._key is None and self._terms.if_exists in (None, "queue"):
             note_effect(f"starts {self.name}")

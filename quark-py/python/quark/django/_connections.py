@@ -1,42 +1,97 @@
-"""Treats Django's connections around each run as Django does around a request."""
+"""Treats Django's connections around each run as Django does around a request, and keeps their number within its budget."""
 
 import contextlib
+import functools
 import threading
-from typing import Any, Callable, Iterator
+from collections.abc import Iterator
+from typing import Any, Callable
 
 from asgiref.sync import SyncToAsync
-from django.db import close_old_connections, connections
+from django.db import connections
 
 from .._runtime.process import has_running_loop
+from .._sql import writes
+from . import _budget, _settings
 
 _thread = threading.local()
+_lock = threading.Lock()
+_budgets: dict[str, _budget.Budget] = {}
 
 
 @contextlib.contextmanager
-def renewed(close: Callable[[], None] = close_old_connections) -> Iterator[None]:
-    """Surrounds a run. Connections that other code may be using, as for a loop over a cursor, are closed only if they are broken."""
+def renewed(is_job: bool, closes_all: bool = False) -> Iterator[None]:
+    """Surrounds a run. With `closes_all`, as in a test, no connection stays open after it."""
     if has_running_loop():
         # The queries of all `async` methods share this thread, so its next one comes after the check.
-        SyncToAsync.single_thread_executor.submit(_close_broken)
+        SyncToAsync.single_thread_executor.submit(_prepare_shared_thread)
         yield
     elif getattr(_thread, "is_in_run", False):  # The step of a `def` job.
         _close_broken()
         yield
     else:
-        close()
+        for connection in connections.all():
+            _prepare(connection, is_job)
         _thread.is_in_run = True
         try:
             yield
         finally:
             _thread.is_in_run = False
-            close()
+            _end_run(closes_all)
+
+
+def between_steps() -> None:
+    """Lets go of the connections of a `def` job."""
+    if getattr(_thread, "is_in_run", False):
+        for connection in filter(_budget.is_bound, connections.all(initialized_only=True)):
+            _budget.let_rest(connection)
+
+
+def _prepare(connection: Any, is_job: bool) -> None:
+    observe(connection)
+    if connection.vendor == "sqlite":
+        connection.close_if_unusable_or_obsolete()
+        return
+    with _lock:
+        if connection.alias not in _budgets:
+            _budgets[connection.alias] = _budget.Budget(connection.alias, _settings.most_connections(connection.alias))
+    _budget.bind(connection, _budgets[connection.alias], is_job)
+
+
+def _end_run(closes_all: bool) -> None:
+    for connection in connections.all(initialized_only=True):
+        if closes_all:
+            connection.close()
+        if _budget.is_bound(connection):
+            _budget.end_run(connection)
+        else:
+            connection.close_if_unusable_or_obsolete()
+
+
+def observe(connection: Any) -> None:
+    """Shows Quark the savepoints and the writes of a connection."""
+    if not any(getattr(wrapper, "func", None) is _observed for wrapper in connection.execute_wrappers):
+        # Django removes the wrappers of others from the end.
+        connection.execute_wrappers.insert(0, functools.partial(_observed, f"the database {connection.alias!r}"))
+
+
+def _observed(name: str, execute: Callable[..., Any], sql: object, values: object, many: bool, context: Any) -> Any:
+    writes.observe(sql, context["connection"], name)
+    return execute(sql, values, many, context)
+
+
+def _prepare_shared_thread() -> None:
+    for connection in connections.all():
+        observe(connection)
+    _close_broken()
 
 
 def _close_broken() -> None:
     connection: Any
     for connection in connections.all(initialized_only=True):
-        if connection.connection is not None and connection.errors_occurred and not connection.in_atomic_block:
-            if connection.is_usable():
-                connection.errors_occurred = False
-            else:
-                connection.close()
+        is_resting = _budget.is_bound(connection) and not connection._quark_budget.has(connection)
+        if connection.connection is None or is_resting or connection.in_atomic_block or not connection.errors_occurred:
+            continue
+        if connection.is_usable():
+            connection.errors_occurred = False
+        else:
+            connection.close()

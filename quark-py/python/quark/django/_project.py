@@ -2,36 +2,88 @@
 
 import contextlib
 import importlib
-from typing import Any, Callable, Dict, Iterator, List
+import importlib.util
+import pkgutil
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from types import ModuleType
+from typing import Any, Callable
 
+import django
+from django import conf
 from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
-from django.db import close_old_connections
 from django.utils.module_loading import import_string, module_has_submodule
 
 from .._command.run.discovery import defined
+from .._runtime import around as surroundings
 from .._runtime.around import Run, Surroundings
+from .._tasks.task import Task, all_tasks
 from . import _connections, _settings
 
-
-def actors() -> List[Any]:
-    """Returns the classes that the ``actors`` modules of the apps define."""
-    names = [f"{app.name}.actors" for app in apps.get_app_configs() if module_has_submodule(app.module, "actors")]
-    found = dict.fromkeys(kind for name in names for kind in defined(importlib.import_module(name)))
-    if not found:
-        raise ImproperlyConfigured("no app of INSTALLED_APPS has an actors.py that defines a subclass of quark.Actor with a public method")
-    return list(found)
+#: The modules of Celery stay out, which may need their broker as soon as they are imported.
+_MENTION = re.compile(rb"quark|django\.tasks|from\s+django\s+import\b.*\btasks\b")
 
 
-def silo_options(close: Callable[[], None] = close_old_connections) -> Dict[str, Any]:
-    """Returns the setting's options, with the actors. `close` treats the connections of a thread before and after a run."""
+def _modules(name: str) -> list[str]:
+    return [f"{app.name}.{name}" for app in apps.get_app_configs() if module_has_submodule(app.module, name)]
+
+
+def _with_tasks(name: str) -> Iterator[ModuleType]:
+    """Imports a module, or those of a package, if the source may define tasks."""
+    spec = importlib.util.find_spec(name)
+    if spec is None:
+        return
+    if spec.origin and spec.has_location and _MENTION.search(Path(spec.origin).read_bytes()):
+        yield importlib.import_module(name)
+    for folder in spec.submodule_search_locations or ():
+        if any(_MENTION.search(file.read_bytes()) for file in Path(folder).rglob("*.py")):
+            for inner in pkgutil.iter_modules([folder]):
+                yield from _with_tasks(f"{name}.{inner.name}")
+
+
+def work() -> dict[str, list[Any]]:
+    """Returns the actors of the apps' ``actors`` modules, and all tasks that these and the ``tasks`` modules import."""
+    actors = [kind for name in _modules("actors") for kind in defined(importlib.import_module(name))]
+    modules = [module for name in _modules("tasks") for module in _with_tasks(name)]
+    tasks = all_tasks()
+    if django.VERSION >= (6,) and getattr(conf.settings, "TASKS", None):
+        from ._backend import tasks_of
+
+        tasks += tasks_of(modules)
+    return {"actors": list(dict.fromkeys(kind for kind in actors if not isinstance(kind, Task))), "tasks": tasks}
+
+
+def check_has_work(options: dict[str, Any]) -> None:
+    """Raises an error if a silo with these options would run nothing."""
+    if not options["actors"] and not options["tasks"]:
+        raise ImproperlyConfigured(
+            "no app of INSTALLED_APPS has an actors.py that defines a subclass of quark.Actor with a public method, "
+            "or a tasks.py with a task"
+        )
+
+
+def _renewed(run: Run) -> "contextlib.AbstractContextManager[None]":
+    return _connections.renewed(is_job=run.kind in ("job", "step"))
+
+
+def silo_options(connections: "Callable[[Run], contextlib.AbstractContextManager[None]]" = _renewed) -> dict[str, Any]:
+    """Returns the setting's options, with the actors and tasks. `connections` surrounds each run."""
     options = _settings.own_options()
     given = options.get("around", contextlib.nullcontext)
     own = Surroundings(import_string(given) if isinstance(given, str) else given)
+    surroundings.between_steps = _connections.between_steps
 
     @contextlib.contextmanager
     def around(run: Run) -> Iterator[None]:
-        with _connections.renewed(close), own.of(run):
+        with connections(run), own.of(run):
             yield
 
-    return {**options, "actors": actors(), "around": around}
+    return {**options, **work(), "around": around}
+
+
+def options_for_tests(connections: "Callable[[Run], contextlib.AbstractContextManager[None]]") -> dict[str, Any]:
+    """Returns those that a test cluster does not replace."""
+    kept = "actors tasks around handler handlers placement default_timeout max_payload max_state max_tasks".split()
+    return {name: value for name, value in silo_options(connections).items() if name in kept}

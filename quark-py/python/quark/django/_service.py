@@ -10,6 +10,7 @@ from . import _project, _settings
 django.setup()
 # Not in the lifespan, where an event loop runs: an import may use the database.
 _options = _project.silo_options()
+_project.check_has_work(_options)
 
 
 @contextlib.contextmanager

@@ -2,18 +2,24 @@
 
 import inspect
 import os
-from typing import Any, Dict, Mapping
-from urllib.parse import quote, urlencode
+import re
+from typing import Any, Dict, Mapping, Optional
+from urllib.parse import quote, unquote, urlencode
 
 from django import conf
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections
 
 from .._quark import variable
+from .._runtime.errors import NoSiloError
+from .._silo import local_cluster
 from .._silo.base import ClientBase, SiloBase
+from .._silo.environment import is_server
 
-_NAMES = {"database", *inspect.signature(SiloBase).parameters} - {"actors"}
+_NAMES = {"database", "connections", *inspect.signature(SiloBase).parameters} - {"actors", "tasks"}
 _OF_COMMANDS = "silo_id membership cluster storage listen advertise http allow_plaintext tls_authority tls_certificate tls_key".split()
+#: Three such workers and their silos leave a third of PostgreSQL's 100 connections to the web servers.
+_CONNECTIONS = 16
 #: Among the parameters of a connection, those that only psycopg needs.
 _OF_PSYCOPG = {"client_encoding", "context", "cursor_factory", "prepare_threshold"}
 
@@ -33,25 +39,65 @@ def cluster() -> str:
 
 def own_options() -> Dict[str, Any]:
     """Returns the options of a silo that the setting has."""
-    return {name: value for name, value in _given().items() if name != "database"}
+    most_connections(database())
+    return {name: value for name, value in _given().items() if name not in ("database", "connections")}
 
 
 def variables() -> Dict[str, str]:
     """Returns the options that commands take from variables, so that their arguments come first, and each worker gets its own."""
-    found = {**_given(), "membership": _url("membership"), "storage": _url("storage")}
+    found = {**_given(), "membership": membership(), "storage": _given().get("storage") or storage()}
     if "tls" in found:
         found.update({f"tls_{name}": getattr(found["tls"], name, None) for name in ("authority", "certificate", "key")})
     return {name: str(found[name]) for name in _OF_COMMANDS if isinstance(found.get(name), (str, bool, os.PathLike))}
 
 
-def _url(name: str) -> Any:
-    return _given().get(name) or variable(f"QUARK_{name.upper()}") or _database_url(name)
+def _named(name: str) -> Any:
+    return _given().get(name) or variable(f"QUARK_{name.upper()}")
+
+
+def storage() -> str:
+    """Returns the URL of the store. Beside a database of SQLite, that is a file of its own."""
+    connection: Any = connections[database()]
+    if _named("storage") is None and connection.vendor == "sqlite":
+        name = ".quark" if connection.is_in_memory_db() else os.fspath(connection.settings_dict["NAME"])
+        return f"sqlite:{os.path.abspath(name)}-quark.db"
+    return str(_named("storage") or _database_url("storage"))
+
+
+def membership() -> Optional[str]:
+    """Returns its URL; None for the cluster that ``manage.py quark`` forms in its folder."""
+    if _named("membership") or connections[database()].vendor == "postgresql":
+        return str(_named("membership") or _database_url("membership"))
+    return storage() if is_server(_given().get("storage") or storage()) else None
+
+
+def has_one_transaction() -> bool:
+    """Returns whether work is stored through Django's connection."""
+    given = _named("storage")
+    is_other = given is not None and (not is_server(given) or given.startswith(("redis", "valkey")))
+    return connections[database()].vendor == "postgresql" and not is_other
+
+
+def is_own_database_the_store() -> bool:
+    """The same, unless the URL of the store names another database."""
+    given, name = _named("storage"), re.escape(str(connections[database()].settings_dict["NAME"]))
+    return has_one_transaction() and (given is None or bool(re.search(rf"(/|dbname=){name}($|[?&\s])", unquote(given))))
+
+
+def most_connections(alias: str) -> int:
+    """Returns how many connections to a database the threads of a worker may have."""
+    count, pool = _given().get("connections", _CONNECTIONS), getattr(connections[alias], "pool", None)
+    if type(count) is not int or count < 2:
+        raise ImproperlyConfigured(f"QUARK['connections']={count!r}: must be an int from 2 on")
+    return count if pool is None else min(count, int(pool.max_size))
 
 
 def client_options() -> Dict[str, Any]:
     """Returns the arguments for ``Client.from_env``. The port of ``http`` is the silo's."""
     names = inspect.signature(ClientBase).parameters.keys() - {"http"}
-    return {**{name: value for name, value in _given().items() if name in names}, "membership": _url("membership")}
+    if (url := membership()) is None and not local_cluster.runs():
+        raise NoSiloError("no `manage.py quark` runs in this folder; for one elsewhere, set QUARK['membership']")
+    return {**{name: value for name, value in _given().items() if name in names}, "membership": url or local_cluster.membership(local_cluster.runs())}
 
 
 def _given() -> Mapping[str, Any]:
@@ -59,7 +105,7 @@ def _given() -> Mapping[str, Any]:
     if not isinstance(given, Mapping):
         raise ImproperlyConfigured(f"QUARK: must be a dict, not {type(given).__name__}")
     for name in given.keys() - _NAMES:
-        raise ImproperlyConfigured(f"QUARK[{name!r}]: is unknown; QUARK takes `database`, and the options of quark.Silo except `actors`")
+        raise ImproperlyConfigured(f"QUARK[{name!r}]: is unknown; QUARK takes `database`, `connections`, and the options of quark.Silo except `actors` and `tasks`")
     return given
 
 

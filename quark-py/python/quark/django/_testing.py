@@ -1,23 +1,28 @@
-"""The project's actors in a test cluster."""
+"""The project's tasks and actors in a test cluster, on connections of their own."""
 
 import contextlib
-from typing import Iterator
+from collections.abc import Iterator
 
 from asgiref.sync import SyncToAsync
 from django.db import connections
 
+from .._runtime.around import Run
+from .._sql import stand_in
 from ..testing import Cluster
-from . import _client, _project
+from . import _client, _connections, _project
 
-#: The options of the setting that a test cluster does not replace.
-_KEPT = ("actors", "around", "handler", "handlers", "placement", "default_timeout", "max_payload", "max_state")
+
+def _closed_afterwards(run: Run) -> "contextlib.AbstractContextManager[None]":
+    return _connections.renewed(is_job=run.kind in ("job", "step"), closes_all=True)
 
 
 @contextlib.contextmanager
 def running(cluster: Cluster) -> Iterator[None]:
     """Runs a silo on a thread, and lets the project's client call it. No connection stays open, so that the database can be dropped."""
-    options = {name: value for name, value in _project.silo_options(connections.close_all).items() if name in _KEPT}
+    options = _project.options_for_tests(_closed_afterwards)
+    _project.check_has_work(options)
     with contextlib.ExitStack() as stack:
+        stack.enter_context(stand_in.for_all_threads(cluster._name))
         stack.callback(lambda: SyncToAsync.single_thread_executor.submit(connections.close_all).result())
         stack.enter_context(cluster.worker("django", **options))
         client = cluster.client()

@@ -1,17 +1,23 @@
-"""One transaction with the tables of a Django application."""
+"""One transaction with the tables of a Django application, where the store is its PostgreSQL."""
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING, Any, Callable, Iterator
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Callable, Optional
 
-from django.db import close_old_connections, connections, transaction
+from asgiref.sync import sync_to_async
+from django.db import connections, transaction
+from django.utils.functional import Promise
 
-from .._runtime.errors import InvalidArgumentError
+from .._actors.step_levels import is_in_atomic_task
+from .._runtime.errors import InvalidArgumentError, QuarkError
+from .._silo import local_cluster
 from .._sql import stand_in, turns
-from .._sql.outbox import Message, without_transaction
+from .._sql.outbox import Message
 from .._sql.statements import Statement
 from .._sql.turns import Function
-from . import _settings
+from .._tasks.stores import Location
+from . import _client, _connections, _settings, _test_cases
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -19,33 +25,118 @@ if TYPE_CHECKING:
     _Parameters = ParamSpec("_Parameters")
 
 
-def enqueue(method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> None:
-    """Sends a message or starts a job if the running ``transaction.atomic()`` commits:
-    ``quark.django.enqueue(quark.ref(Account, "ann").deposit, 5)``.
+def enqueue(
+    method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs"
+) -> None:
+    """Sends a message, or starts a job or a task: ``quark.django.enqueue(quark.ref(Account, "ann").deposit, 5)``.
+
+    Within ``transaction.atomic()`` it does so if that commits, and otherwise at once.
     """
-    _send(Message(method, values, names, has_handle=False))
+    _send(_message(method, values, names, has_handle=False))
 
 
 def start(method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> str:
-    """Same as :func:`enqueue` for a job, and returns its id for :meth:`quark.Silo.job`."""
-    return str(_send(Message(method, values, names, has_handle=True)))
+    """Same as :func:`enqueue` for a job or a task, and returns its id for :meth:`quark.Silo.job`."""
+    return str(_send(_message(method, values, names, has_handle=True)))
+
+
+async def aenqueue(
+    method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs"
+) -> None:
+    """Same as :func:`enqueue` for ``async`` views."""
+    await sync_to_async(_send)(_message(method, values, names, has_handle=False))
+
+
+async def astart(
+    method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs"
+) -> str:
+    """Same as :func:`start` for ``async`` views."""
+    return str(await sync_to_async(_send)(_message(method, values, names, has_handle=True)))
 
 
 def atomic(method: Function) -> Function:
-    """Runs a ``def`` method of an actor in ``transaction.atomic()``. Its turn is stored in that transaction."""
-    return turns.atomic(turns.Source(lambda *actor: _settings.database(), _begin, None, _begin_plain), method)
+    """Runs a ``def`` task, step or method of an actor in ``transaction.atomic()``, in which its outcome is stored too."""
+    source = turns.Source(lambda *actor: _settings.database(), _begin, None, _begin_plain, _settings.has_one_transaction)
+    return turns.atomic(source, method)
 
 
-def _send(message: Message) -> Any:
+class Django:
+    """Tells tasks of the project's store, and starts them."""
+
+    def location(self) -> Location:
+        """Returns where their handles look."""
+        found = stand_in.store_of(_test_cases.cluster_name()) if _test_cases.is_in_charge() else None
+        return Location(*found) if found else Location(_settings.storage(), _settings.cluster())
+
+    def plain(self, value: Any) -> Any:
+        """Turns lazy strings into the text that they have now."""
+        if type(value) in (list, tuple):
+            return type(value)(map(self.plain, value))
+        if type(value) is dict:
+            return {self.plain(key): self.plain(one) for key, one in value.items()}
+        return str(value) if isinstance(value, Promise) else value
+
+    def send(self, message: Message) -> str:
+        """Returns the id of the job."""
+        return str(_send(message))
+
+    async def send_async(self, message: Message) -> str:
+        """The same on an event loop."""
+        return await sync_to_async(self.send)(message)
+
+    def before_wait(self) -> bool:
+        """Runs what a test has started. Returns whether a job that has not ended by now will not end by itself."""
+        if is_testing := _test_cases.is_in_charge():
+            _test_cases.settle(allow_failures=True)
+        return is_testing
+
+
+def _message(method: Any, values: Sequence[Any], names: Mapping[str, Any], has_handle: bool) -> Message:
+    return Message(method, Django().plain(tuple(values)), Django().plain(dict(names)), has_handle)
+
+
+def _has_transaction(connection: Any) -> bool:
+    """That of a ``TestCase`` does not count."""
+    blocks = [block for block in connection.atomic_blocks if not getattr(block, "_from_testcase", False)]
+    return bool(blocks) or connection.connection is not None and not connection.in_atomic_block and not connection.autocommit
+
+
+def _send(message: Message) -> Optional[str]:
     alias = _settings.database()
-    if transaction.get_autocommit(alias) and not connections[alias].in_atomic_block:
-        raise without_transaction("put it in `with transaction.atomic()`")
-    return message.send(functools.partial(_execute, alias), _settings.cluster(), functools.partial(transaction.on_commit, using=alias))
+    connection = connections[alias]
+    for other in () if _has_transaction(connection) else filter(_has_transaction, connections.all(initialized_only=True)):
+        raise InvalidArgumentError(
+            f"the transaction is on the database {other.alias!r}, but Quark is in {alias!r}, so this would be sent even "
+            f"after a rollback; add `with transaction.atomic(using={alias!r})`, or send it in transaction.on_commit"
+        )
+    in_sql = functools.partial(message.send, functools.partial(_execute, alias), _settings.cluster())
+    if _test_cases.is_in_charge():
+        # A worker of the test's own may wait for what its actors are sent.
+        is_for_others = not message.is_task and not _test_cases.is_in_test_case(connection) and _has_schema(connection)
+        return _test_cases.hold(message, message.send_in_sql(functools.partial(_execute, alias), _settings.cluster()) if is_for_others else None)
+    if stand_in.current() is not None and _test_cases.is_in_test_case(connection):
+        return _test_cases.hold(message)
+    if stand_in.current() is not None or _settings.has_one_transaction():
+        sent: Optional[str] = in_sql(functools.partial(transaction.on_commit, using=alias))
+        return sent
+    transaction.on_commit(functools.partial(_store, message), using=alias)
+    return message.id
+
+
+def _has_schema(connection: Any) -> bool:
+    return _settings.has_one_transaction() and bool(_execute(connection.alias, Statement("SELECT to_regclass('quark.message')")))
+
+
+def _store(message: Message) -> None:
+    """Has a store of its own take what a transaction has sent. Workers look for tasks often, but silos seldom for other work."""
+    message.store(Location(_settings.storage(), _settings.cluster()).jobs())
+    if not message.is_task and (_settings.membership() or local_cluster.runs()):
+        with contextlib.suppress(QuarkError):
+            for method, payload in (("quark.wake", b""), ("quark.resume", b"jobs"), ("quark.resume", b"delays")):
+                _client.client().notify(*message.letter[:2], method, payload, timeout=1)
 
 
 def _execute(alias: str, statement: Statement) -> Any:
-    if connections[alias].vendor != "postgresql":
-        raise InvalidArgumentError(f"DATABASES[{alias!r}]: must be PostgreSQL, not {connections[alias].vendor}")
     with connections[alias].cursor() as cursor:
         cursor.execute(statement.text("%s"), statement.values)
         return cursor.fetchone()[0]
@@ -53,18 +144,19 @@ def _execute(alias: str, statement: Statement) -> Any:
 
 @contextlib.contextmanager
 def _begin(alias: str) -> Iterator[turns.Open]:
-    close_old_connections()
-    try:
-        if not transaction.get_autocommit(alias):
+    # A connection that stays open would keep a test's database from being dropped.
+    own = functools.partial(_connections.renewed, is_in_atomic_task(), closes_all=stand_in.current() is not None)
+    with _test_cases.shared_connections() or own():
+        if not connections[alias].settings_dict["AUTOCOMMIT"]:
             raise InvalidArgumentError(f"DATABASES[{alias!r}]['AUTOCOMMIT']=False: an atomic method could not commit")
         with _begin_plain(alias) as opened:
             yield opened
-    finally:
-        # A connection that stays open would keep a test's database from being dropped.
-        (connections.close_all if stand_in.current() else close_old_connections)()
 
 
 @contextlib.contextmanager
 def _begin_plain(alias: str) -> Iterator[turns.Open]:
-    with transaction.atomic(alias):
-        yield turns.Open(None, functools.partial(_execute, alias), functools.partial(transaction.on_commit, using=alias))
+    connection, nested = connections[alias], functools.partial(transaction.atomic, alias)
+    with nested():
+        is_real = not _test_cases.is_in_test_case(connection)
+        after_commit = functools.partial(transaction.on_commit, using=alias) if is_real else None
+        yield turns.Open(None, functools.partial(_execute, alias), nested, connection, after_commit, Django().send)

@@ -1,6 +1,9 @@
-"""The app, which brings the command ``manage.py quark``."""
+"""The app, which brings the command ``manage.py quark`` and a migration, and has tasks started in the project's store."""
 
 from django.apps import AppConfig
+
+from .._tasks import stores
+from ._transactions import Django
 
 
 class QuarkConfig(AppConfig):
@@ -8,3 +11,7 @@ class QuarkConfig(AppConfig):
 
     name = "quark.django"
     label = "quark"
+
+    def ready(self) -> None:
+        """From now on, ``start`` joins Django's transactions."""
+        stores.framework = Django()

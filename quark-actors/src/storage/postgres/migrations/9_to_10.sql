@@ -42,6 +42,7 @@ CREATE TABLE quark.entry (
     PRIMARY KEY (key, journal)
 );
 CREATE INDEX entry_order ON quark.entry (journal, position) WHERE position > 0;
+CREATE INDEX message_intake ON quark.message (queue, sender, place) WHERE queue < 0;
 
 CREATE TYPE quark.job_condition_10 AS (type text, id text, kind text, job bytea, number int8, key bytea);
 

@@ -1,4 +1,4 @@
-"""``manage.py quark``: the command ``quark``, with the project's settings and actors."""
+"""``manage.py quark``: the command ``quark``, with the project's settings, tasks and actors."""
 
 import argparse
 import os
@@ -9,14 +9,14 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import connections
 
-from ...._command import main
+from ...._command import main, output
 from ... import _settings
 
 
 class Command(BaseCommand):
     """Passes its arguments on."""
 
-    help = "Runs the actors of each app's actors.py, with the options of `quark run`; or another command of quark, such as `status`."
+    help = "Runs each app's tasks.py and actors.py, with the options of `quark run`; or another command of quark, such as `status`."
 
     def add_arguments(self, parser: CommandParser) -> None:
         """Takes any words."""
@@ -43,6 +43,8 @@ class Command(BaseCommand):
         if command == "run":
             self.check()
             connections.close_all()
+            if not _settings.has_one_transaction() and not {"-h", "--help"} & set(others):
+                output.warn("work is stored after Django's commit, so a crash between the two can lose or repeat it; PostgreSQL has both in one transaction")
             os.environ["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, sys.path))  # For workers.
             others.insert(0, "quark.django._service:lifespan")
         return main([command, *others])

@@ -1,0 +1,296 @@
+"""Tasks in a Django project: from the migration to its tests, and the connections of a worker."""
+
+import django
+import pytest
+from django_project import project, shop  # noqa: F401
+
+TASKS = """
+import threading, time, quark, quark.django
+from django.db import connection, transaction
+from .models import Row
+
+@quark.task
+@quark.django.atomic
+def note(text: str) -> int:
+    return Row.objects.create(text=text).pk
+
+@quark.task
+def count() -> int:
+    return Row.objects.count()
+
+@quark.task
+def fail() -> None:
+    raise LookupError("no such user")
+
+@quark.task(retry=quark.Retry(attempts=1))
+@quark.django.atomic
+def routed() -> None:
+    Row.objects.using("other").create(text="escaped")
+
+def others() -> int:
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'shop' AND datname = current_database()")
+        return cursor.fetchone()[0]
+
+def look() -> int:
+    seen = others()
+    time.sleep(0.1)
+    return max(seen, others())
+
+@quark.task(retry=quark.Retry(attempts=1))
+def order(together: int) -> int:
+    seen = quark.step("look", look).blocking()
+    quark.step("meet", meet, together).blocking()
+    quark.step("book", book).blocking()
+    return seen
+
+barriers = {}
+
+def meet(together: int) -> None:
+    barriers.setdefault(together, threading.Barrier(together)).wait(20)
+
+@quark.django.atomic
+def book() -> None:
+    Row.objects.create(text="booked")
+"""
+CELERY = "raise SystemExit('a module of Celery was imported')\n"
+SQLITE = {"ENGINE": "django.db.backends.sqlite3", "TEST": {}}
+both_databases = pytest.mark.parametrize("is_sqlite", [False, True], ids=["postgresql", "sqlite"])
+
+
+@pytest.fixture
+def app(shop, request):  # noqa: F811
+    shop.write({"shop/tasks.py": TASKS, "plain/tasks.py": CELERY})
+    if "is_sqlite" in request.fixturenames and request.getfixturevalue("is_sqlite"):
+        shop.database = {**SQLITE, "NAME": str(shop.folder / "db.sqlite3")}
+        shop.configure()
+    return shop
+
+
+STARTS = """
+import asyncio, contextlib
+from django.db import transaction
+from django.utils.translation import gettext_lazy
+from shop.actors import Cart
+from shop.tasks import note
+import quark.django
+
+jobs = [note.start("outside"), asyncio.run(note.astart(gettext_lazy("lazy")))]
+with transaction.atomic():
+    jobs.append(note.start("committed"))
+    with contextlib.suppress(KeyError), transaction.atomic():
+        note.start("rolled back")
+        quark.django.enqueue(quark.ref(Cart, 1).add)
+        raise KeyError
+    transaction.on_commit(lambda: jobs.append(note.start("hook")))
+quark.django.enqueue(quark.ref(Cart, 1).add)
+print([job.id for job in jobs])
+"""
+
+
+@both_databases
+def test_what_is_started_after_the_migration_runs_when_the_first_worker_comes(app, is_sqlite):
+    app.migrate()
+    app.migrate()
+    jobs = app.view(STARTS)
+    with app.silo() as worker:
+        texts = app.view(
+            f"""
+            from shop.tasks import Row, note
+            print(*[Row.objects.get(pk=note.job(job).result(20)).text for job in {jobs}], Row.objects.count())
+            """
+        )
+    assert texts == "outside lazy committed hook 4"
+    assert ("PostgreSQL" in worker.text) == is_sqlite, worker.text
+
+
+def test_other_databases_are_named_at_a_start_and_at_the_first_write(app):
+    app.configure(more="DATABASES['other'] = dict(DATABASES['default'])")
+    app.migrate()
+    with app.silo() as worker:
+        said = app.view(
+            """
+            import quark
+            from shop.tasks import note, routed, transaction
+            routed.start().result(20), routed.start().result(20)
+            try:
+                with transaction.atomic("other"):
+                    note.start("unsure")
+            except quark.InvalidArgumentError as error:
+                print(error)
+            """
+        )
+    assert "the database 'other', but Quark is in 'default'" in said
+    assert worker.text.count("routed is atomic, but writes to the database 'other'") == 1, worker.text
+
+
+POOL = [pytest.param({"pool": {"min_size": 1, "max_size": 4}}, 16, id="pool")] if django.VERSION >= (5, 1) else []
+
+
+@pytest.mark.parametrize(("options", "connections"), [pytest.param({}, 4, id="setting"), *POOL])
+def test_many_jobs_share_few_connections_and_hold_none_between_steps(app, options, connections):
+    database = {"OPTIONS": {"application_name": "shop", **options}, "CONN_MAX_AGE": 0 if options else None}
+    app.migrate()
+    url = "postgresql://{USER}@{HOST}:{PORT}/{NAME}".format(**app.database)
+    app.configure(database=database, connections=connections, membership=url, storage=url)
+    with app.silo("--max-tasks", "12"):
+        most = app.view(
+            """
+            from django.db import connection
+            from shop.tasks import order
+            connection.settings_dict["OPTIONS"] = {}
+            print(max(job.result(40) for job in [order.start(12) for _ in range(12)]))
+            """
+        )
+    assert 2 <= int(most) <= 4
+
+
+TESTS = """
+import quark.django
+from asgiref.sync import sync_to_async
+from django.db import transaction
+from django.test import TestCase, TransactionTestCase
+from .actors import Cart
+from .tasks import Row, count, fail, note
+
+class Shared:
+    def test_a_start_does_not_run_by_itself(self):
+        note.start("never")
+        self.assertEqual(Row.objects.count(), 0)
+
+    def test_b_settle_runs_what_was_not_rolled_back_with_the_rows_of_the_test(self):
+        Row.objects.create(text="own")
+        with self.assertRaises(KeyError), transaction.atomic():
+            note.start("rolled back")
+            raise KeyError
+        note.start("sent")
+        quark.django.settle()
+        self.assertEqual(sorted(Row.objects.values_list("text", flat=True)), ["own", "sent"])
+        self.assertEqual(count.start().result(), 2)
+
+    def test_c_a_failure_fails_the_test_unless_it_is_allowed(self):
+        job = fail.start()
+        with self.assertRaisesMessage(LookupError, "no such user"):
+            quark.django.settle()
+        quark.django.advance(hours=1, allow_failures=True)
+        self.assertEqual(job.status(), "failed")
+
+    def test_d_a_delay_needs_the_clock(self):
+        note.using(delay=3600).start("late")
+        quark.django.settle()
+        self.assertEqual(Row.objects.count(), 0)
+        quark.django.advance(hours=1, seconds=1)
+        self.assertEqual(Row.objects.count(), 1)
+
+class InTransaction(Shared, TestCase):
+    def test_actors_are_new_for_each_test(self):
+        quark.django.enqueue(quark.ref(Cart, 1).add)
+        quark.django.settle()
+        self.assertEqual(quark.django.client().actor(Cart, 1).add(), 2)
+
+    test_again = test_actors_are_new_for_each_test
+
+    async def test_async(self):
+        await note.astart("awaited")
+        await sync_to_async(quark.django.settle)()
+        self.assertEqual(await Row.objects.acount(), 1)
+
+class Committing(Shared, TransactionTestCase): ...
+
+class WithData(TestCase):
+    @classmethod
+    def setUpTestData(cls):
+        note.start("for all")
+
+    def test_one(self):
+        quark.django.settle()
+        self.assertEqual(Row.objects.count(), 1)
+
+    test_two = test_one
+"""
+
+
+@both_databases
+@pytest.mark.parametrize("runner", ["manage.py test", "-m pytest -p no:asyncio -p no:anyio shop/tests.py"])
+def test_in_the_tests_of_a_project_tasks_run_only_when_asked(app, is_sqlite, runner):
+    app.write({"shop/tests.py": TESTS})
+    ended = app.python(*runner.split())
+    said = ended.stdout + ended.stderr
+    assert ended.returncode == 0 and ("Ran 13 tests" in said or "13 passed" in said), said
+
+
+BACKEND = """
+from django.tasks import task
+from .models import Row
+
+@task
+def add(one, other=0):
+    return (one + other, Row.objects.count())
+
+@task(priority=5, queue_name="mail", takes_context=True)
+async def mail(context):
+    return [context.attempt, context.task_result.id]
+
+@task
+def fail():
+    raise LookupError("no such user")
+"""
+PROMISES = """
+import asyncio, contextlib, datetime, time, pytest
+from django.db import transaction
+from django.tasks import TaskResultStatus as Status, default_task_backend, signals
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist, TaskResultMismatch
+from django.utils import timezone
+from shop.tasks import Row, add, fail, mail
+
+def ended(result):
+    while not result.is_finished:
+        time.sleep(0.02)
+        result.refresh()
+    return result
+
+enqueued = []
+signals.task_enqueued.connect(lambda task_result, **_: enqueued.append(task_result.id), weak=False)
+with transaction.atomic():
+    result = add.enqueue(1, other=2)
+    assert (result.status, add.get_result(result.id).status, enqueued) == (Status.READY, Status.READY, [result.id])
+    with pytest.raises(ValueError, match="not finished"):
+        result.return_value
+    Row.objects.create(text="committed with it")
+assert ended(result).return_value == [3, 1]
+found = default_task_backend.get_result(result.id)
+assert (found.args, found.kwargs, found.attempts, found.task.func) == ([1], {"other": 2}, 1, add.func)
+assert found.enqueued_at <= found.started_at <= found.finished_at
+
+with contextlib.suppress(KeyError), transaction.atomic():
+    lost = add.enqueue(0)
+    raise KeyError
+for id in (lost.id, "nonsense"):
+    with pytest.raises(TaskResultDoesNotExist):
+        add.get_result(id)
+with pytest.raises(TaskResultMismatch):
+    fail.get_result(result.id)
+
+sent = asyncio.run(mail.using(priority=-7).aenqueue())
+assert ended(sent).return_value == [1, sent.id] and mail.get_result(sent.id).task.priority == -7
+[error] = ended(failed := fail.enqueue()).errors
+assert (failed.status, failed.attempts, error.exception_class) == (Status.FAILED, 1, LookupError)
+assert 'raise LookupError("no such user")' in error.traceback
+
+later = timezone.now() + datetime.timedelta(seconds=1)
+assert ended(add.using(run_after=later).enqueue(0)).started_at >= later - datetime.timedelta(milliseconds=5)
+with pytest.raises(InvalidTask, match="stays in the queue 'default'"):
+    add.using(queue_name="mail").enqueue(0)
+with pytest.raises(TypeError):
+    add.enqueue(later)
+"""
+
+if django.VERSION >= (6,):
+
+    @both_databases
+    def test_the_backend_keeps_what_django_promises_of_one(app, is_sqlite):
+        app.write({"shop/tasks.py": BACKEND})
+        app.configure(more="TASKS = {'default': {'BACKEND': 'quark.django.TaskBackend', 'QUEUES': ['default', 'mail']}}")
+        app.migrate()
+        with app.silo():
+            app.view(PROMISES)

@@ -1,0 +1,37 @@
+"""The recipe of docs/PYTHON.md."""
+
+import re
+
+from support import ROOT, ends_well
+
+[RECIPE] = re.findall(r"```python\n(@contextlib.contextmanager\ndef traced.*?)```", (ROOT / "docs/PYTHON.md").read_text(), re.DOTALL)
+
+PROGRAM = f"""
+import asyncio, contextlib, logging, quark, sentry_sdk
+
+events = []
+
+class Kept(sentry_sdk.Transport):
+    def capture_envelope(self, envelope):
+        events.extend(filter(None, [envelope.get_event()]))
+
+{RECIPE}
+class Mailer(quark.Actor):
+    def send(self, how: str) -> None:
+        if how != "well":
+            raise LookupError("no such user") if how == "badly" else quark.ActorError()
+
+async def main():
+    async with quark.Silo(membership="memory://sentry", actors=[Mailer], around=traced) as silo:
+        calls = (silo.actor(Mailer, 1).send(how) for how in ("well", "refused", "badly"))
+        return await asyncio.gather(*calls, return_exceptions=True)
+
+logging.getLogger().addHandler(logging.NullHandler())
+sentry_sdk.init(transport=Kept(), default_integrations=False)
+assert [type(end).__name__ for end in asyncio.run(main())] == ["NoneType", "ActorError", "HandlerFailedError"]
+assert [event["exception"]["values"][0]["type"] for event in events] == ["LookupError"], events
+"""
+
+
+def test_methods_run_and_only_failures_reach_sentry():
+    ends_well(PROGRAM)

@@ -1,0 +1,236 @@
+"""Quark in Django's own tests, without a fixture: what a test starts is held, and runs in ``settle()`` on the test's connection."""
+
+import contextlib
+import functools
+import sys
+import threading
+from collections.abc import Iterator
+from typing import Any, Callable, Optional
+
+from asgiref.sync import SyncToAsync
+from django.db import connections, transaction
+
+from .._actors.refusals import ActorError, StepFailed
+from .._actors.retries import RetryLater
+from .._runtime import process
+from .._runtime.around import Run
+from .._runtime.errors import HandlerFailedError
+from .._runtime.process import has_running_loop
+from .._runtime.types import Seconds
+from .._silo.asyncio_api import Client
+from .._sql import stand_in
+from .._sql.outbox import Message
+from ..testing import Cluster
+from . import _connections, _project, _settings
+
+_running: "Optional[_Test]" = None
+#: What `setUpTestData` has started counts for each test of its class.
+_held: "list[tuple[Message, _Fate]]" = []
+
+
+class _Fate:
+    """An ``on_commit`` hook, which Django drops if the transaction of a start is rolled back."""
+
+    def __init__(self, connection: Any) -> None:
+        self._connection, self._is_committed = connection, False
+        transaction.on_commit(self, connection.alias)
+
+    def __call__(self) -> None:
+        self._is_committed = True
+
+    def is_open(self) -> bool:
+        return any(hook is self for _, hook, *_ in self._connection.run_on_commit)
+
+    def holds(self) -> bool:
+        return self._is_committed or self.is_open()
+
+
+def is_testing() -> bool:
+    """Returns whether Django's runner or pytest-django runs tests in this process."""
+    return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
+
+
+def is_in_test_case(connection: Any) -> bool:
+    """Returns whether the connection is in a transaction that a ``TestCase`` will roll back."""
+    return any(getattr(block, "_from_testcase", False) for block in connection.atomic_blocks)
+
+
+def is_in_charge() -> bool:
+    """Returns False outside of tests, and in those that have a cluster or a silo of their own."""
+    if _running is not None:
+        return stand_in.test_cluster() == _running.name
+    has_silo = any(native.is_running for native in list(process.stores))
+    return is_testing() and stand_in.test_cluster() is None and not has_silo
+
+
+def hold(message: Message, alias: Optional[str] = None) -> Optional[str]:
+    """Keeps a start until ``settle()``, unless its transaction is rolled back by then. Returns the id of its job."""
+    cluster, fate = cluster_name(), _Fate(connections[_settings.database()])
+    if _running is not None and cluster == _running.name:
+        _held.append((message, fate))
+    return message.hold(cluster, fate.holds, alias)
+
+
+def cluster_name() -> str:
+    """Returns the name of the running test's cluster."""
+    return stand_in.test_cluster() or _test().name
+
+
+def client() -> Optional[Client]:
+    """Returns the client of a ``TestCase``."""
+    return _test().client if is_in_charge() and is_in_test_case(connections[_settings.database()]) else None
+
+
+def shared_connections() -> "Optional[contextlib.AbstractContextManager[None]]":
+    """Returns what surrounds an atomic method in such a test."""
+    return _running.atomic() if _running is not None and is_in_charge() else None
+
+
+def settle(*, allow_failures: bool = False, timeout: Seconds = 30.0) -> None:
+    """In a test: runs the tasks, jobs and messages that are due, on the test's own connection, until none is left.
+
+    Raises the first exception with which one has failed, unless ``allow_failures`` is set. Jobs that wait, and further
+    attempts, are left to :func:`advance`.
+    """
+    _checked("settle").run(lambda cluster: None, allow_failures, timeout)
+
+
+def advance(
+    seconds: Seconds = 0.0, *, minutes: float = 0.0, hours: float = 0.0, days: float = 0.0, allow_failures: bool = False
+) -> None:
+    """In a test: moves Quark's clock on, and runs what becomes due as :func:`settle` does."""
+
+    def move(cluster: Cluster) -> None:
+        cluster.advance(seconds, minutes=minutes, hours=hours, days=days)
+
+    _checked("advance").run(move, allow_failures, 30.0)
+
+
+def _checked(function: str) -> "_Test":
+    if not is_in_charge():
+        raise RuntimeError(f"quark.django.{function}() is for Django's tests; with a fixture of Quark, use its own")
+    if has_running_loop():
+        raise RuntimeError(f"in an `async` test, use `await sync_to_async(quark.django.{function})()`")
+    return _test()
+
+
+def _test() -> "_Test":
+    global _running
+    if _running is None:
+        _end_with_each_test()
+        _running = _Test()
+        _held[:] = [(message, fate) for message, fate in _held if fate.is_open()]
+        for message, fate in _held:
+            message.hold(_running.name, fate.holds)
+    return _running
+
+
+@functools.cache
+def _end_with_each_test() -> None:
+    """Django has no hook for the end of a test. pytest-django calls this method, too."""
+    from django import test
+
+    def ended(case: object, plain: Callable[..., None]) -> None:
+        global _running
+        if _running is not None:
+            _running.close()
+            _running = None
+        plain(case)
+
+    for kind in (test.SimpleTestCase, test.TransactionTestCase):
+        patched: Any = kind
+        patched._post_teardown = functools.partialmethod(ended, vars(kind)["_post_teardown"])
+
+
+class _Test:
+    """The cluster of one test. Its actors run from their first use on, and its tasks only within `run`."""
+
+    def __init__(self) -> None:
+        self._stack = contextlib.ExitStack()
+        self._cluster = Cluster(restart_jobs=True)
+        self.name: str = self._cluster._name
+        self._stack.callback(self._cluster.close)
+        self._stack.enter_context(stand_in.for_all_threads(self.name))
+        self._connections: list[Any] = []
+        self._in_transaction = threading.RLock()
+        self._failures: list[Exception] = []
+        self._allowed: set[str] = set()
+
+    @functools.cached_property
+    def _options(self) -> dict[str, Any]:
+        """Lends the connections of this thread, and starts the actors. An `async` test may have begun on another."""
+        self._connections = connections.all()
+        for connection in self._connections:
+            _connections.observe(connection)
+            connection.inc_thread_sharing()
+            self._stack.callback(connection.dec_thread_sharing)
+        lent, executor = self._lent(), SyncToAsync.single_thread_executor
+        executor.submit(lent.__enter__).result()
+        self._stack.callback(lambda: executor.submit(lent.__exit__, None, None, None).result())
+        options = _project.options_for_tests(self._around)
+        if options["actors"]:
+            self._stack.enter_context(self._cluster.worker("actors", **{**options, "tasks": []}))
+        return options
+
+    @contextlib.contextmanager
+    def _lent(self) -> Iterator[None]:
+        """Gives this thread the connections of the test."""
+        before = connections.all()
+        for connection in self._connections:
+            connections[connection.alias] = connection
+        try:
+            yield
+        finally:
+            for connection in before:
+                connections[connection.alias] = connection
+
+    @contextlib.contextmanager
+    def atomic(self) -> Iterator[None]:
+        with self._in_transaction, self._lent():
+            yield
+
+    @contextlib.contextmanager
+    def _around(self, run: Run) -> Iterator[None]:
+        try:
+            with contextlib.nullcontext() if has_running_loop() else self._lent():
+                yield
+        except (ActorError, RetryLater, StepFailed):
+            raise
+        except Exception as error:
+            if run.request is None or run.request._is_enqueued or run.request.reminder is not None:
+                self._failures.append(error)
+            raise
+
+    @functools.cached_property
+    def client(self) -> Client:
+        _project.check_has_work(self._options)
+        client = self._cluster.client()
+        client.blocking.start()
+        self._stack.callback(client.blocking.stop)
+        return client
+
+    def run(self, then: Callable[[Cluster], None], allow_failures: bool, timeout: Seconds) -> None:
+        options = {**self._options, "actors": [], "tasks": _project.work()["tasks"], "max_tasks": 1}
+        _project.check_has_work({**options, "actors": self._options["actors"]})
+        with self._cluster.worker("tasks", **options) if options["tasks"] else contextlib.nullcontext():
+            self._settle(allow_failures, timeout)
+            then(self._cluster)
+            self._settle(allow_failures, timeout)
+
+    def _settle(self, allow_failures: bool, timeout: Seconds) -> None:
+        ended: Optional[HandlerFailedError] = None
+        while True:  # What runs may start more.
+            try:
+                self._cluster.settle(timeout)
+            except HandlerFailedError as error:
+                ended = None if error.message in self._allowed else error
+                self._allowed.add(error.message)
+            if not stand_in.has_held(self.name):
+                break
+        failures, self._failures = self._failures, []
+        first = failures[0] if failures else ended
+        if first is not None and not allow_failures:
+            raise first
+
+    def close(self) -> None:
+        self._stack.close()
