@@ -8,9 +8,9 @@ import threading
 from datetime import timedelta
 
 import pytest
-from boxes import each_store  # noqa: F401
 
 import quark
+from boxes import each_store  # noqa: F401
 from quark import blocking
 from quark.testing import Cluster
 from support import LIMIT, until
@@ -34,7 +34,7 @@ def double_of(number: int) -> int:
 
 
 @pytest.fixture
-def store(each_store):  # noqa: F811
+def store(each_store):
     return each_store
 
 
@@ -385,7 +385,10 @@ async def test_cron_works_above_and_below_the_decorator(quark_cluster, store):
     async def below() -> None:
         runs.append("below")
 
-    async with quark_cluster.silo("a", tasks=[above, below], **store), quark_cluster.silo("b", tasks=[above, below], **store):
+    async with (
+        quark_cluster.silo("a", tasks=[above, below], **store),
+        quark_cluster.silo("b", tasks=[above, below], **store),
+    ):
         await quark_cluster.settle()
         for _ in range(2):
             await quark_cluster.advance(days=1)
@@ -457,7 +460,11 @@ async def test_waiting_within_a_task_and_starting_within_a_turn_are_refused(quar
         (lambda: double_of.using(delay="soon"), TypeError, "delay='soon'"),
         (lambda: double_of.using(id=1.5), TypeError, "id=1.5"),
         (lambda: double_of.using(if_exists="drop"), quark.InvalidArgumentError, "must be queue, skip or replace"),
-        (lambda: double_of.using(if_exists="skip").start(1), quark.InvalidArgumentError, "if_exists=.skip.: needs an id"),
+        (
+            lambda: double_of.using(if_exists="skip").start(1),
+            quark.InvalidArgumentError,
+            "if_exists=.skip.: needs an id",
+        ),
         (lambda: double_of.signal("go"), quark.InvalidArgumentError, "a signal needs an id"),
         (lambda: double_of.start(1).signal("go", object()), TypeError, "value=<object"),
         (lambda: double_of.job("Order:7:1"), quark.InvalidArgumentError, "handle of double_of"),
@@ -465,12 +472,24 @@ async def test_waiting_within_a_task_and_starting_within_a_turn_are_refused(quar
         (lambda: quark.task(lambda: None), quark.InvalidArgumentError, "name='<lambda>'"),
         (lambda: quark.task(retry=5)(print_nothing), TypeError, "retry=5"),
         (lambda: quark.task(name="quark.x")(print_nothing), quark.InvalidArgumentError, "reserved"),
-        (lambda: quark.task(name="double_of")(print_nothing), quark.InvalidArgumentError, "double_of and .*print_nothing"),
+        (
+            lambda: quark.task(name="double_of")(print_nothing),
+            quark.InvalidArgumentError,
+            "double_of and .*print_nothing",
+        ),
         (lambda: quark.task(Receipt.__init__), TypeError, "is a method"),
         (lambda: quark.Silo(membership="memory://x", tasks=[print_nothing]), TypeError, "is not a function with"),
         (lambda: quark.Silo(membership="memory://x", actors=[double_of]), TypeError, r"tasks=\["),
-        (lambda: quark.Silo(membership="memory://x", tasks=[double_of], max_tasks=0), quark.InvalidArgumentError, "max_tasks=0"),
-        (lambda: blocking.Silo(membership="memory://x", tasks=[double_of]).start(), quark.InvalidArgumentError, "double_of is a task.*stor"),
+        (
+            lambda: quark.Silo(membership="memory://x", tasks=[double_of], max_tasks=0),
+            quark.InvalidArgumentError,
+            "max_tasks=0",
+        ),
+        (
+            lambda: blocking.Silo(membership="memory://x", tasks=[double_of]).start(),
+            quark.InvalidArgumentError,
+            "double_of is a task.*stor",
+        ),
     ],
 )
 def test_a_mistake_is_named_at_once(quark_cluster, mistake, kind, text):
@@ -485,3 +504,33 @@ def test_a_task_and_a_class_cannot_share_a_name():
     kind = type("double_of", (quark.Actor,), {"get": lambda self: None})
     with pytest.raises(TypeError, match="double_of and .*double_of have the same name"):
         quark.Silo(membership="memory://x", actors=[kind], tasks=[double_of])
+
+
+async def test_a_wait_that_has_not_run_is_no_condition(quark_cluster):
+    shipped = []
+
+    @quark.task
+    def buy() -> None:
+        if quark.until("paid"):
+            shipped.append(True)
+
+    async with quark_cluster.silo("a", tasks=[buy]):
+        with pytest.raises(quark.JobFailed, match=r"'paid' is used as a condition.*blocking"):
+            await (await buy.astart()).result(LIMIT)
+    assert not shipped
+
+
+async def test_a_timeout_between_two_attempts_is_logged_with_the_last_failure(quark_cluster, caplog):
+    @quark.task(timeout=5)
+    def fetch() -> None:
+        raise ConnectionError("away")
+
+    async with quark_cluster.silo("a", tasks=[fetch]):
+        job = await fetch.astart()
+        await quark_cluster.settle()
+        await quark_cluster.advance(6)
+        assert await job.status() == "cancelled"
+        await until("it is logged", lambda: "a task has timed out" in caplog.text)
+    assert "away" in caplog.text.partition("a task has timed out")[2]
+    with pytest.raises(AttributeError, match=r"no attribute 'delay'; use start"):
+        fetch.delay()

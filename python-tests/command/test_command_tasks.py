@@ -45,7 +45,9 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @contextlib.contextmanager
 def worker(*arguments, cwd=None, **variables):
-    with child("run", "hello", *arguments, stderr=subprocess.STDOUT, env={**ENVIRONMENT, **variables}, cwd=cwd) as started:
+    with child(
+        "run", "hello", *arguments, stderr=subprocess.STDOUT, env={**ENVIRONMENT, **variables}, cwd=cwd
+    ) as started:
         started.wait_for("^running ")
         yield started
 
@@ -72,7 +74,8 @@ def test_the_first_program_goes_through_a_kill():
 def test_a_start_that_has_returned_is_kept_without_a_worker_also_around_a_fork():
     with worker():
         pass
-    code = "a = pid.start()\nchild = os.fork()\nprint(pid.start().id, a.status(), flush=True)\nchild and os.wait()\nos._exit(0)"
+    code = "a = pid.start()\nchild = os.fork()\nprint(pid.start().id, a.status(), flush=True)\n"
+    code += "child and os.wait()\nos._exit(0)"
     ended = python(code)
     assert ended.stdout.count("queued") == 2, ended
     assert ended.stderr.count("no worker has .quark/states.db open") == 1
@@ -96,7 +99,9 @@ def test_commands_start_show_and_signal_tasks_and_name_those_without_a_worker():
         with worker("--queue", "billing", "--max-tasks", "1"):
             assert python(f"print(approve.job({job!r}).result())").stdout == "16\n"
         assert "has ended as done" in wrong("jobs", "signal", job, "more")
-    assert "--queue mail: no task has this queue; they have billing, default" in wrong("run", "hello", "--queue", "mail", code=2)
+    assert "--queue mail: no task has this queue; they have billing, default" in wrong(
+        "run", "hello", "--queue", "mail", code=2
+    )
 
 
 @pytest.mark.parametrize("server", ["postgres_url", "redis_url"])

@@ -14,7 +14,7 @@ import command_for_tests
 from support import LIMIT
 
 FILES = {
-    "manage.py": "import sys\nfrom django.core.management import execute_from_command_line\nexecute_from_command_line(sys.argv)\n",
+    "manage.py": "from django.core.management import execute_from_command_line\nexecute_from_command_line()\n",
     "plain/__init__.py": "",
     "plain/actors.py": "CAST = ['no class of Quark']\n",
     "shop/__init__.py": "",
@@ -92,10 +92,14 @@ class Project:
             "DATABASES": {"default": {**self.database, **dict(database)}},
             "QUARK": {"cluster": self.cluster, "around": "shop.tracing.around", **options},
         }
-        (self.folder / "settings.py").write_text("".join(f"{name} = {value!r}\n" for name, value in settings.items()) + more)
+        (self.folder / "settings.py").write_text(
+            "".join(f"{name} = {value!r}\n" for name, value in settings.items()) + more
+        )
 
     def python(self, *words):
-        return subprocess.run([sys.executable, *words], cwd=self.folder, text=True, capture_output=True, timeout=3 * LIMIT)
+        return subprocess.run(
+            [sys.executable, *words], cwd=self.folder, text=True, capture_output=True, timeout=3 * LIMIT
+        )
 
     def migrate(self):
         ended = self.python("manage.py", "migrate", "--run-syncdb")
@@ -116,7 +120,9 @@ class Project:
     def silo(self, *words):
         """Runs `manage.py quark` from another folder."""
         command = [sys.executable, str(self.folder / "manage.py"), "quark"]
-        with command_for_tests.child(*words, command=command, stderr=subprocess.STDOUT, env=None, cwd=self.folder / "plain") as running:
+        with command_for_tests.child(
+            *words, command=command, stderr=subprocess.STDOUT, env=None, cwd=self.folder / "plain"
+        ) as running:
             running.wait_for("^running Cart, Awaited.*; states are in ")
             yield running
             assert running.end(signal.SIGTERM) == 0

@@ -2,6 +2,7 @@
 
 import django
 import pytest
+
 from django_project import project, shop  # noqa: F401
 
 TASKS = """
@@ -19,6 +20,13 @@ def count() -> int:
     return Row.objects.count()
 
 @quark.task
+async def buy() -> str:
+    return await quark.until("paid")
+
+@quark.cron("0 3 * * *")
+def forgotten() -> None: ...
+
+@quark.task
 def fail() -> None:
     raise LookupError("no such user")
 
@@ -29,7 +37,8 @@ def routed() -> None:
 
 def others() -> int:
     with connection.cursor() as cursor:
-        cursor.execute("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'shop' AND datname = current_database()")
+        own = "application_name = 'shop' AND datname = current_database()"
+        cursor.execute(f"SELECT count(*) FROM pg_stat_activity WHERE {own}")
         return cursor.fetchone()[0]
 
 def look() -> int:
@@ -59,7 +68,7 @@ both_databases = pytest.mark.parametrize("is_sqlite", [False, True], ids=["postg
 
 
 @pytest.fixture
-def app(shop, request):  # noqa: F811
+def app(shop, request):
     shop.write({"shop/tasks.py": TASKS, "plain/tasks.py": CELERY})
     if "is_sqlite" in request.fixturenames and request.getfixturevalue("is_sqlite"):
         shop.database = {**SQLITE, "NAME": str(shop.folder / "db.sqlite3")}
@@ -102,6 +111,31 @@ def test_what_is_started_after_the_migration_runs_when_the_first_worker_comes(ap
         )
     assert texts == "outside lazy committed hook 4"
     assert ("PostgreSQL" in worker.text) == is_sqlite, worker.text
+
+
+SIGNALS = """
+import contextlib
+from shop.tasks import buy, transaction
+
+with transaction.atomic():
+    job = buy.using(id=7).start()
+    with contextlib.suppress(KeyError), transaction.atomic():
+        buy.using(id=7).signal("paid", "rolled back")
+        job.signal("paid", "rolled back")
+        raise KeyError
+    buy.using(id=7).signal("paid", "committed")
+    buy.using(id=8).signal("paid")
+print(job.result(20))
+"""
+
+
+@both_databases
+def test_a_signal_follows_the_transaction_and_a_schedule_without_a_task_is_named(app, is_sqlite):
+    app.migrate()
+    with app.silo() as worker:
+        said = app.view(SIGNALS)
+    assert said.startswith("committed") and "buy has no job with the id '8'" in said
+    assert "shop.tasks.forgotten has @quark.cron, but will not run" in worker.text
 
 
 def test_other_databases_are_named_at_a_start_and_at_the_first_write(app):
@@ -149,7 +183,7 @@ TESTS = """
 import quark.django
 from asgiref.sync import sync_to_async
 from django.db import transaction
-from django.test import TestCase, TransactionTestCase
+from django.test import SimpleTestCase, TestCase, TransactionTestCase
 from .actors import Cart
 from .tasks import Row, count, fail, note
 
@@ -197,6 +231,10 @@ class InTransaction(Shared, TestCase):
 
 class Committing(Shared, TransactionTestCase): ...
 
+class WithoutDatabase(SimpleTestCase):
+    def test_a_start(self):
+        note.start("never")
+
 class WithData(TestCase):
     @classmethod
     def setUpTestData(cls):
@@ -216,7 +254,7 @@ def test_in_the_tests_of_a_project_tasks_run_only_when_asked(app, is_sqlite, run
     app.write({"shop/tests.py": TESTS})
     ended = app.python(*runner.split())
     said = ended.stdout + ended.stderr
-    assert ended.returncode == 0 and ("Ran 13 tests" in said or "13 passed" in said), said
+    assert ended.returncode == 0 and ("Ran 14 tests" in said or "14 passed" in said), said
 
 
 BACKEND = """
@@ -290,7 +328,9 @@ if django.VERSION >= (6,):
     @both_databases
     def test_the_backend_keeps_what_django_promises_of_one(app, is_sqlite):
         app.write({"shop/tasks.py": BACKEND})
-        app.configure(more="TASKS = {'default': {'BACKEND': 'quark.django.TaskBackend', 'QUEUES': ['default', 'mail']}}")
+        app.configure(
+            more="TASKS = {'default': {'BACKEND': 'quark.django.TaskBackend', 'QUEUES': ['default', 'mail']}}"
+        )
         app.migrate()
         with app.silo():
             app.view(PROMISES)

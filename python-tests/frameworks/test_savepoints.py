@@ -4,11 +4,11 @@ import contextlib
 
 import pytest
 import sqlalchemy
-from drivers import database, driver, eventually, server  # noqa: F401
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
 
 import quark
 import quark.sqlalchemy
+from drivers import database, driver, eventually, server  # noqa: F401
 from quark._actors import step_work
 
 
@@ -79,7 +79,7 @@ def nightly(sql):
 
 
 @pytest.mark.parametrize("is_nested", [False, True], ids=["savepoint", "nested method"])
-async def test_a_savepoint_takes_back_rows_messages_and_reminders(database, driver, is_nested):  # noqa: F811
+async def test_a_savepoint_takes_back_rows_messages_and_reminders(database, driver, is_nested):
     kind = nightly(driver)
     async with database.silo(kind, Inbox) as silo:
         await silo.actor(kind, 1).bill([1, 2, 3, 4], is_nested)
@@ -88,7 +88,7 @@ async def test_a_savepoint_takes_back_rows_messages_and_reminders(database, driv
     assert sorted(item for *_, item in database.invoices()) == [2, 4, 6]
 
 
-async def test_a_change_of_the_state_in_a_savepoint_that_is_rolled_back_is_warned_of(database, driver, caplog):  # noqa: F811
+async def test_a_change_of_the_state_in_a_savepoint_that_is_rolled_back_is_warned_of(database, driver, caplog):
     kind = nightly(driver)
     async with database.silo(kind, Inbox) as silo:
         await silo.actor(kind, 1).bill([1, 2], False)
@@ -105,7 +105,7 @@ class Invoice(Base):
     item: Mapped[int] = mapped_column(primary_key=True)
 
 
-async def test_a_session_that_writes_through_another_engine_is_warned_of(database, caplog):  # noqa: F811
+async def test_a_session_that_writes_through_another_engine_is_warned_of(database, caplog):
     own, other = (sqlalchemy.create_engine("postgresql+psycopg:" + database.url.partition(":")[2]) for _ in range(2))
 
     class Routing(Session):

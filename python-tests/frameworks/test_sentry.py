@@ -4,7 +4,9 @@ import re
 
 from support import ROOT, ends_well
 
-[RECIPE] = re.findall(r"```python\n(@contextlib.contextmanager\ndef traced.*?)```", (ROOT / "docs/PYTHON.md").read_text(), re.DOTALL)
+[RECIPE] = re.findall(
+    r"```python\n(@contextlib.contextmanager\ndef traced.*?)```", (ROOT / "docs/PYTHON.md").read_text(), re.DOTALL
+)
 
 PROGRAM = f"""
 import asyncio, contextlib, logging, quark, sentry_sdk

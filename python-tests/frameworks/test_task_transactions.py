@@ -1,25 +1,27 @@
 """Tasks and the application's transactions: their starts, and atomic functions."""
 
 import asyncio
+import threading
+import time
 
 import psycopg
 import pytest
-from drivers import database, driver, one_driver, server  # noqa: F401
 
 import quark
+from drivers import database, driver, one_driver, server  # noqa: F401
 from support import LIMIT
 
 ONCE = quark.Retry(attempts=1)
 
 
 @pytest.fixture
-def db(database, monkeypatch):  # noqa: F811
+def db(database, monkeypatch):
     monkeypatch.setenv("QUARK_CLUSTER", database.cluster)
     return database
 
 
 @pytest.fixture
-def sql(driver):  # noqa: F811
+def sql(driver):
     return driver
 
 
@@ -139,3 +141,27 @@ async def test_an_atomic_task_whose_commit_fails_has_not_ended(db, sql):
     async with db.silo(tasks=[bill]):
         assert await (await bill.astart()).result(LIMIT) == 2
     assert db.invoices() == [("ann", 0, 1)]
+
+
+async def test_an_atomic_task_that_is_cancelled_is_rolled_back(db, sql):
+    began = threading.Event()
+
+    if sql.is_async:
+
+        async def bill() -> None:
+            await sql.execute("INSERT INTO invoice VALUES ('ann', 0, 1)")
+            began.set()
+            await asyncio.sleep(2)
+
+    else:
+
+        def bill() -> None:
+            sql.execute("INSERT INTO invoice VALUES ('ann', 0, 1)")
+            began.set()
+            time.sleep(2)
+
+    billing = quark.task(timeout=0.5)(sql.atomic(bill))
+    async with db.silo(tasks=[billing]):
+        with pytest.raises(quark.JobCancelled, match="timeout=0.5"):
+            await (await billing.astart()).result(LIMIT)
+    assert began.is_set() and db.invoices() == []

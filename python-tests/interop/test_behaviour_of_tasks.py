@@ -2,9 +2,8 @@
 
 import asyncio
 
-from behaviour import MARKS, scenario
-
 import quark
+from behaviour import MARKS, scenario
 from support import LIMIT
 
 pytestmark = MARKS

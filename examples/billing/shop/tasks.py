@@ -1,10 +1,11 @@
 import json
 import urllib.request
 
-import quark
-import quark.django
 from django.conf import settings
 from django.db.models import Sum
+
+import quark
+import quark.django
 
 from .models import Invoice, Statement
 

@@ -51,18 +51,11 @@ use crate::operation::{OperationKind, Purpose};
 use crate::options::OnFailure;
 use crate::persist::{self, Change, Finding, NewState, Pipeline, RecordWriter, StoredState, WriterTask};
 use crate::reminder::RunningReminder;
+use crate::retry::TOOK_LONGER;
 use crate::rows::Rows;
 use crate::storage::Reminder;
 use crate::storage::commit::{Found, Outcome};
 use crate::turn_changes::{Then, Timer, TurnChanges};
-
-const TOOK_LONGER: &str = "took longer than ";
-
-/// Returns true for the error with which the silo ends a turn that has outlasted its time.
-pub(crate) fn is_turn_timeout(error: &Error) -> bool {
-    error.kind() == ErrorKind::HandlerFailed
-        && error.message().contains(&format!("{TOOK_LONGER}turn_timeout="))
-}
 
 /// The shortest time between two idle checks of a busy actor. Without it, an idle timeout of zero would loop for ever.
 const MIN_RECHECK: Duration = Duration::from_millis(1);

@@ -10,18 +10,18 @@ use quark_core::{Delivered, Error, ErrorKind, Request, Result};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::job::verdicts::{cancellation, children_cancelled};
+use super::job::verdicts::{children_cancelled, timed_out};
 use super::job::{JobEnd, JobRecord, StoredJob, places_freed};
 use super::journal::{Dismissal, Entries, Entry, EntryKind, Journal, Rest, StepPath, state_digest};
 use super::message::report_given_up;
 use super::run::{Context, Ending, Event, Run, State};
 use super::stored_work::StoredWork;
 use super::{Operation, OperationKind};
-use crate::actor::is_turn_timeout;
 use crate::persist::StoredState;
 use crate::rehearsal::{Course, Rehearsal};
 use crate::reminder::DueCall;
 use crate::retry::Retry;
+use crate::retry::is_turn_timeout;
 use crate::rows::Rows;
 use crate::storage::commit::RowChange;
 use crate::storage::{ActorKey, NEVER, from_millis, whole_millis};
@@ -619,8 +619,7 @@ impl Delivery {
         let given = self.work.body().terms.as_ref().and_then(|terms| terms.timeout());
         let timeout =
             given.or_else(|| self.context.operations().job_timeouts.get(self.work.method()).copied())?;
-        let how = format!("was cancelled, because it has not ended within timeout={}", timeout.as_secs_f64());
-        Some((from_millis(self.work.history().began?) + timeout, cancellation(&how)))
+        Some((from_millis(self.work.history().began?) + timeout, timed_out(timeout)))
     }
 
     fn deadline(&self) -> Option<SystemTime> {

@@ -187,10 +187,10 @@ impl Rounds {
         match (self.actors.remove(&id), next) {
             (_, Next::Awaited(woken)) => self.make_ready(id, Source::Store, priority, woken),
             (Some(Stage::Running(Some((source, priority)))), Next::Nothing) => {
-                self.make_ready(id, source, priority, None)
+                self.make_ready(id, source, priority, None);
             }
             (Some(Stage::Running(Some((source, woken)))), _) => {
-                self.make_ready(id, source.without_messages(), priority.max(woken), None)
+                self.make_ready(id, source.without_messages(), priority.max(woken), None);
             }
             (_, Next::Again) => self.make_ready(id, Source::Store, priority, None),
             (_, Next::At(time)) => {

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::dispatcher::Dispatcher;
 use super::wakeup::Wakeup;
-use crate::storage::jobs::{JobId, JobQuery, order_of_tasks};
+use crate::storage::jobs::{JobId, JobQuery, JobRow, order_of_tasks};
 use crate::task_slots::TaskSlots;
 use crate::type_context::TypeContext;
 
@@ -131,7 +131,7 @@ impl Worker {
         let (mut due, later): (Vec<_>, Vec<_>) =
             link.find_jobs(query, None, most).await?.into_iter().partition(|row| row.due() <= Some(now));
         self.read_at = Some(Instant::now());
-        if let Some(next) = later.iter().filter_map(|row| row.due()).min() {
+        if let Some(next) = later.iter().filter_map(JobRow::due).min() {
             let alarm = self.slots.alarm();
             alarm.set(alarm.now() + next.duration_since(self.context.now()).unwrap_or_default());
         }

@@ -253,7 +253,7 @@ impl Starter<'_> {
         let all = self.jobs[1].list("", None).next().await.unwrap_or_default();
         all.iter()
             .filter(|job| job.ended.is_none() && TYPES.iter().any(|name| job.id.starts_with(name)))
-            .map(|job| job.to_json())
+            .map(quark_actors::jobs::JobInfo::to_json)
             .collect()
     }
 

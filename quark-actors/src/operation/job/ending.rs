@@ -171,6 +171,10 @@ impl JobEnd<'_> {
             tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, steps = ?record.doubts, "a job has ended, and nobody knows whether these steps with an undo have taken effect; see `quark jobs show`");
         } else if record.is_problem() {
             tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, "a job has failed; see `quark jobs show`");
+        } else if self.context.is_task() && record.cause().is_some_and(|cause| verdicts::is_timed_out(&cause))
+        {
+            let last_failure = Some(record.history.problem.as_str()).filter(|last| !last.is_empty());
+            tracing::error!(target: quark_core::HANDLER, %id, error, last_failure, "a task has timed out, and is not repeated");
         } else if self.outcome.is_err() {
             tracing::debug!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, "a job has ended without success");
         }

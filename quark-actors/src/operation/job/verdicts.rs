@@ -48,3 +48,14 @@ pub(crate) fn erased(job: &JobId, entries: &Entries) -> Vec<RowChange> {
     let children = entries.of_kind(EntryKind::Begun).filter_map(Entry::child);
     own.into_iter().chain(children.flat_map(|child| dismissed(&child, Dismissal::Erased))).collect()
 }
+
+const TIMED_OUT: &str = "was cancelled, because it has not ended within timeout=";
+
+/// Returns the verdict of a job that has outlasted its timeout.
+pub(crate) fn timed_out(timeout: std::time::Duration) -> Error {
+    cancellation(&format!("{TIMED_OUT}{}", timeout.as_secs_f64()))
+}
+
+pub(crate) fn is_timed_out(error: &Error) -> bool {
+    error.message().contains(TIMED_OUT)
+}

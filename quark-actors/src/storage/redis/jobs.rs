@@ -180,9 +180,9 @@ impl<'a> Jobs<'a> {
                 partitions.iter().zip(self.connection.read(partitions.iter().map(first).collect()).await?)
             {
                 if answers.strings(&first)?.is_empty() {
-                    ready.set(*partition, Vec::new())
+                    ready.set(*partition, Vec::new());
                 } else {
-                    with_tasks.push(*partition)
+                    with_tasks.push(*partition);
                 }
             }
             if with_tasks.is_empty() {

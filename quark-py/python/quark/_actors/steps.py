@@ -20,7 +20,7 @@ from .encoding import EMPTY, checked, result_converter
 from .interleaving import View
 from .refusals import failure, first_verdict, is_own
 from .retries import Retry, RetryLater, final, is_final, sole_member
-from .step_levels import CurrentStep, Level, current_level, effect_so_far
+from .step_levels import CurrentStep, Level, current_level, effect_so_far, running_task
 from .step_options import Limit, Undo
 from .step_work import Unstorable, Work, results_of, returned_by, warn_once, work_of
 
@@ -87,6 +87,14 @@ class _Entry(Coroutine[Any, Any, _Result]):
         self._level, self._plan, self._annotation = level, plan, EMPTY
         self._coroutine: Optional[Coroutine[Any, Any, _Result]] = None
         level.unawaited[id(self)] = plan.name
+
+    def __bool__(self) -> bool:
+        """`if quark.until(…):` would go on without the wait."""
+        problem = f"{self._plan.name!r} is used as a condition, but has not run; await it, or end it with .blocking()"
+        if running_task() is not None:
+            raise final(TypeError(problem))
+        warn_once(problem, "%s", problem)
+        return True
 
     def blocking(self) -> _Result:
         """Runs it in a ``def`` job or function, and returns its result."""

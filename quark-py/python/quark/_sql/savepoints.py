@@ -1,4 +1,4 @@
-"""Takes back what an atomic method has sent within a savepoint that is rolled back, as the database takes back its rows."""
+"""Takes back what an atomic method has sent within a savepoint that is rolled back."""
 
 import contextlib
 import functools
@@ -85,7 +85,7 @@ def watching_psycopg(connection: Any, begin: Callable[[], Callable[[], None]]) -
 
 @contextlib.contextmanager
 def watching_asyncpg(proxy: Any, begin: Callable[[], Callable[[], None]]) -> Iterator[None]:
-    """The same for what a pool of asyncpg has lent. That takes no attributes, and must be returned with its own class."""
+    """The same for what a pool of asyncpg has lent. That takes no attributes, and must get its class back."""
     plain = proxy.__class__
     proxy.__class__ = _watched_class(plain, begin)
     try:

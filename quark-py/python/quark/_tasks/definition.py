@@ -10,7 +10,7 @@ from .._actors.base import Actor
 from .._actors.encoding import Method, own_method
 from .._actors.interleaving import Turn, job
 from .._actors.retries import Retry, final
-from .._runtime.errors import InvalidArgumentError
+from .._runtime.errors import CallCancelledError, InvalidArgumentError
 from .._runtime.owner import running
 from .._runtime.types import Seconds
 from .._values.messages import shortened
@@ -83,6 +83,8 @@ class Definition:
         """Returns an atomic function as a job whose end, with its result, is stored in the function's transaction."""
 
         def kept(view: Any, result: object) -> object:
+            if view.job.request.is_abandoned:
+                raise CallCancelledError(f"{self.name} was cancelled, so its transaction is rolled back")
             if problem := view.job.keep_result(functools.partial(self.method.reply, result)):
                 raise final(TypeError(problem.removeprefix("TypeError: ")))
             return result

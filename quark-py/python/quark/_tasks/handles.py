@@ -4,7 +4,7 @@ import functools
 from typing import Any, Generic, Optional, TypeVar
 
 from .. import _quark
-from .._actors.jobs import JobHandle, JobInfo, JobStatus, StepInfo, job_info
+from .._actors.jobs import JobHandle, JobInfo, JobStatus, StepInfo, job_info, signal_value
 from .._actors.retries import final
 from .._actors.step_levels import running_task
 from .._runtime.errors import InvalidArgumentError
@@ -31,7 +31,9 @@ class TaskHandle(JobHandle[_Result]):
             info = job_info(self._find().info(None))
             if info.ended is None:
                 reason = f"has failed so far with {info.error}" if info.error else "waits"
-                raise InvalidArgumentError(f"the job {self.id} {reason}; in a test, quark.django.advance(…) lets time pass")
+                raise InvalidArgumentError(
+                    f"the job {self.id} {reason}; in a test, quark.django.advance(…) lets time pass"
+                )
 
 
 def _find(location: Location, id: str) -> _quark.JobHandle:
@@ -69,7 +71,9 @@ class BlockingJobHandle(Generic[_Result]):
 
     def signal(self, name: str, value: object = True) -> None:
         """Stores a value for the job's ``quark.until(name)``; see :meth:`JobHandle.signal`."""
-        self._handle.signal(name, value)
+        signal_value(value)  # A mistake is told at once.
+        if not stores.defer(functools.partial(self._handle.signal, name, value)):
+            self._handle.signal(name, value)
 
     def cancel(self) -> None:
         """Cancels the job, unless it has ended; see :meth:`JobHandle.cancel`."""

@@ -4,7 +4,7 @@ import functools
 import os
 import threading
 import time
-from typing import Any, NamedTuple, Optional, Protocol
+from typing import Any, Callable, NamedTuple, Optional, Protocol
 
 from .. import _quark
 from .._runtime import logging, process
@@ -57,6 +57,9 @@ class Framework(Protocol):
 
     async def send_async(self, message: Message) -> str: ...
 
+    def defer(self, work: Callable[[], object]) -> bool:
+        """Has it done after the commit of the running transaction. Returns False if there is none."""
+
     def before_wait(self) -> bool:
         """Runs what a test has started. Returns whether a job that has not ended by now will not end by itself."""
 
@@ -68,6 +71,12 @@ def sender() -> Optional[Framework]:
     """Returns the framework, unless the running code belongs to a silo or a test that has another store."""
     is_elsewhere = stand_in.test_cluster() is None and running_store() is not None
     return None if framework is None or is_elsewhere and running_store() != framework.location() else framework
+
+
+def defer(work: Callable[[], object]) -> bool:
+    """See :meth:`Framework.defer`."""
+    found = sender()
+    return found is not None and found.defer(work)
 
 
 def location(task: str) -> Location:

@@ -11,6 +11,7 @@ from .._actors.jobs import JobHandle, asked, signal_value
 from .._actors.proxies import IfExists, Startable, Target, Terms, Unconnected, id_text
 from .._actors.retries import Retry
 from .._actors.step_levels import note_effect
+from .._runtime import logging
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import has_running_loop
 from .._runtime.requests import current
@@ -31,6 +32,12 @@ else:
 _Returned = TypeVar("_Returned", covariant=True)
 _Result = TypeVar("_Result")
 
+_OF_CELERY = {
+    **dict.fromkeys(("delay", "delay_on_commit"), "start(…)"),
+    **dict.fromkeys(("s", "si"), 'quark.step("name", task, …) within another task'),
+    "apply_async": "using(delay=…, priority=…).start(…)",
+}
+
 
 class Task(Startable, Generic[_Parameters, _Returned]):
     """A function that workers run as a job. Made by :func:`task`. Called directly, it is the plain function."""
@@ -39,6 +46,10 @@ class Task(Startable, Generic[_Parameters, _Returned]):
 
     if not TYPE_CHECKING:
         __class_getitem__ = classmethod(types.GenericAlias)
+
+        def __getattr__(self, name: str) -> Any:
+            hint = f"; use {_OF_CELERY[name]}" if name in _OF_CELERY else ""
+            raise AttributeError(f"a quark.Task has no attribute {name!r}{hint}")
 
     def __init__(self, definition: Definition) -> None:
         functools.update_wrapper(self, definition.function)
@@ -95,7 +106,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         return changed
 
     @overload
-    def start(  # type: ignore[overload-overlap]
+    def start(
         self: "Task[_Parameters, Coroutine[object, Never, _Result]]",
         /,
         *values: "_Parameters.args",
@@ -116,7 +127,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         return self._handle(location, id, is_awaited=False)
 
     @overload
-    async def astart(  # type: ignore[overload-overlap]
+    async def astart(
         self: "Task[_Parameters, Coroutine[object, Never, _Result]]",
         /,
         *values: "_Parameters.args",
@@ -136,9 +147,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         return self._handle(location, id, is_awaited=True)
 
     @overload
-    def job(  # type: ignore[overload-overlap]
-        self: "Task[..., Coroutine[object, Never, _Result]]", id: str
-    ) -> BlockingJobHandle[_Result]: ...
+    def job(self: "Task[..., Coroutine[object, Never, _Result]]", id: str) -> BlockingJobHandle[_Result]: ...
     @overload
     def job(self, id: str) -> BlockingJobHandle[_Returned]: ...
     def job(self, id: str) -> Any:
@@ -146,9 +155,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         return self._handle(stores.location(self.name), self._own(id), is_awaited=False)
 
     @overload
-    def ajob(  # type: ignore[overload-overlap]
-        self: "Task[..., Coroutine[object, Never, _Result]]", id: str
-    ) -> JobHandle[_Result]: ...
+    def ajob(self: "Task[..., Coroutine[object, Never, _Result]]", id: str) -> JobHandle[_Result]: ...
     @overload
     def ajob(self, id: str) -> JobHandle[_Returned]: ...
     def ajob(self, id: str) -> Any:
@@ -158,6 +165,8 @@ class Task(Startable, Generic[_Parameters, _Returned]):
     def signal(self, name: str, value: object = True) -> bool:
         """Stores a value for ``quark.until(name)`` in the oldest job with this id that has not ended:
         ``buy.using(id=7).signal("approved")``. Returns whether there was such a job.
+
+        Within a transaction of Django, it is sent after the commit, and this returns True.
         """
         self._check_may_block("signal")
         return bool(self._signal(name, value, is_awaited=False))
@@ -172,7 +181,16 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         encoded = signal_value(value if stores.framework is None else stores.framework.plain(value))
         location = stores.location(self.name)
         outbox.send_held_in_test()
-        return asked(is_awaited, lambda bridge: location.jobs().signal_task(bridge, self.name, id, name, encoded))
+
+        def ask(bridge: Any) -> Any:
+            return location.jobs().signal_task(bridge, self.name, id, name, encoded)
+
+        def ask_later() -> None:
+            if not ask(None):
+                text = "the signal %r has reached nobody: %s has no job with the id %r that has not ended"
+                logging.logger("quark.handler").warning(text, name, self.name, id)
+
+        return not is_awaited and stores.defer(ask_later) or asked(is_awaited, ask)
 
     def _check_may_block(self, method: str) -> None:
         if has_running_loop():
@@ -208,7 +226,9 @@ class Task(Startable, Generic[_Parameters, _Returned]):
     def _quark_target(self) -> Target:
         method, id = self._definition.method, self._id or ""
         self._terms.check(has_id=bool(id))
-        return Target(Unconnected(None), self.name, id, METHOD, "json", method.payload, method, None, self._key, self._terms)
+        return Target(
+            Unconnected(None), self.name, id, METHOD, "json", method.payload, method, None, self._key, self._terms
+        )
 
     def _quark_kind(self) -> type:
         """Returns the class by which a silo runs it."""
@@ -239,7 +259,7 @@ class _Decorator:
         self._options = options
 
     @overload
-    def __call__(  # type: ignore[overload-overlap]
+    def __call__(
         self, function: "Callable[_Parameters, Coroutine[Any, Any, _Result]]", /
     ) -> "Task[_Parameters, Coroutine[object, Never, _Result]]": ...
     @overload
@@ -251,7 +271,7 @@ class _Decorator:
 
 
 @overload
-def task(  # type: ignore[overload-overlap]
+def task(
     function: "Callable[_Parameters, Coroutine[Any, Any, _Result]]", /
 ) -> "Task[_Parameters, Coroutine[object, Never, _Result]]": ...
 @overload

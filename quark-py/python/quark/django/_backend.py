@@ -60,13 +60,17 @@ class TaskBackend(BaseTaskBackend):
         super().__init__(alias, params)  # type: ignore[arg-type, unused-ignore]
         self._retry = self.options.get("retry", Retry(attempts=1))
         if self.options.keys() - {"retry"} or not isinstance(self._retry, Retry):
-            raise InvalidTaskBackend(f"TASKS[{alias!r}]['OPTIONS']={self.options!r}: takes only a quark.Retry as 'retry'")
+            raise InvalidTaskBackend(
+                f"TASKS[{alias!r}]['OPTIONS']={self.options!r}: takes only a quark.Retry as 'retry'"
+            )
 
     def validate_task(self, task: Any) -> None:
         """Also refuses another queue than that of the decorator, by which workers select their tasks."""
         super().validate_task(task)
         if task.queue_name != (queue := self._define(task).queue):
-            raise InvalidTask(f"queue_name={task.queue_name!r}: {task.module_path} stays in the queue {queue!r} of its decorator")
+            raise InvalidTask(
+                f"queue_name={task.queue_name!r}: {task.module_path} stays in the queue {queue!r} of its decorator"
+            )
 
     def _define(self, given: Any) -> "Task[..., Any]":
         known = _tasks.get(given.module_path)
@@ -104,7 +108,12 @@ class TaskBackend(BaseTaskBackend):
         decoded = json.loads(arguments or b"[]")
         args, kwargs = (decoded, {}) if isinstance(decoded, list) else (decoded.pop("", []), decoded)
         is_attempting = info.status in ("running", "done", "failed", "refused")
-        times = {"enqueued_at": info.sent, "started_at": info.began, "last_attempted_at": info.began, "finished_at": info.ended}
+        times = {
+            "enqueued_at": info.sent,
+            "started_at": info.began,
+            "last_attempted_at": info.began,
+            "finished_at": info.ended,
+        }
         result = self._result(
             given.using(priority=priority, backend=self.alias),
             result_id,
@@ -126,10 +135,20 @@ class TaskBackend(BaseTaskBackend):
     ) -> Any:
         times = {**dict.fromkeys(("enqueued_at", "started_at", "last_attempted_at", "finished_at")), **times}
         workers = ["quark"] * attempts
-        return TaskResult(task=task, id=id, status=status, args=args, kwargs=kwargs, backend=self.alias, errors=[], worker_ids=workers, **times)
+        return TaskResult(
+            task=task,
+            id=id,
+            status=status,
+            args=args,
+            kwargs=kwargs,
+            backend=self.alias,
+            errors=[],
+            worker_ids=workers,
+            **times,
+        )
 
     def _job_of(self, given: Any) -> Any:
-        """Returns the function that a worker runs. It has no annotations, so its values are plain JSON, as Django promises."""
+        """Returns the function that a worker runs. Its values are plain JSON, as Django promises."""
 
         def blocking(*args: Any, **kwargs: Any) -> Any:
             with self._running(given, args, kwargs) as (first, result):
@@ -150,14 +169,26 @@ class TaskBackend(BaseTaskBackend):
         request, now = current_request(), django_time.now()
         assert request is not None
         id = stand_in.alias_of(f"{request.actor_type}:{request.actor_id}:{request._operation_id}")
-        result = self._result(given, id, TaskResultStatus.RUNNING, list(args), kwargs, request.attempt, started_at=now, last_attempted_at=now)
+        result = self._result(
+            given,
+            id,
+            TaskResultStatus.RUNNING,
+            list(args),
+            kwargs,
+            request.attempt,
+            started_at=now,
+            last_attempted_at=now,
+        )
         signals.task_started.send(type(self), task_result=result)
         try:
             yield [TaskContext(task_result=result)] if given.takes_context else [], result
         except RetryLater:
             raise
         except Exception as error:
-            path, trace = f"{type(error).__module__}.{type(error).__qualname__}", "".join(traceback.format_exception(error))
+            path, trace = (
+                f"{type(error).__module__}.{type(error).__qualname__}",
+                "".join(traceback.format_exception(error)),
+            )
             vars(error)["_quark_details"] = f"{_DETAILS}{path}\n{trace}"
             result.errors.append(TaskError(exception_class_path=path, traceback=trace))
             self._finish(result, TaskResultStatus.FAILED)

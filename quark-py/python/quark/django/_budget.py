@@ -2,7 +2,7 @@
 
 1. A connection takes a share when it opens, and returns it when it closes.
 2. One that rests, between runs and steps, is closed as soon as another thread needs its share.
-3. Jobs leave a part of the shares to turns. A turn that gets none fails after a time, since turns may wait for each other.
+3. Jobs leave a part of the shares to turns. A turn that gets none fails in the end: turns may wait for each other.
 """
 
 import functools

@@ -16,7 +16,7 @@ from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string, module_has_submodule
 
-from .._command.run.discovery import defined
+from .._command.run.discovery import check_crons, defined
 from .._runtime import around as surroundings
 from .._runtime.around import Run, Surroundings
 from .._tasks.task import Task, all_tasks
@@ -47,6 +47,8 @@ def work() -> dict[str, list[Any]]:
     """Returns the actors of the apps' ``actors`` modules, and all tasks that these and the ``tasks`` modules import."""
     actors = [kind for name in _modules("actors") for kind in defined(importlib.import_module(name))]
     modules = [module for name in _modules("tasks") for module in _with_tasks(name)]
+    for module in modules:
+        check_crons(module)
     tasks = all_tasks()
     if django.VERSION >= (6,) and getattr(conf.settings, "TASKS", None):
         from ._backend import tasks_of

@@ -1,4 +1,4 @@
-"""Quark in Django's own tests, without a fixture: what a test starts is held, and runs in ``settle()`` on the test's connection."""
+"""In Django's own tests, what a test starts is held, and runs in ``settle()`` on the test's connection."""
 
 import contextlib
 import functools
@@ -32,8 +32,9 @@ class _Fate:
     """An ``on_commit`` hook, which Django drops if the transaction of a start is rolled back."""
 
     def __init__(self, connection: Any) -> None:
-        self._connection, self._is_committed = connection, False
-        transaction.on_commit(self, connection.alias)
+        self._connection, self._is_committed = connection, not connection.in_atomic_block
+        if connection.in_atomic_block:  # A `SimpleTestCase` may not connect.
+            transaction.on_commit(self, connection.alias)
 
     def __call__(self) -> None:
         self._is_committed = True
@@ -159,7 +160,7 @@ class _Test:
     @functools.cached_property
     def _options(self) -> dict[str, Any]:
         """Lends the connections of this thread, and starts the actors. An `async` test may have begun on another."""
-        self._connections = connections.all()
+        self._connections = list(connections.all())
         for connection in self._connections:
             _connections.observe(connection)
             connection.inc_thread_sharing()

@@ -84,6 +84,13 @@ class Django:
         """The same on an event loop."""
         return await sync_to_async(self.send)(message)
 
+    def defer(self, work: Callable[[], object]) -> bool:
+        """A ``TestCase`` never commits, so there the work is done at once."""
+        connection = connections[_settings.database()]
+        if is_deferred := connection.in_atomic_block and not _test_cases.is_in_test_case(connection):
+            transaction.on_commit(work, connection.alias)
+        return is_deferred
+
     def before_wait(self) -> bool:
         """Runs what a test has started. Returns whether a job that has not ended by now will not end by itself."""
         if is_testing := _test_cases.is_in_charge():

@@ -13,6 +13,7 @@ from typing import Any, Callable, Dict, List, Mapping, Sequence
 from ..._actors.base import Actor
 from ..._actors.encoding import methods_of
 from ..._actors.functions import functions_of
+from ..._actors.step_work import warn_once
 from ..._tasks.task import Task
 from .. import output
 from ..options import UsageError
@@ -142,8 +143,17 @@ def _has_work(kind: Any) -> bool:
 
 def defined(module: ModuleType) -> List[Any]:
     """Returns the classes and tasks of a module itself. It may import others only to call them."""
+    check_crons(module)
     exported = [getattr(module, name, None) for name in getattr(module, "__all__", ())]
     return [kind for kind in _classes(module) if kind in exported or f"{kind.__module__}.".startswith(f"{module.__name__}.")]
+
+
+def check_crons(module: ModuleType) -> None:
+    """Warns of functions that have a schedule, but are no tasks."""
+    for name, value in vars(module).items():
+        if inspect.isfunction(value) and hasattr(value, "_quark_cron"):
+            text = "%s.%s has @quark.cron, but will not run; add @quark.task"
+            warn_once(f"cron of {module.__name__}.{name}", text, module.__name__, name)
 
 
 def _own(module: ModuleType) -> List[Any]:

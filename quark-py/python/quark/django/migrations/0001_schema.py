@@ -1,4 +1,4 @@
-"""Creates the schema, so that work can be started before the first worker has run. Later formats are left to the workers."""
+"""Creates the schema, so that work can be started before the first worker has run. Workers update it later."""
 
 from typing import Any
 
@@ -39,4 +39,4 @@ class Migration(migrations.Migration):
     """Undoing it keeps the schema, with the work in it."""
 
     atomic = False  # The script has transactions of its own.
-    operations = [migrations.RunPython(_create, migrations.RunPython.noop)]  # noqa: RUF012
+    operations = [migrations.RunPython(_create, migrations.RunPython.noop)]
