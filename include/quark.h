@@ -1355,13 +1355,13 @@ quark_status_t quark_jobs_signal(const quark_jobs_t *jobs,
                                  quark_error_t **error);
 
 /**
- * The same for the oldest job of a task and an id that has not ended. `has_job` tells whether there was one.
+ * The same for the oldest job that has not ended of a task and an id, named as in a letter. `has_job` tells whether there was one.
  *
  * Errors: any status code.
  */
 quark_status_t quark_jobs_signal_task(const quark_jobs_t *jobs,
-                                      const char *task,
-                                      const char *id,
+                                      const char *actor_type,
+                                      const char *actor_id,
                                       const char *name,
                                       quark_bytes_view_t value,
                                       bool *has_job,

@@ -189,7 +189,7 @@ class BlockingSilo:
     """Stands in for `quark.blocking.Silo`."""
 
     def __init__(self, *actors: Any) -> None:
-        self.native = {native[0]: native for native in registration.native_actors(actors, requests.HandlerContext(), self)}
+        self.native = {native[0]: native for native in registration.native_actors(actors, None, requests.HandlerContext(), self)}
         self.mailboxes: Dict[Any, Mailbox] = {}
         self.threads = concurrent.futures.ThreadPoolExecutor(8)
         self.calls: List[Any] = []

@@ -101,7 +101,7 @@ async def test_a_step_that_was_cancelled_before_a_failure_begins_again_at_once(q
     job = await quark.start(silo.actor(Flow, "a").run)
     await quark_cluster.advance(minutes=1)
     if level == "operator":
-        await asyncio.to_thread(job._native.retry, None, False)
+        await asyncio.to_thread(job._find().retry, None, False)
         await quark_cluster.advance(minutes=1)
     assert (results, runs, skip_warnings(caplog)) == (["page"], ["slow fetch", "fetch"], [])
 

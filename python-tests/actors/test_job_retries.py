@@ -124,7 +124,7 @@ async def test_a_job_that_is_retried_holds_its_key_again(quark_cluster, shop, st
     scripts["a"], order = fulfil, shop.actor(Order, "a", idempotency_key="checkout")
     job = await has_failed(await quark.start(order.run))
     gate("mended").set()
-    await asyncio.to_thread(job._native.retry, None, False)
+    await asyncio.to_thread(job._find().retry, None, False)
     await quark_cluster.advance(days=9)
     assert (await quark.start(order.run)).id == job.id
     await quark_cluster.advance(days=5)
@@ -146,7 +146,7 @@ async def test_an_erasure_beside_a_retry_leaves_nothing_and_no_parent_waits(quar
     gate("mended").set()
     for number, job in enumerate(jobs):
         lead, actor = (number - 10) * 0.0003, shop.actor(Order, f"{erased}-{number}")
-        retry = functools.partial(asyncio.to_thread, job._native.retry, None, False)
+        retry = functools.partial(asyncio.to_thread, job._find().retry, None, False)
         await asyncio.gather(after(-lead, retry), after(lead, functools.partial(actor.remove, forget=True)))
     await quark_cluster.advance(60)
     left = await asyncio.to_thread(stored_work, {"storage": storage})

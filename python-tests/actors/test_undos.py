@@ -432,7 +432,7 @@ async def test_a_job_is_not_retried_again_while_its_child_has_yet_to_take_the_fi
         async with quark_cluster.silo("b", actors=[away], storage=storage, cluster=CLUSTER):
             job = await started(silo, parent)
             await quark_cluster.settle()
-        await asyncio.to_thread(job._native.retry, None, False)
+        await asyncio.to_thread(job._find().retry, None, False)
         with pytest.raises(quark.JobFailed):
             await job.result()
         again = await asyncio.to_thread(run, "jobs", "retry", job.id, "--storage", storage)
@@ -450,8 +450,8 @@ async def test_a_failed_child_is_retried_through_its_parent(quark_cluster, shop)
         await job.result()
     gate("mended").set()
     with pytest.raises(quark.InvalidArgumentError, match=f"is a child; retry its parent {job.id}"):
-        await asyncio.to_thread((await quark.last_job(shop.actor(Order, "b").run))._native.retry, None, False)
-    await asyncio.to_thread(job._native.retry, None, False)
+        await asyncio.to_thread((await quark.last_job(shop.actor(Order, "b").run))._find().retry, None, False)
+    await asyncio.to_thread(job._find().retry, None, False)
     await quark_cluster.settle()
     assert (await job.result(), runs) == (6, ["first"])
 
@@ -467,8 +467,8 @@ async def test_a_retried_parent_is_told_that_its_child_is_forgotten(quark_cluste
     job = await started(shop, parent)
     await quark_cluster.advance(days=4)
     with pytest.raises(quark.InvalidArgumentError, match="would fail again for its child .* more than keep_jobs ago"):
-        await asyncio.to_thread(job._native.retry, None, False)
-    await asyncio.to_thread(job._native.retry, None, True)
+        await asyncio.to_thread(job._find().retry, None, False)
+    await asyncio.to_thread(job._find().retry, None, True)
     await quark_cluster.advance(60)
     with pytest.raises(quark.JobFailed, match="more than keep_jobs ago"):
         await job.result(timeout=30)

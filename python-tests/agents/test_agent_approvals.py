@@ -69,7 +69,7 @@ async def test_a_handler_that_leaves_out_its_wait_fails_the_job_until_it_is_take
     with pytest.raises(quark.JobFailed, match="would approve the call 'small' without coming to 'ask small'"):
         await shop.finish()
     await shop.deploy(shop.agent("handler", BOTH))
-    await asyncio.to_thread(shop.job._native.retry, None, False)  # As `quark jobs retry` does.
+    await asyncio.to_thread(shop.job._find().retry, None, False)  # As `quark jobs retry` does.
     assert (await shop.finish(), shop.paid) == (f"{DENIED}|paid", ["large"])
 
 

@@ -276,7 +276,7 @@ async def test_a_deploy_that_no_longer_takes_a_stored_tool_call_fails_the_job_un
     with pytest.raises(quark.JobFailed, match="'a: model 1' has called the tool 'pay', which is gone or no longer takes"):
         await world.finish(job)
     Runner.works["1"] = old
-    await asyncio.to_thread(job._native.retry, None, False)  # As `quark jobs retry` does.
+    await asyncio.to_thread(job._find().retry, None, False)  # As `quark jobs retry` does.
     assert await world.finish(job) == ["paid 3"] and requests == [1, 3]
 
 

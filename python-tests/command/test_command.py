@@ -52,7 +52,7 @@ def test_each_command_has_help(command: str):
         ("", r"a command is missing: run, silo, call, follow, actors, status, top, web, state, messages, jobs, ring, certs, schema, version \(hint: quark --help\)"),
         ("bogus", r"argument COMMAND: invalid choice: 'bogus'.* \(hint: quark --help\)"),
         ("version --bogus", r"unrecognized arguments: --bogus \(hint: quark version --help\)"),
-        ("call T 1", r"the following arguments are required: METHOD \(hint: quark call --help\)"),
+        ("call T 1", r"the following arguments are required: METHOD \(hint: --task starts a task .*\)"),
         ("call T 1 m", r"--membership URL is missing, and QUARK_MEMBERSHIP is not set; no `quark run` runs in this folder \(hint: quark call --help\)"),
         ("ring T/1", r"--membership URL is missing, .* \(hint: quark ring --help\)"),
         ("call T 1 m --timeout 0", r"argument --timeout: '0' must be a positive, .* \(hint: quark call --help\)"),

@@ -98,7 +98,7 @@ def test_commands_start_show_and_signal_tasks_and_name_those_without_a_worker():
         assert printed("jobs", "signal", job, "more", "10") == "sent\n"
         with worker("--queue", "billing", "--max-tasks", "1"):
             assert python(f"print(approve.job({job!r}).result())").stdout == "16\n"
-        assert "has ended as done" in wrong("jobs", "signal", job, "more")
+        assert "has ended as done" in wrong("jobs", "signal", job, "more", code=2)
     assert "--queue mail: no task has this queue; they have billing, default" in wrong(
         "run", "hello", "--queue", "mail", code=2
     )

@@ -154,7 +154,7 @@ def test_unusable_actor_classes_are_refused_by_name():
     assert refused(actor(NoDefault, get=lambda self: None)).startswith("Bad: the state NoDefault needs a default")
     assert refused(Paid).startswith("Paid: missing a required argument: 'payments'; pass dependencies as")
     with pytest.raises(TypeError, match="must be a list of classes"):
-        registration.native_actors(Shelf, requests.HandlerContext(), None)
+        registration.native_actors(Shelf, None, requests.HandlerContext(), None)
 
 
 def test_a_class_can_be_given_with_its_dependencies_and_its_constructor_knows_the_id():

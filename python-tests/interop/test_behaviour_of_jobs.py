@@ -101,4 +101,4 @@ async def a_retry_runs_the_step_again_that_has_ended_the_job_and_not_one_that_it
             await job.result(LIMIT)
         assert (stage.runs.take(), stage.stored()["count"]) == (runs, 1)
         if runs == "1212":
-            await asyncio.to_thread(job._native.retry, None, False)
+            await asyncio.to_thread(job._find().retry, None, False)

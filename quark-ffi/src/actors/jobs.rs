@@ -233,14 +233,14 @@ pub unsafe extern "C" fn quark_jobs_signal(
     }
 }
 
-/// The same for the oldest job of a task and an id that has not ended. `has_job` tells whether there was one.
+/// The same for the oldest job that has not ended of a task and an id, named as in a letter. `has_job` tells whether there was one.
 ///
 /// Errors: any status code.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_jobs_signal_task(
     jobs: *const quark_jobs_t,
-    task: *const c_char,
-    id: *const c_char,
+    actor_type: *const c_char,
+    actor_id: *const c_char,
     name: *const c_char,
     value: quark_bytes_view_t,
     has_job: *mut bool,
@@ -251,7 +251,8 @@ pub unsafe extern "C" fn quark_jobs_signal_task(
         boundary::status_and_error(error, || {
             let (all, has_job) =
                 (Jobs::of(quark_jobs_t::caller(jobs)?), pointer::borrow_mut(has_job, "has_job")?);
-            let (task, id) = (pointer::text(task, "task")?.to_owned(), pointer::text(id, "id")?.to_owned());
+            let task = pointer::text(actor_type, "actor_type")?.to_owned();
+            let id = pointer::text(actor_id, "actor_id")?.to_owned();
             let (name, value) = (pointer::text(name, "name")?.to_owned(), value.copy("value")?);
             *has_job =
                 poll_then_block(async move { all.signal_task_encoded(&task, &id, &name, value).await })?;
