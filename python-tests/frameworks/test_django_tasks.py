@@ -113,6 +113,12 @@ def test_what_is_started_after_the_migration_runs_when_the_first_worker_comes(ap
     assert ("PostgreSQL" in worker.text) == is_sqlite, worker.text
 
 
+def test_a_store_in_the_file_of_django_is_refused(app):
+    app.configure(database={**SQLITE, "NAME": "db.sqlite3"}, storage="sqlite:./db.sqlite3")
+    ended = app.python("manage.py", "quark")
+    assert ended.returncode == 1 and "only PostgreSQL can be shared" in ended.stderr, ended
+
+
 SIGNALS = """
 import contextlib
 from shop.tasks import buy, transaction

@@ -11,6 +11,10 @@ from ._runtime.types import Call, Payload, Reminder, Seconds, SiloInfo, Strings
 __all__ = [
     "__version__",
     "Bridge",
+    "Savepoint",
+    "check_task_name",
+    "check_terms",
+    "open_files",
     "Caller",
     "Catalog",
     "CancelHandle",

@@ -1,12 +1,12 @@
 """Finds the store in which this process starts its tasks, and keeps it open."""
 
-import functools
 import os
 import threading
 import time
 from typing import Any, Callable, NamedTuple, Optional, Protocol
 
 from .. import _quark
+from .._actors.step_work import warn_once
 from .._runtime import logging, process
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.requests import running_store
@@ -116,10 +116,9 @@ def _of_folder() -> Optional[tuple[str, str]]:
     return "sqlite:" + os.path.abspath(url.removeprefix("sqlite:")), cluster
 
 
-@functools.cache
 def _warn_of_no_worker(path: str) -> None:
     text = "no worker has %s open, so tasks wait there until `quark run MODULE` runs in this folder"
-    logging.logger("quark.handler").warning(text, path)
+    warn_once(f"no worker for {path}", text, path)
 
 
 def close(url: str) -> None:

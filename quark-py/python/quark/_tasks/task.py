@@ -285,7 +285,7 @@ def task(
     timeout: Optional[Seconds] = None,
 ) -> _Decorator: ...
 def task(
-    function: Any = None,
+    function: Any = ...,
     /,
     *,
     name: Optional[str] = None,
@@ -307,7 +307,7 @@ def task(
         timeout: The job is cancelled if it has not ended this long after its first run has begun.
     """
     decorator = _Decorator(name, queue, retry, timeout)
-    return decorator if function is None else decorator(function)
+    return decorator if function is ... else decorator(function)
 
 
 def all_tasks() -> "list[Task[..., Any]]":

@@ -9,7 +9,7 @@ import functools
 import threading
 import time
 import weakref
-from typing import Any
+from typing import Any, Callable
 
 from django.db import OperationalError
 
@@ -134,9 +134,11 @@ class _Bounded:
         return self._take()._prepare_cursor(cursor)
 
 
-@functools.cache
-def _bounded_class(kind: type) -> type:
+def _new_bounded_class(kind: type) -> type:
     return type(kind.__name__, (_Bounded, kind), {"__module__": kind.__module__})
+
+
+_bounded_class: Callable[[type], type] = functools.cache(_new_bounded_class)
 
 
 def bind(connection: Any, budget: Budget, is_for_job: bool) -> None:

@@ -16,6 +16,7 @@ from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string, module_has_submodule
 
+from .._actors.step_work import warn_once
 from .._command.run.discovery import check_crons, defined
 from .._runtime import around as surroundings
 from .._runtime.around import Run, Surroundings
@@ -64,6 +65,17 @@ def check_has_work(options: dict[str, Any]) -> None:
             "no app of INSTALLED_APPS has an actors.py that defines a subclass of quark.Actor with a public method, "
             "or a tasks.py with a task"
         )
+
+
+def check_file(options: dict[str, Any]) -> None:
+    """Refuses a store in Django's own file. Actors without atomic methods may never use the ORM, so they get a warning."""
+    if not _settings.shares_its_file():
+        return
+    problem = "QUARK['storage'] is a file of DATABASES, but only PostgreSQL can be shared; leave it out, or name another file"
+    members = (member for kind in options["actors"] for member in vars(kind).values())
+    if options["tasks"] or any(hasattr(member, "_quark_is_atomic") for member in members):
+        raise ImproperlyConfigured(problem)
+    warn_once(problem, "%s", problem)
 
 
 def _renewed(run: Run) -> "contextlib.AbstractContextManager[None]":

@@ -11,6 +11,7 @@ django.setup()
 # Not in the lifespan, where an event loop runs: an import may use the database.
 _options = _project.silo_options()
 _project.check_has_work(_options)
+_project.check_file(_options)
 
 
 @contextlib.contextmanager

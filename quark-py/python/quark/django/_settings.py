@@ -64,6 +64,13 @@ def storage() -> str:
     return str(_named("storage") or _database_url("storage"))
 
 
+def shares_its_file() -> bool:
+    """Returns whether the store is a file of SQLite that Django opens too. Each would then drop the locks of the other."""
+    files = [os.path.realpath(one.settings_dict["NAME"]) for one in connections.all() if one.vendor == "sqlite"]
+    url = storage()
+    return url.startswith("sqlite:") and os.path.realpath(url.removeprefix("sqlite:").partition("?")[0]) in files
+
+
 def membership() -> Optional[str]:
     """Returns its URL; None for the cluster that ``manage.py quark`` forms in its folder."""
     if _named("membership") or connections[database()].vendor == "postgresql":

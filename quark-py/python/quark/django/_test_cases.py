@@ -24,6 +24,7 @@ from ..testing import Cluster
 from . import _connections, _project, _settings
 
 _running: "Optional[_Test]" = None
+_patched: set[type] = set()
 #: What `setUpTestData` has started counts for each test of its class.
 _held: "list[tuple[Message, _Fate]]" = []
 
@@ -126,7 +127,6 @@ def _test() -> "_Test":
     return _running
 
 
-@functools.cache
 def _end_with_each_test() -> None:
     """Django has no hook for the end of a test. pytest-django calls this method, too."""
     from django import test
@@ -138,9 +138,10 @@ def _end_with_each_test() -> None:
             _running = None
         plain(case)
 
-    for kind in (test.SimpleTestCase, test.TransactionTestCase):
+    for kind in {test.SimpleTestCase, test.TransactionTestCase} - _patched:
         patched: Any = kind
         patched._post_teardown = functools.partialmethod(ended, vars(kind)["_post_teardown"])
+        _patched.add(kind)
 
 
 class _Test:
