@@ -32,8 +32,8 @@ class Definition:
     ) -> None:
         _check_function(function)
         self.function: Callable[..., Any] = function
-        self.name = _checked_name("name", function.__name__ if name is None else name)
-        self.queue = _checked_name("queue", queue)
+        self.name: str = _checked_name("name", function.__name__ if name is None else name)
+        self.queue: str = _checked_name("queue", queue)
         if retry is not None and not isinstance(retry, Retry):
             raise TypeError(f"retry={shortened(retry)}: must be a quark.Retry, as in quark.Retry(attempts=20)")
         self._retry, self._mark = retry or _RETRY, job(timeout=timeout)

@@ -1,8 +1,10 @@
 """Creates the schema, so that work can be started before the first worker has run. Workers update it later."""
 
+from collections.abc import Sequence
 from typing import Any
 
 from django.db import DatabaseError, migrations
+from django.db.migrations.operations.base import Operation
 
 from quark import _quark
 from quark._runtime.logging import logger
@@ -39,4 +41,4 @@ class Migration(migrations.Migration):
     """Undoing it keeps the schema, with the work in it."""
 
     atomic = False  # The script has transactions of its own.
-    operations = [migrations.RunPython(_create, migrations.RunPython.noop)]
+    operations: Sequence[Operation] = [migrations.RunPython(_create, migrations.RunPython.noop)]
