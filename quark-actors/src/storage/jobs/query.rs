@@ -31,7 +31,7 @@ pub enum JobQuery {
         until: SystemTime,
     },
     /// The tasks that [wait for a worker](JobRow::waits_for_worker). This has no pages, and `most` counts for each name: its tasks that are
-    /// due by `now`, in their [order](order_of_tasks). For each priority that this reaches, the next task to become due is added.
+    /// due by `now`, in the order of `order_of_tasks`. For each priority that this reaches, the next task to become due is added.
     Ready {
         /// Their types.
         names: Vec<Text>,
