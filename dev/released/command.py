@@ -29,9 +29,13 @@ def parser_of(words: List[str]) -> Any:
 
 
 def of_parser(command: str, arguments: List[Any]) -> Iterator[str]:
-    """Yields the shortest command line, and each argument."""
+    """Yields the shortest command line, those with its optional words, and each argument."""
     needed = [one for one in arguments if one.required]
-    yield " ".join([command, *((one.option_strings or [one.metavar])[0] for one in needed)])
+    words = [command, *((one.option_strings or [one.metavar])[0] for one in needed)]
+    yield " ".join(words)
+    for one in (one for one in arguments if one.nargs == "?" and not one.option_strings):
+        words.append(str(one.metavar))
+        yield " ".join(words)
     for one in arguments:
         value = "" if one.nargs == 0 else f" {one.metavar}"
         yield from (f"{command} {name}{value}" for name in one.option_strings)

@@ -3,6 +3,7 @@
 import copy
 import functools
 import types
+import typing
 from collections.abc import Coroutine, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Callable, Generic, Optional, TypeVar, overload
 
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
     _Parameters = ParamSpec("_Parameters")
 else:
-    _Parameters = TypeVar("_Parameters")  # Python 3.9 has no ParamSpec.
+    _Parameters = getattr(typing, "ParamSpec", TypeVar)("_Parameters")  # Python 3.9 has no ParamSpec.
 
 _Returned = TypeVar("_Returned", covariant=True)
 _Result = TypeVar("_Result")
