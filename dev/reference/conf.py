@@ -26,6 +26,7 @@ autoclass_content = "both"
 autodoc_member_order = "bysource"
 # Unresolved links are errors, except those to the standard library and to private types.
 nitpicky = True
+nitpick_ignore = [("py:obj", "typing.~_Parameters")]
 nitpick_ignore_regex = [("py:.*", r"(?!quark\.)[\w.]+(\[.*)?|quark\._.*")]
 suppress_warnings = ["ref.python"]  # `Silo` is in two modules.
 
