@@ -477,7 +477,7 @@ async def test_waiting_within_a_task_and_starting_within_a_turn_are_refused(quar
             quark.InvalidArgumentError,
             "double_of and .*print_nothing",
         ),
-        (lambda: quark.task(Receipt.__init__), TypeError, "is a method"),
+        (lambda: quark.task(Cluster.close), TypeError, "is a method"),
         (lambda: quark.Silo(membership="memory://x", tasks=[print_nothing]), TypeError, "is not a function with"),
         (lambda: quark.Silo(membership="memory://x", actors=[double_of]), TypeError, r"tasks=\["),
         (
