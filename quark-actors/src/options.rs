@@ -90,7 +90,7 @@ impl Default for Options {
             schema: 1,
             store: None,
             save_every: None,
-            max_state: 1 << 20,
+            max_state: 3 << 20,
             clock: Clock::default(),
             default_state: Bytes::new(),
             supervisor: None,

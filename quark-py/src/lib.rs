@@ -52,6 +52,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<actors::steps::OpenStep>()?;
     module.add_class::<actors::steps::Steps>()?;
     module.add_function(wrap_pyfunction!(actors::steps::waiting_time, module)?)?;
+    module.add_function(wrap_pyfunction!(actors::steps::checked_time, module)?)?;
     module.add_function(wrap_pyfunction!(values::times::check_cron, module)?)?;
     module.add_class::<actors::transactions::Transaction>()?;
     module.add_class::<actors::transactions::Savepoint>()?;

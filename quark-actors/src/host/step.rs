@@ -173,6 +173,12 @@ impl Step {
         Ok(())
     }
 
+    /// Returns true if it has an outcome, or if that is on its way to the store.
+    #[must_use]
+    pub fn has_outcome(&self) -> bool {
+        self.0.journal().has_ended(&self.0.path)
+    }
+
     /// Gives the step up, as dropping it does.
     pub fn end(&self) {
         self.0.end();
@@ -293,7 +299,7 @@ impl Shared {
             }
             (Round::Running(at, began), report) => self.attempt_ended(report, at.elapsed(), began).await?,
             // The job must not go on from a state that a crash would lose.
-            (Round::Looking(_), Report::Value(_)) if self.flush().await != Ok(true) => {
+            (Round::Looking(state), Report::Value(_)) if self.flush(state.as_ref()).await != Ok(true) => {
                 return Box::pin(self.look_at_store(Round::Confirming)).await;
             }
             (_, Report::Value(value)) => {
@@ -692,7 +698,7 @@ impl Shared {
             }
             if has_timed_out() && !self.journal().is_leaving() {
                 // Or the store would show a state from before the one that was seen.
-                if self.flush().await.is_err() {
+                if self.flush(seen.as_ref()).await.is_err() {
                     self.job().leave();
                     self.go_on().await?;
                 }
@@ -711,19 +717,16 @@ impl Shared {
 
     /// Waits for real time, without a place of `max_jobs`.
     async fn rest(&self, time: Duration, seen: &Option<StoredState>) {
-        let wait = Wait {
-            until: Some(self.now() + time),
-            seen: Some(seen.clone()),
-            holds_thread: self.plan.holds_thread,
-        };
+        let wait = Wait { seen: Some(seen.clone()), ..self.plan.wait(Some(self.now() + time)) };
         self.journal().set_activity(self.number, Activity::Waits(wait));
         tokio::time::sleep(time).await;
         self.journal().set_activity(self.number, Activity::Works);
     }
 
-    /// Stores what `save_every` has put off. Returns false if the actor has no object that knows.
-    async fn flush(&self) -> Result<bool> {
-        Ok(self.job().context().policy().save_every.is_none() || self.steps.actor().flush().await?)
+    /// Stores what `save_every` has put off. Returns false unless the actor has an object with the state that was seen.
+    async fn flush(&self, seen: Option<&StoredState>) -> Result<bool> {
+        Ok(self.job().context().policy().save_every.is_none()
+            || self.steps.actor().flush(seen.cloned()).await?)
     }
 
     async fn look_at_store(&self, round: Round) -> Result<Next> {
@@ -748,7 +751,8 @@ impl Shared {
             }
             self.check_is_needed().await?;
             let timer = left.map(|left| self.clock().timer(left));
-            let wait = Wait { until, seen: seen.cloned(), holds_thread: self.plan.holds_thread };
+            let failure = self.entry(EntryKind::Attempt).map(|attempt| attempt.failures().problem);
+            let wait = Wait { seen: seen.cloned(), failure, ..self.plan.wait(until) };
             journal.set_activity(self.number, Activity::Waits(wait));
             tokio::select! {
                 biased;

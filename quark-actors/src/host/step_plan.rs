@@ -7,6 +7,7 @@ use quark_core::{Error, Result};
 
 use crate::letter::Letter;
 use crate::limit::Limit;
+use crate::operation::journal::{Thread, Wait};
 use crate::retry::Retry;
 
 /// What a step does.
@@ -52,6 +53,8 @@ pub struct StepPlan {
     pub child: Option<Letter>,
     /// The job blocks a thread while this waits.
     pub holds_thread: bool,
+    /// A thread waits for this step, and must not for long. So the job is suspended as soon as it only waits.
+    pub frees_thread: bool,
     /// The host lets a running attempt with an undo end even if the job's code cancels it. So this step's error need not wait for those.
     pub spares_undos: bool,
     /// The file and the line of the program, for a warning.
@@ -75,6 +78,7 @@ impl StepPlan {
             limit,
             child,
             holds_thread,
+            frees_thread: false,
             spares_undos,
             place,
             arguments,
@@ -94,6 +98,16 @@ impl StepPlan {
             return Err(Error::invalid("step", &self.name, problem));
         }
         self.retry.as_ref().map_or(Ok(()), Retry::check)
+    }
+
+    /// Returns its wait until a time, or for others.
+    pub(super) fn wait(&self, until: Option<SystemTime>) -> Wait {
+        let thread = match (self.frees_thread, self.holds_thread) {
+            (true, _) => Thread::Freed,
+            (false, true) => Thread::Kept,
+            (false, false) => Thread::None,
+        };
+        Wait { until, seen: None, thread, failure: None }
     }
 
     /// Returns the reason why it can contain no other step.

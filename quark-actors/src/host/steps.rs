@@ -21,7 +21,7 @@ use crate::type_context::silo_ended;
 pub(super) trait JobActor: Send + Sync {
     fn state(&self) -> Option<StoredState>;
     /// Stores what `save_every` has put off.
-    fn flush(&self) -> BoxFuture<'static, Result<bool>>;
+    fn flush(&self, seen: Option<StoredState>) -> BoxFuture<'static, Result<bool>>;
 }
 
 impl<R: Interleaves> JobActor for InterleavedRun<R> {
@@ -29,10 +29,10 @@ impl<R: Interleaves> JobActor for InterleavedRun<R> {
         Self::state(self)
     }
 
-    fn flush(&self) -> BoxFuture<'static, Result<bool>> {
+    fn flush(&self, seen: Option<StoredState>) -> BoxFuture<'static, Result<bool>> {
         let (sender, receiver) = oneshot::channel();
         let answer = Box::new(|stored| drop(sender.send(stored)));
-        self.slot().tell(|actor, cx| actor.watch(cx, None, Rows::default(), answer));
+        self.slot().tell(|actor, cx| actor.watch(cx, seen, Rows::default(), answer));
         Box::pin(async { receiver.await.unwrap_or_else(|_| Err(silo_ended())) })
     }
 }
@@ -65,6 +65,9 @@ impl Steps {
         plan.limit.iter().try_for_each(|limit| limits::define(caller, limit))?;
         let child = plan.child.take().map(|letter| child_of(self.job(), letter, plan)).transpose()?;
         let (number, path) = self.journal().begin(self.level, &plan.name, plan.takes_none())?;
+        if plan.holds_thread {
+            self.journal().block_thread();
+        }
         Ok((number, path, child))
     }
 
@@ -72,6 +75,18 @@ impl Steps {
     #[must_use]
     pub fn compares_arguments(&self) -> bool {
         self.job().rehearsal().is_some()
+    }
+
+    /// Returns true while the code of this job or attempt only repeats what an earlier run has done, on its way to a stored step.
+    #[must_use]
+    pub fn is_replaying(&self) -> bool {
+        self.journal().is_replaying(self.level)
+    }
+
+    /// Returns the id of the job.
+    #[must_use]
+    pub fn job_id(&self) -> String {
+        self.job().stored_job().id().to_string()
     }
 
     /// Says that the code of this job or attempt has ended, while other tasks are still in its steps. Their sleeps and conditions end

@@ -431,7 +431,12 @@ impl<H: Host> HostTask<H> {
                 }
             }
             Role::Loan(_, Some(loan)) => loan.set_cancel(Box::new(cancel)),
-            _ => self.slot.tell(|actor, cx| actor.set_cancel(cx, self.number, Box::new(cancel))),
+            role => {
+                if let Role::Message(message) = role {
+                    message.may_interrupt_turn();
+                }
+                self.slot.tell(|actor, cx| actor.set_cancel(cx, self.number, Box::new(cancel)));
+            }
         }
     }
 

@@ -31,12 +31,16 @@ pub struct JobInfo {
     pub ended: Option<f64>,
     /// The number of its runs that have failed or crashed.
     pub attempts: u32,
-    /// The error with which it has ended, or else that of its last failure.
+    /// The error with which it has ended, or else that of its last failure, or that of a step which pauses.
     pub error: Option<String>,
     /// The id of its parent.
     pub parent: Option<String>,
     /// The steps with an undo that may have taken effect, and were not undone.
     pub doubts: Vec<String>,
+    /// While it waits: the name of the step or wait, or `its next attempt`.
+    pub waits_for: Option<String>,
+    /// While it or one of its steps pauses after a failure: the time of the next attempt.
+    pub retry_at: Option<f64>,
 }
 
 impl JobInfo {
@@ -47,7 +51,9 @@ impl JobInfo {
     }
 
     pub(crate) fn of(job: &JobRecord) -> Self {
-        let last = Some(job.history.problem.clone())
+        let is_waiting = job.status() == JobStatus::Waiting;
+        let pause = job.pause.as_ref().filter(|_| is_waiting);
+        let last = Some(pause.map_or(&job.history.problem, |pause| &pause.failure).clone())
             .filter(|last| !last.is_empty() && job.status() != JobStatus::Done);
         Self {
             id: job.id.clone(),
@@ -60,6 +66,8 @@ impl JobInfo {
             error: job.cause().map(|cause| cause.message().to_owned()).or(last),
             parent: job.body.parent.as_ref().map(|parent| parent.job.clone()),
             doubts: job.doubts.clone(),
+            waits_for: Some(job.waits_for.clone()).filter(|what| is_waiting && !what.is_empty()),
+            retry_at: pause.map(|pause| seconds(pause.until)),
         }
     }
 }
@@ -166,7 +174,7 @@ impl StepInfo {
             child,
             is_wait: wait.is_some(),
             first_failure: attempt.and_then(|attempt| attempt.failures().first_failure).map(seconds),
-            limit: asked.map(|(asked, _)| asked.other().to_owned()),
+            limit: asked.map(|(asked, _)| asked.limits().collect::<Vec<_>>().join(", ")),
             undo: outcome.and_then(Entry::undo).map(|undo| (undo.to(), undo.body.method.clone())),
             result: result.and_then(Result::ok),
             encoding: if matches!(&*job.body.encoding, "raw" | "") {

@@ -187,6 +187,9 @@ impl Delivery {
             {
                 Event::Failed(error.with_retry_advice(RetryAdvice::Never))
             }
+            (Event::Refused(error), _) if self.was_held_up_by_branch(&error) => {
+                Event::RefusedBefore(error.with_explicit_refusal(true))
+            }
             (Event::Refused(error), _) => Event::Refused(error.with_explicit_refusal(true)),
             (event, _) => event,
         };
@@ -203,6 +206,13 @@ impl Delivery {
             run.on(event, &cx);
             is_awaited
         });
+    }
+
+    /// Returns true for the error of a step that could leave the method only when a suspension had ended the job's other threads.
+    fn was_held_up_by_branch(&self, error: &Error) -> bool {
+        let is_of_branch =
+            |journal: &Arc<Journal>| journal.has_branches() && journal.entries(|all| all.has_error(error));
+        self.read(|run| *run.state() == State::Stopping) && self.journal.as_ref().is_some_and(is_of_branch)
     }
 
     fn rules(&self, has_used_key: bool) -> Context<'_> {
@@ -415,7 +425,9 @@ impl Delivery {
         }
         self.report(Event::HandedIn { has_succeeded: ending == Ending::Done });
         move |stored| {
-            let late = self.overdue.get().or(stored.as_ref().err().filter(|error| is_turn_timeout(error)));
+            let is_late =
+                |error: &&Error| is_turn_timeout(error) && !self.can_be_interrupted.load(Ordering::SeqCst);
+            let late = self.overdue.get().or(stored.as_ref().err().filter(is_late));
             self.report(match (stored, late) {
                 (Ok(_), _) => Event::Committed(ending),
                 // It has had its effects outside, and would take as long again.
@@ -429,6 +441,11 @@ impl Delivery {
                 (Err(error), _) => Event::Failed(error.clone()),
             });
         }
+    }
+
+    /// Records that the host can end the turn at its timeout. If it returns just after that, it has failed as if it had been ended.
+    pub(crate) fn may_interrupt_turn(&self) {
+        self.can_be_interrupted.store(true, Ordering::SeqCst);
     }
 
     /// Takes the error with which the silo has answered in place of the method. A message whose thread still runs is not repeated beside

@@ -115,6 +115,8 @@ pub(crate) enum Event {
         due: SystemTime,
         watched: Option<Vec<u8>>,
     },
+    /// Its method then ends with the stored error of a step, which has had to wait for the job's other threads.
+    RefusedBefore(Error),
     /// The state that it was to watch has changed already, or may have.
     WatchRefused,
     Cancelled,
@@ -130,7 +132,12 @@ impl Event {
     fn ends_method(&self) -> bool {
         matches!(
             self,
-            Self::Returned | Self::Refused(_) | Self::Failed(_) | Self::Rejected(_) | Self::Abandoned
+            Self::Returned
+                | Self::Refused(_)
+                | Self::RefusedBefore(_)
+                | Self::Failed(_)
+                | Self::Rejected(_)
+                | Self::Abandoned
         )
     }
 }
@@ -280,6 +287,10 @@ impl Run {
             (Running | Stopping, event) if event.ends_method() && self.has_finished() => Over(Ending::Done),
             (Stopping, Event::Failed(error)) if is_crash(&error) && self.decided.is_none() => {
                 self.failed(error, true, cx)
+            }
+            (Stopping, Event::RefusedBefore(error)) if matches!(self.decided, Some(Ending::Suspended(_))) => {
+                self.history.watched = None;
+                Recording(Ending::GivenUp(error))
             }
             (Stopping, event) if event.ends_method() => self.released(),
             (Running | Committing { .. }, Event::Abandoned) => self.released(),

@@ -402,7 +402,7 @@ impl<W> RecordWriter<W> {
                 return match self.debt() {
                     _ if self.stage != Stage::Open || self.barrier().is_some() => Ok(Ok(false)),
                     Some(need) if change.is_empty() || need == Need::Settle => Err(need),
-                    _ if change.is_empty() || self.state != *seen => Ok(Ok(change.is_empty())),
+                    _ if change.is_empty() || self.state != *seen => Ok(Ok(self.state == *seen)),
                     _ => Err(Need::Write),
                 };
             }

@@ -32,10 +32,14 @@ type Attempt<'a> = Box<dyn FnMut(Arc<host::Step>, Undo) -> BoxFuture<'a, Result<
 /// Gives a step the undo for its encoded result, if it has one.
 type Undo = Arc<dyn Fn(&host::Step, &Bytes) -> Result<()> + Send + Sync>;
 
-/// Begins a step within the one that runs, if any.
-fn begin(of_job: &Steps, plan: StepPlan) -> Result<OpenStep> {
+/// Returns the place within the step that runs, if any.
+fn innermost(of_job: &Steps) -> Steps {
     let inner = CURRENT.try_with(|(_, steps)| steps.clone()).ok().filter(|steps| steps.is_of_run(of_job));
-    let step = host::Step::begin(inner.as_ref().unwrap_or(of_job), plan)?;
+    inner.unwrap_or_else(|| of_job.clone())
+}
+
+fn begin(of_job: &Steps, plan: StepPlan) -> Result<OpenStep> {
+    let step = host::Step::begin(&innermost(of_job), plan)?;
     Ok(OpenStep { step: Arc::new(step), is_over: false })
 }
 
@@ -55,6 +59,12 @@ pub struct CurrentStep {
 #[must_use]
 pub fn current_step() -> Option<CurrentStep> {
     CURRENT.try_with(|(step, _)| step.clone()).ok()
+}
+
+/// Returns true while the code of a job only repeats what an earlier run has done, on its way to a stored step. It then need not log.
+#[must_use]
+pub fn is_replaying<S>(job: &Beside<S>) -> bool {
+    job.job_steps().is_ok_and(|of_job| innermost(&of_job.steps()).is_replaying())
 }
 
 /// A step that runs when it is awaited, unless its outcome is stored.
@@ -204,7 +214,9 @@ fn stored<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes> {
 }
 
 fn decode<T: DeserializeOwned>(step: &host::Step, value: &[u8]) -> Result<T> {
-    serde_json::from_slice(if value.is_empty() { b"null" } else { value }).map_err(|error| {
+    // Who asks for `()` wants no result, whatever the method has replied.
+    let is_unwanted = std::any::type_name::<T>() == "()";
+    serde_json::from_slice(if value.is_empty() || is_unwanted { b"null" } else { value }).map_err(|error| {
         let message =
             format!("the stored result of the step {:?} does not fit its type: {error}", step.name());
         Error::new(ErrorKind::InvalidArgument, message)

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 use super::job_reads;
 use super::journal_store::JournalStore;
 use crate::haste;
-use crate::operation::journal::{CATCHING_UP, Journal};
+use crate::operation::journal::{CATCHING_UP, Journal, Thread};
 use crate::operation::{Delivery, Event, State};
 use crate::persist::StoreLink;
 use crate::storage::ActorKey;
@@ -154,14 +154,28 @@ impl Attendant<'_> {
         }
         let (waits, patience) =
             (self.journal().rest(), haste::wait(if context.is_task() { TASK_PATIENCE } else { PATIENCE }));
+        // Another thread of the job may be between two steps, and would not wake it.
+        let has_branches = self.journal().has_branches();
         let may_be_long = waits.until.is_none_or(|until| until > context.now() + patience);
-        let timer = context.options().clock.timer(if waits.holds_thread && may_be_long {
-            Duration::ZERO
-        } else {
-            patience
-        });
+        let is_at_once = !has_branches
+            && match waits.thread {
+                Thread::None => false,
+                Thread::Kept => may_be_long,
+                Thread::Freed => true,
+            };
+        let timer = context.options().clock.timer(if is_at_once { Duration::ZERO } else { patience });
         self.journal().free_clock();
-        timer.ring().await;
+        let thread_is_wanted = async {
+            sleep(if has_branches { CATCHING_UP } else { Duration::ZERO }).await;
+            if waits.thread == Thread::Kept {
+                self.journal().place_is_wanted().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = timer.ring() => {}
+            () = thread_is_wanted, if waits.thread != Thread::None => {}
+        }
         match self.journal().suspend(rest) {
             // Its code comes to no step that it has begun.
             Some(None) if self.journal().verdict().is_some() => job.revoke(),
@@ -169,8 +183,10 @@ impl Attendant<'_> {
         }
     }
 
-    /// Takes the news of a running job, and cancels it once its row is gone.
+    /// Takes the news of a running job, and cancels it once its row is gone. If only its claim is, it goes on while it works: silos that
+    /// do not see each other would otherwise take a long job from each other for ever.
     async fn check_job(&self) {
+        let mut has_warned = false;
         loop {
             let may_miss_news = self.journal().leaves_at_first_step() || self.job().context().is_task();
             let _work =
@@ -183,9 +199,13 @@ impl Attendant<'_> {
             let Some(row) = row.filter(|row| !row.status().has_ended()) else {
                 return self.job().cancel_unclaimed();
             };
-            if let Some(other) = &row.history().claim {
+            let other = row.history().claim.as_ref();
+            if let Some(other) = other.filter(|_| !std::mem::replace(&mut has_warned, true)) {
                 let (ActorKey { actor_type, actor_id }, silo) = (row.actor(), &other.silo);
-                return tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method = row.method(), %silo, "another silo has taken over a job that still runs here; all silos of a store need the same membership");
+                tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method = row.method(), %silo, "another silo has taken over a job that still runs here; all silos of a store need the same membership");
+            }
+            if self.journal().is_resting() {
+                return self.job().cancel_unclaimed();
             }
         }
     }

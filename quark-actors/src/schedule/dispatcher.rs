@@ -28,6 +28,7 @@ use crate::directory::Mailboxes;
 use crate::operation::Run;
 use crate::operation::job::JobId;
 use crate::operation::job::verdicts::{self, cancellation};
+use crate::operation::journal::Rest;
 use crate::operation::journal::{Entry, Places, Slow};
 use crate::persist::Draft;
 use crate::reminder::ReminderOp;
@@ -340,10 +341,10 @@ impl Dispatcher {
         self.wake(id.clone(), Wakeup::Verdicts);
     }
 
-    /// Returns true if this job of the actor runs here, and only waits.
-    pub(super) fn is_resting(&self, id: &Text, job: &str) -> bool {
+    /// Returns what this job of the actor waits for, if it runs here and only waits.
+    pub(super) fn rest_of(&self, id: &Text, job: &str) -> Option<Rest> {
         let running = self.active.job(id).filter(|running| running.stored_job().id().to_string() == job);
-        running.is_some_and(|running| running.journal().is_some_and(|journal| journal.is_resting()))
+        running?.journal().filter(|journal| journal.is_resting()).map(|journal| journal.rest())
     }
 
     // ---- Moves and the stop --------------------------------------------------------------------------------------

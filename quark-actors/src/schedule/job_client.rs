@@ -128,7 +128,7 @@ impl JobClient {
                 is_known,
                 ..Question::default()
             };
-            let asked = self.ask(job.actor(), &question, Some(3 * HOLD));
+            let asked = unless_cancelled(self.ask(job.actor(), &question, Some(3 * HOLD)));
             let late = || {
                 let seconds = timeout.unwrap_or_default().as_secs_f64();
                 Error::new(
@@ -181,6 +181,24 @@ impl JobClient {
                 error.kind(),
                 Cancelled | InvalidArgument | PayloadTooLarge | Protocol | Unauthenticated
             )
+    }
+}
+
+/// Ends a long poll of a job that was cancelled. Its host may be unable to interrupt it.
+async fn unless_cancelled<T>(poll: impl Future<Output = Result<T>>) -> Result<T> {
+    let Some(scope) = quark_core::host::RequestScope::current() else { return poll.await };
+    let cancellation = async {
+        loop {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            if let Some(error) = scope.cancellation() {
+                return Err(error);
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        answer = poll => answer,
+        error = cancellation => error,
     }
 }
 

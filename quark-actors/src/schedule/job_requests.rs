@@ -76,8 +76,8 @@ async fn answer_question(dispatcher: &Arc<Dispatcher>, request: &Request) -> Res
     }
     // A run that waits in memory still has its claim.
     for job in answer.jobs.iter_mut().filter(|job| job.status() == JobStatus::Running) {
-        if dispatcher.is_resting(&actor.actor_id, &job.id) {
-            job.set_status(JobStatus::Waiting);
+        if let Some(rest) = dispatcher.rest_of(&actor.actor_id, &job.id) {
+            job.show_rest(&rest);
         }
     }
     Ok(answer)

@@ -8,7 +8,7 @@ use quark_core::{ErrorKind, Result};
 use super::job_reads;
 use super::wakeup::{Receivers, Wakeup};
 use crate::haste;
-use crate::limit::Numbers;
+use crate::limit::Limit;
 use crate::operation::job::StoredJob;
 use crate::operation::job::verdicts::children_cancelled;
 use crate::operation::journal::{Entries, Entry, EntryKind, Journal, News, StepPath};
@@ -132,11 +132,11 @@ impl JournalStore {
     }
 
     /// Gives up the place that a step has, or has asked for.
-    pub(crate) fn free_place(&self, path: &StepPath, numbers: Option<Numbers>) {
+    pub(crate) fn free_place(&self, path: &StepPath, limit: Option<&Limit>) {
         let of_journal = self.row().journal();
         let freed = self
             .journal
-            .entries(|all| all.place_of(path).map(|(asked, has)| of_journal.freed(asked, has, numbers)));
+            .entries(|all| all.place_of(path).map(|(asked, has)| of_journal.freed(asked, has, limit)));
         if let Some((entry, told)) =
             freed.filter(|_| !self.job.is_cancelled() && !self.job.read(Run::has_finished))
         {

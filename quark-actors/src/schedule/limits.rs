@@ -12,31 +12,28 @@ use bytes::Bytes;
 use prost::Message as _;
 use quark_core::metrics::{JobCause, JobTrouble};
 use quark_core::{Caller, Error, Handler, Request, Result, SiloBuilder, Text, host};
-use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::due_queues::horizon;
 use super::growth::Growth;
+use super::limit_places::Places;
 use super::wakeup::{Receivers, Wakeup};
 use crate::clock::{Alarm, Clock, WorkGuard};
-use crate::limit::{LIMITS, Limit, Numbers};
+use crate::limit::{LIMITS, Limit, Numbers, shown};
 use crate::operation::job::{PlaceEvent, PlaceEventKind};
-use crate::operation::journal::JournalRows;
 use crate::persist::{Pages, StoreLink};
 use crate::rows::Rows;
 use crate::storage::commit::{RowChange, StateChange};
 use crate::storage::jobs::{JobChange, JobId};
 use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
-use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
+use crate::storage::{ActorKey, NEVER, to_millis};
 use crate::typed_calls::JSON;
 
 /// The number of events, and of requests, that one commit deals with.
 const PAGE: usize = 500;
 const RETRY_DELAY: Duration = Duration::from_millis(250);
-/// The times of beginnings are rounded up to this part of `per`, so that a high rate needs little room.
-const PARTS: i64 = 200;
 /// The most keys with a growing queue that a silo names.
 const MAX_NAMED: usize = 10;
 
@@ -49,53 +46,11 @@ struct Definitions(Mutex<HashMap<Text, Numbers>>);
 pub(crate) fn define(caller: &Caller, limit: &Limit) -> Result<()> {
     limit.check()?;
     let all = host::silo_data::<Definitions>(caller);
-    let first =
-        *all.0.lock().expect("no panic while locked").entry(limit.name().clone()).or_insert(limit.numbers());
-    if first == limit.numbers() {
-        return Ok(());
-    }
-    Err(Error::invalid(
-        "limit",
-        limit.name(),
-        "is defined twice, with different numbers; define it once, and share it",
-    ))
-}
-
-/// The state of a limit for one key. Times are Unix milliseconds. No I/O or clocks.
-#[derive(Default, Serialize, Deserialize)]
-struct Places {
-    numbers: Numbers,
-    /// By ticket, each with true once its attempt is known to have begun.
-    taken: BTreeMap<String, bool>,
-    /// The number of attempts that have begun by each time.
-    beginnings: BTreeMap<i64, u32>,
-}
-
-impl Places {
-    /// An attempt counts from the time at which the limit hears of it, and until then as one that is just beginning.
-    fn begun(&mut self, ticket: &str, now: i64) {
-        if self.taken.get_mut(ticket).is_some_and(|has_begun| !std::mem::replace(has_begun, true))
-            && self.numbers.rate.is_some()
-        {
-            let part = (self.numbers.per_ms / PARTS).max(1);
-            *self.beginnings.entry((now / part + 1) * part).or_default() += 1;
-        }
-    }
-
-    fn has_room(&mut self, now: i64) -> bool {
-        let Numbers { at_once, rate, per_ms } = self.numbers;
-        self.beginnings.retain(|time, _| time + per_ms > now);
-        let beginning = self.taken.values().filter(|has_begun| !**has_begun).count() as u32;
-        at_once.is_none_or(|most| (self.taken.len() as u32) < most)
-            && rate.is_none_or(|most| beginning + self.beginnings.values().sum::<u32>() < most)
-    }
-
-    /// Returns the time at which a request may find room or, if none waits, the state can be deleted.
-    fn next_time(&self, is_awaited: bool) -> Option<SystemTime> {
-        let time =
-            if is_awaited { self.beginnings.keys().next() } else { self.beginnings.keys().next_back() };
-        time.map(|time| from_millis(time + self.numbers.per_ms))
-    }
+    let mut all = all.0.lock().expect("no panic while locked");
+    let differs =
+        |(name, numbers): &(&Text, Numbers)| all.entry((*name).clone()).or_insert(*numbers) != numbers;
+    let problem = "is defined twice, with different numbers; define it once, and share it";
+    limit.definitions().find(differs).map_or(Ok(()), |(name, _)| Err(Error::invalid("limit", name, problem)))
 }
 
 /// Adds the keeper of limits to a silo, unless it has one.
@@ -155,7 +110,7 @@ impl Handler for Woken {
         let growing = lines.iter().filter(|(_, line)| line.is_growing(now)).map(|(id, line)| JobTrouble {
             actor_type: LIMITS.to_owned(),
             count: line.length() as u64,
-            cause: JobCause::Limit { name: id.strip_suffix('/').unwrap_or(id).to_owned() },
+            cause: JobCause::Limit { name: shown(id).to_owned() },
             ..JobTrouble::default()
         });
         let mut growing: Vec<_> = growing.collect();
@@ -221,7 +176,7 @@ impl Keeper {
         let mut to_wake = usize::from(is_doubted);
         for (id, event) in events {
             changes.push(RowChange::Remove { queue: Queue::EVENTS, id });
-            places.numbers = event.numbers.unwrap_or(places.numbers);
+            changes.extend(places.hear(&event));
             let Ok(ticket) = event.ticket.parse() else { continue };
             match event.kind() {
                 PlaceEventKind::Ask => {
@@ -240,7 +195,7 @@ impl Keeper {
                     if kind == PlaceEventKind::Free {
                         places.begun(&event.ticket, to_millis(now));
                     }
-                    if places.taken.remove(&event.ticket).is_none() {
+                    if !places.free(&event.ticket) {
                         changes.push(RowChange::Remove { queue: Queue::ASKING, id: ticket });
                         to_wake +=
                             2 * usize::from(line.first().is_some_and(|first| first.ticket == event.ticket));
@@ -250,19 +205,16 @@ impl Keeper {
             }
         }
         let mut line = line.into_iter().peekable();
-        while let Some(asked) = line.next_if(|_| places.has_room(to_millis(now))) {
+        while let Some(asked) = line.next_if(|asked| places.has_room(asked.cost, to_millis(now))) {
             changes.extend(asked.ticket.parse().map(|id| RowChange::Remove { queue: Queue::ASKING, id }));
-            if let (Ok(job), Some(grant)) = (asked.job.parse(), asked.grant) {
-                changes.push(JournalRows::of(&job).news(&grant));
-                places.taken.insert(asked.ticket, false);
-            }
+            changes.extend(places.grant(&asked));
         }
-        let (has_room, is_awaited) =
-            (places.has_room(to_millis(now)), line.peek().is_some() || !is_line_read);
+        let has_room = places.has_room(line.peek().and_then(|first| first.cost), to_millis(now));
+        let is_awaited = line.peek().is_some() || !is_line_read;
         let next_jobs = line.take(to_wake).filter_map(|asked| asked.job.parse::<JobId>().ok());
         changes.extend(next_jobs.map(|job| RowChange::job(&job, JobChange::Wake)));
         let next = if has_more || has_room && is_awaited { Some(now) } else { places.next_time(is_awaited) };
-        let is_unused = places.taken.is_empty() && places.beginnings.is_empty() && !is_awaited;
+        let is_unused = places.is_unused() && !is_awaited;
         let data = Bytes::from(serde_json::to_vec(&places).unwrap_or_default());
         let length = changes.iter().fold(length, |length, change| match change {
             RowChange::Append { queue, .. } if *queue == Queue::ASKING => length + 1,

@@ -35,6 +35,7 @@ pub(crate) mod job_requests;
 pub(crate) mod job_retries;
 mod job_signals;
 mod journal_store;
+mod limit_places;
 pub(crate) mod limits;
 mod new_job;
 mod notice;

@@ -11,7 +11,7 @@ pub(super) const MAX_LIST_BYTES: usize = 16 << 20;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct StoreOptions {
-    /// The maximum size of a stored state, in bytes. Default 1 MiB.
+    /// The maximum size of a stored state, in bytes. Default 3 MiB.
     pub max_state: usize,
     /// Supplies the credentials for Redis if the URL has none. Default none.
     pub redis_credentials: Option<RedisCredentials>,
@@ -28,7 +28,7 @@ pub struct StoreOptions {
 impl Default for StoreOptions {
     fn default() -> Self {
         Self {
-            max_state: 1 << 20,
+            max_state: 3 << 20,
             redis_credentials: None,
             postgres_credentials: None,
             may_update: true,

@@ -29,6 +29,8 @@ use crate::{invoices, tasks, threads};
 const TYPE: &str = "Journal";
 /// The name of the limit that steps share.
 pub(crate) const LIMIT: &str = "places";
+/// The key of the limit that some steps need before that.
+pub(crate) const FIRST_KEY: &str = "customer";
 
 /// Who has sent a write, and when.
 #[derive(Clone, Copy)]
@@ -251,14 +253,19 @@ impl Database {
 
     /// Describes an erasure that is not carried out, a request for a place, or a place that is taken.
     pub(crate) fn leftover(&self) -> Option<String> {
-        let partitions = BTreeSet::from_iter(self.partitions().into_iter().chain([limit().partition()]));
+        let partitions =
+            BTreeSet::from_iter(self.partitions().into_iter().chain(limits().map(|it| it.partition())));
         let queues = at_once(self.memory.list_queues(partitions.into_iter().collect(), None, 10_000));
-        if let Some(left) = queues.iter().find(|it| it.actor == limit() || it.queue == Queue::ERASURES) {
+        if let Some(left) =
+            queues.iter().find(|it| limits().contains(&it.actor) || it.queue == Queue::ERASURES)
+        {
             return Some(format!("{left:?}"));
         }
-        let places: serde_json::Value =
-            serde_json::from_slice(&at_once(self.memory.load(limit()))?.data).expect("JSON");
-        (!places["taken"].as_object().expect("the places").is_empty()).then(|| places.to_string())
+        limits().into_iter().find_map(|limit| {
+            let places: serde_json::Value =
+                serde_json::from_slice(&at_once(self.memory.load(limit))?.data).expect("JSON");
+            (!places["taken"].as_object().expect("the places").is_empty()).then(|| places.to_string())
+        })
     }
 
     fn records(&self, key: &ActorKey) -> BTreeMap<MessageId, JobRecord> {
@@ -288,12 +295,12 @@ pub(crate) fn key(actor: usize) -> ActorKey {
     ActorKey::new(TYPE, actor.to_string())
 }
 
-fn limit() -> ActorKey {
-    ActorKey::new("quark.limit", format!("{LIMIT}/"))
+fn limits() -> [ActorKey; 2] {
+    ["", FIRST_KEY].map(|key| ActorKey::new("quark.limit", format!("{LIMIT}/{key}")))
 }
 
 fn is_outside_model(key: &ActorKey) -> bool {
-    *key == limit() || key.actor_type == invoices::TYPE || tasks::TYPES.contains(&&*key.actor_type)
+    limits().contains(key) || key.actor_type == invoices::TYPE || tasks::TYPES.contains(&&*key.actor_type)
 }
 
 /// Those outside of the model have a number that no actor has.

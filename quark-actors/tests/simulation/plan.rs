@@ -213,6 +213,8 @@ listed! {
         FailureBesideSteps,
         /// An attempt takes the last place of its limit.
         FullLimit,
+        /// A step has two limits, and a cost.
+        TwoLimits,
         /// The store gets the mark of a step that the job's code has cancelled.
         CancelledStep,
         /// A later run comes to it.
@@ -261,6 +263,8 @@ pub(crate) struct Plan {
     /// The longest time that a message takes to a silo or to the store.
     pub(crate) latency: Duration,
     pub(crate) limit: Numbers,
+    /// Steps need a place of a further limit first, and count twice towards a rate that is twice as high.
+    pub(crate) has_two_limits: bool,
     /// The factor by which Quark's own waits are shorter.
     pub(crate) haste: u32,
     features: BTreeSet<Feature>,
@@ -379,6 +383,7 @@ impl Plan {
             max_jobs: pick(&[1, 2]),
             pause: millis(pick(&[40, 100, 200])),
             latency: millis(pick(&[1, 5, 20])),
+            has_two_limits: seed % 7 == 5,
             limit: pick(&[
                 Numbers { at_once: Some(1), rate: None },
                 Numbers { at_once: Some(2), rate: Some((3, millis(1_000))) },

@@ -70,6 +70,12 @@ impl RequestScope {
         self.0.is_in_turn()
     }
 
+    /// Returns the error of all further calls, once the method of this context was cancelled.
+    #[must_use]
+    pub fn cancellation(&self) -> Option<crate::Error> {
+        self.0.cancellation().cloned()
+    }
+
     /// Returns the number of the turn in which this context was made.
     #[must_use]
     pub fn turn_number(&self) -> Option<u64> {

@@ -2,6 +2,7 @@
 //! program's mask, because the threads and processes that they start inherit it.
 
 use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{SigSet, SigmaskHow, Signal};
@@ -65,7 +66,7 @@ impl SignalMask {
         {
             return signals;
         }
-        let Some(signals) = main_thread_mask() else {
+        let Some(signals) = main_thread_mask(self.0) else {
             return cached.map_or(self.0, |(_, signals)| signals);
         };
         CACHED.set(Some((now, signals)));
@@ -89,15 +90,46 @@ impl SignalMask {
     }
 }
 
+/// The signals for which the main thread has been seen in `sigwait`, a bit for each. The system reports them as unblocked meanwhile.
+static AWAITED: AtomicU64 = AtomicU64::new(0);
+
+/// Adds to those. Returns `None` if the system does not tell what the main thread does.
+#[cfg(target_os = "linux")]
+fn note_awaited_signals() -> Option<()> {
+    use std::os::unix::fs::FileExt as _;
+
+    let call = std::fs::read_to_string("/proc/self/syscall").ok()?;
+    let mut words = call.split(' ');
+    if words.next()?.parse() == Ok(nix::libc::SYS_rt_sigtimedwait) {
+        let (address, mut set) = (u64::from_str_radix(words.next()?.strip_prefix("0x")?, 16).ok()?, [0; 8]);
+        std::fs::File::open("/proc/self/mem").ok()?.read_exact_at(&mut set, address).ok()?;
+        // If the call has returned meanwhile, that memory may hold anything.
+        if std::fs::read_to_string("/proc/self/syscall").ok()? == call {
+            AWAITED.fetch_or(u64::from_ne_bytes(set), Ordering::Relaxed);
+        }
+    }
+    Some(())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn note_awaited_signals() -> Option<()> {
+    None
+}
+
 /// Reads the mask from `/proc`. Returns `None` if that is not available, or while libc or Quark block signals for a
 /// moment to start a thread or a process.
-fn main_thread_mask() -> Option<SigSet> {
+fn main_thread_mask(fallback: SigSet) -> Option<SigSet> {
     /// Signals 32 and 33, which programs cannot block.
     const LIBC_SIGNALS: u64 = 0b11 << 31;
+    let is_known = note_awaited_signals().is_some();
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    note_awaited_signals();
     let bits = status.lines().find_map(|line| line.strip_prefix("SigBlk:"))?;
     let bits = u64::from_str_radix(bits.trim(), 16).ok().filter(|bits| bits & LIBC_SIGNALS == 0)?;
-    let mut signals = *SigSet::empty().as_ref();
+    let bits = bits | AWAITED.load(Ordering::Relaxed);
+    // What the program had blocked at the start may be what it waits for.
+    let mut signals =
+        *if is_known || fallback.iter().eq(&blockable()) { SigSet::empty() } else { fallback }.as_ref();
     // By number, because `Signal` has no real-time signals.
     for number in (1..=64).filter(|number| bits & (1 << (number - 1)) != 0) {
         // SAFETY: the set is initialized.

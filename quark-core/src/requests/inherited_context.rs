@@ -119,6 +119,10 @@ impl RequestContext {
         })
     }
 
+    pub(crate) fn cancellation(&self) -> Option<&Error> {
+        self.lineage.as_ref()?.method_run.as_ref()?.cancellation()
+    }
+
     /// Runs a handler's future in the context of the request.
     pub(crate) fn scope<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         CURRENT.scope(self, future)

@@ -33,7 +33,20 @@ pub(crate) fn ask<'py, T: Send + 'static>(
 
 fn job_row(py: Python<'_>, job: JobInfo) -> PyResult<Py<PyAny>> {
     let JobInfo { id, method, status, sent, began, ended, attempts, error, parent, doubts, .. } = job;
-    (id, method, status.as_str(), sent, began, ended, attempts, error, parent, PyTuple::new(py, doubts)?)
+    (
+        id,
+        method,
+        status.as_str(),
+        sent,
+        began,
+        ended,
+        attempts,
+        error,
+        parent,
+        PyTuple::new(py, doubts)?,
+        job.waits_for,
+        job.retry_at,
+    )
         .into_py_any(py)
 }
 

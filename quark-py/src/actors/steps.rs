@@ -29,7 +29,7 @@ pub(crate) struct Plan<'py> {
     timeout: Bound<'py, PyAny>,
     place: String,
     has_undo: bool,
-    limit: Option<Bound<'py, PyAny>>,
+    limits: Vec<Bound<'py, PyAny>>,
     child: Option<LetterFields<'py>>,
     /// What the child's trace continues.
     origin: Option<CallOrigin<'py>>,
@@ -37,14 +37,17 @@ pub(crate) struct Plan<'py> {
 
 /// Reads a `quark.Limit`.
 fn limit(given: &Bound<'_, PyAny>) -> PyResult<Limit> {
-    let mut limit = Limit::new(args::text("name", &given.getattr("_name")?)?);
-    if let Some(count) = given.getattr("_at_once")?.extract()? {
-        limit = limit.at_once(count);
-    }
-    if let Some(count) = given.getattr("_rate")?.extract()? {
-        limit = limit.rate(count, args::time_span("per", &given.getattr("_per")?)?);
-    }
-    Ok(limit.key(args::text("key", &given.getattr("_key")?)?))
+    let limit = Limit::new(args::text("name", &given.getattr("_name")?)?);
+    let numbers = (given.getattr("_at_once")?.extract()?, given.getattr("_rate")?.extract()?);
+    let with = |mut limit: Limit, (at_once, rate): (Option<u32>, Option<u32>)| {
+        limit = at_once.into_iter().fold(limit, Limit::at_once);
+        if let Some(count) = rate {
+            limit = limit.rate(count, args::time_span("per", &given.getattr("_per")?)?);
+        }
+        PyResult::Ok(limit)
+    };
+    let keyed = with(limit, numbers)?.key(args::text("key", &given.getattr("_key")?)?);
+    Ok(with(keyed, given.getattr("_own")?.extract()?)?.cost(given.getattr("_cost")?.extract()?))
 }
 
 #[pyfunction]
@@ -71,7 +74,8 @@ impl Plan<'_> {
             if self.child.is_some() { retry_policy::convert_for_child } else { retry_policy::convert };
         plan.retry = self.retry.as_ref().map(convert).transpose()?;
         (plan.timeout, plan.place) = (args::timeout("timeout", &self.timeout)?, self.place);
-        (plan.has_undo, plan.limit) = (self.has_undo, self.limit.as_ref().map(limit).transpose()?);
+        let limits = self.limits.iter().map(limit).collect::<PyResult<Vec<_>>>()?;
+        (plan.has_undo, plan.limit) = (self.has_undo, limits.into_iter().reduce(Limit::also));
         plan.child = self.child.map(|child| letter(child, inherited(self.origin.as_ref()))).transpose()?;
         Ok(plan)
     }
@@ -81,6 +85,12 @@ impl Plan<'_> {
 #[pyfunction]
 pub(crate) fn waiting_time(name: &str, time: &Bound<'_, PyAny>) -> PyResult<f64> {
     Ok(args::delay(name, time)?.min(quark_actors::Clock::MAX_ADVANCE).as_secs_f64())
+}
+
+/// Returns a time in seconds that must not be negative.
+#[pyfunction]
+pub(crate) fn checked_time(name: &str, time: &Bound<'_, PyAny>) -> PyResult<f64> {
+    Ok(args::duration(name, time)?.as_secs_f64())
 }
 
 /// Begins the steps of a job, or those within one attempt of a step.
@@ -116,6 +126,16 @@ impl Steps {
 
     fn finish(&self) {
         self.0.finish();
+    }
+
+    #[getter]
+    fn is_replaying(&self) -> bool {
+        self.0.is_replaying()
+    }
+
+    #[getter]
+    fn job_id(&self) -> String {
+        self.0.job_id()
     }
 
     #[getter]

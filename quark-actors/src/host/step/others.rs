@@ -11,7 +11,7 @@ use crate::clock::{Clock, OneTime};
 use crate::host::child;
 use crate::limit::Limit;
 use crate::operation::job::PlaceEventKind;
-use crate::operation::journal::{Activity, Entries, Entry, EntryKind, Wait};
+use crate::operation::journal::{Activity, Entries, Entry, EntryKind};
 use crate::rows::Rows;
 use crate::step_failed::JobError;
 use crate::typed_calls::JSON;
@@ -69,7 +69,7 @@ impl Shared {
                 self.check_is_needed().await?;
             }
             let timer = left.map(|left| self.clock().timer(left));
-            let wait = Wait { until: end, seen: None, holds_thread: self.plan.holds_thread };
+            let wait = self.plan.wait(end);
             if let Some(signal) = journal.find_or_wait(self.number, wait, find) {
                 break Some(signal);
             }
@@ -92,7 +92,7 @@ impl Shared {
         // An earlier run may have asked, in another program.
         match self.journal().entries(|all| all.place_of(&self.path).map(|(asked, has)| (asked.clone(), has)))
         {
-            Some((asked, _)) if asked.other() != limit.actor().actor_id => {
+            Some((asked, _)) if !asked.is_request_for(limit) => {
                 self.steps.store().free_place(&self.path, None);
                 self.journal().decided(&self.path).await;
             }
@@ -102,9 +102,8 @@ impl Shared {
         if self.journal().entries(|all| all.place_of(&self.path).is_none()) {
             self.go_on().await?;
             let number = self.journal().entries(|all| all.number(&self.path, EntryKind::Asked)) + 1;
-            let asked = Entry::of_place(&self.path, EntryKind::Asked, number, &limit.actor().actor_id);
-            let told =
-                self.job().stored_job().journal().told(&asked, PlaceEventKind::Ask, Some(limit.numbers()));
+            let asked = Entry::of_request(&self.path, number, limit);
+            let told = self.job().stored_job().journal().told(&asked, PlaceEventKind::Ask, Some(limit));
             self.store(asked, vec![told]).await?;
         }
         self.wait_for(|all| all.place_of(&self.path).filter(|(_, is_granted)| *is_granted).map(drop)).await
@@ -112,7 +111,7 @@ impl Shared {
 
     /// Tells a limit with a rate from when on an attempt counts.
     pub(super) fn tell_of_beginning(&self) {
-        let has_rate = self.plan.limit.as_ref().is_some_and(|limit| limit.numbers().rate.is_some());
+        let has_rate = self.plan.limit.as_ref().is_some_and(Limit::has_rate);
         if let Some(asked) = self.entry(EntryKind::Asked).filter(|_| has_rate) {
             self.tell_limit(&asked, PlaceEventKind::Begun);
         }
@@ -120,14 +119,14 @@ impl Shared {
 
     /// Nobody waits for that.
     fn tell_limit(&self, asked: &Entry, kind: PlaceEventKind) {
-        let (store, numbers) = (self.steps.store().clone(), self.plan.limit.as_ref().map(Limit::numbers));
-        let rows = Rows::from(vec![self.job().stored_job().journal().told(asked, kind, numbers)]);
+        let (store, limit) = (self.steps.store().clone(), self.plan.limit.as_ref());
+        let rows = Rows::from(vec![self.job().stored_job().journal().told(asked, kind, limit)]);
         self.job().context().spawn(async move { drop(store.commit(rows).await) });
     }
 
     pub(super) fn free_place(&self) {
         if let Some(limit) = &self.plan.limit {
-            self.steps.store().free_place(&self.path, Some(limit.numbers()));
+            self.steps.store().free_place(&self.path, Some(limit));
         }
     }
 
@@ -138,7 +137,7 @@ impl Shared {
             if journal.entries(&find).is_none() {
                 self.check_is_needed().await?;
             }
-            let wait = Wait { until: None, seen: None, holds_thread: self.plan.holds_thread };
+            let wait = self.plan.wait(None);
             if let Some(found) = journal.find_or_wait(self.number, wait, &find) {
                 return Ok(found);
             }

@@ -2,11 +2,11 @@
 
 use prost::Message;
 
-use crate::limit::{LIMITS, Numbers};
+use crate::limit::{Demand, LIMITS, Numbers};
 use crate::operation::journal::Entry;
 use crate::storage::ActorKey;
 use crate::storage::commit::RowChange;
-use crate::storage::queues::{MessageId, Queue, StoredMessage};
+use crate::storage::queues::{Queue, StoredMessage};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
@@ -38,11 +38,30 @@ pub(crate) struct PlaceEvent {
     /// As the job's program has them.
     #[prost(message, optional, tag = "20")]
     pub(crate) numbers: Option<Numbers>,
+    /// See [`Demand::cost`].
+    #[prost(uint32, optional, tag = "21")]
+    pub(crate) cost: Option<u32>,
+    /// The limits that the step needs after this one.
+    #[prost(message, repeated, tag = "22")]
+    further: Vec<Demand>,
 }
 
 impl PlaceEvent {
-    pub(crate) fn new(ticket: MessageId, kind: PlaceEventKind, numbers: Option<Numbers>) -> Self {
-        Self { ticket: ticket.to_string(), kind: kind as i32, numbers, ..Self::default() }
+    /// Returns the event for the first of these limits.
+    pub(crate) fn new(ticket: String, kind: PlaceEventKind, demands: Vec<Demand>) -> Self {
+        let mut demands = demands.into_iter();
+        let Demand { numbers, cost, .. } = demands.next().unwrap_or_default();
+        Self { ticket, kind: kind as i32, numbers, cost, further: demands.collect(), ..Self::default() }
+    }
+
+    pub(crate) fn next_limit(&self) -> Option<&str> {
+        self.further.first().map(|next| next.limit.as_str())
+    }
+
+    /// Returns it as the next limit gets it.
+    pub(crate) fn passed_on(&self) -> Self {
+        let next = Self::new(self.ticket.clone(), self.kind(), self.further.clone());
+        Self { job: self.job.clone(), grant: self.grant.clone(), ..next }
     }
 
     pub(crate) fn sent_to(&self, limit: &str) -> RowChange {

@@ -4,6 +4,7 @@ use prost::Message;
 
 use crate::letter::StoredError;
 use crate::operation::history::History;
+use crate::operation::journal::Rest;
 use crate::storage::jobs::{JobState, JobStatus};
 use crate::storage::{from_millis, to_millis};
 
@@ -66,6 +67,24 @@ pub(crate) struct JobProgress {
     pub(super) is_delayed: bool,
     #[prost(string, tag = "22")]
     pub(super) replaced_by: String,
+    /// While it is suspended.
+    #[prost(message, optional, tag = "23")]
+    pub(super) step_pause: Option<Pause>,
+}
+
+/// The time between a failure and the next attempt.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Pause {
+    #[prost(int64, tag = "1")]
+    pub(crate) until: i64,
+    #[prost(string, tag = "2")]
+    pub(crate) failure: String,
+}
+
+impl Pause {
+    pub(super) fn of(rest: &Rest) -> Option<Self> {
+        rest.pause.clone().map(|(until, failure)| Self { until: to_millis(until), failure })
+    }
 }
 
 impl JobProgress {
@@ -87,7 +106,9 @@ impl JobProgress {
     pub(crate) fn state(&self, version: u64) -> JobState {
         let (history, cause) = (&self.history, self.error.clone().map(quark_core::Error::from));
         let error = match &cause {
-            _ if !self.status().has_ended() => &history.problem,
+            _ if !self.status().has_ended() => {
+                self.step_pause.as_ref().map_or(&history.problem, |pause| &pause.failure)
+            }
             Some(cause) => cause.message(),
             None => "",
         };
@@ -123,6 +144,7 @@ impl JobProgress {
             wakes: Some(0),
             retry_at: None,
             waits_for: String::new(),
+            step_pause: None,
             is_delayed: false,
             ..self.clone()
         }

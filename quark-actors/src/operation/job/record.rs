@@ -4,9 +4,10 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, Result};
 
-use super::progress::JobProgress;
+use super::progress::{JobProgress, Pause};
 use crate::letter::{Body, StoredError};
 use crate::operation::history::History;
+use crate::operation::journal::Rest;
 use crate::step_failed::JobError;
 use crate::storage::jobs::{JobRow, JobStatus};
 use crate::storage::to_millis;
@@ -42,6 +43,12 @@ pub(crate) struct JobRecord {
     /// A handle, a parent, an `on_error` or a hook is told of its end.
     #[prost(bool, tag = "27")]
     pub(crate) is_told: bool,
+    /// While it waits.
+    #[prost(string, tag = "28")]
+    pub(crate) waits_for: String,
+    /// Its own, or that of a step.
+    #[prost(message, optional, tag = "29")]
+    pub(crate) pause: Option<Pause>,
 }
 
 impl JobRecord {
@@ -60,7 +67,19 @@ impl JobRecord {
             has_sent_undos: progress.has_sent_undos,
             sender: row.start.sender.name().to_owned(),
             is_told: progress.is_told,
+            waits_for: progress.waits_for.clone(),
+            pause: progress
+                .retry_at
+                .map(|until| Pause { until, failure: progress.history.problem.clone() })
+                .or_else(|| progress.step_pause.clone()),
         }
+    }
+
+    /// Shows a run that waits in memory, and so still has its claim.
+    pub(crate) fn show_rest(&mut self, rest: &Rest) {
+        self.set_status(JobStatus::Waiting);
+        self.waits_for = rest.step.as_ref().map(ToString::to_string).unwrap_or_default();
+        self.pause = Pause::of(rest);
     }
 
     /// Leaves out the arguments and, unless `has_result`, the result.

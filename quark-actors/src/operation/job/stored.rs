@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use quark_core::Error;
 
-use super::progress::{JobProgress, new_version};
+use super::progress::{JobProgress, Pause, new_version};
 use super::record::JobRecord;
 use super::verdicts::{self, cancellation};
 use crate::letter::{Body, Parent, StartKey};
@@ -250,6 +250,7 @@ impl StoredJob {
                     .and_then(|rest| rest.step.as_ref())
                     .map(ToString::to_string)
                     .unwrap_or_default(),
+                step_pause: rest.and_then(Pause::of),
                 ..waiting()
             },
             _ => self.progress.due(JobStatus::Queued, history),

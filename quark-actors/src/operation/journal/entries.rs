@@ -10,6 +10,7 @@ use prost::Message;
 use quark_core::{Error, Result, Text};
 
 use crate::letter::{OutgoingMessage, StoredError};
+use crate::limit::Limit;
 use crate::operation::history::History;
 use crate::step_failed::StepFailed;
 use crate::storage::jobs::{EntryKey, JobId, StoredEntry};
@@ -209,6 +210,9 @@ pub(crate) struct Entry {
     has_undo: bool,
     #[prost(string, tag = "26")]
     other: String,
+    /// For a request for a place: the limits that follow `other`.
+    #[prost(string, repeated, tag = "27")]
+    further: Vec<String>,
 }
 
 impl Entry {
@@ -269,6 +273,21 @@ impl Entry {
 
     pub(crate) fn of_place(path: &StepPath, kind: EntryKind, number: u32, limit: &str) -> Self {
         Self { number, other: limit.to_owned(), ..Self::new(path, kind, None) }
+    }
+
+    pub(crate) fn of_request(path: &StepPath, number: u32, limit: &Limit) -> Self {
+        let mut ids = limit.demands().into_iter().map(|demand| demand.limit);
+        let first = Self::of_place(path, EntryKind::Asked, number, &ids.next().unwrap_or_default());
+        Self { further: ids.collect(), ..first }
+    }
+
+    /// Iterates over the limits that it has asked, in their order.
+    pub(crate) fn limits(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.other).chain(&self.further).map(String::as_str)
+    }
+
+    pub(crate) fn is_request_for(&self, limit: &Limit) -> bool {
+        self.limits().eq(limit.demands().iter().map(|demand| &demand.limit))
     }
 
     pub(crate) fn of_sent_undos(commits: u32, count: u32) -> Self {
@@ -488,6 +507,12 @@ impl Entries {
     /// Returns the number of steps and waits.
     pub(crate) fn len(&self) -> usize {
         self.steps.len()
+    }
+
+    /// Returns true if a step has ended with this error.
+    pub(crate) fn has_error(&self, error: &Error) -> bool {
+        let mut stored = self.errors.keys().filter_map(|path| self.error_of(path));
+        stored.any(|(_, own)| (own.message(), own.data()) == (error.message(), error.data()))
     }
 
     pub(crate) fn has_errors(&self) -> bool {

@@ -200,7 +200,9 @@ impl Journal {
             self.rest.send_replace(rests.then_some(inner.rests));
         }
         if rests {
-            inner.place = None;
+            if inner.place.is_some() && !inner.open.blocks_thread() {
+                inner.place = None;
+            }
         } else if inner.is_used && !inner.is_over && inner.work.is_none() {
             inner.work = Some(self.places.alarm().work());
         }
@@ -572,6 +574,11 @@ impl Journal {
         }
     }
 
+    /// Waits until another run finds no place.
+    pub(crate) async fn place_is_wanted(&self) {
+        self.places.wanted().await;
+    }
+
     /// Lets another job have the place, because this one's code has ended.
     pub(crate) fn give_up_place(&self) {
         self.lock().place = None;
@@ -673,6 +680,22 @@ impl Journal {
             inner.way.forget_cancelled();
             marks
         })
+    }
+
+    /// Records that this thread blocks in a step.
+    pub(crate) fn block_thread(&self) {
+        self.lock().way.block(std::thread::current().id());
+    }
+
+    /// Returns true if several threads have.
+    pub(crate) fn has_branches(&self) -> bool {
+        self.lock().way.has_branches()
+    }
+
+    /// See [`Way::is_repeated`].
+    pub(crate) fn is_replaying(&self, level: Level) -> bool {
+        let inner = self.lock();
+        inner.open.path_of(level).is_some_and(|path| inner.way.is_repeated(path))
     }
 
     /// Returns the number of stored steps that the run has come to.

@@ -7,6 +7,8 @@
 //!    commit of another state wakes it.
 //! 5. **What others add is *news*.** A run that is suspended or has left takes none. It stores how much it has taken, and so the job is
 //!    due if there is more.
+//! 6. **A run that blocks a thread keeps its place while it waits**, so that the places bound the threads. It is suspended as soon as
+//!    another job wants one.
 
 mod entries;
 mod live;
@@ -19,7 +21,7 @@ mod way;
 
 pub(crate) use self::entries::{Dismissal, Entries, Entry, EntryKind, Mark, StepPath};
 pub(crate) use self::live::{Journal, News};
-pub(crate) use self::open_steps::{Activity, JOB, Level, Rest, Wait};
+pub(crate) use self::open_steps::{Activity, JOB, Level, Rest, Thread, Wait};
 pub(crate) use self::pace::Slow;
 pub(crate) use self::places::Places;
 pub(crate) use self::retry::Retrial;

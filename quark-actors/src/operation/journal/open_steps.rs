@@ -41,7 +41,21 @@ pub(crate) struct Wait {
     pub(crate) until: Option<SystemTime>,
     /// The state in which its condition was false.
     pub(crate) seen: Option<Option<StoredState>>,
-    pub(crate) holds_thread: bool,
+    pub(crate) thread: Thread,
+    /// For the pause of a step: the error of its last attempt.
+    pub(crate) failure: Option<String>,
+}
+
+/// What a wait means for a thread of the program.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Thread {
+    /// It blocks none.
+    #[default]
+    None,
+    /// It blocks one, and keeps that if the wait is short.
+    Kept,
+    /// It blocks one until the job is suspended, which is at once.
+    Freed,
 }
 
 /// What a run waits for while it only waits.
@@ -51,9 +65,11 @@ pub(crate) struct Rest {
     pub(crate) until: Option<SystemTime>,
     /// The states that its conditions have seen, each once.
     pub(crate) seen: Vec<Option<StoredState>>,
-    /// The first of the steps that wait.
+    /// The first of the steps that pause, or else of those that wait.
     pub(crate) step: Option<StepPath>,
-    pub(crate) holds_thread: bool,
+    /// The end of that pause, and the failure that precedes it.
+    pub(crate) pause: Option<(SystemTime, String)>,
+    pub(crate) thread: Thread,
 }
 
 struct Step {
@@ -249,6 +265,10 @@ impl OpenSteps {
         false
     }
 
+    pub(super) fn path_of(&self, level: Level) -> Option<&StepPath> {
+        self.steps.get(&level.step).map(|step| &step.path)
+    }
+
     pub(super) fn signal(&self, number: u64) -> Option<Arc<Notify>> {
         Some(self.steps.get(&number)?.signal.clone())
     }
@@ -265,6 +285,12 @@ impl OpenSteps {
 
     pub(super) fn len(&self) -> usize {
         self.steps.len() - 1
+    }
+
+    pub(super) fn blocks_thread(&self) -> bool {
+        let blocks =
+            |step: &Step| matches!(&step.activity, Activity::Waits(wait) if wait.thread != Thread::None);
+        self.steps.values().any(blocks)
     }
 
     pub(super) fn is_working(&self) -> bool {
@@ -296,7 +322,10 @@ impl OpenSteps {
             rest.until = rest.until.into_iter().chain(wait.until).min();
             rest.seen.extend(wait.seen.clone().filter(|seen| !rest.seen.contains(seen)));
             rest.step.get_or_insert_with(|| step.path.clone());
-            rest.holds_thread |= wait.holds_thread;
+            if rest.pause.is_none() && wait.failure.is_some() {
+                (rest.step, rest.pause) = (Some(step.path.clone()), wait.until.zip(wait.failure.clone()));
+            }
+            rest.thread = rest.thread.max(wait.thread);
         }
         found
     }
@@ -313,7 +342,7 @@ mod tests {
         let (inner, path) = open.begin(open.level_of(outer), "approved", None).unwrap();
         open.set_activity(
             inner,
-            Activity::Waits(Wait { until: None, seen: Some(None), holds_thread: false }),
+            Activity::Waits(Wait { until: None, seen: Some(None), thread: Thread::None, failure: None }),
         );
         assert_eq!((path.to_string().as_str(), open.is_working()), ("agent/approved", false));
         open.end_watches();

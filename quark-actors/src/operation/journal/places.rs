@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use super::pace::Pace;
@@ -23,6 +23,8 @@ pub(crate) struct Places {
 #[derive(Default)]
 struct Usage {
     waiting: AtomicUsize,
+    /// A run has begun to wait for a place.
+    wanted: Notify,
     last_taken: Mutex<Option<Instant>>,
     pace: Mutex<Pace>,
 }
@@ -49,9 +51,20 @@ impl Places {
     pub(super) async fn take(&self) -> Option<OwnedSemaphorePermit> {
         self.usage.waiting.fetch_add(1, Ordering::Relaxed);
         let _waiting = Waiting(&self.usage.waiting);
+        if self.are_all_taken() {
+            self.usage.wanted.notify_waiters();
+        }
         let place = self.free.clone().acquire_owned().await.ok();
         *self.usage.last_taken.lock().expect("no panic while locked") = Some(Instant::now());
         place
+    }
+
+    /// Waits until a run finds no place.
+    pub(super) async fn wanted(&self) {
+        let wanted = self.usage.wanted.notified();
+        if self.waiting() == 0 || !self.are_all_taken() {
+            wanted.await;
+        }
     }
 
     /// Returns the number of runs that wait for a place.

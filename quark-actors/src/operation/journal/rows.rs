@@ -3,7 +3,7 @@
 use quark_core::Text;
 
 use super::entries::{Entry, EntryKind, StepPath};
-use crate::limit::Numbers;
+use crate::limit::Limit;
 use crate::operation::digest;
 use crate::operation::job::{PlaceEvent, PlaceEventKind};
 use crate::storage::commit::{Condition, RowChange};
@@ -58,9 +58,10 @@ impl<'a> JournalRows<'a> {
     }
 
     /// Returns what a limit is told about the place of an entry.
-    pub(crate) fn told(self, place: &Entry, kind: PlaceEventKind, numbers: Option<Numbers>) -> RowChange {
+    pub(crate) fn told(self, place: &Entry, kind: PlaceEventKind, limit: Option<&Limit>) -> RowChange {
         let ticket = self.id_of(&format!("place {}", place.number()), &place.path());
-        let mut event = PlaceEvent::new(ticket, kind, numbers);
+        let demands = limit.filter(|limit| place.is_request_for(limit)).map(Limit::demands);
+        let mut event = PlaceEvent::new(ticket.to_string(), kind, demands.unwrap_or_default());
         if kind == PlaceEventKind::Ask {
             event.job = self.0.to_string();
             event.grant =
@@ -70,17 +71,9 @@ impl<'a> JournalRows<'a> {
     }
 
     /// Returns the entry that gives a place up, and what tells its limit.
-    pub(crate) fn freed(
-        self,
-        asked: &Entry,
-        is_granted: bool,
-        numbers: Option<Numbers>,
-    ) -> (Entry, RowChange) {
+    pub(crate) fn freed(self, asked: &Entry, is_granted: bool, limit: Option<&Limit>) -> (Entry, RowChange) {
         let kind = if is_granted { PlaceEventKind::Free } else { PlaceEventKind::Withdraw };
-        (
-            Entry::of_place(&asked.path(), EntryKind::Freed, asked.number(), ""),
-            self.told(asked, kind, numbers),
-        )
+        (Entry::of_place(&asked.path(), EntryKind::Freed, asked.number(), ""), self.told(asked, kind, limit))
     }
 
     fn id_of(self, what: &str, path: &StepPath) -> MessageId {

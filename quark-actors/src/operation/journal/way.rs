@@ -7,6 +7,7 @@
 //!    hold up the next attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::thread::ThreadId;
 use std::time::Duration;
 
 use super::entries::{Entries, Mark, StepPath};
@@ -29,6 +30,12 @@ pub(super) struct Way {
     handled: BTreeMap<StepPath, Vec<StepPath>>,
     /// The run has come to a step.
     has_begun: bool,
+    /// It has come to one that no earlier run has stored.
+    has_diverged: bool,
+    /// The first thread that has blocked in one of its steps.
+    thread: Option<ThreadId>,
+    /// Another one has done so too.
+    has_branches: bool,
     /// The run comes to no further step.
     is_over: bool,
 }
@@ -41,10 +48,24 @@ impl Way {
     pub(super) fn reach(&mut self, path: &StepPath, is_stored: bool) {
         self.ahead.remove(path);
         self.passed += usize::from(is_stored);
+        self.has_diverged |= !is_stored && path.depth() > 0 && !self.is_repeated(path);
         (self.has_begun, self.is_over) = (true, false);
         if !is_stored && !self.failures.is_empty() {
             self.handled.insert(path.clone(), std::mem::take(&mut self.failures));
         }
+    }
+
+    pub(super) fn block(&mut self, thread: ThreadId) {
+        self.has_branches |= *self.thread.get_or_insert(thread) != thread;
+    }
+
+    pub(super) fn has_branches(&self) -> bool {
+        self.has_branches
+    }
+
+    /// Returns true while the code of the job, or of this step, is on its way to a stored step. After a new one, nobody knows that.
+    pub(super) fn is_repeated(&self, outer: &StepPath) -> bool {
+        !self.has_diverged && self.ahead.range(outer..).next().is_some_and(|first| outer.contains(first))
     }
 
     pub(super) fn give_failure(&mut self, path: StepPath) {

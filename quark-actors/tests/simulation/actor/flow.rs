@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Declined, JobRun, Journal, Running};
 use crate::calls::{self, PendingCall};
-use crate::database::LIMIT;
+use crate::database::{FIRST_KEY, LIMIT};
 use crate::event::{Cause, Effect, Event, Moment, StepAt, StepEvent, TurnId};
 use crate::flows::{Addressed, Condition, Flow, FlowStep, Kind, Part, steps_of};
 use crate::journals::StepOutcome;
@@ -227,8 +227,14 @@ impl FlowRun<'_> {
             run.count(Feature::Limit);
             let Numbers { at_once, rate } = run.plan().limit;
             let limit = at_once.into_iter().fold(Limit::new(LIMIT), Limit::at_once);
-            planned =
-                planned.limit(rate.into_iter().fold(limit, |limit, (count, per)| limit.rate(count, per)));
+            let cost = if run.plan().has_two_limits { 2 } else { 1 };
+            let mut limit =
+                rate.into_iter().fold(limit, |limit, (count, per)| limit.rate(cost * count, per).cost(cost));
+            if run.plan().has_two_limits {
+                run.count(Situation::TwoLimits);
+                limit = limit.also(Limit::new(LIMIT).key(FIRST_KEY).at_once(3));
+            }
+            planned = planned.limit(limit);
         }
         planned
     }
