@@ -4,10 +4,10 @@ import asyncio
 import json
 import os
 import re
-from typing import AsyncIterator, Protocol
+from typing import AsyncIterator
 
 import quark
-from pydantic_ai import Agent, ModelMessage, RunContext, ToolReturnPart, UserPromptPart
+from pydantic_ai import Agent, ModelMessage, ToolReturnPart, UserPromptPart
 from pydantic_ai.models import Model
 from pydantic_ai.models.function import AgentInfo, DeltaToolCall, DeltaToolCalls, FunctionModel
 from quark.pydantic_ai import QuarkDurability
@@ -46,14 +46,9 @@ def model() -> Model:
     return OpenAIChatModel(os.environ.get("AGENT_MODEL", "default"), provider=provider)
 
 
-class Person(Protocol):
-    async def _approves(self, question: str) -> bool: ...
-
-
 agent = Agent(
     model(),
     name="shop",
-    deps_type=Person,
     instructions="You help the customers of a tea shop with their orders. Be brief.",
     capabilities=[QuarkDurability(log="events", model_limit=quark.Limit("models", at_once=8), model_retry=quark.Retry(attempts=4))],
 )
@@ -66,10 +61,8 @@ async def look_up(order: int) -> str:
     return f"Order {order} is a teapot for 30 euros."
 
 
-@agent.tool
-async def refund(context: RunContext[Person], order: int) -> str:
+@agent.tool_plain(requires_approval=True)
+async def refund(order: int) -> str:
     """Pays back the price of an order."""
-    if not await context.deps._approves(f"Refund order {order}?"):
-        return f"The refund of order {order} was not approved."
     print(f"refunding order {order}", flush=True)  # A payment service would get quark.operation_id() as its key.
     return f"Order {order} is refunded."

@@ -180,3 +180,62 @@ async def test_a_step_that_waits_beside_the_last_turn_does_not_hold_up_the_next_
     # The test clock does not wait for a turn outside of steps. After 10 s, a suspension would end the first job anyway.
     await asyncio.wait_for(until("the next job runs", lambda: ("price", 1) in runs), 9)
     assert (await job.status(), await order.notes(), runs) == ("done", ["finished"], ["first", ("price", 1)])
+
+
+async def test_a_step_needs_all_its_limits_and_one_over_its_own_holds_up_nobody(quark_cluster, each_store):
+    of_customer, of_account = quark.Limit("customer", at_once=1), quark.Limit("account", at_once=3)
+
+    async def script(self):
+        customer = self.id.split("-")[1]
+        own = of_customer[customer].using(at_once=2) if customer == "gold" else of_customer[customer]
+        await quark.step("ask", work, f"slow {self.id[2:]}").limit(of_account, own)
+
+    async with quark_cluster.silo("a", actors=[Order], **each_store) as silo:
+        jobs = {}
+        for name in ["ann-0", "ann-1", "ann-2", "gold-0", "gold-1", "gold-2", "bob-0", "eve-0"]:
+            jobs[name] = await started(silo, script, f"a-{name}")
+            while not await jobs[name].steps():
+                await asyncio.sleep(0.01)
+            await asyncio.sleep(0.1)
+        await until("three run", lambda: len(runs) >= 3)
+        await time_for_a_mistake()
+        assert runs == ["slow ann-0", "slow gold-0", "slow gold-1"]
+        await jobs["bob-0"].cancel()  # It has its own slot, and waits for the account's.
+        gate("slow gold-0").set()
+        await until("the next runs", lambda: runs[3:] == ["slow eve-0"])
+        for name in jobs:
+            gate(f"slow {name}").set()
+        await quark_cluster.settle()
+        assert len(runs) == 7
+        await quark_cluster.advance(hours=73)
+        await quark_cluster.settle()
+        assert await asyncio.to_thread(stored_work, each_store) == []
+
+
+async def test_an_attempt_counts_its_cost_towards_the_rate(quark_cluster, shop):
+    tokens = quark.Limit("tokens", rate=1000, per=60)
+
+    async def script(self):
+        for number, cost in enumerate([600, 300, 200, 1000]):
+            await quark.step(f"ask {number}", runs.append, cost).limit(tokens.cost(cost))
+
+    await started(shop, script)
+    for ran in ([600, 300], [600, 300, 200], [600, 300, 200, 1000]):
+        await quark_cluster.settle()
+        assert runs == ran
+        await quark_cluster.advance(seconds=70)
+
+
+@pytest.mark.parametrize(
+    ("make", "problem"),
+    [
+        (lambda: TWO.cost(5), "cost=5: counts towards a rate"),
+        (lambda: quark.Limit("x", rate=10, per=1).cost(11), "cost=11: is above the whole rate=10"),
+        (lambda: TWO.cost(-1), "cost=-1"),
+        (lambda: TWO.using(at_once=3), "only a key can have other numbers"),
+        (lambda: TWO["a"].using(rate=3), "rate=3: .* has no `per`"),
+    ],
+)
+def test_a_cost_or_numbers_that_cannot_work_are_named(make, problem):
+    with pytest.raises(quark.InvalidArgumentError, match=problem):
+        make()

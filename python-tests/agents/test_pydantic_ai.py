@@ -348,7 +348,7 @@ async def test_text_goes_to_the_log_while_it_arrives_and_a_further_attempt_repla
     job = await world.start(asking(agent_of(FunctionModel(stream_function=stream), log="chunks")))
     async with world.actor.chunks.follow(start=0) as entries:
         _, first = await asyncio.wait_for(anext(entries), 60)
-    assert first == Chunk(first.call, True, "half")
+    assert first == Chunk(first.call, True, "half", turn=first.turn)
     go_on.set()
     answer = await world.finish(job)
     _, *chunks = await world.actor.written()

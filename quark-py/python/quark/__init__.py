@@ -118,6 +118,8 @@ __all__ = [
     "enqueue",
     "hash",
     "in_job",
+    "is_replaying",
+    "skip_replayed",
     "interleaved",
     "job",
     "last_job",
@@ -141,7 +143,7 @@ if TYPE_CHECKING:
     from ._actors.messages import enqueue
     from ._actors.references import ref
     from ._actors.retries import Retry, RetryLater
-    from ._actors.step_levels import CurrentStep, current_step, in_job
+    from ._actors.step_levels import CurrentStep, current_step, in_job, is_replaying, skip_replayed
     from ._actors.step_options import RESULT, Limit
     from ._actors.steps import Step, Wait, sleep, step, until
     from ._actors.times import cron
@@ -158,7 +160,7 @@ else:
         **dict.fromkeys(("Log", "Map"), "_actors.collections"),
         **dict.fromkeys(("Entries", "States"), "_actors.following"),
         **dict.fromkeys(("Retry", "RetryLater"), "_actors.retries"),
-        **dict.fromkeys(("CurrentStep", "current_step", "in_job"), "_actors.step_levels"),
+        **dict.fromkeys(("CurrentStep", "current_step", "in_job", "is_replaying", "skip_replayed"), "_actors.step_levels"),
         **dict.fromkeys(("Step", "Wait", "sleep", "step", "until"), "_actors.steps"),
         **dict.fromkeys(("RESULT", "Limit"), "_actors.step_options"),
         **dict.fromkeys(("JobHandle", "JobInfo", "Jobs", "StepInfo", "last_job", "start"), "_actors.jobs"),

@@ -14,7 +14,7 @@ from ._runtime.errors import NotRunningError, QuarkError
 from ._runtime.parts import BlockingParts
 from ._runtime.requests import current
 from ._runtime.types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
-from ._silo.base import Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, results_or_raise
+from ._silo.base import DEFAULT_DRAIN, Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, results_or_raise
 
 __all__ = ["Client", "Membership", "Silo", "Transport"]
 
@@ -28,13 +28,14 @@ class _BlockingMethods(Base):
         self._context.capture()
         self._native.start(None)
 
-    def stop(self, drain: Seconds = 10.0) -> None:
+    def stop(self, drain: Seconds = DEFAULT_DRAIN) -> None:
         """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
 
-        ``drain`` is the maximum waiting time in seconds. Stopping twice has no effect. Inside a handler this
+        ``drain`` is the maximum waiting time in seconds: by default that of the silo, or 10. Stopping twice has no effect. Inside a handler this
         returns immediately, and the stop happens after the handler has returned. Ctrl-C ends everything
         immediately.
         """
+        drain = self._drain if drain is DEFAULT_DRAIN else drain
         if requests.is_in_handler_of(self._context):
             self._native.stop_soon(drain)
         else:

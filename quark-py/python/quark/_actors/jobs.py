@@ -38,12 +38,16 @@ class JobInfo(NamedTuple):
     ended: Optional[datetime]
     #: The number of its runs that have failed or crashed.
     attempts: int
-    #: The error with which it has ended, or else that of its last failure.
+    #: The error with which it has ended, or else that of its last failure, or that of a step which pauses.
     error: Optional[str]
     #: The id of the job that has started it as a step.
     parent: Optional[str]
     #: The steps with an undo that may have taken effect, and were not undone.
     doubts: Tuple[str, ...]
+    #: While it waits: the name of the step or wait, or ``its next attempt``.
+    waits_for: Optional[str] = None
+    #: While it or one of its steps pauses after a failure, which is then the ``error``: the time of the next attempt.
+    retry_at: Optional[datetime] = None
 
 
 class StepInfo(NamedTuple):
@@ -73,7 +77,7 @@ def _times(seconds: Any) -> Any:
 
 
 def job_info(row: Any) -> JobInfo:
-    return JobInfo._make([*row[:3], *_times(row[3:6]), *row[6:]])
+    return JobInfo._make([*row[:3], *_times(row[3:6]), *row[6:11], *_times(row[11:])])
 
 
 def step_infos(rows: Any) -> List[StepInfo]:

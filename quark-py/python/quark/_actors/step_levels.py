@@ -11,6 +11,7 @@ from .interleaving import View
 
 if TYPE_CHECKING:
     import asyncio
+    import logging
 
     from .._host.lifecycle import Job
 
@@ -168,6 +169,19 @@ def current_step() -> Optional[CurrentStep]:
     """Returns the step whose function runs, or None."""
     level: Optional[Level] = running_step.get()
     return None if level is None else level.step
+
+
+def is_replaying() -> bool:
+    """Returns whether the running code of a job only repeats what an earlier run has done, on its way to a stored step."""
+    view, level = _job_view(), running_step.get()
+    if view is None or view.job.actor_id is None:
+        return False
+    return (level.steps if level is not None and level.job is view.job else view.job.steps()).is_replaying
+
+
+def skip_replayed(record: "logging.LogRecord") -> bool:
+    """A filter of ``logging`` that drops what a job logs again when it resumes: ``handler.addFilter(quark.skip_replayed)``."""
+    return record.name.startswith("quark.") or not is_replaying()
 
 
 def state_reads() -> int:

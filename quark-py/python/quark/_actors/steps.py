@@ -48,7 +48,7 @@ class _Plan:
     timeout: Optional[float] = None
     place: str = ""
     has_undo: bool = False
-    limit: Optional[Limit] = None
+    limits: Tuple[Limit, ...] = ()
     child: Any = None
     origin: Any = None
 
@@ -232,14 +232,13 @@ class Step(_Entry[_Result]):
             raise InvalidArgumentError(f"timeout={seconds!r}: must be above 0")
         return self
 
-    def limit(self, limit: Limit) -> "Self":
-        """Has each attempt wait for a place of this limit. A child has one from its start to its end."""
+    def limit(self, limit: Limit, *further: Limit) -> "Self":
+        """Has each attempt wait for a slot of each of these limits. A child has them from its start to its end."""
         self._check_is_new()
-        if not isinstance(limit, Limit):
-            raise TypeError(f"limit={shortened(limit)}: must be a quark.Limit")
-        if self._plan.limit is not None:
-            raise InvalidArgumentError(f"limit={limit!r}: the step {self._plan.name!r} has a limit already")
-        self._plan.limit = limit
+        for one in (limit, *further):
+            if not isinstance(one, Limit):
+                raise TypeError(f"limit={shortened(one)}: must be a quark.Limit")
+        self._plan.limits += (limit, *further)
         return self
 
     def undo(self, method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> "Self":
@@ -341,7 +340,7 @@ class Step(_Entry[_Result]):
 
     def _level_of_attempt(self, step: _quark.OpenStep) -> Level:
         level = Level(self._level.job, self._level.actor, step.steps(), CurrentStep(*step.attempt), self._level)
-        level.takes_steps = not (self._plan.timeout or self._plan.has_undo or self._plan.limit)
+        level.takes_steps = not (self._plan.timeout or self._plan.has_undo or self._plan.limits)
         level.timeout = self._plan.timeout
         return level
 

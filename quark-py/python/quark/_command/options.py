@@ -42,7 +42,7 @@ class Options(argparse.Namespace):
 
     reload: bool
     workers: int
-    drain: float
+    drain: Optional[float]
     queues: List[str]
     max_tasks: Optional[int]
     task: bool

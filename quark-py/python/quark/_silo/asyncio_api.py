@@ -12,7 +12,7 @@ from .._runtime.event_loop import bridge, wait_for
 from .._runtime.parts import AsyncParts
 from .._runtime.requests import current
 from .._runtime.types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
-from .base import Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, results_or_raise
+from .base import DEFAULT_DRAIN, Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, results_or_raise
 
 
 class _AsyncMethods(Base):
@@ -25,13 +25,14 @@ class _AsyncMethods(Base):
         self._loop = bridge().loop()  # For the steps of `def` jobs.
         await wait_for(self._native.start(bridge()))
 
-    async def stop(self, drain: Seconds = 10.0) -> None:
+    async def stop(self, drain: Seconds = DEFAULT_DRAIN) -> None:
         """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
 
-        ``drain`` is the maximum waiting time in seconds. Stopping twice has no effect. Inside a handler this
+        ``drain`` is the maximum waiting time in seconds: by default that of the silo, or 10. Stopping twice has no effect. Inside a handler this
         returns immediately, and the stop happens after the handler has returned. Cancelling the task that waits for
         the stop ends everything immediately.
         """
+        drain = self._drain if drain is DEFAULT_DRAIN else drain
         if requests.is_in_handler_of(self._context):
             self._native.stop_soon(drain)
         else:

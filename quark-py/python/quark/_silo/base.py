@@ -56,10 +56,18 @@ class _Default(str):
 DEFAULT_LISTEN: str = _Default("127.0.0.1:0")
 
 
+class _DefaultTime(float):
+    """A default that can be told from the same time, if that is given."""
+
+
+DEFAULT_DRAIN = _DefaultTime(10.0)
+
+
 class Base:
     """Methods common to silos and clients."""
 
     _native: _quark.SiloOrClient
+    _drain: float = DEFAULT_DRAIN
     _context: requests.HandlerContext
     #: The silo or client whose ``blocking`` this is.
     _lender: "Optional[Base]" = None
@@ -302,6 +310,7 @@ class SiloBase(Base):
         around: Optional[Around] = None,
         tasks: "Optional[Iterable[Task[..., Any]]]" = None,
         max_tasks: Optional[int] = None,
+        drain: Optional[Seconds] = None,
     ) -> None:
         """Creates a silo; :meth:`start` starts it.
 
@@ -317,12 +326,13 @@ class SiloBase(Base):
                 dependencies to the objects.
             tasks: Functions with :func:`quark.task`, whose jobs the silo claims from the store.
             max_tasks: The number of those that it runs at once, all together (default 8).
+            drain: The time for which a stop waits for running work, also at the end of a ``with`` block (default 10).
             storage: The store for tasks, and for the states of the actors: ``postgresql://…`` or ``redis://…`` in any form that
                 ``membership`` accepts, ``sqlite:PATH`` for silos on one machine, or a :class:`quark.storage.Store`.
                 Without a store, states live in memory: they move with the actors, but a crash loses them.
             around: A function that takes a :class:`quark.Run` and returns a context manager, which surrounds that run of an actor's
                 code, on its thread or in its task. It sees the exception, but cannot suppress it.
-            max_state: The maximum size of an actor's encoded state (default 1 MiB). Use the same value on all silos.
+            max_state: The maximum size of an actor's encoded state, and of each result and entry (default 3 MiB). Use the same value on all silos.
             handler_threads: Threads per ``def`` handler (default 4). All requests for one actor run on the same thread,
                 so a handler that never returns blocks all actors assigned to that thread.
             listen: The endpoint to listen on. Port 0 lets the system choose. Without it, ``advertise`` and ``tls``, other
@@ -378,6 +388,8 @@ class SiloBase(Base):
         """
         _require_str("silo_id", silo_id)
         _require_str("membership", membership)
+        if drain is not None:
+            self._drain = _quark.checked_time("drain", drain)
         options = {
             "membership": membership,
             "listen": None if listen is DEFAULT_LISTEN else listen,

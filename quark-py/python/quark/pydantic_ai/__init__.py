@@ -10,7 +10,9 @@ try:
 except ImportError as _error:
     raise ImportError(f'quark.pydantic_ai needs Python 3.11 or later, and pip install "quark-cluster[pydantic-ai]": {_error}') from _error
 
+from ._chat import Chat
 from ._chunks import Chunk
 from ._durability import QuarkDurability
+from ._events import Approval, End, Event, Question, Verdict
 
-__all__ = ["Chunk", "QuarkDurability"]
+__all__ = ["Approval", "Chat", "Chunk", "End", "Event", "QuarkDurability", "Question", "Verdict"]

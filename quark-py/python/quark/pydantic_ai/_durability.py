@@ -2,10 +2,11 @@
 
 import asyncio
 import uuid
+import weakref
 from datetime import datetime
 from typing import Any, Awaitable, Callable, ClassVar, Mapping, Optional
 
-from pydantic_ai import AgentRunResult, FunctionToolset, RunContext, ToolCallPart, ToolDefinition, UserError
+from pydantic_ai import AgentRunResult, FunctionToolset, RunContext, ToolCallPart, ToolDefinition, UnexpectedModelBehavior, UsageLimitExceeded, UserError
 from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.capabilities import RawToolArgs, WrapOutputProcessHandler, WrapOutputValidateHandler, WrapRunHandler
 from pydantic_ai.durable_exec import (
@@ -21,7 +22,7 @@ from pydantic_ai.output import OutputContext
 from pydantic_ai.tool_manager import ToolManager
 from pydantic_ai.tools import AgentDepsT
 
-from .._actors.retries import Retry
+from .._actors.retries import Retry, final
 from .._actors.step_levels import current_level, needs_steps
 from .._actors.steps import sleep, step
 from .._runtime.clock import now
@@ -70,8 +71,9 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
         """Without a policy, a step has the ``retry_policy`` of the job's class.
 
         Args:
-            log: The name of a :class:`quark.Log` of the job's actor, which gets the model's text as :class:`Chunk` while it arrives.
-            model_limit: A :class:`quark.Limit` for the calls of the model, or a function of the ``RunContext`` that returns one.
+            log: The name of a :class:`quark.Log` of the job's actor, which gets the model's answer as :class:`Chunk` while it arrives.
+            model_limit: A :class:`quark.Limit` for the calls of the model, a list of several, or a function of the ``RunContext`` that
+                returns either.
             model_retry: The policy for them.
             model_timeout: The time for each attempt.
             tool_retry: The policy for tools and all other steps. A tool's ``metadata={"quark": {…}}`` may have its own ``retry``,
@@ -84,8 +86,9 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
             raise TypeError(f"log={shortened(log)}: must be the name of a log, not {type(log).__name__}")
         self._of_models = Options(model_retry, model_timeout, model_limit).checked("model_")
         self._of_others = Options(tool_retry).checked("tool_")
-        self._has_handler = event_stream_handler is not None
-        handler = event_stream_handler if log is None else writing_chunks(log, event_stream_handler)
+        self._has_handler, self._log = event_stream_handler is not None, log
+        self._unregistered: "weakref.WeakValueDictionary[str, Model]" = weakref.WeakValueDictionary()
+        handler = event_stream_handler if log is None else writing_chunks(event_stream_handler)
         super().__init__(models=models, event_stream_handler=handler, name=name)
 
     @property
@@ -93,7 +96,19 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
         return needs_steps()
 
     def get_durable_operation_backend(self) -> DurableOperationBackend[Any]:
-        return Backend(self.name, self._of_models, self._of_others, self._has_handler)
+        return Backend(self.name, self._of_models, self._of_others, self._has_handler, self._log)
+
+    def _find_model_id(self, model: Model) -> Optional[str]:
+        """A step runs in its job's process, so it can use any model, such as that of ``agent.override``."""
+        try:
+            return super()._find_model_id(model)
+        except UserError:
+            key = f"unregistered {id(model)}"
+            self._unregistered[key] = model
+            return key
+
+    async def _resolve_model_for_request(self, model_id: Optional[str], run_context: RunContext[AgentDepsT]) -> Model:
+        return self._unregistered.get(model_id or "") or await super()._resolve_model_for_request(model_id, run_context)
 
     async def wrap_run(self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
         if not needs_steps():
@@ -108,7 +123,11 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
             current_rounds().begin(self.name)
             if ctx.tool_manager is not None:
                 keep_decisions(ctx.tool_manager)
-            return await super().wrap_run(ctx, handler=handler)
+            try:
+                return await super().wrap_run(ctx, handler=handler)
+            except (UnexpectedModelBehavior, UsageLimitExceeded) as error:
+                final(error)  # Each repetition would get the same stored answers.
+                raise
 
     async def wrap_output_validate(
         self, ctx: RunContext[AgentDepsT], *, output_context: OutputContext, output: Any, handler: WrapOutputValidateHandler

@@ -1,5 +1,6 @@
 """Runs the operations of an agent as steps."""
 
+import contextlib
 import dataclasses
 from typing import Any, Callable, Literal, Optional, Sequence, Tuple, Union
 
@@ -32,9 +33,12 @@ from ._rounds import current_rounds
 
 #: The key of a tool's metadata that has its options.
 TOOL_KEY = "quark"
+#: In the note of a response: the log lacks some of it, so a further step writes it there.
+_UNLOGGED = "unlogged"
 
 _Operation = DurableOperation[Any, Any, Any]
-LimitOf = Union[Limit, Callable[[RunContext[Any]], Limit]]
+_Limits = Union[Limit, Sequence[Limit]]
+LimitOf = Union[_Limits, Callable[[RunContext[Any]], _Limits]]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -49,23 +53,29 @@ class Options:
         """Errors name an option behind the prefix."""
         if not isinstance(self.retry, (Retry, type(None))):
             raise TypeError(f"{prefix}retry={shortened(self.retry)}: must be a quark.Retry")
-        if not (self.limit is None or isinstance(self.limit, Limit) or callable(self.limit)):
-            raise TypeError(f"{prefix}limit={shortened(self.limit)}: must be a quark.Limit, or a function of the RunContext that returns one")
+        if not (self.limit is None or callable(self.limit) or all(isinstance(one, Limit) for one in _listed(self.limit))):
+            problem = "must be a quark.Limit, a list of them, or a function of the RunContext that returns either"
+            raise TypeError(f"{prefix}limit={shortened(self.limit)}: {problem}")
         if self.timeout is not None and not _quark.waiting_time(f"{prefix}timeout", self.timeout):
             raise InvalidArgumentError(f"{prefix}timeout={self.timeout!r}: must be above 0")
         return self
 
 
+def _listed(limits: Any) -> Sequence[Any]:
+    return limits if isinstance(limits, (list, tuple)) else [limits]
+
+
 class Backend(DurableOperationBackend[Options]):
     """The steps of one agent."""
 
-    def __init__(self, agent: str, of_models: Options, of_others: Options, has_handler: bool) -> None:
+    def __init__(self, agent: str, of_models: Options, of_others: Options, has_handler: bool, log: Optional[str]) -> None:
         self._agent, self._of_models, self._of_others, self._has_handler = agent, of_models, of_others, has_handler
+        self._log = log
 
     def bind(self, operation: _Operation) -> BoundDurableOperation[Any, Any, Any]:
         if operation.config_role == "event" and not self._has_handler:
             return _Unheard(operation)
-        return _AsStep(operation, self._agent, self._of_models if operation.config_role == "model" else self._of_others)
+        return _AsStep(operation, self._agent, self._of_models if operation.config_role == "model" else self._of_others, self._log)
 
     def config_for_tool(self, operation: _Operation, *, tool: Optional[object], tool_name: str) -> Union[Options, Literal[False]]:
         given = (tool.tool_def.metadata or {}).get(TOOL_KEY, {}) if isinstance(tool, ToolsetTool) else {}
@@ -102,9 +112,9 @@ class _Unheard(_Bound):
 
 
 class _AsStep(_Bound):
-    def __init__(self, operation: _Operation, agent: str, options: Options) -> None:
+    def __init__(self, operation: _Operation, agent: str, options: Options, log: Optional[str]) -> None:
         super().__init__(operation)
-        self._agent, self._options = agent, options
+        self._agent, self._options, self._log = agent, options, log
         self._is_request = isinstance(operation.operation_id, ModelRequestId)
 
     async def __call__(self, params: Any, *, config: Optional[object] = None) -> Any:
@@ -116,8 +126,12 @@ class _AsStep(_Bound):
         if self._is_request:
             await changes_of(self._agent).before_request(context_of(params))
         present = current_rounds().begin(self._agent, name) if self._is_request else current_rounds().of(self._agent)
+        call = None
+        if self._is_request and self._log is not None:
+            output_tools = [tool.name for tool in params.model_request_parameters.output_tools]
+            call = ModelCall(self._log, name, params.messages, output_tools)
         try:
-            stored, has_run = await self._step(name, params, config if isinstance(config, Options) else self._options)
+            stored, has_run = await self._step(name, params, call, config if isinstance(config, Options) else self._options)
         except StepFailed as failed:
             model = getattr(self.operation.operation_id, "model_name", None)
             raise (failed if model is None else for_agent(failed, model)) from None
@@ -129,20 +143,24 @@ class _AsStep(_Bound):
         present.has_worked |= has_run and (self._is_request or isinstance(self.operation.operation_id, ToolsetCallToolId))
         if note and not has_run:
             await changes_of(self._agent).compare(name, note, result, context_of(params))
+        if call is not None and note and note.get(_UNLOGGED):
+            with contextlib.suppress(StepFailed):
+                await step(current_names().next(self._agent, "log"), call.append_whole, getattr(result, "response", result))
         return result
 
-    async def _step(self, name: str, params: Any, options: Options) -> Tuple[Any, bool]:
+    async def _step(self, name: str, params: Any, call: Optional[ModelCall], options: Options) -> Tuple[Any, bool]:
         """Returns the result as plain data, and whether the operation has run for it."""
         actor = current_level("QuarkDurability").actor
         runner = actor._quark_runner
         failures, has_run = Failures(options.retry or runner.retry_policy, runner.actor_type), False
-        call = ModelCall.of(actor, name, params.messages) if self._is_request else None
 
         async def attempt() -> Any:
             nonlocal has_run
             has_run = True
             model_call.set(call)  # Each attempt is a task of its own.
             try:
+                if call is not None:
+                    call.check_log()
                 with durable_unit_scope():
                     result = await self.operation.handler(params)
                     stored: Any = self.operation.result_codec.dump(result)
@@ -150,11 +168,15 @@ class _AsStep(_Bound):
                 failures.heed_provider(error)
                 hide_body(error)
                 raise
-            return {**stored, NOTE: note_on(result, context_of(params))} if self._is_request else stored
+            if not self._is_request:
+                return stored
+            unlogged = {_UNLOGGED: True} if call is not None and call.is_behind else {}
+            return {**stored, NOTE: {**note_on(result, context_of(params)), **unlogged}}
 
         planned = step(name, attempt).retry(failures.policy)
         if options.timeout is not None:
             planned.timeout(options.timeout)
         if options.limit is not None:
-            planned.limit(options.limit(context_of(params)) if callable(options.limit) else options.limit)
+            for limit in _listed(options.limit(context_of(params)) if callable(options.limit) else options.limit):
+                planned.limit(limit)
         return await planned, has_run

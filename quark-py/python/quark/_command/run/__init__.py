@@ -41,7 +41,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("--workers", metavar="N", type=count, default=1, help="run N silos, each in a process (default: 1)")
     sub.add_argument("--queue", metavar="NAME", dest="queues", action="append", default=[], help="run only the tasks of this queue; may be repeated")
     sub.add_argument("--max-tasks", metavar="N", type=count, help="the tasks that each process runs at once (default: 8)")
-    sub.add_argument("--drain", metavar="S", type=seconds, default=10.0, help="the time for a stop, in seconds (default: 10)")
+    sub.add_argument("--drain", metavar="S", type=seconds, help="the time for a stop, in seconds (default: the silo's `drain`, or 10)")
     for option, name, value, text in (
         ("--id", "silo_id", "ID", "the silo's id (default: generated)"),
         ("--storage", "storage", "URL", "the store for the states, as in sqlite:PATH or postgresql://HOST/DATABASE"),

@@ -23,6 +23,8 @@ from . import discovery
 
 #: What a silo tells its supervisor, in the words of systemd.
 STARTED, STOPPING = "READY=1", "STOPPING=1"
+#: Precedes those for a supervisor, with the seconds that a stop may take.
+DRAIN = "DRAIN="
 #: Seconds between two looks whether the silo is ready.
 _POLL = 0.02
 
@@ -33,7 +35,7 @@ class Service(NamedTuple):
     """What all silos of a run have in common."""
 
     targets: List[str]
-    drain: float
+    drain: Optional[float]
     start_timeout: Optional[float]
     verbose: int
     queues: List[str]
@@ -78,7 +80,7 @@ class _Life:
         self._storage = options.get("storage", variable("QUARK_STORAGE")) or "memory://"
         self._tasks = [task.name for task in options["tasks"]]
         self._signalled_at: Optional[float] = None
-        given = {name: value for name, value in {"max_tasks": service.max_tasks}.items() if value is not None}
+        given = {name: value for name, value in {"max_tasks": service.max_tasks, "drain": service.drain}.items() if value is not None}
         try:
             self._silo = Silo.from_env(**{"start_timeout": service.start_timeout, **self._joining(), **options, **given})
         except TypeError as error:
@@ -103,6 +105,7 @@ class _Life:
             signal.signal(number, self._signalled)  # Runs even while a method blocks the loop.
         if supervisor is not None:
             loop.add_reader(supervisor, self._hear, supervisor, leave)
+            self._tell(f"{DRAIN}{self._silo._drain:f} ")
         starting, leaving = asyncio.ensure_future(self._start()), asyncio.ensure_future(leave.wait())
         try:
             await asyncio.wait([starting, leaving], return_when=asyncio.FIRST_COMPLETED)
@@ -115,7 +118,7 @@ class _Life:
                 loop.remove_reader(supervisor)
             starting.cancel()
             leaving.cancel()
-            await self._silo.stop(self._service.drain)
+            await self._silo.stop()
         return 0
 
     def _hear(self, supervisor: socket.socket, leave: asyncio.Event) -> None:

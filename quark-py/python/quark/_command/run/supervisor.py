@@ -11,8 +11,9 @@ import time
 from types import FrameType
 from typing import Dict, List, Optional
 
+from ..._silo.base import DEFAULT_DRAIN
 from ..silo import SIGNAL_DEBOUNCE
-from .service import STARTED, STOPPING, Service, log, tell_systemd
+from .service import DRAIN, STARTED, STOPPING, Service, log, tell_systemd
 from .sources import Sources
 
 #: Seconds between two looks at the workers.
@@ -31,9 +32,10 @@ class _Worker:
     def __init__(self, service: Service, variables: Dict[str, str], greets: bool, name: str) -> None:
         self._socket, theirs = socket.socketpair()
         self._socket.setblocking(False)
-        self._has_started = False
+        self._said = ""
         self._ended_at: Optional[float] = None
         self._problem = ""
+        self._given_drain = service.drain
         #: The time at which it was told to stop.
         self.stopped_at: Optional[float] = None
         with theirs:
@@ -43,14 +45,22 @@ class _Worker:
 
     def has_started(self) -> bool:
         with contextlib.suppress(OSError):
-            self._has_started = self._has_started or self._socket.recv(100).startswith(STARTED.encode())
-        return self._has_started
+            self._said += self._socket.recv(400).decode()
+        return STARTED in self._said
 
     def ended_for(self) -> Optional[float]:
         """Returns the seconds since its end was noticed; None while it runs."""
         if self._ended_at is None and self.process.poll() is not None:
             self._ended_at = time.monotonic()
         return None if self._ended_at is None else time.monotonic() - self._ended_at
+
+    def time_to_stop(self) -> Optional[float]:
+        """Returns the seconds that are left of its stop; None if that has not begun."""
+        if self.stopped_at is None:
+            return None
+        told = self._said.partition(DRAIN)[2].partition(" ")[0]
+        drain = float(told) if told else self._given_drain or DEFAULT_DRAIN
+        return max(self.stopped_at + drain + _GRACE - time.monotonic(), 0)
 
     def serves(self) -> bool:
         return self.has_started() and self.stopped_at is None and self.ended_for() is None
@@ -131,7 +141,7 @@ class Supervisor:
         elif ended_for is not None:
             self._failed[index] = worker.process.returncode
         if ended_for is None:
-            if worker.stopped_at is not None and time.monotonic() > worker.stopped_at + self._service.drain + _GRACE:
+            if worker.time_to_stop() == 0:
                 self._kill(index, worker)
         elif worker.stopped_at is not None:
             self._workers[index] = self._start(index, greets=False)
@@ -168,12 +178,11 @@ class Supervisor:
         return bool(changed) or self._signalled_at is not None
 
     def _stop_all(self) -> None:
-        deadline = time.monotonic() + self._service.drain + _GRACE
         for worker in self._workers:
             worker.stop()
         for index, worker in enumerate(self._workers):
             try:
-                worker.process.wait(max(deadline - time.monotonic(), 0))
+                worker.process.wait(worker.time_to_stop())
             except subprocess.TimeoutExpired:
                 self._kill(index, worker)
 

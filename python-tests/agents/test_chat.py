@@ -1,0 +1,231 @@
+"""`quark.pydantic_ai.Chat`, with a model that follows the words of the user."""
+
+import asyncio
+import sys
+
+import pytest
+
+if sys.version_info < (3, 11):
+    pytest.skip("the libraries for agents need CPython 3.11", allow_module_level=True)
+
+from pydantic import BaseModel
+from pydantic_ai import Agent, BinaryContent, ModelHTTPError, ToolReturnPart, UserPromptPart
+from pydantic_ai.models.function import DeltaToolCall, FunctionModel
+from pydantic_ai.models.test import TestModel
+
+import quark
+from quark.pydantic_ai import Approval, Chat, Chunk, End, QuarkDurability, Question, Verdict
+from quark.testing import Cluster
+from support import LIMIT, until
+
+pytestmark = pytest.mark.one_python
+
+
+class Shop:
+    """A question such as ``look+refund look`` has the model call two tools at once, then a third, and then answer."""
+
+    def __init__(self, cluster):
+        self.cluster, self.requests, self.ran, self.gate, self.silo = cluster, [], [], asyncio.Event(), None
+        self.deploy()
+
+    def deploy(self, needs_approval=True, **options):
+        durability = QuarkDurability(log="events")
+        model = FunctionModel(stream_function=self._answer)
+        agent = Agent(model, name="shop", system_prompt="Be brief.", capabilities=[durability])
+        for name in ("look", "pay", "slow", "refund"):
+            agent.tool_plain(self._tool(name), name=name, requires_approval=needs_approval and name == "refund")
+        self.kind = type("Support", (Chat,), {"agent": agent, **options})
+
+    def _tool(self, name):
+        async def tool() -> str:
+            self.ran.append(name)
+            if name == "slow":
+                await self.gate.wait()
+            return f"{name} is done"
+
+        return tool
+
+    async def _answer(self, messages, _):
+        self.requests.append(messages)
+        parts = [part for message in messages for part in message.parts]
+        start = max(place for place, part in enumerate(parts) if isinstance(part, UserPromptPart))
+        question = parts[start].content if isinstance(parts[start].content, str) else parts[start].content[0]
+        done = len({part.tool_call_id.split(".")[0] for part in parts[start:] if part.part_kind == "tool-call"})
+        word = [*question.split(), "answer"][done]
+        if word == "broken":
+            raise ModelHTTPError(401, "script", body="a secret")
+        if word == "think":
+            yield "hm "
+            await self.gate.wait()
+        if word in ("answer", "think", "hello"):
+            yield "all "
+            yield "right"
+        else:
+            yield {n: DeltaToolCall(name, "{}", tool_call_id=f"{done}.{n}") for n, name in enumerate(word.split("+"))}
+
+    async def start(self):
+        self.silo = self.cluster.silo(f"silo-{id(self.kind)}-{len(self.requests)}", actors=[self.kind])
+        await self.silo.start()
+        self.chat = self.silo.actor(self.kind, "ann")
+
+    async def events(self, turn, last=End):
+        """Returns those of a turn, up to the first of a class."""
+        found = []
+        async with self.chat.events.follow(start=0, timeout=LIMIT) as entries:
+            async for _, event in entries:
+                found += [event] if event.turn == turn else []
+                if event.turn == turn and isinstance(event, last):
+                    return found
+
+    async def end_of(self, turn):
+        return (await self.events(turn))[-1]
+
+    async def history(self):
+        """Asks a question, and returns what the model is told before it."""
+        assert (await self.end_of(await self.chat.say("hello"))).status == "done"
+        parts = [part for message in self.requests[-1] for part in message.parts]
+        assert parts[0].content == "Be brief."
+        return [part.content for part in parts[1:-1] if isinstance(part, (UserPromptPart, ToolReturnPart))]
+
+
+@pytest.fixture(params=[False, True], ids=["plain", "restart_jobs"])
+async def shop(request, monkeypatch):
+    monkeypatch.setenv("PYDANTIC_AI_NO_BANNER", "1")
+    async with Cluster(restart_jobs=request.param) as cluster:
+        shop = Shop(cluster)
+        await shop.start()
+        yield shop
+        shop.gate.set()
+        await cluster.settle()
+        await shop.silo.stop()
+
+
+async def test_the_events_of_a_turn_have_its_id_and_one_end(shop):
+    first, second = await shop.chat.say("look"), await shop.chat.say("hello")
+    for turn in (first, second):
+        question, *chunks, end = await shop.events(turn)
+        assert isinstance(question, Question) and end == End(turn, "done", "all right")
+        assert {type(chunk) for chunk in chunks} == {Chunk} and chunks[-1].is_last
+        assert "".join(chunk.text for chunk in chunks) == "all right"
+    assert await shop.history() == ["look", "look is done", "hello"]
+    assert (shop.ran, len(shop.requests)) == (["look"], 4)
+
+
+@pytest.mark.parametrize("is_approved", [True, False])
+@pytest.mark.parametrize("still_needs_approval", [True, False])
+async def test_a_user_writes_while_an_approval_is_open_through_a_kill(shop, is_approved, still_needs_approval):
+    turn = await shop.chat.say("look+refund pay")
+    approval = (await shop.events(turn, Approval))[-1]
+    told = await shop.history()
+    assert told[0] == "look+refund pay" and "look is done" in told and any("has not run yet" in one for one in told)
+
+    await shop.cluster.settle()
+    shop.cluster.kill(shop.silo)
+    shop.deploy(still_needs_approval)
+    await shop.start()
+    assert await shop.chat.approvals() == [approval] and approval.tool == "refund"
+    assert [await shop.chat.decide(approval.id, one, "too old") for one in (is_approved, True)] == [True, False]
+    events = await shop.events(turn)
+    assert events[-1].status == "done" and Verdict(turn, approval.id, is_approved) in events
+    assert shop.ran == ["look", *["refund"] * is_approved, "pay"] and await shop.chat.approvals() == []
+    refund = "refund is done" if is_approved else "too old"
+    assert await shop.history() == ["hello", "look+refund pay", "look is done", refund, "pay is done"]
+
+
+async def test_each_of_two_approvals_needs_its_verdict_and_a_turn_can_pause_again(shop):
+    turn = await shop.chat.say("refund+refund refund")
+    for verdicts in ([True, False], [True]):
+        await shop.cluster.settle()
+        for approval, verdict in zip(await shop.chat.approvals(), verdicts, strict=True):
+            assert await shop.chat.decide(approval.id, verdict)
+    assert (await shop.end_of(turn)).status == "done" and shop.ran == ["refund", "refund"]
+
+
+async def test_a_stop_ends_the_model_at_once_and_keeps_what_has_happened(shop):
+    turn, waiting = await shop.chat.say("pay think"), await shop.chat.say("look")
+    await until("the model thinks", lambda: len(shop.requests) == 2)
+    await shop.chat.stop()
+    assert [(await shop.end_of(one)).status for one in (turn, waiting)] == ["stopped", "stopped"]
+    assert await shop.history() == ["pay think", "pay is done"] and shop.ran == ["pay"]
+
+
+async def test_a_stop_lets_a_running_tool_end(shop):
+    turn = await shop.chat.say("slow pay")
+    await until("the tool runs", lambda: shop.ran)
+    await shop.chat.stop()
+    shop.gate.set()
+    assert (await shop.end_of(turn)).status == "stopped"
+    assert await shop.history() == ["slow pay", "slow is done"] and shop.ran == ["slow"]
+
+
+async def test_a_tool_that_outlasts_a_stop_is_interrupted_and_the_one_beside_it_is_kept(monkeypatch):
+    monkeypatch.setenv("PYDANTIC_AI_NO_BANNER", "1")
+    async with Cluster() as cluster:
+        shop = Shop(cluster)
+        shop.deploy(stop_timeout=0.5)
+        await shop.start()
+        turn = await shop.chat.say("pay+slow")
+        await until("both tools run", lambda: len(shop.ran) == 2)
+        await shop.chat.stop()
+        told = await shop.history()  # This question comes after the stop, and waits behind it.
+        assert told == ["pay+slow", "pay is done", "This call was interrupted. It may have taken effect."]
+        assert (await shop.end_of(turn)).status == "stopped"
+        await shop.silo.stop()
+
+
+@pytest.mark.parametrize(
+    ("word", "error"), [("broken", "ModelHTTPError"), ("unknown unknown unknown", "ToolRetriesExceeded")]
+)
+async def test_a_turn_that_fails_ends_at_once_and_keeps_what_has_happened(shop, word, error):
+    end = await shop.end_of(await shop.chat.say(f"pay {word}"))
+    assert (end.status, end.error) == ("failed", error)
+    assert (await shop.history())[:2] == [f"pay {word}", "pay is done"] and shop.ran == ["pay"]
+    with pytest.raises(quark.HandlerFailedError, match=error):
+        await shop.cluster.settle()
+
+
+async def test_a_turn_whose_job_is_cancelled_from_outside_has_an_end(shop):
+    turn = await shop.chat.say("think")
+    await until("the model thinks", lambda: shop.requests)
+    [job] = [job async for job in shop.silo.jobs(shop.kind)]
+    await shop.silo.job(job.id).cancel()
+    assert (await shop.end_of(turn)).status == "failed"
+
+
+async def test_pictures_and_histories_may_be_larger_than_max_state(monkeypatch):
+    monkeypatch.setenv("PYDANTIC_AI_NO_BANNER", "1")
+    photo = BinaryContent(bytes(range(256)) * 10_000, media_type="image/jpeg")
+    async with Cluster() as cluster:
+        shop = Shop(cluster)
+        shop.deploy(remembered_turns=2)
+        async with cluster.silo("a", actors=[shop.kind], max_state=200_000) as silo:
+            shop.chat = silo.actor(shop.kind, "ann")
+            for text in ("look", "pay", "pay"):
+                assert (await shop.end_of(await shop.chat.say(text, [photo]))).status == "done"
+            told = await shop.history()
+    assert [one if isinstance(one, str) else one[1].data for one in told] == [photo.data, "pay is done"] * 2
+
+
+class Reply(BaseModel):
+    text: str
+
+
+async def test_a_test_replaces_the_model_and_gets_a_structured_output(shop):
+    class Forms(Chat):
+        agent = Agent(FunctionModel(stream_function=shop._answer), name="a", output_type=Reply, capabilities=[QuarkDurability(log="events")])
+
+    with Forms.agent.override(model=TestModel(custom_output_args={"text": "free"})):
+        async with shop.cluster.silo("b", actors=[Forms]) as silo:
+            shop.chat = silo.actor(Forms, "ann")
+            *events, end = await shop.events(await shop.chat.say("Hello"))
+    assert end.output == {"text": "free"} and shop.requests == []
+    assert "".join(one.text for one in events if isinstance(one, Chunk) and one.is_json) == '{"text":"free"}'
+
+
+async def test_mistakes_are_named(shop):
+    with pytest.raises(TypeError, match=r"Plain.agent: must be an Agent with capabilities=\[QuarkDurability"):
+        type("Plain", (Chat,), {"agent": Agent(TestModel())})
+    with pytest.raises(quark.ActorError, match="must not be empty"):
+        await shop.chat.say("")
+    assert not await shop.chat.decide("no such approval", True)
+    await shop.chat.stop()

@@ -1,0 +1,123 @@
+"""Runs the agent of a chat, and has its messages stored as they come."""
+
+import hashlib
+from collections.abc import Awaitable, Sequence
+from typing import Any, Callable, Optional
+
+from pydantic_ai import (
+    Agent,
+    CallToolsNode,
+    DeferredToolRequests,
+    ModelMessage,
+    ModelRequest,
+    ModelRequestNode,
+    RunContext,
+    ToolCallPart,
+    ToolReturn,
+    ToolReturnPart,
+    UserError,
+    capture_run_messages,
+)
+from pydantic_ai.capabilities import AbstractCapability, ReinjectSystemPrompt
+
+from .._actors.refusals import StepFailed
+from .._actors.retries import RetryLater, final, sole_member
+from .._actors.steps import step
+from .._runtime.errors import QuarkError
+from ._exchanges import Digests, Exchange
+from ._names import current_names
+
+#: Enters stored messages in their exchange.
+Change = Callable[[Exchange, Digests], None]
+#: Stores messages with a change. Returns whether the turn is stopped.
+Store = Callable[[Sequence[ModelMessage], Change], Awaitable[bool]]
+
+
+class Stopped(Exception):
+    """Ends the run of a turn that was stopped."""
+
+
+class Recorder(AbstractCapability[Any]):
+    """One run. Its steps have names such as ``history: request 2``, on which running jobs depend."""
+
+    def __init__(self, before: list[ModelMessage], store: Store) -> None:
+        """`before` has the messages of the same turn that precede its pause."""
+        self._before, self._store = before, store
+        self._run_id: Optional[str] = None
+        self._has_called_tools = False
+
+    async def run(self, agent: Agent[Any, Any], arguments: dict[str, Any]) -> Any:
+        """Returns the agent's output, or the calls that need an approval."""
+        if not agent._output_validators:  # Otherwise the library takes no other type than the agent's.
+            arguments["output_type"] = [arguments.get("output_type", agent.output_type), DeferredToolRequests]
+        # The system prompt is in the first turn, which the chat may have forgotten, or moved behind others.
+        arguments["capabilities"] = [*arguments.get("capabilities", ()), ReinjectSystemPrompt(replace_existing=True), self]
+        with capture_run_messages() as messages:
+            try:
+                result = await agent.run(**arguments)
+                if isinstance(result.output, DeferredToolRequests) and result.output.calls:
+                    tool = result.output.calls[0].tool_name
+                    raise UserError(f"the tool {tool!r} is deferred, but a chat waits only for approvals")
+            except Exception as raised:
+                await self._fail(sole_member(raised), messages)
+                raise
+        is_stopped = await self._record("end", result.all_messages(), _before_model)
+        if is_stopped and isinstance(result.output, DeferredToolRequests):
+            raise Stopped
+        return result.output
+
+    async def _fail(self, error: BaseException, messages: list[ModelMessage]) -> None:
+        """Makes the error the end of the job, unless it may pass."""
+        if isinstance(error, (Stopped, RetryLater)) or isinstance(error, QuarkError) and error.retryable:
+            return
+        name = error.exception_type if isinstance(error, StepFailed) else type(error).__name__
+
+        def change(exchange: Exchange, digests: Digests) -> None:
+            exchange.messages, exchange.error = digests or exchange.messages, name
+
+        await self._record("failure", messages, change)
+        final(error)
+
+    async def before_node_run(self, ctx: RunContext[Any], *, node: Any) -> Any:
+        self._run_id, is_stopped = ctx.run_id, False
+        if isinstance(node, CallToolsNode) and node.model_response.tool_calls:
+            self._has_called_tools = True
+            is_stopped = await self._record(f"response {ctx.run_step}", ctx.messages, _before_tools)
+        elif isinstance(node, ModelRequestNode) and self._has_called_tools:
+            is_stopped = await self._record(f"request {ctx.run_step + 1}", ctx.messages, _before_model, node.request)
+        if is_stopped:
+            raise Stopped
+        return node
+
+    async def after_tool_execute(self, ctx: RunContext[Any], *, call: ToolCallPart, result: Any, **_: Any) -> Any:
+        # The run has it only once the tools beside this one have ended too.
+        value = result.return_value if isinstance(result, ToolReturn) else result
+        message = ModelRequest([ToolReturnPart(call.tool_name, value, call.tool_call_id)])
+        digest = hashlib.sha256(ascii((call.tool_name, call.tool_call_id)).encode()).hexdigest()[:16]
+        await self._as_step(f"result {ctx.run_step} {digest}", [message], _after_tool)
+        return result
+
+    async def _record(self, name: str, history: list[ModelMessage], change: Change, *later: ModelMessage) -> bool:
+        own = [message for message in history if self._run_id and message.run_id == self._run_id]
+        return await self._as_step(name, [*self._before, *own, *later], change)
+
+    async def _as_step(self, name: str, messages: list[ModelMessage], change: Change) -> bool:
+        async def store() -> bool:
+            return await self._store(messages, change)
+
+        return await step(current_names().next("history", name), store)
+
+
+def _before_tools(exchange: Exchange, messages: Digests) -> None:
+    exchange.messages, exchange.results = messages, []
+    if not exchange.is_stopped:
+        exchange.phase, exchange.may_have_run = "tools", True
+
+
+def _after_tool(exchange: Exchange, result: Digests) -> None:
+    exchange.results = [*exchange.results, *result]
+
+
+def _before_model(exchange: Exchange, messages: Digests) -> None:
+    exchange.messages, exchange.results, exchange.calls = messages, [], {}
+    exchange.phase, exchange.may_have_run = "model", False
