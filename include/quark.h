@@ -386,7 +386,7 @@ quark_status_t quark_config_set_storage(quark_config_t *config,
                                         const char *url);
 
 /**
- * Sets the maximum size of an actor's state, in bytes. Default 1 MiB.
+ * Sets the maximum size of an actor's state, in bytes. Default 3 MiB.
  */
 quark_status_t quark_config_set_max_state(quark_config_t *config, size_t bytes);
 
@@ -1088,7 +1088,8 @@ typedef struct quark_step_t quark_step_t;
 
 /**
  * Writes the letter that undoes a step with this result. It may run on any thread, and must not block. What the letter
- * points to is copied right after its return. Returns false if there is none, which fails the step.
+ * points to is copied right after its return. Returns false if there is none, which fails the step. If it has set
+ * nothing but `method_name`, that string is the reason.
  */
 typedef bool (*quark_undo_fn)(void *user_data, quark_bytes_view_t result, quark_letter_t *undo);
 
@@ -1184,6 +1185,20 @@ quark_status_t quark_step_set_limit(quark_step_t *step,
                                     uint64_t per_ms);
 
 /**
+ * The same beside the limits that the step has. An attempt counts `cost` times towards the rate, such as once for each
+ * token. The keys of a name may have different numbers; the newest that a step has brought count.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, also for a wait, and for a cost above the rate.
+ */
+quark_status_t quark_step_add_limit(quark_step_t *step,
+                                    const char *name,
+                                    const char *key,
+                                    uint32_t at_once,
+                                    uint32_t rate,
+                                    uint64_t per_ms,
+                                    uint32_t cost);
+
+/**
  * Gives a step `__FILE__` and `__LINE__`, for the warning about a job that waits after a turn or a call outside of steps.
  */
 quark_status_t quark_step_set_place(quark_step_t *step,
@@ -1238,6 +1253,12 @@ quark_status_t quark_turn_step_async(quark_turn_t *turn,
 const char *quark_turn_step_name(const quark_turn_t *turn);
 
 /**
+ * Returns true while the code of a job, or of a step's function, only repeats what an earlier run has done, on its way to a
+ * stored step. It then need not log. False for other turns and for NULL.
+ */
+bool quark_turn_is_replaying(const quark_turn_t *turn);
+
+/**
  * Returns the name of the step that has failed until its policy gave it up; other languages call this error `StepFailed`.
  * NULL for a refusal, for any other error and for NULL.
  */
@@ -1253,6 +1274,37 @@ const char *quark_error_exception_type(const quark_error_t *error);
  * Returns the text of that step's last failure. NULL if `quark_error_failed_step` is.
  */
 const char *quark_error_exception_text(const quark_error_t *error);
+
+/**
+ * Takes `count` steps and waits side by side, as `quark_turn_step` takes one, and frees them all. Blocks while any of them
+ * works; their functions run on the threads for jobs. Once all that are left only wait, the job is suspended, so that it
+ * holds no thread. `results` may be NULL; otherwise it has room for `count` results, which you own.
+ *
+ * The error of one step ends the others: those that wait are cancelled, and running functions are waited for. Children run
+ * on until the job ends.
+ *
+ * Errors: those of `quark_turn_step`; of several, that of the first step in the list.
+ */
+quark_status_t quark_turn_all_steps(quark_turn_t *turn,
+                                    quark_step_t *const *steps,
+                                    size_t count,
+                                    quark_bytes_t **results,
+                                    quark_error_t **error);
+
+/**
+ * The same for a race, which is a step with this `name` around the others. It stores the first that ends, and gives its
+ * place in the list to `winner` and its result to `result`. Both may be NULL. The others stop waiting; running functions and
+ * steps with an undo are waited for.
+ *
+ * Errors: those of `quark_turn_step`, also the winner's; `QUARK_INVALID_ARGUMENT` without steps.
+ */
+quark_status_t quark_turn_first_step(quark_turn_t *turn,
+                                     const char *name,
+                                     quark_step_t *const *steps,
+                                     size_t count,
+                                     size_t *winner,
+                                     quark_bytes_t **result,
+                                     quark_error_t **error);
 
 /* ==== Results of jobs ============================================================================================== */
 
@@ -1314,6 +1366,19 @@ quark_status_t quark_jobs_result(const quark_jobs_t *jobs,
                                  uint64_t timeout_ms,
                                  quark_bytes_t **result,
                                  quark_error_t **error);
+
+/**
+ * The same as `quark_jobs_result`, without waiting. `callback` gets `user_data`, and the reply or the error, where the
+ * callbacks of calls run. It may outlive `jobs`.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_NOT_RUNNING`. `callback` is then not called.
+ */
+quark_status_t quark_jobs_result_async(const quark_jobs_t *jobs,
+                                       const char *job_id,
+                                       uint64_t timeout_ms,
+                                       quark_reply_fn callback,
+                                       void *user_data,
+                                       quark_error_t **error);
 
 /**
  * Returns the status of a job: `queued`, `running` or `waiting`; after its end `done`, `refused`, `failed` or `cancelled`.

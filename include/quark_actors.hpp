@@ -23,6 +23,7 @@
 #include "quark_actors/collections.hpp"
 #include "quark_actors/jobs.hpp"
 #include "quark_actors/running.hpp"
+#include "quark_actors/step_group.hpp"
 #include "quark_actors/steps.hpp"
 
 namespace quark {

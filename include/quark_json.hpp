@@ -12,18 +12,24 @@
 /// | std::vector, std::deque, std::list, std::set, std::array, std::pair, std::tuple | an array |
 /// | std::map, std::unordered_map with strings, integers or enums as keys | an object |
 /// | a struct with `static auto fields()`, which returns quark::fields(...) | an object |
-/// | nlohmann::ordered_json | anything |
+/// | std::filesystem::path | a string |
+/// | std::chrono::duration, a time_point of the system_clock | a string of ISO 8601, as Python's timedelta and datetime |
+/// | std::variant | the value that it holds, if that does not read as an earlier alternative; std::monostate is null |
+/// | nlohmann::json, nlohmann::ordered_json | anything |
+/// | any other type with to_json() and from_json() | what these make of it. This needs exceptions |
 ///
 /// Missing fields keep their defaults. Unknown top-level fields of a state are preserved.
 #ifndef QUARK_JSON_HPP
 #define QUARK_JSON_HPP
 
 #include <cmath>
+#include <filesystem>
 #include <limits>
 #include <nlohmann/json.hpp>
 #include <unordered_map>
 
 #include "quark_actors.hpp"
+#include "quark_actors/time_text.hpp"
 
 namespace quark {
 
@@ -91,6 +97,32 @@ template <class T>
 struct IsOptional : std::false_type {};
 template <class T>
 struct IsOptional<std::optional<T>> : std::true_type {};
+
+template <class T>
+struct IsVariant : std::false_type {};
+template <class... T>
+struct IsVariant<std::variant<T...>> : std::true_type {};
+
+template <class T>
+struct IsTime : std::false_type {};
+template <class Rep, class Period>
+struct IsTime<std::chrono::duration<Rep, Period>> : std::true_type {};
+template <class Duration>
+struct IsTime<std::chrono::time_point<std::chrono::system_clock, Duration>> : std::true_type {};
+
+template <class T>
+inline constexpr bool is_json = std::is_same_v<T, Value> || std::is_same_v<T, nlohmann::json>;
+
+/// Calls the program's to_json() or from_json(), which report by exceptions.
+template <class T, class F>
+bool through_library([[maybe_unused]] F convert, [[maybe_unused]] Problem &problem) {
+    static_assert(std::is_constructible_v<nlohmann::json, const T &> || std::is_constructible_v<Value, const T &>,
+                  "a struct needs `static auto fields() { return quark::fields(...); }`, or to_json() and from_json()");
+    static_assert(sizeof(T) == 0 || QUARK_HPP_EXCEPTIONS, "to_json() and from_json() need exceptions; give the struct fields() instead");
+    using Library = std::conditional_t<std::is_constructible_v<Value, const T &>, Value, nlohmann::json>;
+    const Result<void> converted = caught([&] { return convert(Library()), Result<void>(); });
+    return converted || problem.is(converted.error().message());
+}
 
 /// Returns whether a string is valid UTF-8, with no surrogates or overlong forms.
 inline bool is_utf8(std::string_view text) {
@@ -296,10 +328,45 @@ bool read_fields(const Value &from, T &to, Problem &problem) {
     return std::apply([&](const auto &...fields) { return (one(fields) && ...); }, T::fields());
 }
 
+template <class Rep, class Period>
+bool read_time(const Value &from, std::chrono::duration<Rep, Period> &to, Problem &problem, bool is_date = false) {
+    const std::string text = from.is_string() ? from.get<std::string>() : "";
+    const std::optional<TimeText> time = is_date ? TimeText::read_date(text) : TimeText::read_duration(text);
+    if (!time) return problem.wants(is_date ? "a time with a zone, such as \"2030-01-31T12:00:00Z\"" : "a duration such as \"PT1.5S\"", from);
+    const auto exact = time->as<std::chrono::duration<Rep, Period>>();
+    return exact ? (to = *exact, true) : problem.wants("within the range and the precision of its type", from);
+}
+
+template <class Duration>
+bool read_time(const Value &from, std::chrono::time_point<std::chrono::system_clock, Duration> &to, Problem &problem) {
+    Duration since{};
+    return read_time(from, since, problem, true) && (to = std::decay_t<decltype(to)>(since), true);
+}
+
+/// Reads the first alternative that would be written in just this way, or else the first that takes the value.
+template <class... T, std::size_t... Place>
+bool read_variant(const Value &from, std::variant<T...> &to, Problem &problem, std::index_sequence<Place...>) {
+    const auto fits = [&](auto &held, bool is_exact) {
+        Problem ignored;
+        Value again;
+        return read(from, held, ignored) && (!is_exact || (write(held, again, ignored) && nlohmann::json(again).dump() == nlohmann::json(from).dump()));
+    };
+    return (fits(to.template emplace<Place>(), true) || ...) || (fits(to.template emplace<Place>(), false) || ...) ||
+           problem.wants("an alternative of the variant", from);
+}
+
 template <class T>
 bool read(const Value &from, T &to, Problem &problem) {
-    if constexpr (std::is_same_v<T, Value>) {
-        return to = from, true;
+    if constexpr (is_json<T>) {
+        return to = T(from), true;
+    } else if constexpr (std::is_same_v<T, std::monostate>) {
+        return from.is_null() || problem.wants("null", from);
+    } else if constexpr (std::is_same_v<T, std::filesystem::path>) {
+        return from.is_string() ? (to = from.get<std::string>(), true) : problem.wants("a string", from);
+    } else if constexpr (IsTime<T>::value) {
+        return read_time(from, to, problem);
+    } else if constexpr (IsVariant<T>::value) {
+        return read_variant(from, to, problem, std::make_index_sequence<std::variant_size_v<T>>());
     } else if constexpr (std::is_same_v<T, bool>) {
         return from.is_boolean() ? (to = from.get<bool>(), true) : problem.wants("true or false", from);
     } else if constexpr (std::is_integral_v<T>) {
@@ -319,9 +386,10 @@ bool read(const Value &from, T &to, Problem &problem) {
         return read_map(from, to, problem);
     } else if constexpr (IsTuple<T>::value) {
         return read_tuple(from, to, problem);
-    } else {
-        static_assert(IsList<T>::value, "a struct needs `static auto fields() { return quark::fields(...); }`");
+    } else if constexpr (IsList<T>::value) {
         return read_list(from, to, problem);
+    } else {
+        return through_library<T>([&](auto json) { decltype(json)(from).get_to(to); }, problem);
     }
 }
 
@@ -329,6 +397,7 @@ bool read(const Value &from, T &to, Problem &problem) {
 inline bool check_value(const Value &value, Problem &problem) {
     if (value.is_string()) return is_utf8(value.get_ref<const std::string &>()) || problem.is("must be UTF-8");
     if (value.is_number_float()) return std::isfinite(value.get<double>()) || problem.is("must be a finite number, not NaN or infinity");
+    if (value.is_binary() || value.is_discarded()) return problem.is("must be JSON, not " + std::string(value.type_name()));
     if (!value.is_structured()) return true;
     for (const auto &item : value.items()) {
         if (!is_utf8(item.key())) return problem.is("the key must be UTF-8");
@@ -337,10 +406,34 @@ inline bool check_value(const Value &value, Problem &problem) {
     return true;
 }
 
+template <class Rep, class Period>
+std::optional<std::string> text_of(std::chrono::duration<Rep, Period> length) {
+    const std::optional<TimeText> time = TimeText::of(length);
+    return time ? std::optional(time->duration_text()) : std::nullopt;
+}
+
+template <class Duration>
+std::optional<std::string> text_of(std::chrono::time_point<std::chrono::system_clock, Duration> point) {
+    const std::optional<TimeText> time = TimeText::of(point.time_since_epoch());
+    return time ? time->date_text() : std::nullopt;
+}
+
 template <class T>
 bool write(const T &from, Value &to, Problem &problem) {
-    if constexpr (std::is_same_v<T, Value>) {
-        return check_value(from, problem) && (to = from, true);
+    if constexpr (is_json<T>) {
+        return check_value(to = Value(from), problem);
+    } else if constexpr (std::is_same_v<T, std::monostate>) {
+        return to = nullptr, true;
+    } else if constexpr (std::is_same_v<T, std::filesystem::path>) {
+        return write(from.string(), to, problem);
+    } else if constexpr (IsTime<T>::value) {
+        const std::optional<std::string> text = text_of(from);
+        return text ? (to = *text, true) : problem.is("is out of the range of times");
+    } else if constexpr (IsVariant<T>::value) {
+        if (from.valueless_by_exception()) return problem.is("must hold a value");
+        if (!std::visit([&](const auto &held) { return write(held, to, problem); }, from)) return false;
+        T again{};
+        return read(to, again, problem) && (again.index() == from.index() || problem.is("would be read as an earlier alternative of its variant"));
     } else if constexpr (std::is_integral_v<T>) {
         return to = from, true;
     } else if constexpr (std::is_enum_v<T>) {
@@ -385,8 +478,9 @@ bool write(const T &from, Value &to, Problem &problem) {
             return write(held, to.emplace_back(), problem) || problem.at("[" + std::to_string(to.size() - 1) + "]");
         };
         return std::apply([&](const auto &...held) { return (one(held) && ...); }, from);
+    } else if constexpr (!IsList<T>::value) {
+        return through_library<T>([&](auto json) { to = Value(json = from); }, problem) && check_value(to, problem);
     } else {
-        static_assert(IsList<T>::value, "a struct needs `static auto fields() { return quark::fields(...); }`");
         to = Value::array();
         for (const auto &held : from) {
             const typename T::value_type &value = held;
@@ -421,7 +515,7 @@ private:
     void enter([[maybe_unused]] const std::string &place) {
         // Keys compare deeper values as they are written.
         if (std::count(place.begin(), place.end(), '/') > 32) return;
-        if constexpr (std::is_same_v<T, Value> || std::is_same_v<T, std::string>) {
+        if constexpr (is_json<T> || std::is_same_v<T, std::string>) {
             return;
         } else if constexpr (IsOptional<T>::value) {
             enter<typename T::value_type>(place);
@@ -479,6 +573,12 @@ struct Json {
     static constexpr const char *nothing = "null";
     /// The fields of a stored state that this program does not know, each as its JSON text, so that no number is rounded.
     using Rest = Value;
+
+    /// Writes a letter for an actor whose class this program lacks, as for one in Python: `Json::letter("Mailer", "ann", "send", subject, 3)`.
+    template <class... Given>
+    static Letter letter(std::string_view actor_type, std::string_view actor_id, std::string_view method, const Given &...arguments) {
+        return detail::letter_by_name<Json>(actor_type, actor_id, method, arguments...);
+    }
 
     template <class T>
     static Result<std::string> encode(const T &value) {

@@ -28,11 +28,11 @@ def vectors(name: str) -> Any:
     return json.loads((ROOT / "dev" / "testdata" / name).read_text(encoding="utf-8"))
 
 
-def compiled(source: pathlib.Path) -> pathlib.Path:
+def compiled(source: pathlib.Path, *flags: str) -> pathlib.Path:
     """Returns the program of a file in C or C++. It is compiled again only if the file or a header has changed."""
     variable, compiler, standard = ("CC", "cc", "c11") if source.suffix == ".c" else ("CXX", "c++", "c++17")
     command = [os.environ.get(variable, compiler), f"-std={standard}", "-Wall", "-Wextra", "-Werror", f"-I{ROOT / 'include'}"]
-    command += [str(source), f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
+    command += [*flags, str(source), f"-L{BUILT}", "-lquark", "-pthread", f"-Wl,-rpath,{BUILT}"]
     texts = [file.read_bytes() for file in (source, *sorted((ROOT / "include").rglob("*.h*")))]
     program = BUILT / "programs" / f"{source.name}-{hashlib.sha256(repr([command, texts]).encode()).hexdigest()[:16]}"
     program.parent.mkdir(exist_ok=True)

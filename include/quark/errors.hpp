@@ -3,6 +3,8 @@
 #ifndef QUARK_ERRORS_HPP
 #define QUARK_ERRORS_HPP
 
+#include <atomic>
+
 #include "bytes.hpp"
 
 namespace quark {
@@ -256,29 +258,56 @@ private:
     const Trace *before_;
 };
 
+/// An attempt of a step of a job. A Context may keep it beyond its end, from which on it has no turn.
+struct StepFrame {
+    const quark_turn_t *job;
+    std::atomic<quark_turn_t *> turn;
+    /// What its own policy never repeats, if it has one.
+    const void *never;
+};
+
+/// Makes a step that of this thread, for the lifetime of this object. Without a step, it changes nothing.
+class StepScope {
+public:
+    explicit StepScope(const std::shared_ptr<StepFrame> &step) noexcept : before_(std::exchange(current_, step ? &step : current_)) {}
+    StepScope(const StepScope &) = delete;
+    StepScope &operator=(const StepScope &) = delete;
+    ~StepScope() { current_ = before_; }
+
+    static std::shared_ptr<StepFrame> current() noexcept { return current_ != nullptr ? *current_ : nullptr; }
+
+private:
+    static inline thread_local const std::shared_ptr<StepFrame> *current_ = nullptr;
+
+    const std::shared_ptr<StepFrame> *before_;
+};
+
 }  // namespace detail
 
 /// The library's version, for example "0.1.0".
 inline std::string_view version() noexcept { return quark_version(); }
 
-/// The context that a handler's calls inherit: the deadline, the correlation id, the trace, and the call chain.
+/// The context that a handler's calls inherit: the deadline, the correlation id, the trace, and the call chain. Within
+/// a step of a job, it also makes code on another thread a part of that step.
 class Context {
 public:
     /// Captures the context of the handler that runs on this thread. Outside a handler, the context is empty.
     static Context current() {
-        return Context(quark_context_current(), detail::current_trace != nullptr ? *detail::current_trace : detail::Trace{});
+        return Context(quark_context_current(), detail::current_trace != nullptr ? *detail::current_trace : detail::Trace{},
+                       detail::StepScope::current());
     }
 
     /// Returns a copy with another trace. An invalid trace is ignored, as W3C Trace Context demands.
     Context with_trace(const std::string &traceparent, const std::string &tracestate) const {
         quark_context_t *traced = nullptr;
         quark_context_with_trace(context_.get(), traceparent.c_str(), tracestate.c_str(), &traced, nullptr);
-        return traced != nullptr ? Context(traced, {traceparent, tracestate}) : *this;
+        return traced != nullptr ? Context(traced, {traceparent, tracestate}, step_) : *this;
     }
 
     /// Runs a callable at once. Calls that it makes inherit the context.
     template <class F>
     void run(F &&function) const {
+        const detail::StepScope within(step_);
         if (context_ == nullptr) return static_cast<void>(function());
         const detail::TraceScope scope(trace_);
 #if QUARK_HPP_EXCEPTIONS
@@ -298,7 +327,8 @@ public:
     }
 
 private:
-    Context(quark_context_t *context, detail::Trace trace) : context_(context, quark_context_free), trace_(std::move(trace)) {}
+    Context(quark_context_t *context, detail::Trace trace, std::shared_ptr<detail::StepFrame> step)
+        : context_(context, quark_context_free), trace_(std::move(trace)), step_(std::move(step)) {}
 
     template <class F>
     void enter(F work) const {
@@ -307,6 +337,7 @@ private:
 
     std::shared_ptr<quark_context_t> context_;
     detail::Trace trace_;
+    std::shared_ptr<detail::StepFrame> step_;
 };
 
 }  // namespace quark

@@ -7,6 +7,7 @@
 
 #include "methods.hpp"
 #include "retries.hpp"
+#include "running_steps.hpp"
 
 namespace quark {
 
@@ -262,36 +263,13 @@ private:
     OpenSpan span_;
 };
 
-/// Marks the step whose function runs on this thread, for the lifetime of this object.
-class RunningStep {
-public:
-    RunningStep(const quark_turn_t *job, quark_turn_t *turn, const std::vector<IsFinal> *never) noexcept
-        : job_(job), turn_(turn), never_(never), outer_(std::exchange(current_, this)) {}
-    RunningStep(const RunningStep &) = delete;
-    RunningStep &operator=(const RunningStep &) = delete;
-    ~RunningStep() { current_ = outer_; }
-
-    /// Returns the turn of the job's innermost step, or else the job's own. On an event loop, a thread may run several jobs.
-    static quark_turn_t *within(quark_turn_t *job) noexcept { return current_ != nullptr && current_->job_ == job ? current_->turn_ : job; }
-    /// Returns what the step of this turn never repeats, if it has a policy of its own.
-    static const std::vector<IsFinal> *never(const quark_turn_t *turn) noexcept {
-        return current_ != nullptr && current_->turn_ == turn ? current_->never_ : nullptr;
-    }
-
-private:
-    static inline thread_local const RunningStep *current_ = nullptr;
-
-    const quark_turn_t *job_;
-    quark_turn_t *turn_;
-    const std::vector<IsFinal> *never_;
-    const RunningStep *outer_;
-};
-
 /// Lets functions reach an actor's turn. As members, their names could clash with those of the program's classes.
 struct RunningTurn {
     static quark_turn_t *of(const ActorBase &actor) noexcept { return actor.turn_; }
     template <class A>
     static quark_turn_t *of(const Beside<A> &beside) noexcept { return beside.turn_; }
+    template <class A>
+    static RunningSteps &steps_of(const Beside<A> &beside) noexcept { return *beside.steps_; }
     template <class A>
     static A &actor_of(const Beside<A> &beside) noexcept { return *beside.actor_; }
 
@@ -299,7 +277,7 @@ struct RunningTurn {
     static void judge(const ActorBase &actor, quark_turn_t *turn, const std::exception &error) noexcept {
         const bool is_call = quark_turn_request(turn) != nullptr && !quark_turn_is_repeated(turn);
         if (is_call || actor.actor_kind_ == nullptr) return;
-        const std::vector<IsFinal> *const of_step = RunningStep::never(turn);
+        const std::vector<IsFinal> *const of_step = static_cast<const std::vector<IsFinal> *>(RunningStep::never(turn));
         for (const IsFinal &is_final : of_step != nullptr ? *of_step : actor.actor_kind_->never) {
             if (caught([&] { return Result<bool>(is_final(error)); }).value_or(false)) quark_turn_give_up_on_failure(turn);
         }

@@ -11,14 +11,30 @@ struct Json;
 
 namespace detail {
 
+/// A value of nlohmann::json converts to any type, also to a string that it is not.
+template <class T, class = void>
+struct IsJson : std::false_type {};
+template <class T>
+struct IsJson<T, std::void_t<typename T::value_t>> : std::true_type {};
+
 /// A string literal counts as a string.
 template <class Encoding, class T>
 Result<std::string> encode_argument(const T &value) {
-    if constexpr (std::is_convertible_v<const T &, std::string_view>) {
+    if constexpr (std::is_convertible_v<const T &, std::string_view> && !IsJson<T>::value) {
         return Encoding::encode(std::string(std::string_view(value)));
     } else {
         return Encoding::encode(value);
     }
+}
+
+template <class Encoding, class... Given>
+Letter letter_by_name(std::string_view actor_type, std::string_view actor_id, std::string_view method, const Given &...arguments) {
+    std::string list;
+    for (const Result<std::string> &one : std::initializer_list<Result<std::string>>{encode_argument<Encoding>(arguments)...}) {
+        if (!one) return Post::spoilt(std::string(actor_type).c_str(), one.error());
+        list += (list.empty() ? "" : ",") + *one;
+    }
+    return Letter(actor_type, actor_id, method, '[' + list + ']');
 }
 
 }  // namespace detail
@@ -36,12 +52,7 @@ inline std::optional<std::string_view> status_of(const Error &error) {
 /// does. Needs quark_json.hpp.
 template <class Encoding = Json, class... Given>
 Letter task(std::string_view name, const Given &...arguments) {
-    std::string list;
-    for (const Result<std::string> &one : std::initializer_list<Result<std::string>>{detail::encode_argument<Encoding>(arguments)...}) {
-        if (!one) return detail::Post::spoilt("task", one.error());
-        list += (list.empty() ? "" : ",") + *one;
-    }
-    return Letter(name, {}, QUARK_TASK, '[' + list + ']');
+    return detail::letter_by_name<Encoding>(name, {}, QUARK_TASK, arguments...);
 }
 
 /// When a job or a task begins: `Terms().delay(5s).if_exists("replace")`. See quark_terms_t.
@@ -73,7 +84,7 @@ private:
 };
 
 /// The jobs of a cluster: `Jobs(silo).start(quark::letter<Order>("7", &Order::fulfil, "tea"))`. A job is named by its id, which any
-/// process can use. All functions block; quark_jobs_start and those after it describe them.
+/// process can use. All functions but result_then() block; quark_jobs_start and those after it describe them.
 class Jobs {
 public:
     template <class C>
@@ -100,14 +111,24 @@ public:
         if (sending.problem()) return *sending.problem();
         const Result<std::string> reply =
             text([&](auto **made, auto **error) { return quark_jobs_result(jobs_.get(), id.c_str(), sending.timeout_ms, made, error); });
-        if (!reply) return reply.error();
-        if constexpr (std::is_void_v<T>) {
-            return {};
-        } else {
-            T value{};
-            const Result<void> read = Encoding::decode(*reply, value);
-            return read ? Result<T>(std::move(value)) : Error(QUARK_PROTOCOL, "the result of the job " + id + " does not fit: " + read.error().message());
-        }
+        return decode<T, Encoding>(id, reply);
+    }
+
+    /// The same without waiting. A callable `void(Result<T>)`, which must not throw, gets the outcome where that of
+    /// Caller::call_then() would. It may outlive this object.
+    template <class T = void, class Encoding = Json, class F>
+    void result_then(const std::string &id, F function, Timeout timeout = {}) const {
+        const detail::Sending sending({}, timeout);
+        auto end = [id, function = std::move(function)](const Result<std::string> &reply) mutable { function(decode<T, Encoding>(id, reply)); };
+        if (sending.problem()) return end(*sending.problem());
+        using End = decltype(end);
+        End *const kept = new End(std::move(end));
+        const quark_reply_fn ended = [](void *user_data, quark_bytes_t *reply, quark_error_t *error) noexcept {
+            (*std::unique_ptr<End>(static_cast<End *>(user_data)))(error != nullptr ? Result<std::string>(Error(error)) : Bytes(reply).str());
+        };
+        const Result<void> begun =
+            checked([&](auto **error) { return quark_jobs_result_async(jobs_.get(), id.c_str(), sending.timeout_ms, ended, kept, error); });
+        if (!begun) (*std::unique_ptr<End>(kept))(begun.error());
     }
 
     /// Returns `queued`, `running` or `waiting`; after its end `done`, `refused`, `failed` or `cancelled`.
@@ -121,7 +142,7 @@ public:
     }
 
     Result<void> try_cancel(const std::string &id) const {
-        return detail::checked([&](auto **error) { return quark_jobs_cancel(jobs_.get(), id.c_str(), error); });
+        return checked([&](auto **error) { return quark_jobs_cancel(jobs_.get(), id.c_str(), error); });
     }
 
     /// Stores a value with the job, which steps::signal() of this name gets, now or later. Needs quark_json.hpp.
@@ -129,7 +150,7 @@ public:
     Result<void> try_signal(const std::string &id, const std::string &name, const T &value = true) const {
         const Result<std::string> json = detail::encode_argument<Encoding>(value);
         if (!json) return json.error();
-        return detail::checked([&](auto **error) { return quark_jobs_signal(jobs_.get(), id.c_str(), name.c_str(), BytesView(*json).get(), error); });
+        return checked([&](auto **error) { return quark_jobs_signal(jobs_.get(), id.c_str(), name.c_str(), BytesView(*json).get(), error); });
     }
 
     /// The same for the oldest job of a task and an id that has not ended. Returns false if there is none.
@@ -138,7 +159,7 @@ public:
         const Result<std::string> json = detail::encode_argument<Encoding>(value);
         if (!json) return json.error();
         bool has_job = false;
-        const Result<void> sent = detail::checked([&](auto **error) {
+        const Result<void> sent = checked([&](auto **error) {
             return quark_jobs_signal_task(jobs_.get(), task.c_str(), id.c_str(), name.c_str(), BytesView(*json).get(), &has_job, error);
         });
         return sent ? Result<bool>(has_job) : sent.error();
@@ -155,7 +176,7 @@ public:
         const quark_job_fn enter = [](void *user_data, quark_bytes_view_t job) noexcept -> bool {
             return detail::callable<F>(user_data)(std::string_view(reinterpret_cast<const char *>(job.data), job.len));
         };
-        return detail::checked([&](auto **error) { return quark_jobs_list(jobs_.get(), actor_type.c_str(), status, enter, &each, error); });
+        return checked([&](auto **error) { return quark_jobs_list(jobs_.get(), actor_type.c_str(), status, enter, &each, error); });
     }
 
 #if QUARK_HPP_EXCEPTIONS
@@ -196,8 +217,27 @@ private:
         return sent ? id : sent.error();
     }
 
+    template <class T, class Encoding>
+    static Result<T> decode([[maybe_unused]] const std::string &id, const Result<std::string> &reply) {
+        if (!reply) return reply.error();
+        if constexpr (std::is_void_v<T>) {
+            return {};
+        } else {
+            T value{};
+            const Result<void> read = Encoding::decode(*reply, value);
+            if (!read) return Error(QUARK_PROTOCOL, "the result of the job " + id + " does not fit: " + read.error().message());
+            return Result<T>(std::move(value));
+        }
+    }
+
+    static Error not_running() { return Error(QUARK_NOT_RUNNING, "the silo or client of these jobs is not running"); }
+
     template <class F>
-    static Result<std::string> text(F &&ask) {
+    Result<void> checked(F &&ask) const { return jobs_ ? detail::checked(ask) : not_running(); }
+
+    template <class F>
+    Result<std::string> text(F &&ask) const {
+        if (!jobs_) return not_running();
         return detail::made<quark_bytes_t>(ask, [](quark_bytes_t *bytes) { return Bytes(bytes).str(); });
     }
 

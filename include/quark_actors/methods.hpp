@@ -270,11 +270,17 @@ Result<std::string> encode_call(Given &&...arguments) {
     using Parameters = typename SignatureOf<M>::Parameters;
     // Without arguments, a raw method gets the empty payload.
     constexpr bool needs_none = AllOptional<Parameters>::value || std::is_same_v<Encoding, Raw>;
-    static_assert(sizeof...(Given) == 0 ? needs_none : std::is_constructible_v<Parameters, Given...>, "the method takes other arguments");
-    if constexpr (sizeof...(Given) > 0 && sizeof...(Given) == std::tuple_size_v<Parameters>) {
-        if (Result<void> fit = check_all_fit<Parameters>(std::index_sequence_for<Given...>(), arguments...); !fit) return fit.error();
+    if constexpr (sizeof...(Given) > 0 && sizeof...(Given) < std::tuple_size_v<Parameters>) {
+        using Next = std::tuple_element_t<sizeof...(Given), Parameters>;
+        static_assert(AllOptional<std::tuple<Next>>::value, "the method takes other arguments");
+        return encode_call<Encoding, M>(std::forward<Given>(arguments)..., Next());
+    } else {
+        static_assert(sizeof...(Given) == 0 ? needs_none : std::is_constructible_v<Parameters, Given...>, "the method takes other arguments");
+        if constexpr (sizeof...(Given) > 0 && sizeof...(Given) == std::tuple_size_v<Parameters>) {
+            if (Result<void> fit = check_all_fit<Parameters>(std::index_sequence_for<Given...>(), arguments...); !fit) return fit.error();
+        }
+        return Encoding::encode_arguments(Parameters(std::forward<Given>(arguments)...));
     }
-    return Encoding::encode_arguments(Parameters(std::forward<Given>(arguments)...));
 }
 
 }  // namespace detail

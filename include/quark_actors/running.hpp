@@ -22,11 +22,22 @@ public:
     /// The silo that runs the method.
     const OwnSilo &own_silo() const noexcept { return *silo_; }
 
-    /// The job, its step or the call with a key for which the method runs.
-    Operation operation() const { return Operation(detail::RunningStep::within(turn_)); }
+    /// The job, its step or the call with a key for which the method runs. While several steps run, a thread that one of them has
+    /// started needs its Context; otherwise this throws or, without exceptions, has an empty id.
+    Operation operation() const {
+        Operation found = steps_->with_turn(turn_, [](const quark_turn_t *turn) { return Operation(turn); });
+#if QUARK_HPP_EXCEPTIONS
+        if (found.id().empty()) throw Error(QUARK_INVALID_ARGUMENT, "operation(): several steps run; give this thread the quark::Context of its own");
+#endif
+        return found;
+    }
+    /// True while the code of a job only repeats what an earlier run has done, on its way to a stored step. It then need not log.
+    bool is_replaying() const noexcept { return quark_turn_is_replaying(detail::RunningStep::within(turn_)); }
     /// True if this run of a job was cancelled. It gets no more turns, its calls fail, and it should return soon. Also true in a
     /// step whose timeout has passed.
-    bool is_cancelled() const noexcept { return quark_turn_is_cancelled(detail::RunningStep::within(turn_)); }
+    bool is_cancelled() const noexcept {
+        return steps_->with_turn(turn_, [&](const quark_turn_t *turn) { return quark_turn_is_cancelled(turn != nullptr ? turn : turn_); });
+    }
 
     /// Waits for a turn, wherever the actor is now, and runs a member function in it, or a callable that takes an `A &`:
     /// `beside.in_turn(&Cart::add, "ribbon", 1)`. Returns its result when the state is stored. It refuses and fails as methods
@@ -57,14 +68,15 @@ private:
     friend struct detail::ActorFunctions<A>;
     friend struct detail::RunningTurn;
 
-    Beside(A &actor, const OwnSilo &silo, quark_turn_t *turn, const void *state) noexcept
-        : actor_(&actor), silo_(&silo), turn_(turn), state_(state) {}
+    Beside(A &actor, const OwnSilo &silo, quark_turn_t *turn, const void *state, detail::RunningSteps &steps) noexcept
+        : actor_(&actor), silo_(&silo), turn_(turn), state_(state), steps_(&steps) {}
 
     A *actor_;
     const OwnSilo *silo_;
     quark_turn_t *turn_;
     /// Untyped, because A is incomplete where its methods are declared.
     const void *state_;
+    detail::RunningSteps *steps_;
 };
 
 namespace detail {
@@ -304,7 +316,8 @@ private:
                 span.end_with(read);
                 return refuse_turn(owned.release(), Error(QUARK_HANDLER_FAILED, read.error().message()));
             }
-            const Beside<A> beside(actor, base.own_silo_, turn, &stored);
+            RunningSteps steps;
+            const Beside<A> beside(actor, base.own_silo_, turn, &stored, steps);
             const auto &seen = std::get<TakesBeside<F>::value ? 1 : 0>(std::tie(std::as_const(stored), beside));
             const auto call = [&](auto &&...given) -> Result<Value> {
                 using Part = typename Signature::Part;
@@ -327,6 +340,10 @@ private:
                 encoded = result.error();
             } else if constexpr (!std::is_void_v<Value>) {
                 if (!quark_turn_drops_result(turn)) encoded = encoder<Value>()(*result);
+                if (!encoded && quark_turn_is_repeated(turn)) {  // No further attempt would help.
+                    quark_turn_give_up_on_failure(turn);
+                    encoded = Error(QUARK_HANDLER_FAILED, "the result cannot be stored: " + encoded.error().message());
+                }
             } else if constexpr (std::is_void_v<typename Signature::Part>) {
                 encoded = encoder<Value>()(NoState());
             }

@@ -239,6 +239,37 @@ static long start_task(quark_turn_t *turn, const char *id, const char *number, q
     return atol(text);
 }
 
+static void reply_with(quark_turn_t *turn, long number) {
+    char text[TEXT];
+    snprintf(text, TEXT, "%ld", number);
+    quark_turn_reply(turn, view_of(text));
+}
+
+static void return_late(void *nothing, quark_turn_t *turn) {
+    (void)nothing;
+    nanosleep(&(struct timespec){0, 200000000}, NULL);
+    reply_with(turn, quark_turn_attempt(turn));
+}
+
+/* Takes a sleep and a call side by side. Without `is_interleaved`, they race. */
+static void side_by_side(void *user_data, quark_turn_t *turn) {
+    const script_t *script = user_data;
+    char text[TEXT];
+    snprintf(text, TEXT, "[\"%s\"]", strchr(script->rest, ' ') + 1);
+    quark_step_t *const steps[] = {quark_step_new_sleep("nap", (uint64_t)atol(script->rest)),
+                                   quark_step_new_call("call", &(quark_letter_t){"Probe", "card", "run", view_of(text)})};
+    quark_bytes_t *results[2] = {NULL, NULL};
+    quark_error_t *error = NULL;
+    size_t winner = 0;
+    if (script->is_interleaved) quark_turn_all_steps(turn, steps, 2, results, &error);
+    else quark_turn_first_step(turn, "race", steps, 2, &winner, NULL, &error);
+    if (error != NULL) quark_turn_pass_on(turn, error);
+    else if (!script->is_interleaved) reply_with(turn, (long)winner);
+    else if (quark_turn_attempt(turn) == 1) quark_turn_fail_unchanged(turn, "broken");
+    else quark_turn_reply(turn, quark_bytes_view(results[1]));
+    quark_bytes_free(results[0]), quark_bytes_free(results[1]), quark_error_free(error);
+}
+
 /* Takes a step or a wait, and appends its outcome. */
 static void take_step(probe_t *probe, quark_turn_t *turn, char *word, char *outcomes, quark_error_t **error) {
     char text[TEXT], *words;
@@ -249,7 +280,7 @@ static void take_step(probe_t *probe, quark_turn_t *turn, char *word, char *outc
         return;
     }
     snprintf(text, TEXT, is(kind, "@task") ? "[%s]" : "[\"%s\"]", words);
-    script_t script = {probe, words, is(kind, "@step"), false};
+    script_t script = {probe, words, is(kind, "@step") || is(kind, "@all"), false};
     const quark_letter_t run = {"Probe", "card", "run", view_of(text)};
     quark_step_t *step = is(kind, "@sleep")   ? quark_step_new_sleep(name, (uint64_t)atol(words))
                          : is(kind, "@until") ? quark_step_new(name, QUARK_STEP_UNTIL, is_above_one, probe)
@@ -257,11 +288,14 @@ static void take_step(probe_t *probe, quark_turn_t *turn, char *word, char *outc
                          : is(kind, "@task")  ? quark_step_new_child(name, &(quark_letter_t){"second_attempt_plus", NULL, QUARK_TASK, view_of(text)})
                          : is(kind, "@call")  ? quark_step_new_call(name, &run)
                          : is(kind, "@undo")  ? quark_step_new_call(name, &(quark_letter_t){"Probe", "card", "run", QUARK_BYTES("[\"add\"]")})
+                         : is(kind, "@late")  ? quark_step_new(name, QUARK_STEP_FUNCTION, return_late, NULL)
+                         : is(kind, "@all") || is(kind, "@first") ? quark_step_new(name, QUARK_STEP_FUNCTION, side_by_side, &script)
                          : is(kind, "@child") ? quark_step_new_child(name, &(quark_letter_t){"Probe", "card", "work", view_of(text)})
                                               : quark_step_new(name, script.is_interleaved ? QUARK_STEP_FUNCTION : QUARK_STEP_TURN, attempt, &script);
     if (is(kind, "@until") || is(kind, "@signal")) quark_step_set_timeout_ms(step, (uint64_t)atol(words));
     else if (!is(kind, "@sleep") && !is(kind, "@child")) quark_step_set_retry_policy(step, 2, 0, 10, 10);
     if (is(kind, "@undo")) quark_step_set_undo(step, &run), quark_step_set_limit(step, "probes", NULL, 1, 0, 0);
+    if (is(kind, "@late")) quark_step_set_undo(step, &run), quark_step_set_timeout_ms(step, 50);
     quark_bytes_t *result = NULL;
     quark_error_t *problem = NULL;
     quark_turn_step(turn, step, &result, &problem);

@@ -145,6 +145,23 @@ private:
         if (kind == "@call") return std::to_string(call_step<Probe>(probe, twice, "card", &Probe::run, script)[0]);
         const Step undone = twice.limit(Limit("probes").at_once(1)).undo(quark::letter<Probe>("card", &Probe::run, script));
         if (kind == "@undo") return std::to_string(call_step<Probe>(probe, undone, "card", &Probe::run, "add")[0]);
+        if (kind == "@late") {
+            const auto late = [&] { return std::this_thread::sleep_for(200ms), current_step(probe)->attempt; };
+            return std::to_string(step(probe, twice.timeout(50ms).undo(quark::letter<Probe>("card", &Probe::run, script)), late));
+        }
+        if (kind == "@all" || kind == "@first") {
+            StepGroup group(probe);
+            const auto add = [&] {
+                group.sleep("nap", std::stol(script) * 1ms);
+                return group.call_step<Probe>("call", "card", &Probe::run, script.substr(script.find(' ') + 1));
+            };
+            if (kind == "@first") return add(), std::to_string(group.wait_first(name));
+            return std::to_string(step(probe, twice, [&] {
+                const auto seen = add();
+                group.wait_all();
+                return current_step(probe)->attempt == 1 ? throw std::runtime_error("broken") : seen.get()[0];
+            }));
+        }
         if (kind == "@child") return std::to_string(std::lround(child_step<double>(probe, name, quark::letter<Probe>("card", &Probe::work, script))));
         if (kind == "@task") return std::to_string(child_step<long>(probe, twice, quark::jobs::task("second_attempt_plus", std::stol(script))));
         if (kind == "@start") {

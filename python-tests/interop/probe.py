@@ -160,12 +160,17 @@ class Base(quark.Actor[Tally]):
         if kind == "@start":
             return quark.step(name, start_task, name, int(script))
         card = self.silo.actor(type(self), "card")
+        twice = quark.Retry(attempts=2, pauses=(0.01, 0.01))
+        if kind == "@late":
+            return quark.step(name, return_late).retry(twice).timeout(0.05).undo(card.run, script)
+        if kind in ("@all", "@first"):
+            return quark.step(name, side_by_side, kind, card, *script.split()).retry(twice)
         if kind == "@undo":
             return quark.step(name, card.run, "add").limit(quark.Limit("probes", at_once=1)).undo(card.run, script)
         if kind == "@child":
             return quark.step(name, card.work, script)
         function = {"@step": self._attempt, "@turn": self.run, "@call": self.silo.actor("Probe", "card").run}[kind]
-        return quark.step(name, function, script).retry(quark.Retry(attempts=2, pauses=(0.01, 0.01)))
+        return quark.step(name, function, script).retry(twice)
 
 
 class Outcomes(List[str]):
@@ -192,6 +197,24 @@ def answer_plus(number: int) -> int:
 @quark.task
 def second_attempt_plus(number: int) -> int:
     raise NotImplementedError("the test runs it")
+
+
+def return_late() -> int:
+    time.sleep(0.2)
+    return quark.current_step().attempt
+
+
+async def side_by_side(kind: str, card: Any, milliseconds: str, word: str) -> int:
+    steps = [quark.sleep("nap", int(milliseconds) / 1000), quark.step("call", card.run, word)]
+    tasks = list(map(asyncio.create_task, steps))
+    if kind == "@first":
+        winner = (await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED))[0].pop()
+        winner.result()
+        return tasks.index(winner)
+    _, seen = await asyncio.gather(*tasks)
+    if quark.current_step().attempt == 1:
+        raise RuntimeError("broken")
+    return seen[0]
 
 
 def start_task(id: str, number: int) -> int:

@@ -217,6 +217,18 @@ fn take_step<'a>(
                 };
                 return steps::step(tally, name, attempt).retry(policy.attempts(2)).await.map(Some);
             }
+            "@late" => {
+                let late = || async {
+                    std::thread::sleep(20 * pause);
+                    Ok(i64::from(steps::current_step().expect("a step").attempt))
+                };
+                let step = steps::step(tally, name, late).retry(policy.attempts(2)).timeout(5 * pause);
+                return step.undo(move |_| Probe::to("card").run(script.clone())).await.map(Some);
+            }
+            "@all" | "@first" => {
+                let both = || side_by_side(tally, kind, &script);
+                return steps::step(tally, name, both).retry(policy.attempts(2)).await.map(Some);
+            }
             "@signal" => return steps::signal(tally, name, time).await,
             "@task" => {
                 let task = Letter::encoded_task("second_attempt_plus", format!("[{script}]"));
@@ -255,6 +267,21 @@ fn take_step<'a>(
         };
         step.await.map(|seen| Some(seen[0]))
     })
+}
+
+async fn side_by_side(tally: &Beside<Tally>, kind: &str, script: &str) -> Result<i64> {
+    let (time, word) = script.split_once(' ').expect("a time and a word");
+    let nap = steps::sleep(tally, "nap", Duration::from_millis(time.parse().expect("a time")));
+    let letter = Probe::to("card").run(word.to_owned());
+    if kind == "@first" {
+        return tokio::select! {
+            slept = nap => slept.map(|()| 0),
+            called = steps::call_step::<(), _>(tally, "call", letter).into_future() => called.map(|()| 1),
+        };
+    }
+    let ((), seen) =
+        tokio::try_join!(nap, steps::call_step::<[i64; 3], _>(tally, "call", letter).into_future())?;
+    if steps::current_step().expect("a step").attempt == 1 { Err("broken".into()) } else { Ok(seen[0]) }
 }
 
 fn outcome_of(step: Result<Option<i64>>) -> Result<String> {

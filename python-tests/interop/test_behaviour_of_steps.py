@@ -4,6 +4,8 @@ import asyncio
 import contextlib
 import time
 
+import pytest
+
 import quark
 from behaviour import MARKS, Host, Stage, scenario
 from support import LIMIT, until
@@ -119,3 +121,53 @@ async def the_next_attempt_of_a_step_waits_again_where_the_last_has_timed_out(st
     await stage.run("add add")
     stage.gate.open()
     await stage.outcomes.are("2")
+
+
+DAY = 86_400_000
+
+
+@scenario()
+async def the_late_result_of_a_step_with_an_undo_is_taken_and_undone(stage):
+    await stage.run(f"job:ann @late=pay=add {stage.outcomes} turn refuse")
+    await stage.outcomes.are("1")
+    await stage.reaches(1, "card")
+
+
+@scenario()
+async def a_step_around_steps_side_by_side_is_repeated_and_they_take_effect_once(stage):
+    if stage.host.name != "def":
+        await stage.run(f"job:ann @all=a=30,add @all=b=0,add {stage.outcomes}")
+        await stage.outcomes.are("1 2")
+
+
+@scenario()
+async def a_refusal_ends_the_steps_beside_it(stage):
+    if stage.host.name != "def":
+        await stage.run(f"job:ann @all=a={DAY},refuse @first=b={DAY},refuse {stage.outcomes}")
+        await stage.outcomes.are("Declined(0) Declined(0)")
+
+
+@scenario()
+async def a_race_keeps_its_winner_in_later_runs(stage):
+    if stage.host.name != "def":
+        await stage.run(f"job:ann @first=a={DAY},add {stage.outcomes} {stage.runs} later {stage.outcomes}")
+        await until("the job has run four times", lambda: stage.runs.path.read_text() == "1234")
+        await stage.outcomes.are("1")
+        assert stage.stored("card")["count"] == 1
+
+
+@scenario()
+async def a_job_whose_result_cannot_be_stored_fails_at_once(stage):
+    if stage.host.name != "c":  # It encodes nothing.
+        job = await quark.start(stage.client.actor("Probe", "ann").work, str(stage.runs))
+        with pytest.raises(quark.JobFailed):
+            await job.result(timeout=LIMIT)
+        assert stage.runs.take() == "1"
+
+
+@scenario()
+async def more_jobs_sleep_at_once_than_there_are_threads(stage):
+    jobs = [await quark.start(stage.client.actor("Probe", who).work, "@sleep=a=2000") for who in range(300)]
+    for job in jobs:
+        await job.result(timeout=LIMIT)
+    assert {(await job.info()).attempts for job in jobs} == {0}

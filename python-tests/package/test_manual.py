@@ -213,6 +213,7 @@ def test_a_default_of_silos_is_that_of_the_code(setting: Setting) -> None:
     rust = {**MEMBERSHIP, **SILO, **TRANSPORT, **(MEMBERSHIP if setting.section == "Membership" else {})}
     rust["handler_threads"] = constant("quark-py/src/silos/constructor_options.rs", r"HANDLER_THREADS: usize = (\d+);")
     rust["max_state"] = OPTIONS["max_state"]
+    rust["drain"] = parameters(quark.Silo.stop)["drain"]
     rust["max_tasks"] = constant("quark-actors/src/task_slots.rs", r"DEFAULT: usize = (\d+);")
     rust["callback_threads"] = constant("quark-ffi/src/settings/config.rs", r"callback_threads: (\d+),")
     assert value(setting.default) == rust[setting.name], f"{setting.name} has another default in Rust"

@@ -102,6 +102,8 @@ programs! {
     results_in_cpp: "quark-ffi/tests/cpp/results.cpp", "c++", "c++20" "c++17";
     steps_and_waits_in_cpp: "quark-ffi/tests/cpp/steps.cpp", "c++", "c++20" "c++17";
     sagas_in_cpp: "quark-ffi/tests/cpp/sagas.cpp", "c++", "c++20" "c++17";
+    steps_side_by_side_in_cpp: "quark-ffi/tests/cpp/branches.cpp", "c++", "c++17";
+    values_in_cpp: "quark-ffi/tests/cpp/values.cpp", "c++", "c++17";
     spans_in_cpp: "quark-ffi/tests/cpp/spans.cpp", "c++", "c++20" "c++17";
     the_c_example: "examples/c/echo.c", "cc", "c99";
     the_cpp_example: "examples/cpp/echo.cpp", "c++", "c++17";

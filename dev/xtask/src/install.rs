@@ -19,7 +19,7 @@ const TEMPLATES: [(&str, &str); 5] = [
 ];
 
 /// Files that are installed unchanged, except for links in Markdown pages.
-const FILES: [(&str, &str); 74] = [
+const FILES: [(&str, &str); 78] = [
     ("include/quark.h", "include/quark.h"),
     ("include/quark.hpp", "include/quark.hpp"),
     ("include/quark/bytes.hpp", "include/quark/bytes.hpp"),
@@ -47,7 +47,11 @@ const FILES: [(&str, &str); 74] = [
     ("include/quark_actors/retries.hpp", "include/quark_actors/retries.hpp"),
     ("include/quark_actors/running.hpp", "include/quark_actors/running.hpp"),
     ("include/quark_actors/jobs.hpp", "include/quark_actors/jobs.hpp"),
+    ("include/quark_actors/running_steps.hpp", "include/quark_actors/running_steps.hpp"),
+    ("include/quark_actors/step_group.hpp", "include/quark_actors/step_group.hpp"),
+    ("include/quark_actors/step_plans.hpp", "include/quark_actors/step_plans.hpp"),
     ("include/quark_actors/steps.hpp", "include/quark_actors/steps.hpp"),
+    ("include/quark_actors/time_text.hpp", "include/quark_actors/time_text.hpp"),
     ("include/quark_json.hpp", "include/quark_json.hpp"),
     ("include/quark_otel.hpp", "include/quark_otel.hpp"),
     ("quark-ffi/cmake/CMakeLists.txt", "CMakeLists.txt"),

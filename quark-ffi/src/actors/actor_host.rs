@@ -54,8 +54,13 @@ impl ActorHost {
             schema: settings.options.schema,
             callbacks: callbacks.clone(),
             executor: callbacks.request_executor(settings.threads),
-            job_executor: (!settings.operations.jobs.is_empty())
-                .then(|| Arc::new(callbacks.request_executor(settings.operations.max_jobs).for_jobs())),
+            job_executor: (!settings.operations.jobs.is_empty()).then(|| {
+                Arc::new(
+                    callbacks
+                        .request_executor(settings.operations.max_jobs)
+                        .for_jobs(settings.operations.max_jobs),
+                )
+            }),
             operations: settings.operations.clone(),
             silence_timeout: settings.silence_timeout,
             silo,

@@ -1,6 +1,7 @@
 //! Jobs, seen from outside: start one, wait for its result, look at it, or cancel it.
 
 use std::ffi::{c_char, c_void};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quark_actors::jobs::{self, JobError, JobHandle, JobStatus, Jobs};
@@ -11,13 +12,15 @@ use crate::base::byte_buffers::{quark_bytes_t, quark_bytes_view_t};
 use crate::base::pointer::Out;
 use crate::base::status::{quark_error_t, quark_status_t};
 use crate::base::{boundary, pointer};
+use crate::callbacks::callback_types::quark_reply_fn;
+use crate::callbacks::callbacks_and_finalizers::CallbackHost;
 use crate::calls::calls_and_queries::{CallOperations, poll_then_block, timeout};
 use crate::calls::client::quark_client_t;
 use crate::calls::silo::quark_silo_t;
 
 /// The jobs of a cluster. Its functions block, and any thread may call them. A job is named by its id, a text that any
 /// process can use. See docs/JOBS.md.
-pub struct quark_jobs_t(Caller);
+pub struct quark_jobs_t(Caller, Arc<CallbackHost>);
 
 /// Gets a job as JSON, which is valid until it returns. Returns false to end the list.
 pub type quark_job_fn = Option<unsafe extern "C" fn(user_data: *mut c_void, job: quark_bytes_view_t) -> bool>;
@@ -30,7 +33,7 @@ impl quark_jobs_t {
             // SAFETY: required of the caller.
             let (calls, jobs) = (calls?, unsafe { Out::new(jobs, "jobs") }?);
             calls.check_running()?;
-            jobs.give(Self(calls.caller.clone()));
+            jobs.give(Self(calls.caller.clone(), calls.host.clone()));
             Ok(())
         })
     }
@@ -40,7 +43,7 @@ impl quark_jobs_t {
     unsafe fn caller<'a>(jobs: *const Self) -> Result<&'a Caller> {
         host::check_fork()?;
         // SAFETY: required of the caller.
-        let Self(caller) = unsafe { pointer::borrow(jobs, "jobs") }?;
+        let Self(caller, _) = unsafe { pointer::borrow(jobs, "jobs") }?;
         let stopped = || Error::new(ErrorKind::NotRunning, "the silo or client of these jobs is not running");
         Some(caller).filter(|caller| caller.is_running()).ok_or_else(stopped)
     }
@@ -158,6 +161,32 @@ pub unsafe extern "C" fn quark_jobs_result(
     let question = move |job: JobHandle| async move { Ok(job.encoded_result(timeout(timeout_ms)).await?.1) };
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe { quark_jobs_t::ask(jobs, job_id, ("result", result), error, question) }
+}
+
+/// The same as `quark_jobs_result`, without waiting. `callback` gets `user_data`, and the reply or the error, where the
+/// callbacks of calls run. It may outlive `jobs`.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_NOT_RUNNING`. `callback` is then not called.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_result_async(
+    jobs: *const quark_jobs_t,
+    job_id: *const c_char,
+    timeout_ms: u64,
+    callback: quark_reply_fn,
+    user_data: *mut c_void,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
+    unsafe {
+        boundary::status_and_error(error, || {
+            let (job, runtime) = (quark_jobs_t::job(jobs, job_id)?, host::handle()?);
+            let completion = pointer::borrow(jobs, "jobs")?.1.completion(callback, user_data)?;
+            runtime.spawn(async move {
+                completion.complete(job.encoded_result(timeout(timeout_ms)).await.map(|(_, reply)| reply));
+            });
+            Ok(())
+        })
+    }
 }
 
 /// Returns the status of a job: `queued`, `running` or `waiting`; after its end `done`, `refused`, `failed` or `cancelled`.

@@ -39,7 +39,8 @@ pub const QUARK_STEP_UNTIL: i32 = 4;
 pub struct quark_step_t(pub(crate) Result<(StepPlan, Action)>, pub(crate) Option<Undo>);
 
 /// Writes the letter that undoes a step with this result. It may run on any thread, and must not block. What the letter
-/// points to is copied right after its return. Returns false if there is none, which fails the step.
+/// points to is copied right after its return. Returns false if there is none, which fails the step. If it has set
+/// nothing but `method_name`, that string is the reason.
 pub type quark_undo_fn = Option<
     unsafe extern "C" fn(
         user_data: *mut c_void,
@@ -287,7 +288,13 @@ pub unsafe extern "C" fn quark_step_set_undo_function(
             } {
                 // SAFETY: as above.
                 true => unsafe { read(&raw const letter, ptr::null(), None) },
-                false => Err("the undo of the step could not be written".into()),
+                false => {
+                    let reason = if letter.actor_type.is_null() { letter.method_name } else { ptr::null() };
+                    // SAFETY: as above.
+                    let reason = unsafe { pointer::optional_text(reason, "method_name") }?;
+                    let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+                    Err(format!("the undo of the step could not be written{reason}").into())
+                }
             }
         }))
     };
@@ -312,15 +319,41 @@ pub unsafe extern "C" fn quark_step_set_limit(
     // SAFETY: quark.h requires NULL or a live step, and NULL or strings.
     unsafe {
         set(step, |plan| {
+            plan.limit = None;
+            Ok(())
+        });
+        quark_step_add_limit(step, name, key, at_once, rate, per_ms, 1)
+    }
+}
+
+/// The same beside the limits that the step has. An attempt counts `cost` times towards the rate, such as once for each
+/// token. The keys of a name may have different numbers; the newest that a step has brought count.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`, also for a wait, and for a cost above the rate.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_step_add_limit(
+    step: *mut quark_step_t,
+    name: *const c_char,
+    key: *const c_char,
+    at_once: u32,
+    rate: u32,
+    per_ms: u64,
+    cost: u32,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live step, and NULL or strings.
+    unsafe {
+        set(step, |plan| {
             check_is_no_wait(plan, "limit")?;
             let mut limit = Limit::new(pointer::text(name, "name")?)
-                .key(pointer::optional_text(key, "key")?.unwrap_or_default());
+                .key(pointer::optional_text(key, "key")?.unwrap_or_default())
+                .cost(cost);
             if at_once > 0 || rate == 0 {
                 limit = limit.at_once(at_once);
             }
             if rate > 0 {
                 limit = limit.rate(rate, Duration::from_millis(per_ms));
             }
+            let limit = plan.limit.take().into_iter().fold(limit, Limit::also);
             limit.check().map(|()| plan.limit = Some(limit))
         })
     }

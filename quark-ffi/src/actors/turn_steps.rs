@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use quark_actors::host::{Job, Next, Report, Step, StepKind, is_refusal};
+use quark_actors::host::{Job, Next, Report, Step, StepKind, Steps, is_refusal};
 use quark_actors::messages::Operation;
 use quark_core::host::{self, RequestScope, RetryAdvice};
 use quark_core::{BoxFuture, Error, ErrorKind, Result};
@@ -53,7 +53,7 @@ impl Attempt {
 }
 
 /// A step that has begun.
-struct OpenStep {
+pub(super) struct OpenStep {
     job: Arc<Job<ActorHost>>,
     step: Arc<Step>,
     kind: StepKind,
@@ -67,34 +67,122 @@ struct OpenStep {
 /// cbindgen:ignore
 type Reported = BoxFuture<'static, Result<Report>>;
 
+fn silo_ended() -> Error {
+    Error::new(ErrorKind::NotRunning, "the silo is not running")
+}
+
 fn nothing() -> Reported {
     Box::pin(std::future::ready(Ok(Report::Nothing)))
 }
 
-impl OpenStep {
+/// How the program waits for a step.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Waiting {
+    /// Its thread blocks, and makes the attempts.
+    Blocking,
+    /// Its thread blocks for several steps, whose attempts run beside it.
+    InGroup,
+    WithCallback,
+}
+
+/// The job, or an attempt of a step, as the place in which steps begin.
+#[derive(Clone)]
+pub(super) struct Level {
+    job: Arc<Job<ActorHost>>,
+    steps: Steps,
+    scope: RequestScope,
+    waiting: Waiting,
+}
+
+impl Level {
     /// # Safety
     /// `turn` is NULL or a live turn.
-    unsafe fn begin(
-        turn: *const quark_turn_t,
-        step: Option<Box<quark_step_t>>,
-        holds_thread: bool,
-    ) -> Result<Self> {
+    pub(super) unsafe fn of(turn: *const quark_turn_t, waiting: Waiting) -> Result<Self> {
         host::check_fork()?;
         // SAFETY: required of the caller.
         let turn = unsafe { pointer::borrow(turn, "turn") }?;
-        let quark_step_t(planned, undo) = *step.ok_or_else(|| pointer::null_error("step"))?;
-        let (mut plan, action) = planned?;
         let wrong_turn = |why: &str| Error::new(ErrorKind::InvalidArgument, format!("turn: {why}"));
         let of_job = turn.job.steps().map_err(|error| wrong_turn(error.message()))?;
         let (TurnTask::Shared(job), Some(own_scope)) = (&turn.job, turn.scope_beside()) else {
             return Err(wrong_turn("is that of a condition, which only reads"));
         };
         // A thread that waits may be within a span of the job.
-        let scope = RequestScope::current().filter(|_| holds_thread).unwrap_or(own_scope);
-        plan.holds_thread = holds_thread;
-        let (kind, timeout) = (plan.kind, plan.timeout);
-        let step = Step::begin(&turn.attempt().map_or(of_job, |outer| outer.step.steps()), plan)?;
-        Ok(Self { job: job.clone(), step: Arc::new(step), kind, timeout, action, undo, scope })
+        let scope = RequestScope::current().filter(|_| waiting != Waiting::WithCallback).unwrap_or(own_scope);
+        let steps = turn.attempt().map_or(of_job, |outer| outer.step.steps());
+        Ok(Self { job: job.clone(), steps, scope, waiting })
+    }
+
+    pub(super) fn within(&self, outer: &OpenStep) -> Self {
+        Self { steps: outer.step.steps(), ..self.clone() }
+    }
+
+    pub(super) fn begin(&self, step: Option<Box<quark_step_t>>) -> Result<OpenStep> {
+        let quark_step_t(planned, undo) = *step.ok_or_else(|| pointer::null_error("step"))?;
+        let (mut plan, action) = planned?;
+        plan.holds_thread = self.waiting == Waiting::Blocking;
+        plan.frees_thread = self.waiting == Waiting::InGroup
+            || plan.holds_thread && self.job.host().callbacks().runs_in_loop();
+        let (kind, timeout, job, scope) = (plan.kind, plan.timeout, self.job.clone(), self.scope.clone());
+        Ok(OpenStep {
+            job,
+            step: Arc::new(Step::begin(&self.steps, plan)?),
+            kind,
+            timeout,
+            action,
+            undo,
+            scope,
+        })
+    }
+
+    /// See [`Steps::finish`].
+    pub(super) fn finish(&self) {
+        self.steps.finish();
+    }
+
+    /// Runs something on the runtime, and blocks until it has ended.
+    pub(super) fn block_on<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Result<T> {
+        let (done, waiter) = host::result_channel();
+        host::handle()?.spawn(async move { done.send(work.await) });
+        self.job.host().callbacks().wait(waiter)
+    }
+
+    fn take(&self, step: Option<Box<quark_step_t>>) -> Result<Bytes> {
+        let (step, mut report) = (self.begin(step)?, nothing());
+        loop {
+            match self.block_on(step.next(report))? {
+                Next::Done(value) => return Ok(value),
+                next => report = step.attempt(next),
+            }
+        }
+    }
+}
+
+impl OpenStep {
+    pub(super) fn core(&self) -> &Step {
+        &self.step
+    }
+
+    /// Makes an attempt on a thread for jobs, and waits for its end.
+    pub(super) async fn attempt_beside(self: &Arc<Self>, next: Next) -> Result<Report> {
+        if self.undo.is_none() && !matches!(self.action, Action::Function(..)) {
+            return self.attempt(next).await;
+        }
+        let ((executor, token), (sender, begun)) = (self.job.host().for_jobs(), oneshot::channel());
+        let this = self.clone();
+        let attempt = Box::new(move || {
+            let report = this.attempt(next);
+            // The job may end as soon as it has the report, and must then be the last to hold its task.
+            drop(this);
+            drop(sender.send(report));
+        });
+        match token {
+            Some(token) => executor.push(CallbackTask::Attempt(attempt, token)),
+            None => drop(attempt),
+        }
+        begun.await.map_err(|_| silo_ended())?.await
     }
 
     fn next(&self, report: Reported) -> impl Future<Output = Result<Next>> + use<> {
@@ -159,20 +247,8 @@ impl OpenStep {
                 return Ok(Report::TimedOut);
             };
             drop(call);
-            reported.unwrap_or_else(|_| Err(Error::new(ErrorKind::NotRunning, "the silo is not running")))
+            reported.unwrap_or_else(|_| Err(silo_ended()))
         })
-    }
-
-    fn wait(self) -> Result<Bytes> {
-        let mut report = nothing();
-        loop {
-            let ((done, waiter), next) = (host::result_channel(), self.next(report));
-            host::handle()?.spawn(async move { done.send(next.await) });
-            match self.job.host().callbacks().wait(waiter)? {
-                Next::Done(value) => return Ok(value),
-                next => report = self.attempt(next),
-            }
-        }
     }
 }
 
@@ -183,39 +259,25 @@ impl Drop for OpenStep {
     }
 }
 
-/// A step with its callback, which may end the job. So the step is dropped first.
-struct StepWithCallback(OpenStep, CallCompletion);
-
-impl StepWithCallback {
-    fn go_on(self, report: Reported) {
-        let Ok(runtime) = host::handle() else { return };
-        runtime.spawn(async move {
-            let outcome = match self.0.next(report).await {
-                Ok(Next::Done(value)) => Ok(value),
-                Err(error) => Err(error),
-                Ok(next) => {
-                    let (executor, token) = self.0.job.host().for_jobs();
-                    let attempt = Box::new(move || {
-                        let report = self.0.attempt(next);
-                        self.go_on(report);
-                    });
-                    if let Some(token) = token {
-                        executor.push(CallbackTask::Attempt(attempt, token));
-                    }
-                    return;
-                }
-            };
-            let Self(step, completion) = self;
-            drop(step);
-            completion.complete(outcome);
-        });
-    }
+/// Takes a step with a callback. That may end the job, so the step is dropped first.
+async fn take_with_callback(step: OpenStep, completion: CallCompletion) {
+    let outcome = async move {
+        let (step, mut report) = (Arc::new(step), Report::Nothing);
+        loop {
+            match step.step.next(report).await? {
+                Next::Done(value) => return Ok(value),
+                next => report = step.attempt_beside(next).await?,
+            }
+        }
+    };
+    completion.complete(outcome.await);
 }
 
 fn report(attempt: &Attempt, outcome: Result<Bytes>) -> Result<Report> {
     let is_condition = matches!(attempt.kind, StepKind::Until(_));
     Ok(match outcome {
-        _ if attempt.is_late() => Report::TimedOut,
+        // A late result of a step with an undo is taken, because its effect could not be undone otherwise.
+        _ if attempt.is_late() && !(outcome.is_ok() && attempt.undo.is_some()) => Report::TimedOut,
         Ok(value) if is_condition && value.is_empty() => Report::Nothing,
         Ok(value) if attempt.kind == StepKind::Turn => Report::Value(value),
         Ok(value) => attempt.give_undo(&value).map_or_else(Report::Failed, |()| Report::Value(value)),
@@ -252,7 +314,7 @@ pub unsafe extern "C" fn quark_turn_step(
         boundary::status_and_error(error, || {
             let step = pointer::take(step);
             host::check_may_block()?;
-            let value = OpenStep::begin(turn, step, true)?.wait()?;
+            let value = Level::of(turn, Waiting::Blocking)?.take(step)?;
             if let Some(result) = Out::optional(result) {
                 result.give(quark_bytes_t(value));
             }
@@ -279,9 +341,10 @@ pub unsafe extern "C" fn quark_turn_step_async(
     // this data, and NULL or a writable pointer.
     unsafe {
         boundary::status_and_error(error, || {
-            let step = OpenStep::begin(turn, pointer::take(step), false)?;
+            let step = pointer::take(step);
+            let step = Level::of(turn, Waiting::WithCallback)?.begin(step)?;
             let completion = step.job.host().callbacks().completion(callback, user_data)?;
-            StepWithCallback(step, completion).go_on(nothing());
+            host::handle()?.spawn(take_with_callback(step, completion));
             Ok(())
         })
     }
@@ -297,6 +360,16 @@ pub unsafe extern "C" fn quark_turn_step_name(turn: *const quark_turn_t) -> *con
             turn.attempt().map(|attempt| attempt.name.get_or_init(&attempt.step.name()))
         })
     }
+}
+
+/// Returns true while the code of a job, or of a step's function, only repeats what an earlier run has done, on its way to a
+/// stored step. It then need not log. False for other turns and for NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_is_replaying(turn: *const quark_turn_t) -> bool {
+    // SAFETY: quark.h requires NULL or a live turn.
+    boundary::value_or(false, || {
+        unsafe { Level::of(turn, Waiting::Blocking) }.is_ok_and(|level| level.steps.is_replaying())
+    })
 }
 
 /// # Safety

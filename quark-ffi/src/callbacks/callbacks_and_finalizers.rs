@@ -68,9 +68,11 @@ impl CallbackExecutor {
     }
 
     /// Makes jobs that block in a step count against the number of threads, as far as none then waits for another.
-    pub(crate) fn for_jobs(self) -> Self {
+    pub(crate) fn for_jobs(self, max_jobs: usize) -> Self {
         match self {
-            Self::Threads(workers) => Self::Threads(workers.frugal(0)),
+            Self::Threads(workers) => {
+                Self::Threads(workers.frugal(0).blocking_up_to(max_jobs + BLOCKED_BESIDE_JOBS))
+            }
             Self::Loop(_) => self,
         }
     }
@@ -82,6 +84,9 @@ impl CallbackExecutor {
         }
     }
 }
+
+/// The most threads for jobs that may block beyond `max_jobs`, as the functions of steps side by side do.
+const BLOCKED_BESIDE_JOBS: usize = 1_024;
 
 const CLOSED: usize = 1 << (usize::BITS - 1);
 
@@ -229,6 +234,10 @@ impl CallbackHost {
         let waiters = std::mem::take(&mut finalizers.waiters);
         drop(finalizers);
         waiters.into_iter().for_each(|done| done(Ok(())));
+    }
+
+    pub(crate) fn runs_in_loop(&self) -> bool {
+        matches!(self.executor, CallbackExecutor::Loop(_))
     }
 
     /// Returns whether this thread is inside a callback of this host.

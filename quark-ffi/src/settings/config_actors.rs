@@ -325,7 +325,7 @@ pub unsafe extern "C" fn quark_config_set_storage(
     }
 }
 
-/// Sets the maximum size of an actor's state, in bytes. Default 1 MiB.
+/// Sets the maximum size of an actor's state, in bytes. Default 3 MiB.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_max_state(
     config: *mut quark_config_t,

@@ -424,6 +424,14 @@ static quark_step_t *make_step(void) {
     return quark_step_new(name, QUARK_STEP_FUNCTION, on_turn, NULL);
 }
 
+/* A list of one step. After a fork, the parent keeps it. */
+static quark_step_t *const *lend_steps(void) {
+    static quark_step_t *lent[100];
+    static size_t count;
+    lent[count] = make_step();
+    return &lent[count++];
+}
+
 static const quark_letter_t job_letter = {"T", "handled", "echo_job", {NULL, 0}};
 
 static quark_jobs_t *make_jobs(void) {

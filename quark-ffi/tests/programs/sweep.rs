@@ -42,6 +42,10 @@ const OPTIONAL: &[(&str, &str)] = &[
     ("quark_turn_log_positions", "end"),
     ("quark_turn_step", "result"),
     ("quark_step_set_limit", "key"),
+    ("quark_step_add_limit", "key"),
+    ("quark_turn_all_steps", "results"),
+    ("quark_turn_first_step", "winner"),
+    ("quark_turn_first_step", "result"),
     ("quark_jobs_list", "status"),
     ("quark_pages_begin", "position"),
     ("quark_error_log_begins", "position"),
@@ -195,7 +199,7 @@ fn may_be_null(function: &Function, parameter: &Parameter) -> bool {
 }
 
 fn is_async(function: &Function) -> bool {
-    ["_call_async", "_call_many", "_with_key_async", "_enqueue_async", "_step_async"]
+    ["_call_async", "_call_many", "_with_key_async", "_enqueue_async", "_step_async", "_result_async"]
         .iter()
         .any(|end| function.name.ends_with(end))
         || function.parameters.iter().any(|parameter| parameter.kind == "quark_items_fn")
@@ -327,7 +331,7 @@ fn wants_new(function: &Function) -> bool {
         "_turn_forget",
     ];
     ends.iter().any(|end| function.name.ends_with(end))
-        || ["quark_config_set_", "quark_envelope_set_", "quark_step_set_"]
+        || ["quark_config_set_", "quark_envelope_set_", "quark_step_set_", "quark_step_add_"]
             .iter()
             .any(|set| function.name.starts_with(set))
         || ["quark_config_from_env", "quark_membership_start", "quark_transport_start"]
@@ -348,7 +352,9 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
             return Some(format!("&out_{name}"));
         }
         ("quark_bytes_view_t *", _) => "&view",
-        ("uint32_t *" | "uint64_t *", name) => return Some(format!("&out_{name}")),
+        ("uint32_t *" | "uint64_t *", name) | ("size_t *", name @ "winner") => {
+            return Some(format!("&out_{name}"));
+        }
         ("const quark_actor_functions_t *", _) => "&actors",
         ("quark_config_t *", _) if setter.starts_with("actor_") && setter != "actor_job_timeout_ms" => {
             "make_actors_config()"
@@ -360,6 +366,11 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("quark_turn_t *", _) if function.name.starts_with("quark_turn_ask") => "make_interleaved()",
         ("quark_turn_t *", _) if function.name == "quark_turn_finish_job" => "make_turn_of_job()",
         ("quark_turn_t *", _) if function.name.starts_with("quark_turn_step") => "lend_job()",
+        ("quark_turn_t *", _) if function.name.ends_with("_steps") || function.name.ends_with("_step") => {
+            "lend_job()"
+        }
+        (_, "steps") => "lend_steps()",
+        ("uint32_t", "cost") => "2",
         ("quark_step_t *", _) => "make_step()",
         ("const quark_letter_t *", _)
             if function.name.starts_with("quark_jobs_start") || function.name == "quark_turn_start_job" =>

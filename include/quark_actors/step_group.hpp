@@ -1,0 +1,156 @@
+/// @file
+/// Steps, children and waits side by side; see docs/CPP.md. A part of quark_actors.hpp.
+#ifndef QUARK_ACTORS_STEP_GROUP_HPP
+#define QUARK_ACTORS_STEP_GROUP_HPP
+
+#include "step_plans.hpp"
+
+namespace quark::steps {
+
+/// Steps of a job that run side by side. Add them, and then wait for all or for the first:
+///
+///     steps::StepGroup group(job);
+///     const auto audio = group.step("audio", [&] { return extract_audio(file); });
+///     const auto picture = group.child_step<int>("picture", quark::letter<Encoder>(id, &Encoder::run, file));
+///     group.wait_all();
+///     mux(audio.get(), picture.get());
+///
+/// They begin with that wait, and no function runs after its return, so functions may use the job's local variables. Each adding
+/// function is like the free one of its name, but copies its arguments. Functions run on the threads for jobs. Once the steps only wait,
+/// the job is suspended, and holds no thread. See quark_turn_all_steps.
+template <class A>
+class StepGroup {
+public:
+    /// The result of one step, after the wait.
+    template <class T>
+    class Pending {
+    public:
+        /// False before the wait, after its error, and for a step that has lost a race.
+        bool has_result() const noexcept { return stored_->has_value(); }
+        Result<T> try_get() const {
+            if (!has_result()) return Error(QUARK_INVALID_ARGUMENT, "get(): the step has no result; wait for its group first, and ask only the winner of a race");
+            return read_((*stored_)->view());
+        }
+#if QUARK_HPP_EXCEPTIONS
+        T get() const { return try_get().value(); }
+#endif
+
+    private:
+        friend class StepGroup;
+
+        explicit Pending(std::function<Result<T>(BytesView)> read) : read_(std::move(read)) {}
+
+        std::function<Result<T>(BytesView)> read_;
+        std::shared_ptr<std::optional<Bytes>> stored_ = std::make_shared<std::optional<Bytes>>();
+    };
+
+    explicit StepGroup(const Beside<A> &job) : job_(job) {}
+    StepGroup(const StepGroup &) = delete;
+    StepGroup &operator=(const StepGroup &) = delete;
+
+    template <class F>
+    auto step(const Step &step, F function) { return add(Journal::function(job_, step, std::make_shared<F>(std::move(function)))); }
+
+    template <class F, class... Given>
+    auto turn_step(const Step &step, F function, Given... arguments) {
+        const auto call = [function, arguments...](A &actor, quark_turn_t *) { return std::invoke(function, actor, arguments...); };
+        return add(Journal::with_value(job_, step, QUARK_STEP_TURN, call));
+    }
+
+    template <class Other, class M, class... Given>
+    auto call_step(const Step &step, std::string_view actor_id, M method, Given... arguments) {
+        return add(Journal::call<Other>(job_, step, actor_id, method, Copy<Given>{std::move(arguments)}...));
+    }
+
+    template <class T = void>
+    Pending<T> call_step(const Step &step, const Letter &letter) { return add(Journal::call<T>(job_, step, letter)); }
+
+    template <class T = void>
+    Pending<T> child_step(const Step &step, const Letter &letter) { return add(Journal::child<T, A>(step, letter)); }
+
+    Pending<void> sleep(const Step &step, std::chrono::milliseconds time) { return add(Journal::sleep(step, time)); }
+
+    Pending<void> sleep_until(const Step &step, std::chrono::system_clock::time_point time) { return add(Journal::sleep_until(step, time)); }
+
+    template <class F>
+    auto until(const Step &step, F condition) { return add(Journal::until(job_, step, std::make_shared<F>(std::move(condition)))); }
+
+    template <class T = bool, class Encoding = Json>
+    Pending<std::optional<T>> signal(const Step &step) { return add(Journal::signal<T, Encoding>(step)); }
+
+    /// Takes the steps that were added since the last wait. The error of one ends the others, and is returned.
+    Result<void> try_wait_all() {
+        Added added = std::exchange(added_, Added());
+        if (added.problem) return *added.problem;
+        const std::vector<quark_step_t *> steps = added.release();
+        std::vector<quark_bytes_t *> results(steps.size());
+        const Result<void> ended = detail::checked([&](auto **error) {
+            return quark_turn_all_steps(Journal::turn_for_steps(job_), steps.data(), steps.size(), results.data(), error);
+        });
+        for (std::size_t place = 0; ended && place < results.size(); ++place) added.results[place]->emplace(results[place]);
+        return ended;
+    }
+
+    /// Lets them race, within a step of this name. Returns the place of the first that ends, counted from 0, or its error.
+    Result<std::size_t> try_wait_first(std::string_view name) {
+        Added added = std::exchange(added_, Added());
+        detail::Arguments given;
+        const std::string race = given.text("name", name);
+        if (added.problem || given.problem()) return added.problem ? *added.problem : *given.problem();
+        const std::vector<quark_step_t *> steps = added.release();
+        std::size_t winner = 0;
+        quark_bytes_t *result = nullptr;
+        const Result<void> ended = detail::checked([&](auto **error) {
+            return quark_turn_first_step(Journal::turn_for_steps(job_), race.c_str(), steps.data(), steps.size(), &winner, &result, error);
+        });
+        if (!ended) return ended.error();
+        return added.results[winner]->emplace(result), winner;
+    }
+
+#if QUARK_HPP_EXCEPTIONS
+    void wait_all() { try_wait_all().value(); }
+    std::size_t wait_first(std::string_view name) { return try_wait_first(name).value(); }
+#endif
+
+private:
+    using Journal = detail::Journal;
+
+    /// Keeps an argument where std::cref would refer to it.
+    template <class T>
+    struct Copy {
+        T value;
+        const T &get() const noexcept { return value; }
+    };
+
+    struct Added {
+        std::vector<std::unique_ptr<detail::StepPlan>> plans;
+        std::vector<std::shared_ptr<std::optional<Bytes>>> results;
+        /// The first mistake in the description of a step.
+        std::optional<Error> problem;
+
+        std::vector<quark_step_t *> release() {
+            std::vector<quark_step_t *> steps;
+            for (const auto &plan : plans) steps.push_back(plan->step.release());
+            return steps;
+        }
+    };
+
+    template <class T>
+    Pending<T> add(detail::Planned<T> planned) {
+        Pending<T> pending(std::move(planned.read));
+        if (planned.plan) {
+            added_.plans.push_back(*std::move(planned.plan));
+            added_.results.push_back(pending.stored_);
+        } else if (!added_.problem) {
+            added_.problem = planned.plan.error();
+        }
+        return pending;
+    }
+
+    Beside<A> job_;
+    Added added_;
+};
+
+}  // namespace quark::steps
+
+#endif

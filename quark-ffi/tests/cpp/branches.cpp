@@ -1,0 +1,170 @@
+// Steps side by side in C++: in groups, and on threads of the program.
+#include <signal.h>
+
+#include <atomic>
+#include <future>
+#include <quark_json.hpp>
+
+#include "check.hpp"
+
+using namespace std::chrono_literals;
+namespace steps = quark::steps;
+using quark::jobs::Jobs;
+using steps::Step;
+
+static std::atomic<int> arrived, fresh_lines;
+static std::mutex encoder;
+
+struct Video;
+using Job = quark::Beside<Video>;
+
+struct Video : quark::Actor<bool, quark::Json> {
+    static constexpr const char *type_name = "Video";
+    static auto methods() { return quark::methods(quark::job("run", &Video::run), quark::job("twice", &Video::twice), quark::method("add", &Video::add)); }
+
+    void mark() { state() = true; }
+    void unlisted(int) {}
+    int add(int one, std::optional<int> other) { return one + other.value_or(10); }
+    static int twice(Job, int number) { return 2 * number; }
+    static void run(Job job, std::string what);
+};
+
+struct Napper : quark::Actor<quark::NoState, quark::Json> {
+    static constexpr const char *type_name = "Napper";
+    static auto methods() { return quark::methods(quark::job("nap", &Napper::nap), quark::job("blocks", &Napper::blocks)); }
+    static inline int runs = 0;
+
+    /// With a thread of its own, it would keep that for so short a wait, and run once.
+    static void nap(quark::Beside<Napper> job) { ++runs, steps::sleep(job, "nap", 2s); }
+    static bool blocks(quark::Beside<Napper>) {
+        sigset_t signals;
+        return pthread_sigmask(SIG_BLOCK, nullptr, &signals), sigismember(&signals, SIGUSR1) == 1;
+    }
+};
+
+static const quark::Retry quick = quark::Retry().attempts(2).pauses(1ms, 1ms);
+
+static void all(const Job &job) {
+    steps::StepGroup group(job);
+    int written[2] = {};
+    // Each waits for the other, so they must run at once.
+    const auto meet = [&](int n) { return ++arrived, wait_until([] { return arrived >= 2; }), written[n] = n + 1, job.operation().id(); };
+    const auto one = group.step("one", [&] { return meet(0); });
+    const auto other = group.step(Step("other").limit(steps::Limit("a").at_once(1).also(steps::Limit("b").rate(9, 1h).cost(5))), [&] { return meet(1); });
+    const auto child = group.child_step<int>("child", quark::Json::letter("Video", "child", "twice", 21));
+    const auto sum = group.call_step<Video>("sum", "adder", &Video::add, 1);
+    const auto ready = group.until("ready", [](bool is_ready) { return is_ready; });
+    group.turn_step("mark", &Video::mark), group.sleep("nap", 50ms);
+    CHECK(fails(one.try_get(), QUARK_INVALID_ARGUMENT, "wait for its group"));
+    group.wait_all();
+    CHECK(one.get() != other.get() && child.get() == 42 && sum.get() == 11 && ready.get() && (written[0] == 0 || written[0] == 1));
+}
+
+static void first(const Job &job) {
+    steps::StepGroup group(job);
+    const auto approved = group.signal("approved");
+    const auto quote = group.step("quote", [] { return 7; });
+    CHECK(group.wait_first("race") == 1 && quote.get() == 7 && !approved.has_result());
+    fresh_lines += !job.is_replaying();
+    group.sleep("nap", 50ms), group.wait_all();
+    CHECK(fails(group.try_wait_first("nobody"), QUARK_INVALID_ARGUMENT, "count=0"));
+}
+
+static void caught_refusal(const Job &job) {
+    steps::StepGroup group(job);
+    group.sleep("embargo", 30 * 24h), group.step("scan", [] { throw quark::Error::refusal("a virus"); });
+    const quark::Result<void> ended = group.try_wait_all();
+    if (!ended && ended.error().code() == QUARK_CANCELLED) throw ended.error();
+    CHECK(fails(ended, QUARK_HANDLER_FAILED, "a virus"));
+    group.sleep("nap", 50ms), group.wait_all();
+}
+
+static void between_steps(const Job &job) {
+    auto branch = std::async(std::launch::async, [&] {
+        steps::step(job, "fetch", [] {}), std::this_thread::sleep_for(200ms), steps::turn_step(job, "mark", &Video::mark);
+    });
+    steps::until(job, "ready", [](bool is_ready) { return is_ready; }), branch.get();
+}
+
+static void refusal_beside_a_thread(const Job &job) {
+    auto embargo = std::async(std::launch::async, [&] { steps::sleep(job, "embargo", 30 * 24h); });
+    steps::step(job, "scan", [] { throw quark::Error::refusal("a virus"); });
+}
+
+static void helpers(const Job &job) {
+    steps::step(job, Step("package").retry(quick), [&] {
+        const quark::Context context = quark::Context::current();
+        auto audio = std::async(std::launch::async, [&] { context.run([&] { steps::step(job, "audio", [] {}); }); });
+        steps::step(job, "picture", [] {}), audio.get();
+        CHECK(std::async(std::launch::async, [&] { return job.operation().id(); }).get() == steps::current_step(job)->id);
+        if (steps::current_step(job)->attempt == 1) throw std::runtime_error("busy");
+    });
+}
+
+void Video::run(Job job, std::string what) {
+    if (what == "all") all(job);
+    if (what == "first") first(job);
+    if (what == "caught") caught_refusal(job);
+    if (what == "between") between_steps(job);
+    if (what == "refusal") refusal_beside_a_thread(job);
+    if (what == "helpers") helpers(job);
+    if (what == "for ever") steps::sleep(job, "long", 24h);
+    if (what == "threads") std::async(std::launch::async, [&] { steps::sleep(job, "nap", 300ms); }).get();
+    if (what == "lock") std::scoped_lock{encoder}, steps::step(job, Step("a").retry(quick), [&] { job.operation().attempt() > 1 ? void() : throw std::runtime_error("busy"); });
+    if (what == "undo") steps::step(job, Step("pay").undo_with<int>([](int n) { return quark::letter<Video>("1", &Video::unlisted, n); }), [] { return 7; });
+    if (what.rfind("Video:", 0) == 0) ++arrived, Jobs(job.own_silo()).result(what);
+}
+
+static void jobs_do_not_block_an_event_loop() {
+    quark::Loop loop;
+    quark::Config config("b");
+    quark::Silo silo(quark::add_actor<Napper>(config.membership("memory://loop").storage("memory://loop").loop(loop)));
+    quark::enqueue_then(silo, quark::letter<Napper>("1", &Napper::nap), [](quark::Result<void>) {});
+    wait_until([&] { return loop.run(), Napper::runs == 2; });
+}
+
+/// The system shows the signals of a thread that is in `sigwait` as unblocked.
+static void callbacks_block_what_the_main_thread_waits_for(const Jobs &jobs) {
+    sigset_t signals;
+    sigemptyset(&signals), sigaddset(&signals, SIGUSR1), pthread_sigmask(SIG_BLOCK, &signals, nullptr);
+    std::thread asker([&, main = pthread_self()] {
+        std::this_thread::sleep_for(300ms);
+        CHECK(jobs.result<bool>(jobs.start(quark::letter<Napper>("1", &Napper::blocks), {})));
+        pthread_kill(main, SIGUSR1);
+    });
+    int number = 0;
+    sigwait(&signals, &number), asker.join();
+}
+
+/// With an argument, only the groups run. The library is not instrumented, so the thread sanitizer can check only those.
+int main(int argc, char **) {
+    quark::Config config("a");
+    quark::ActorOptions options;
+    options.max_jobs = 4;
+    quark::Silo silo(quark::add_actor<Napper>(quark::add_actor<Video>(config.membership("memory://media").storage("memory://media"), options)));
+    const Jobs jobs(silo);
+    auto begin = [&, number = 0](const std::string &what) mutable { return jobs.start(quark::letter<Video>(std::to_string(++number), &Video::run, what)); };
+    for (const char *what : {"all", "first", "caught"}) jobs.result(begin(what));
+    CHECK(fresh_lines == 1);
+    if (argc > 1) return silo.stop(), 0;
+
+    const std::string refused = begin("refusal");
+    for (const char *what : {"between", "helpers"}) jobs.result(begin(what));
+    CHECK(fails(jobs.try_result(begin("undo")), QUARK_HANDLER_FAILED, "does not list"));
+
+    std::atomic<int> ended = 0;
+    for (int n = 0; n < 24; ++n) jobs.result_then(begin(n % 2 ? "threads" : "lock"), [&](quark::Result<void> result) { ended += result.has_value(); });
+    wait_until([&] { return ended == 24; });
+
+    const int before = arrived;
+    const std::string sleeper = begin("for ever"), waiter = begin(sleeper);
+    wait_until([&] { return arrived > before; });
+    jobs.cancel(waiter);
+    CHECK(quark::jobs::status_of(jobs.try_result(waiter, 10s).error()) == "cancelled");
+    CHECK(fails(jobs.try_result(refused), QUARK_HANDLER_FAILED, "a virus"));
+
+    callbacks_block_what_the_main_thread_waits_for(jobs);
+    jobs_do_not_block_an_event_loop();
+    silo.stop();
+    CHECK(fails(Jobs(silo).try_status(sleeper), QUARK_NOT_RUNNING, "is not running"));
+}
