@@ -440,7 +440,7 @@ async def test_in_a_browser_a_failed_order_is_found_understood_and_continued(sho
             await click(tab, "dialog input")
             await tab.command("Input.insertText", text=token)
             await click(tab, "#confirm")
-            await sees(tab, "needs the token" if token == "wrong" else '"charged tea"')
+            await sees(tab, "is not the token" if token == "wrong" else '"charged tea"')
         await tab.until("document.querySelector('main .status').textContent == 'done'")
         assert runs["4711", "reserve"] == 1
 

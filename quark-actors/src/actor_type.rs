@@ -16,6 +16,7 @@ use crate::inspect::{Details, LoopWatch, Reports, TypeMetrics, watchdog};
 use crate::interleave::wire;
 use crate::operation::{Operation, Purpose};
 use crate::options::Options;
+use crate::schedule::controls;
 use crate::schedule::declared_crons::{self, DECLARE, DECLARED};
 use crate::schedule::{
     REMIND, RESUME, WAKE, Wakeup, holders, intake, job_book, job_requests, scanner, worker,
@@ -80,6 +81,8 @@ impl<H: Host> ActorType<H> {
             context.spawn(directory.runner().dispatcher().clone().run());
             context.spawn(watch(Arc::downgrade(&directory), caller.clone()));
             directory.begin(caller);
+            directory.runner().dispatcher().follow_orders(caller);
+            controls::declare_secrets(&context, context.operations().secrets.clone());
             worker::add(directory.runner().dispatcher(), caller);
             declared_crons::keep(&context, caller);
         })

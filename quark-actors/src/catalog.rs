@@ -1,12 +1,17 @@
-//! Finds jobs and messages among millions, for the page of `quark web`. Not a stable interface.
+//! Finds jobs and messages among millions, and changes them, for the tools of operators. Not a stable interface.
 //!
 //! The store has indexes for jobs. Its queues have no order of time, so a [`Catalog`] holds a line for each in memory, and its owner has
 //! it read the partitions again and again.
 
+mod actions;
+mod admin;
 mod job_search;
 mod least;
+mod schedules;
+mod selection;
 mod story;
 mod totals;
+mod undos;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,6 +21,12 @@ use std::time::Duration;
 use quark_core::{Caller, Error, Result};
 use tokio::time::Instant;
 
+pub use self::actions::Action;
+pub use self::admin::Admin;
+pub use self::schedules::Schedule;
+pub use self::selection::{Filter, Selected, Selection};
+pub use crate::schedule::LimitUsage;
+pub use crate::schedule::forgetting::Erasure;
 pub use self::job_search::{FoundJobs, JobSearch};
 use self::least::Least;
 pub use self::story::Story;

@@ -271,6 +271,9 @@ pub(crate) struct Body {
     /// Only a job has them.
     #[prost(message, optional, boxed, tag = "14")]
     pub(crate) terms: Option<Box<Terms>>,
+    /// The id of the job whose arguments an operator has started again.
+    #[prost(string, tag = "15")]
+    pub(crate) run_again_of: String,
 }
 
 /// The key of a job's start. It holds while the job has not ended, and for some time after that.

@@ -157,6 +157,9 @@ pub struct OperationOptions {
     pub has_collections: bool,
     /// The logs that others may follow. Without this list, they may follow all whose names have no leading `_`.
     pub logs: Option<Vec<Text>>,
+    /// The places of the values that the page masks, in the host's own words. With `state`, a silo shows no state.
+    #[doc(hidden)]
+    pub secrets: Vec<Text>,
     /// Only the type of a task has them.
     pub(crate) task_slots: Option<TaskSlots>,
 }
@@ -189,6 +192,7 @@ impl Default for OperationOptions {
             find_sets: None,
             has_collections: false,
             logs: None,
+            secrets: Vec::new(),
             task_slots: None,
         }
     }

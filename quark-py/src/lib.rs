@@ -28,6 +28,8 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<actors::inherited_context::Scope>()?;
     module.add_class::<values::envelope::Envelope>()?;
     module.add_class::<silos::membership::Membership>()?;
+    module.add_class::<commands::admin::Admin>()?;
+    module.add_class::<commands::admin::Selection>()?;
     module.add_class::<commands::messages_command::Messages>()?;
     module.add_class::<silos::silo_or_client::SiloOrClient>()?;
     module.add_class::<values::operations::Receipt>()?;

@@ -69,6 +69,7 @@ const FILES: [(&str, &str); 78] = [
     ("docs/FAILURES.md", "share/doc/quark/FAILURES.md"),
     ("docs/GLOSSARY.md", "share/doc/quark/GLOSSARY.md"),
     ("docs/IDEMPOTENCY.md", "share/doc/quark/IDEMPOTENCY.md"),
+    ("docs/INCIDENTS.md", "share/doc/quark/INCIDENTS.md"),
     ("docs/JOBS.md", "share/doc/quark/JOBS.md"),
     ("docs/MEMBERSHIP.md", "share/doc/quark/MEMBERSHIP.md"),
     ("docs/MESSAGES.md", "share/doc/quark/MESSAGES.md"),

@@ -52,6 +52,8 @@ pub(crate) trait Mailboxes: Send + Sync {
     fn take_last_owner(&self, id: &str) -> Option<SiloId>;
     /// Adds a message or a job to its actor's mailbox, or cancels it.
     fn deliver(&self, request: Request, delivery: Arc<Delivery>);
+    /// Has these live actors read their states again.
+    fn reload(&self, matches: &dyn Fn(&str) -> bool);
     /// Cancels those that wait there.
     fn withdraw_stored(&self, id: &str);
     /// Goes on with the hand-over of an actor, if that has waited for its messages.
@@ -224,6 +226,11 @@ impl<R: Runner> Mailboxes for Directory<R> {
 
     fn age_of(&self, id: &str) -> Option<Duration> {
         self.find(id)?.read(|actor| actor.age(self.context.times().1))
+    }
+
+    fn reload(&self, matches: &dyn Fn(&str) -> bool) {
+        let slots = self.table.all(|_| true);
+        slots.iter().filter(|slot| matches(slot.id())).for_each(|slot| slot.tell(|actor, _| actor.distrust_object()));
     }
 
     fn take_last_owner(&self, id: &str) -> Option<SiloId> {

@@ -77,6 +77,12 @@ impl Steps {
         self.job().rehearsal().is_some()
     }
 
+    /// Adds to the places of the secrets of the job's type.
+    #[doc(hidden)]
+    pub fn declare_secrets(&self, places: Vec<quark_core::Text>) {
+        crate::schedule::controls::declare_secrets(self.job().context(), places);
+    }
+
     /// Returns true while the code of this job or attempt only repeats what an earlier run has done, on its way to a stored step.
     #[must_use]
     pub fn is_replaying(&self) -> bool {

@@ -19,6 +19,7 @@ use super::runner::{HostSlot, Hosted, TaskOf};
 use super::save_target::SaveTarget;
 use super::steps::Steps;
 use super::task_handle::{TaskHandle, guarded};
+use crate::step_failed::StepFailed;
 use crate::actor::{Answer, Duty, EndReason, Failure, Report, Success, Task};
 use crate::directory::{ActorOf, Cx};
 use crate::inspect::Insight;
@@ -641,7 +642,10 @@ impl<H: Host> HostTask<H> {
         };
         // A timer or a reminder has nobody to refuse.
         if failure.is_on_purpose() && !matches!(self.role, Role::Timer(_) | Role::Reminder(_)) {
-            failure.error = failure.error.clone().marked_as_refusal();
+            // A failed step is final like a refusal, but its job counts as an error.
+            if !is_repeated || StepFailed::of(&failure.error).is_none() {
+                failure.error = failure.error.clone().marked_as_refusal();
+            }
         } else if is_repeated && is_postponement(&failure.error) {
             (failure.error, failure.is_refusal) = (failure.error.clone().marked_as_refusal(), true);
         } else if is_repeated && self.given_never().is_none() {

@@ -41,6 +41,12 @@ pub struct JobInfo {
     pub waits_for: Option<String>,
     /// While it or one of its steps pauses after a failure: the time of the next attempt.
     pub retry_at: Option<f64>,
+    /// An operator has paused this job, and it runs no step any more.
+    pub is_paused: bool,
+    /// The id of the job that an operator has started with its arguments.
+    pub run_again_as: Option<String>,
+    /// The reverse. Lists leave it out.
+    pub run_again_of: Option<String>,
 }
 
 impl JobInfo {
@@ -68,6 +74,9 @@ impl JobInfo {
             doubts: job.doubts.clone(),
             waits_for: Some(job.waits_for.clone()).filter(|what| is_waiting && !what.is_empty()),
             retry_at: pause.map(|pause| seconds(pause.until)),
+            is_paused: job.is_paused,
+ run_again_as: Some(job.run_again_as.clone()).filter(|id| !id.is_empty()),
+ run_again_of: Some(job.body.run_again_of.clone()).filter(|id| !id.is_empty()),
         }
     }
 }

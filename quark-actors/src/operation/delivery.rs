@@ -263,7 +263,11 @@ impl Delivery {
             return self.with_skipped(journal, end);
         }
         let (history, rest) = (self.read(|run| run.history().clone()), self.rest.get().map(|rest| &**rest));
-        let mut rows = job.paused(ending, &history, journal.news(), rest);
+        let (is_paused, resumption) = (journal.is_paused(), journal.entries(Entries::next_pause));
+        let mut rows = job.interrupted(ending, &history, journal.news(), rest, is_paused);
+        if is_paused {
+            rows.require(job.journal().lacks(resumption.key(), resumption.number()));
+        }
         if history.has_steps {
             rows.extend(self.left_for_next_run(journal, ending));
         }
@@ -573,6 +577,14 @@ impl Delivery {
         if goes_on {
             self.journal.iter().for_each(|journal| journal.doubt(false));
         } else {
+            self.leave();
+        }
+    }
+
+    /// The same for an operator's pause, which interrupts no job without steps.
+    pub(crate) fn pause(&self) {
+        let is_running = self.read(|run| *run.state() == State::Running);
+        if !(self.journal.as_ref().is_some_and(|journal| journal.leave_at_first_step()) && is_running) {
             self.leave();
         }
     }

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 
 use super::active_rounds::ActiveRounds;
 use super::attendant::Attendant;
+use super::controls::KnownOrders;
 use super::holders::{self, Fate};
 use super::journal_store::{JournalStore, STORE_PAUSES};
 use super::new_job::NewJob;
@@ -151,6 +152,8 @@ impl Courier<'_> {
             }
             if store.journal().is_wound_down() {
                 delivery.revoke();
+            } else if store.journal().is_paused() || KnownOrders::of(self.caller).is_paused(self.context.name()) == Some(true) {
+                delivery.cancel();
             }
         }
         if delivery.read(|run| *run.state() == State::Queued) {

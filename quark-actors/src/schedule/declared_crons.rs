@@ -4,7 +4,7 @@
 //! 2. One that comes due on a silo which does not declare its method is dropped. So a type without any needs no look at the store.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -13,6 +13,11 @@ use quark_core::{Caller, Error, ErrorKind, Result, SiloInfo};
 
 use crate::clock::{Alarm, Poller};
 use crate::reminder::Schedule;
+use crate::persist::StoreLink;
+use crate::storage::commit::RowChange;
+use crate::storage::queues::StoredKey;
+use crate::storage::{ActorKey, from_millis, to_millis};
+use quark_core::Text;
 use crate::turn_changes::TurnChanges;
 use crate::type_context::TypeContext;
 
@@ -20,11 +25,13 @@ use crate::type_context::TypeContext;
 pub(crate) const DECLARED: &str = "quark.declared";
 /// Has the actor store the reminders, in a turn of Quark's own. The payload is the declaration.
 pub(crate) const DECLARE: &str = "quark.declare";
-const ACTOR_ID: &str = "cron";
+pub(super) const ACTOR_ID: &str = "cron";
 /// Begins the names of the reminders. They are stored, so this is frozen.
 const PREFIX: &str = "quark.cron:";
 /// The time between two looks at the store, where a deletion of the actor may have removed them.
 const INTERVAL: Duration = Duration::from_secs(10);
+/// How long the time of the last run is kept after the next one is due.
+const RUN_LIFETIME: Duration = Duration::from_secs(30 * 24 * 3600);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -44,9 +51,37 @@ pub(crate) fn changes(context: &TypeContext, agreed: &[u8]) -> Result<TurnChange
     }
     let mut changes = TurnChanges::default();
     for (method, cron) in &context.operations().crons {
-        changes.remind(method.clone(), Schedule::from(cron.clone()).name(format!("{PREFIX}{method}")))?;
+        changes.remind(method.clone(), Schedule::from(cron.clone()).name(name_of(method)))?;
     }
     Ok(changes)
+}
+
+/// Returns the name of the reminder that is declared for a method.
+pub(crate) fn name_of(method: &str) -> Text {
+    format!("{PREFIX}{method}").into()
+}
+
+/// Returns the name of any reminder as people get it.
+pub(crate) fn shown(name: &str) -> &str {
+    name.strip_prefix(PREFIX).unwrap_or(name)
+}
+
+/// Returns the change that notes the beginning of a run, if the reminder is a declared one.
+pub(super) fn note_of_run(name: &str, now: SystemTime, next: Option<SystemTime>) -> Option<RowChange> {
+    let next = next.filter(|_| name.starts_with(PREFIX))?;
+    let body = to_millis(now).to_string().into();
+    Some(RowChange::Key(StoredKey { name: run_key(name), until: next + RUN_LIFETIME, body }))
+}
+
+/// Reads that.
+pub(crate) async fn last_run(link: &StoreLink, actor: &ActorKey, name: &str) -> Result<Option<SystemTime>> {
+    let key = if name.starts_with(PREFIX) { link.load_key(actor.clone(), run_key(name)).await? } else { None };
+    Ok(key.and_then(|key| String::from_utf8_lossy(&key.body).parse().ok()).map(from_millis))
+}
+
+/// It is stored, so its form is frozen.
+fn run_key(name: &str) -> Text {
+    format!("quark.ran\n{name}").into()
 }
 
 /// Returns true for the name of a reminder that another program has declared, and this one does not.

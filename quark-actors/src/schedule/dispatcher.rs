@@ -8,11 +8,12 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use prost::Message as _;
 use quark_core::metrics::{JobCause, JobTrouble};
-use quark_core::{Delivered, Request, Result, Text, host};
+use quark_core::{Caller, Delivered, Request, Result, Text, host};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::active_rounds::ActiveRounds;
+use super::controls::{KnownOrders, Orders};
 use super::courier::Courier;
 use super::dropped_jobs::Dropped;
 use super::growth::{Growth, PATIENCE};
@@ -81,6 +82,36 @@ impl Dispatcher {
         while self.alarm.wait().await {
             Kind::ALL.into_iter().for_each(|kind| self.begin_rounds(kind));
         }
+    }
+
+    /// Carries out what operators tell all silos, until this one stops.
+    pub(crate) fn follow_orders(self: &Arc<Self>, caller: &Caller) {
+        let (this, known) = (self.clone(), KnownOrders::of(caller));
+        let mut changes = known.changes();
+        known.keep(&self.context);
+        self.context.spawn(async move {
+            let mut before = Arc::<Orders>::default();
+            loop {
+                let orders = tokio::select! {
+                    biased;
+                    () = this.context.stop_begins() => return,
+                    orders = changes.next() => orders,
+                };
+                this.obey(&orders, &before);
+                before = orders;
+            }
+        });
+    }
+
+    fn obey(&self, orders: &Orders, before: &Orders) {
+        let name = self.context.name();
+        if orders.paused.contains_key(name.as_str()) {
+            self.active.jobs().iter().for_each(|job| job.pause());
+        }
+        if let Some((is_erased, mailboxes)) = orders.erased_since(before).zip(self.mailboxes.upgrade()) {
+            mailboxes.reload(&|id| is_erased(name, id));
+        }
+        self.context.task_slots().inspect(|slots| slots.alarm().set(slots.alarm().now()));
     }
 
     /// Makes a test clock wait until the guard is dropped.
@@ -157,7 +188,8 @@ impl Dispatcher {
 
     /// Has a new job stored with its claim, if its round comes that far without any wait.
     pub(crate) fn offer(self: &Arc<Self>, id: &Text, job: &NewJob) {
-        if !self.places.are_all_taken() && self.rounds(Kind::Jobs).begin_at_once(id) {
+        let may_run = |caller| KnownOrders::of(caller).is_paused(self.context.name()) == Some(false);
+        if self.context.caller().is_some_and(may_run) && !self.places.are_all_taken() && self.rounds(Kind::Jobs).begin_at_once(id) {
             let mut round = Box::pin(self.round(Kind::Jobs, id.clone(), Source::New(job.clone()), None));
             if round.as_mut().now_or_never().is_none() {
                 self.context.spawn(round);

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use futures_util::future::{join_all, try_join_all};
 use quark_core::{Caller, Result};
 
+use super::controls::KnownOrders;
 use super::wakeup::Wakeup;
 use crate::operation::job::StoredJob;
 use crate::persist::{JobPages, StoreLink};
@@ -23,10 +24,12 @@ pub(super) async fn look(
     now: SystemTime,
     until: SystemTime,
 ) -> Result<()> {
+    let orders = KnownOrders::of(caller);
     let mut pages = JobPages::of(link, JobQuery::Due { partitions, until });
     while let Some(page) = pages.next(PAGE).await? {
-        let (ended, open): (Vec<_>, Vec<_>) =
+        let (ended, mut open): (Vec<_>, Vec<_>) =
             page.into_iter().partition(|row| row.state.stage() == Stage::Ended);
+        open.retain(|row| row.verdict.is_some() || orders.is_paused(&row.id.actor().actor_type) != Some(true));
         wake(caller, &open).await;
         let forgotten = ended.into_iter().filter(|row| row.due() <= Some(now)).map(|row| {
             let (actor, forget) = (row.id.actor().clone(), RowChange::job(&row.id, JobChange::Forget));

@@ -116,7 +116,8 @@ impl DueQueues {
             page.iter().for_each(|listed| due.add(listed, now));
             self.convert_among(&page).await?;
             for listed in page.iter().filter(|listed| listed.queue == Queue::ERASURES) {
-                erasures::carry_out(caller, &self.link, &listed.actor, WorkGuard::default).await?;
+                let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, WorkGuard::default());
+ erasures::carry_out(&self.link, &listed.actor, &wake).await?;
             }
             (pages, after) = (pages + 1, page.pop().filter(|_| page.len() + 1 == PAGE));
             if after.is_none() {

@@ -4,11 +4,10 @@
 //! a row in [`Queue::ERASURES`] names it until it is gone.
 
 use futures_util::future::try_join_all;
-use quark_core::{Caller, Result};
+use quark_core::Result;
 
 use super::job_reads;
-use super::wakeup::Receivers;
-use crate::clock::WorkGuard;
+use super::wakeup::{Receivers, Wake};
 use crate::operation::job::{JobId, StoredJob, verdicts};
 use crate::operation::journal::{Dismissal, Entries};
 use crate::persist::{Pages, StoreLink};
@@ -28,12 +27,7 @@ pub(super) async fn of_ended(link: &StoreLink, job: &StoredJob) -> Result<Vec<Ro
 }
 
 /// Deals with the rows of one actor. Any silo may do so.
-pub(super) async fn carry_out(
-    caller: &Caller,
-    link: &StoreLink,
-    actor: &ActorKey,
-    work: impl Fn() -> WorkGuard,
-) -> Result<()> {
+pub(super) async fn carry_out(link: &StoreLink, actor: &ActorKey, wake: Wake<'_>) -> Result<()> {
     let erase = async |row: StoredMessage| {
         let rows = match job_reads::load(link, &JobId::new(actor.clone(), row.id)).await? {
             Some(job) if job.status().has_ended() => job.rows(of_ended(link, &job).await?),
@@ -46,7 +40,7 @@ pub(super) async fn carry_out(
         };
         let receivers = Receivers::of(&rows);
         if link.commit_rows(actor.clone(), rows).await? {
-            receivers.wake(caller, None, &work);
+            receivers.each(None, wake);
         }
         Ok::<_, quark_core::Error>(())
     };

@@ -190,7 +190,13 @@ async fn retry(link: &StoreLink, job: &StoredJob, is_forced: bool) -> Result<()>
         return link.commit_rows(job.actor().clone(), job.hurried(now)).await.map(drop);
     }
     job_retries::check(link, job, is_forced).await?;
-    link.commit_rows(job.actor().clone(), vec![job.retried()].into()).await.map(drop)
+    if link.commit_rows(job.actor().clone(), job.rows(vec![job.retried()])).await? {
+        return Ok(());
+    }
+    // Somebody else has retried it meanwhile, run it again, or dismissed it.
+    let newer = find(link, job.id()).await?.into_job();
+    let is_retried = newer.row().state.retries != job.row().state.retries;
+    if is_retried { Ok(()) } else { Box::pin(retry(link, &newer, is_forced)).await }
 }
 
 /// # Errors

@@ -10,17 +10,22 @@ use quark_core::metrics::{Backlog, JobCause, JobTrouble};
 use quark_core::{Caller, Result, Text};
 use tokio::time::Instant;
 
+use super::controls::{self, Orders};
+use super::{declared_crons, job_pauses, reminder_jobs};
+use crate::storage::ActorKey;
 use super::intake::{MESSAGES, partition_id};
-use crate::operation::job::{JobStatus, StoredJob};
+use crate::operation::job::{JobId, JobStatus, StoredJob};
 use crate::persist::StoreLink;
-use crate::storage::jobs::{JobClass, JobCount, JobQuery};
+use crate::storage::jobs::{JobClass, JobCount, JobQuery, Stage};
 
 /// Tells that silo that a job has become a problem, or is none any more.
 pub(super) const CHANGED: &str = "quark.changed";
 /// It is the one with this partition.
 pub(super) const PARTITION: u16 = 0;
 /// The most problems of a type that are read.
-const MAX_KNOWN: usize = 20;
+const MAX_KNOWN: usize = 1_000;
+/// The most jobs of a cron that are looked at.
+const MAX_CRONS: usize = 20;
 /// The maximum length of an error, in characters.
 const MAX_TEXT: usize = 300;
 /// A count is followed by a pause that is this many times as long, within these bounds.
@@ -98,30 +103,50 @@ async fn count(link: &StoreLink) -> Result<Findings> {
             }
         }
     }
+    for actor_type in findings.backlogs.iter().filter(|(_, it)| it.waiting_jobs > 0).map(|(name, _)| name) {
+        findings.troubles.extend(skipping_crons(link, actor_type).await?);
+    }
+    for actor_type in controls::read::<Orders>(link).await?.paused.into_keys() {
+        let count = findings.backlogs.get(&actor_type).map_or(0, |backlog| backlog.waiting_jobs);
+        findings.troubles.push(JobTrouble { actor_type, count, cause: JobCause::PausedType, ..JobTrouble::default() });
+    }
+    findings.troubles.extend(job_pauses::all(link).await?.iter().map(|job| trouble(job.id(), 1, JobCause::Paused)));
     Ok(findings)
 }
 
-/// Returns the number of a type's problems that are still known, and names the newest of each kind.
+fn trouble(job: &JobId, count: u64, cause: JobCause) -> JobTrouble {
+    let (actor_type, actor_id) = (job.actor().actor_type.to_string(), job.actor().actor_id.to_string());
+    JobTrouble { actor_type, count, job: job.to_string(), actor_id, cause }
+}
+
+/// Names the jobs of a type for which its declared crons leave out times.
+async fn skipping_crons(link: &StoreLink, actor_type: &str) -> Result<Vec<JobTrouble>> {
+    let query = JobQuery::OfActor(ActorKey::new(actor_type, declared_crons::ACTOR_ID), Stage::Ordered);
+    let mut troubles = Vec::new();
+    for row in link.find_jobs(query, None, MAX_CRONS).await? {
+        let (method, times) = (row.start.method.to_string(), reminder_jobs::skipped_times(link, &row.id).await?);
+        troubles.extend((times > 0).then(|| trouble(&row.id, 1, JobCause::Skipped { method, times })));
+    }
+    Ok(troubles)
+}
+
+/// Returns the number of a type's problems that are still known, and names one of each kind: of failures, the newest with the commonest cause.
 async fn problems(link: &StoreLink, actor_type: &Text, count: u64) -> Result<(u64, Vec<JobTrouble>)> {
     let query = JobQuery::Newest { class: JobClass::Problem, actor_type: Some(actor_type.clone()) };
     let (newest, now) = (link.find_jobs(query, None, MAX_KNOWN).await?, link.now().await?.shown);
     let known: Vec<_> = newest.into_iter().map(StoredJob::listed).filter(|job| job.is_known(now)).collect();
     let older = if known.len() == MAX_KNOWN { count.saturating_sub(MAX_KNOWN as u64) } else { 0 };
-    let trouble = |job: &StoredJob, count, cause| JobTrouble {
-        actor_type: actor_type.to_string(),
-        count,
-        job: job.id().to_string(),
-        actor_id: job.actor().actor_id.to_string(),
-        cause,
-    };
     let doubtful: Vec<_> = known.iter().filter(|job| !job.record().doubts.is_empty()).collect();
     let in_doubt = doubtful.len() as u64 + if doubtful.len() == MAX_KNOWN { older } else { 0 };
     let doubt =
-        doubtful.first().map(|job| trouble(job, in_doubt, JobCause::Doubt { steps: job.record().doubts }));
+        doubtful.first().map(|job| trouble(job.id(), in_doubt, JobCause::Doubt { steps: job.record().doubts }));
     let failed: Vec<_> = known.iter().filter(|job| job.status() == JobStatus::Failed).collect();
-    let failure = failed.first().map(|job| {
+    let (causes, mut counts) = (failed.iter().map(|job| job.cause()).collect::<Vec<_>>(), BTreeMap::<_, u64>::new());
+    causes.iter().for_each(|cause| *counts.entry(cause).or_default() += 1);
+    let commonest = failed.iter().zip(&causes).rev().max_by_key(|(_, cause)| counts[cause]);
+    let failure = commonest.map(|(job, _)| {
         let error = job.row().state.error.chars().take(MAX_TEXT).collect();
-        trouble(job, failed.len() as u64 + older, JobCause::Failed { error })
+        trouble(job.id(), failed.len() as u64 + older, JobCause::Failed { error, causes: counts.len() })
     });
     Ok((known.len() as u64 + older, doubt.into_iter().chain(failure).collect()))
 }

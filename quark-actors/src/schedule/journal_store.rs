@@ -160,6 +160,9 @@ impl JournalStore {
                     job_reads::each_entry(link, &own.id, known.position.unwrap_or(0), take).await?;
                 let position = known.position.and(Some(position));
                 self.journal.take_news(news, Some(News { count, position }));
+                if self.journal.is_paused() {
+ self.job.pause();
+ }
             }
             Ok(true)
         };

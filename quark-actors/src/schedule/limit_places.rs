@@ -28,6 +28,9 @@ pub(super) struct Places {
     /// The costs of the places that are taken, unless they are 1.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     costs: BTreeMap<String, u32>,
+    /// The jobs that have them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    jobs: BTreeMap<String, String>,
     /// The limits to which their requests were passed on.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     next_limits: BTreeMap<String, String>,
@@ -44,6 +47,7 @@ impl Places {
     pub(super) fn grant(&mut self, asked: &PlaceEvent) -> Option<RowChange> {
         let (job, grant) = asked.job.parse().ok().zip(asked.grant.as_ref())?;
         self.taken.insert(asked.ticket.clone(), false);
+        self.jobs.insert(asked.ticket.clone(), asked.job.clone());
         self.costs.extend(asked.cost.map(|cost| (asked.ticket.clone(), cost)));
         let Some(next) = asked.next_limit() else { return Some(JournalRows::of(&job).news(grant)) };
         self.next_limits.insert(asked.ticket.clone(), next.to_owned());
@@ -63,6 +67,7 @@ impl Places {
     /// Returns false if the ticket has no place.
     pub(super) fn free(&mut self, ticket: &str) -> bool {
         self.costs.remove(ticket);
+        self.jobs.remove(ticket);
         self.next_limits.remove(ticket);
         self.taken.remove(ticket).is_some()
     }
@@ -71,14 +76,31 @@ impl Places {
         self.costs.get(ticket).map_or(1, |cost| u64::from(*cost))
     }
 
-    /// A cost above the whole rate, as after a deploy that lowers it, has room when nothing else counts.
-    pub(super) fn has_room(&mut self, cost: Option<u32>, now: i64) -> bool {
-        let Numbers { at_once, rate, per_ms } = self.numbers;
+    pub(super) fn numbers(&self) -> Numbers {
+        self.numbers
+    }
+
+    pub(super) fn holding(&self) -> usize {
+        self.taken.len()
+    }
+
+    pub(super) fn holders(&self) -> impl Iterator<Item = &String> {
+        self.jobs.values()
+    }
+
+    /// Returns what counts towards the rate at this time.
+    pub(super) fn used(&mut self, now: i64) -> u64 {
+        let per_ms = self.numbers.per_ms;
         self.beginnings.retain(|time, _| time + per_ms > now);
         let beginning = self.taken.iter().filter(|(_, has_begun)| !**has_begun);
-        let used = beginning.map(|(ticket, _)| self.cost_of(ticket)).chain(self.beginnings.values().copied());
+        beginning.map(|(ticket, _)| self.cost_of(ticket)).chain(self.beginnings.values().copied()).sum()
+    }
+
+    /// A cost above the whole rate, as after a deploy that lowers it, has room when nothing else counts.
+    pub(super) fn has_room(&mut self, cost: Option<u32>, now: i64) -> bool {
+        let (Numbers { at_once, rate, .. }, used) = (self.numbers, self.used(now));
         at_once.is_none_or(|most| self.taken.len() < most as usize)
-            && rate.is_none_or(|most| used.sum::<u64>() <= u64::from(most.saturating_sub(cost.unwrap_or(1))))
+            && rate.is_none_or(|most| used <= u64::from(most.saturating_sub(cost.unwrap_or(1))))
     }
 
     pub(super) fn is_unused(&self) -> bool {

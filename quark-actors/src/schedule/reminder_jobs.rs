@@ -15,7 +15,7 @@ use super::{declared_crons, job_order, job_reads};
 use crate::cron::Cron;
 use crate::letter::{Letter, StoredDueCall};
 use crate::operation::{QueuedMessage, StoredWork};
-use crate::persist::Pages;
+use crate::persist::{Pages, StoreLink};
 use crate::reminder::DueCall;
 use crate::rows::Rows;
 use crate::storage::commit::{Condition, RowChange};
@@ -39,11 +39,13 @@ pub(super) async fn start(
     next: Option<SystemTime>,
 ) -> Result<TurnChanges> {
     let rows = if let Some(next) = next
-        && let Some(last) = last_job(context, actor, method, &call.reminder).await?
+        && let Some(last) = last_job(context.link()?, actor, method, &call.reminder).await?
     {
         skip(context, &last, call, next).await?
     } else {
-        new_job(context, actor, (reminder, method), call)?
+        let mut rows = new_job(context, actor, (reminder, method), call)?;
+ rows.extend(declared_crons::note_of_run(&reminder.name, context.now(), next));
+ rows
     };
     let mut changes = TurnChanges::default();
     changes.rows().append(rows);
@@ -58,7 +60,7 @@ pub(super) async fn end_with_catch_up<F: Future<Output = Result<bool>>>(
     mut ending: Rows,
     commit: impl Fn(Rows) -> F,
 ) -> Result<bool> {
-    let mut skipped = skipped_for(context, job).await?;
+    let mut skipped = skipped_for(context.link()?, job).await?;
     if skipped.is_none() {
         let mut rows = ending.clone();
         let is_free = Condition::KeyIsFree { name: skip_key(job.message()), now: context.now() };
@@ -66,7 +68,7 @@ pub(super) async fn end_with_catch_up<F: Future<Output = Result<bool>>>(
         if commit(rows).await? {
             return Ok(true);
         }
-        skipped = skipped_for(context, job).await?;
+        skipped = skipped_for(context.link()?, job).await?;
     }
     if let Some(call) = skipped {
         // An operator may retry the job, and its next failure must not start these times again.
@@ -119,7 +121,7 @@ async fn skip(context: &TypeContext, last: &StoredWork, call: &DueCall, next: Sy
     let ActorKey { actor_type, actor_id } = job.actor();
     tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, reminder = %call.reminder,
         "a reminder leaves out a time, because its last job has not ended");
-    let skipped = match skipped_for(context, job).await? {
+    let skipped = match skipped_for(context.link()?, job).await? {
         Some(first) => {
             DueCall { missed: first.missed.saturating_add(call.missed).saturating_add(1), ..first }
         }
@@ -132,10 +134,22 @@ async fn skip(context: &TypeContext, last: &StoredWork, call: &DueCall, next: Sy
 }
 
 /// Returns the first time that was skipped for a job, with the number of the others.
-async fn skipped_for(context: &TypeContext, job: &JobId) -> Result<Option<DueCall>> {
-    let key = context.link()?.load_key(job.actor().clone(), skip_key(job.message())).await?;
+async fn skipped_for(link: &StoreLink, job: &JobId) -> Result<Option<DueCall>> {
+    let key = link.load_key(job.actor().clone(), skip_key(job.message())).await?;
     let stored = key.filter(|key| !key.body.is_empty()).and_then(|key| StoredDueCall::decode(key.body).ok());
     Ok(stored.as_ref().map(DueCall::from))
+}
+
+/// Returns the number of times that were skipped for a job.
+pub(super) async fn skipped_times(link: &StoreLink, job: &JobId) -> Result<u64> {
+    Ok(skipped_for(link, job).await?.map_or(0, |call| call.missed.saturating_add(1)))
+}
+
+/// Returns the job of this reminder that has not ended, with that number.
+pub(crate) async fn open_job(link: &StoreLink, actor: &ActorKey, method: &str, reminder: &str) -> Result<Option<(JobId, u64)>> {
+    let Some(last) = last_job(link, actor, method, reminder).await? else { return Ok(None) };
+    let job = JobId::new(actor.clone(), last.id());
+    Ok(Some((job.clone(), skipped_times(link, &job).await?)))
 }
 
 /// It is stored, so its form is frozen.
@@ -145,12 +159,12 @@ fn skip_key(job: MessageId) -> Text {
 
 /// Returns the job of this reminder that has not ended.
 async fn last_job(
-    context: &TypeContext,
+    link: &StoreLink,
     actor: &ActorKey,
     method: &str,
     reminder: &str,
 ) -> Result<Option<StoredWork>> {
-    let (link, own) = (context.link()?, Queue::of(actor));
+    let own = Queue::of(actor);
     let is_wanted = |job: &StoredWork| job.due_call().is_some_and(|call| call.reminder == reminder);
     // In the order in which a job passes them, so that one which moves meanwhile is not missed.
     let mut pages = Pages::of(link, actor, own.clone());

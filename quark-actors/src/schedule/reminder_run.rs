@@ -109,6 +109,11 @@ impl ReminderRun {
         if std::mem::replace(&mut reminder.crashes, crashes) != crashes && !amend(reminder.clone()).await? {
             return Ok(None);
         }
+        if let Some(link) = context.link().ok().filter(|link| link.has_queues())
+            && let Some(note) = declared_crons::note_of_run(&name, now, next)
+        {
+            drop(link.commit_rows(actor.clone(), vec![note].into()).await);
+        }
         // The method must not find that its time has not come yet.
         if let Some(early) = due.duration_since(context.now()).ok().filter(|early| *early < MAX_DRIFT) {
             tokio::time::sleep(early).await;

@@ -12,6 +12,7 @@ use quark_core::Result;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
+use super::controls::KnownOrders;
 use super::courier::{Arrival, Begun, Courier};
 use super::rounds::{Kind, Next, Source};
 use super::wakeup::{NewestRead, Wakeup};
@@ -269,7 +270,7 @@ impl Round<'_> {
         if cancelled_jobs::carry_out(&self.courier).await? {
             Wakeup::Jobs.send(caller, actor.clone(), alarm.work());
         }
-        erasures::carry_out(caller, link, actor, || alarm.work()).await?;
+        erasures::carry_out(link, actor, &|to, wakeup| self.courier.wake(to, wakeup)).await?;
         Ok(Next::Nothing)
     }
 
@@ -320,6 +321,9 @@ impl Round<'_> {
             job_census::announce(caller);
         } else if is_task && slot.is_none() {
             return self.courier.release_task(job).await.map(|()| Next::Nothing);
+        } else if !KnownOrders::of(caller).let_run(self.courier.context).await {
+            // The scanner finds it when its type is resumed.
+            return Ok(Next::Nothing);
         } else if !gives_way {
             return self.run_due_job(job, &Arrival::InTime, slot, work).await;
         }

@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, sleep_until};
 
+use super::controls::KnownOrders;
 use super::due_queues::{CLOCK_TOLERANCE, DueQueues, INTERVAL};
 use super::due_reminders::DueReminders;
 use super::intake::{self, ENQUEUE, MESSAGES, SCHEDULE, START, partition_id};
@@ -147,6 +148,7 @@ impl Scanner {
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // A look at the queues may take long, so it runs beside the calls of reminders, one at a time.
         let (mut look, mut next_look): (Option<JoinHandle<bool>>, Option<WorkGuard>) = (None, None);
+        let mut orders = KnownOrders::of(&self.caller).changes();
         let (mut again, mut is_first, mut view) = (None, true, self.caller.view());
         loop {
             let (mut ended, mut is_all) = (Vec::new(), false);
@@ -154,6 +156,8 @@ impl Scanner {
                 Some(call) = calls.recv() => ended.push(call),
                 is_due = self.shared.alarm.wait() => if !is_due { return },
                 _ = interval.tick() => is_all = true,
+                // The other silos may not have read them yet.
+                _ = orders.next() => (is_all, again) = (true, Some(Instant::now() + RETRY_DELAY)),
                 changed = views.changed() => match changed {
                     Ok(()) => (is_all, again) = (true, Some(Instant::now() + RETRY_DELAY)),
                     Err(_) => return,

@@ -158,7 +158,7 @@ impl StoreClient {
     }
 
     /// Ends a task that was cancelled before its first run, since no worker may be there to. Any other job is left to its silo.
-    async fn end_cancelled(&self, id: &JobId) -> Result<()> {
+    pub(crate) async fn end_cancelled(&self, id: &JobId) -> Result<()> {
         let (actor, wake) = (id.actor(), &|to, wakeup| self.wake(to, wakeup));
         let job = job_reads::load(&self.link, id)
             .await?

@@ -14,6 +14,7 @@ use std::time::Duration;
 use quark_core::{Caller, Result, host};
 use tokio::time::{Instant, sleep};
 
+use super::controls::KnownOrders;
 use super::dispatcher::Dispatcher;
 use super::wakeup::Wakeup;
 use crate::storage::jobs::{JobId, JobQuery, JobRow, order_of_tasks};
@@ -127,7 +128,10 @@ impl Worker {
         let (link, workers) = (self.context.link()?, self.caller.view().ring(self.context.name()).len());
         let (now, most) =
             (link.now().await?.shown, WINDOW.0.max(2 * self.slots.count()) * workers.clamp(1, WINDOW.1));
-        let query = JobQuery::Ready { names: names.clone(), now, changed: self.slots.take_changed() };
+        let orders = KnownOrders::of(&self.caller);
+        orders.let_run(&self.context).await;
+        let unpaused = names.iter().filter(|name| orders.is_paused(name) == Some(false)).cloned().collect();
+        let query = JobQuery::Ready { names: unpaused, now, changed: self.slots.take_changed() };
         let (mut due, later): (Vec<_>, Vec<_>) =
             link.find_jobs(query, None, most).await?.into_iter().partition(|row| row.due() <= Some(now));
         self.read_at = Some(Instant::now());

@@ -45,6 +45,7 @@ impl FromStr for MessageId {
 
 const JOURNAL: &str = "journal-";
 const RECORD: &str = "ended-";
+const UNDOS: &str = "undos-";
 
 /// The name of one of an actor's queues. It is stored, so its forms are frozen. It has no control characters.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -108,8 +109,13 @@ impl Queue {
     /// The messages that the end of a job has sent.
     #[must_use]
     pub fn undos(job: MessageId) -> Self {
-        Self(format!("undos-{job}").into())
+        Self(format!("{UNDOS}{job}").into())
     }
+
+    /// Returns true for such a queue.
+    pub(crate) fn has_undos(&self) -> bool {
+ self.0.strip_prefix(UNDOS).is_some_and(|job| job.parse::<MessageId>().is_ok())
+ }
 
     /// Reads a stored name.
     #[must_use]

@@ -227,6 +227,7 @@ listed! {
         /// A task runs again on another worker, after a failure or a crash.
         TaskAgainElsewhere,
         ReplacedStart,
+        PausedJob,
     }
 }
 

@@ -6,12 +6,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
+use quark_actors::catalog::Admin;
 use quark_actors::host::{Options, TaskSlots};
 use quark_actors::jobs::{IfExists, JobError, JobHandle, Jobs};
 use quark_actors::messages::{Letter, Retry};
 use quark_actors::steps::{child_step, signal, step};
 use quark_actors::storage::Store;
-use quark_actors::{__add_type, Beside, Result, SiloBuilder, actor};
+use quark_actors::{__add_type, Beside, Clock, Result, SiloBuilder, actor};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::event::SiloId;
@@ -219,7 +220,7 @@ impl Approval {
 pub(crate) async fn follow(book: Arc<Book>, store: Arc<dyn Store>) {
     book.run.count(Feature::Task);
     let jobs = [Jobs::of(book.run.client()), Jobs::in_store(&store)];
-    let starter = Starter { book: &book, jobs };
+    let starter = Starter { book: &book, jobs, admin: Admin::of(&store, Clock::default()) };
     let lines = [("Errand", Some("x")), ("Errand", Some("y")), ("Errand", None), ("Visit", Some("x"))];
     let checks = async {
         let in_lines = try_join_all(lines.map(|(name, id)| starter.in_line(name, id)));
@@ -227,7 +228,9 @@ pub(crate) async fn follow(book: Arc<Book>, store: Arc<dyn Store>) {
             in_lines,
             starter.debounce(pick(&["Errand", "Visit"])),
             starter.approve(),
-            starter.cancel()
+            starter.cancel(),
+            starter.pause_job(),
+            starter.pause_type()
         )
     };
     let problem = match timeout(crate::LIMIT, checks).await {
@@ -242,6 +245,7 @@ struct Starter<'a> {
     book: &'a Book,
     /// Through the silos, and in the store.
     jobs: [Jobs; 2],
+    admin: Admin,
 }
 
 impl Starter<'_> {
@@ -334,6 +338,44 @@ impl Starter<'_> {
             Ok(Some(1)) => Ok(()),
             other => Err(format!("the approval has ended with {other:?}")),
         }
+    }
+
+    /// Pauses a job with steps and a child at any moment. Once it shows as paused, it stores no further step.
+    async fn pause_job(&self) -> Result<(), String> {
+        let before = self.book.add(|piece| piece.is_task = false);
+        let child = self.book.add(|piece| piece.follows = vec![before]);
+        let after = self.book.add(|piece| (piece.follows, piece.is_task) = (vec![child], false));
+        let letter = Letter::task("Approval", ([before, child, after],)).delay(pick(&[0, 0, 500].map(millis)));
+        let job = self.jobs[1].job(self.start(letter).await?.id().clone());
+        let told = |error| format!("pause of a job: {error}");
+        sleep(up_to(millis(1_000))).await;
+        self.admin.set_job_paused(job.id(), true).await.map_err(told)?;
+        let (is_paused, steps) = (job.info().await.map_err(told)?.is_paused, job.steps().await.map_err(told)?.len());
+        job.signal("answer", 1).await.map_err(told)?;
+        sleep(up_to(millis(3_000))).await;
+        let (info, later) = (job.info().await.map_err(told)?, job.steps().await.map_err(told)?.len());
+        if is_paused && (!info.is_paused || later > steps) {
+            return Err(format!("a paused job has gone on: {}", info.to_json()));
+        }
+        if is_paused {
+            self.book.run.count(Situation::PausedJob);
+        }
+        // A run that has no further step to begin may have ended it.
+        drop(self.admin.set_job_paused(job.id(), false).await);
+        match job.result::<Option<u32>>(None).await {
+            Ok(Some(1)) => Ok(()),
+            other => Err(format!("a job that was paused has ended with {other:?}")),
+        }
+    }
+
+    /// The other callers then check that nothing is lost or repeated.
+    async fn pause_type(&self) -> Result<(), String> {
+        let name = pick(&TYPES);
+        for is_paused in if one_in(2) { &[true, false][..] } else { &[] } {
+            sleep(up_to(millis(2_000))).await;
+            self.admin.set_type_paused(name, *is_paused).await.map_err(|error| format!("pause: {error}"))?;
+        }
+        Ok(())
     }
 
     async fn cancel(&self) -> Result<(), String> {

@@ -161,6 +161,7 @@ impl LastPoll {
             differing: &differing,
             recent: &recent,
             failing: &failing,
+            stored: &report.messages,
         };
         report.problems = evidence.problems();
         report.problems.extend(job_problems::find(jobs));
@@ -329,7 +330,7 @@ fn add_actors_and_events(report: &mut ClusterReport, silo: &str, answer: &SiloRe
         .iter()
         .map(|actor| ActorSummary {
             rate: actor.rate,
-            busy: if is_actor_type(&actor.actor_type) { actor.busy } else { 0.0 },
+            busy: if is_actor_type(&actor.actor_type) { actor.busy.min(1.0) } else { 0.0 },
             ..row(&actor.actor_type, &actor.actor_id)
         })
         .collect();

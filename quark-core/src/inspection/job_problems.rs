@@ -9,9 +9,12 @@ use crate::metrics::{JobCause, JobTrouble};
 pub(super) fn find(reported: Vec<JobTrouble>) -> Vec<ClusterProblem> {
     let mut merged = BTreeMap::<_, JobTrouble>::new();
     for trouble in reported {
-        let limit = if let JobCause::Limit { name } = &trouble.cause { name.clone() } else { String::new() };
+        let subject = match &trouble.cause {
+            JobCause::Limit { name } | JobCause::Skipped { method: name, .. } => name.clone(),
+            _ => String::new(),
+        };
         merged
-            .entry((trouble.cause.reason(), trouble.actor_type.clone(), limit))
+            .entry((trouble.cause.reason(), trouble.actor_type.clone(), subject))
             .and_modify(|first| first.count += trouble.count)
             .or_insert(trouble);
     }
@@ -28,7 +31,20 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
             let doubt = format!("nobody knows whether {steps} has taken effect");
             (format!("the job {job} has left an undo in doubt{others}: {doubt}"), None)
         }
-        JobCause::Failed { error } => (format!("the job {job} has failed{others}"), Some(error)),
+        JobCause::Failed { error, causes: ..2 } => (format!("the job {job} has failed{others}"), Some(error)),
+        JobCause::Failed { error, .. } => {
+            let all = format!("`quark jobs causes {actor_type}` has all");
+            (format!("the job {job} has failed{others}, with the commonest of several causes ({all})"), Some(error))
+        }
+        JobCause::Paused => (format!("the job {job} is paused{others}; see `quark jobs paused`"), None),
+        JobCause::PausedType => {
+            let jobs = if count == 1 { "job waits" } else { "jobs wait" };
+            (format!("{actor_type} is paused, and {count} {jobs}; see `quark jobs paused`"), None)
+        }
+        JobCause::Skipped { method, times } => {
+            let times = if times == 1 { "1 time".to_owned() } else { format!("{times} times") };
+            (format!("the cron of {actor_type}.{method} has skipped {times}, because the job {job} has not ended"), None)
+        }
         JobCause::Places { max_jobs, is_stuck } => {
             let (jobs, wait) = if count == 1 { ("job", "waits") } else { ("jobs", "wait") };
             let course = if is_stuck { "none has become free for a while" } else { "the queue grows" };

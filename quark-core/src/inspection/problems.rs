@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::metrics::Backlog;
 use super::cluster_report::{ActorSummary, ClusterProblem, EventSummary, RequestStats, SiloSummary};
 use super::work_problems;
 use crate::silo_info::machine::ADVICE;
@@ -42,6 +43,8 @@ pub(super) struct Evidence<'a> {
     pub(super) recent: &'a StatsByMethod,
     /// With the ids of their silos.
     pub(super) failing: &'a [(String, Failing)],
+    /// By actor type.
+    pub(super) stored: &'a BTreeMap<String, Backlog>,
 }
 
 impl Evidence<'_> {
@@ -52,7 +55,7 @@ impl Evidence<'_> {
         problems.extend(work_problems::find(self.failing));
         let mut of_load: Vec<_> =
             self.recent.iter().flat_map(|(name, silos)| slow_silos(name, silos)).collect();
-        of_load.extend(self.actors.iter().filter_map(busy_actor));
+        of_load.extend(self.actors.iter().filter_map(|actor| busy_actor(actor, self.stored.get(&actor.actor_type))));
         of_load.extend(self.silos.iter().filter_map(waiting_requests));
         // Behind a blocked event loop, every actor seems slow and busy.
         let blocked = self.failing.iter().filter(|(_, failing)| failing.activity == "loop");
@@ -199,9 +202,10 @@ fn slow_silos(method: &str, silos: &BTreeMap<String, RequestStats>) -> Vec<Clust
     .collect()
 }
 
-fn busy_actor(actor: &ActorSummary) -> Option<ClusterProblem> {
+/// A mailbox has only the first stored message of each sender, so those in the store are named too.
+fn busy_actor(actor: &ActorSummary, stored: Option<&Backlog>) -> Option<ClusterProblem> {
     let name = format!("{}/{}", actor.actor_type, actor.actor_id);
-    let text = match () {
+    let mut text = match () {
         () if actor.waiting >= OVERLOAD_QUEUE_LENGTH => {
             format!("{} requests wait for the actor {name}", actor.waiting)
         }
@@ -210,6 +214,10 @@ fn busy_actor(actor: &ActorSummary) -> Option<ClusterProblem> {
         }
         () => return None,
     };
+    let messages = stored.map_or(0, |stored| stored.waiting.saturating_sub(stored.waiting_jobs));
+    if messages >= OVERLOAD_QUEUE_LENGTH as u64 {
+        text = format!("{text}; the store has {messages} messages for {}", actor.actor_type);
+    }
     Some(ClusterProblem { actor: Some(name), ..silo_problem(&actor.silo, false, text) })
 }
 
@@ -244,6 +252,7 @@ mod tests {
     fn of(silos: &[SiloSummary]) -> Evidence<'_> {
         static NO_SILOS: BTreeSet<String> = BTreeSet::new();
         static NO_METHODS: StatsByMethod = StatsByMethod::new();
+        static NO_BACKLOGS: BTreeMap<String, Backlog> = BTreeMap::new();
         Evidence {
             time: 1.0,
             silos,
@@ -251,6 +260,7 @@ mod tests {
             actors: &[],
             differing: &NO_SILOS,
             recent: &NO_METHODS,
+            stored: &NO_BACKLOGS,
             failing: &[],
         }
     }

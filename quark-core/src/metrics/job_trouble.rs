@@ -26,8 +26,14 @@ pub struct JobTrouble {
 pub enum JobCause {
     /// Nobody knows whether these steps with an undo have taken effect.
     Doubt { steps: Vec<String> },
-    /// They have ended as `failed`.
-    Failed { error: String },
+    /// They have ended as `failed`. The error has the commonest of the causes among the newest.
+    Failed { error: String, #[serde(default)] causes: usize },
+    /// An operator has paused them, one by one.
+    Paused,
+    /// An operator has paused their type.
+    PausedType,
+    /// The cron of this method has left out so many times, because the job has not ended.
+    Skipped { method: String, times: u64 },
     /// They wait for a place of `max_jobs`. Unless no place has become free for a while, their number grows.
     Places { max_jobs: usize, is_stuck: bool },
     /// A growing number waits for this limit.
@@ -46,6 +52,9 @@ impl JobCause {
         match self {
             Self::Doubt { .. } => "doubt",
             Self::Failed { .. } => "failed",
+            Self::Paused => "paused",
+ Self::PausedType => "pausedtype",
+ Self::Skipped { .. } => "skipped",
             Self::Places { .. } => "places",
             Self::Limit { .. } => "limit",
             Self::Slow { .. } => "slow",

@@ -21,12 +21,19 @@ use crate::base::pointer::Out;
 use crate::base::status::{quark_error_t, quark_status_t};
 use crate::base::{boundary, pointer};
 
+/// A job has no more steps.
+/// cbindgen:ignore
+const MAX_GROUP: usize = 100_000;
+
 /// cbindgen:ignore
 type Plans = Vec<Option<Box<quark_step_t>>>;
 
 /// # Safety
 /// `steps` is NULL or points to `count` steps, each NULL or not used again.
 unsafe fn take_plans(steps: *const *mut quark_step_t, count: usize) -> Result<Plans> {
+    if count > MAX_GROUP {
+        return Err(Error::invalid("count", count, &format!("must be at most {MAX_GROUP}")));
+    }
     if count > 0 && steps.is_null() {
         return Err(pointer::null_error("steps"));
     }

@@ -222,7 +222,7 @@ fn variants(function: &Function, parameter: &Parameter) -> Vec<Variant> {
     ]
     .contains(&parameter.name.as_str());
     let refused = if is_async(function) && of_message { "ENDS" } else { "REFUSED" };
-    let any = if is_async(function) { "FINE" } else { "ANY" };
+    let any = if is_async(function) && parameter.name != "job_id" { "FINE" } else { "ANY" };
     let mut variants = Vec::new();
     let used_after_stop = !function.name.ends_with("_free");
     if is_object(parameter) && CAN_STOP.contains(&object(&parameter.kind)) && used_after_stop {

@@ -61,6 +61,7 @@ pub(crate) fn settings(given: &Bound<'_, PyDict>) -> PyResult<Settings> {
             "methods" => options.methods = value.extract()?,
             "retry_policy" => operations.retry_policy = retry_policy::convert(&value)?,
             "jobs" => operations.jobs = texts()?,
+            "secrets" => operations.secrets = texts()?,
             "job_timeouts" => {
                 for (job, timeout) in value.extract::<Vec<(String, Bound<'_, PyAny>)>>()? {
                     operations.job_timeouts.insert(job.into(), args::time_span("timeout", &timeout)?);

@@ -6,6 +6,7 @@ use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
 use quark_actors::host::SimulatedNetwork;
+use quark_actors::Clock;
 use quark_actors::jobs::{self, JobInfo, StepInfo};
 use quark_actors::storage::{self, StorageUrl, StoreOptions};
 use quark_core::{Result, host};
@@ -31,23 +32,11 @@ pub(crate) fn ask<'py, T: Send + 'static>(
     })
 }
 
-fn job_row(py: Python<'_>, job: JobInfo) -> PyResult<Py<PyAny>> {
+pub(crate) fn job_row(py: Python<'_>, job: JobInfo) -> PyResult<Py<PyAny>> {
     let JobInfo { id, method, status, sent, began, ended, attempts, error, parent, doubts, .. } = job;
-    (
-        id,
-        method,
-        status.as_str(),
-        sent,
-        began,
-        ended,
-        attempts,
-        error,
-        parent,
-        PyTuple::new(py, doubts)?,
-        job.waits_for,
-        job.retry_at,
-    )
-        .into_py_any(py)
+    let further = (job.waits_for, job.retry_at, job.is_paused, job.run_again_as, job.run_again_of);
+    let doubts = PyTuple::new(py, doubts)?;
+    (id, method, status.as_str(), sent, began, ended, attempts, error, parent, doubts, further).into_py_any(py)
 }
 
 fn step_row(py: Python<'_>, step: StepInfo) -> PyResult<Py<PyAny>> {
@@ -70,27 +59,28 @@ pub(crate) fn open_files() -> usize {
     storage::open_files()
 }
 
+/// Opens the store of a URL for a program without a silo. With `memory://`, it has the clock of that test cluster.
+pub(crate) fn open_for_program(py: Python<'_>, url: &str, cluster: &str) -> PyResult<(Arc<dyn storage::Store>, Clock)> {
+    interpreter_state::check_fork().or_raise(py)?;
+    let (url, mut options) = (url.parse().or_raise(py)?, StoreOptions::default());
+    // Only silos update the format.
+    options.may_update = false;
+    let simulated = if let StorageUrl::Memory(name) = &url { SimulatedNetwork::named(name) } else { None };
+    let clock = simulated.map(|simulated| simulated.clock).unwrap_or_default();
+    Ok((storage::open_with(&url, cluster, options).or_raise(py)?, clock))
+}
+
 /// The jobs of a cluster.
 #[pyclass(frozen, module = "quark")]
 pub(crate) struct Jobs(pub(crate) jobs::Jobs);
 
 #[pymethods]
 impl Jobs {
-    /// Opens the store of a URL for a program that starts tasks. With `memory://`, it has the clock of that test cluster.
+    /// Opens the store of a URL for a program that starts tasks.
     #[staticmethod]
     fn in_store(py: Python<'_>, url: &str, cluster: &str) -> PyResult<Self> {
-        interpreter_state::check_fork().or_raise(py)?;
-        let (url, mut options) = (url.parse().or_raise(py)?, StoreOptions::default());
-        // Only silos update the format.
-        options.may_update = false;
-        let simulated =
-            if let StorageUrl::Memory(name) = &url { SimulatedNetwork::named(name) } else { None };
-        let clock = simulated.map(|simulated| simulated.clock).unwrap_or_default();
-        Ok(Self(jobs::Jobs::in_store_with(
-            &storage::open_with(&url, cluster, options).or_raise(py)?,
-            clock,
-            None,
-        )))
+        let (store, clock) = open_for_program(py, url, cluster)?;
+        Ok(Self(jobs::Jobs::in_store_with(&store, clock, None)))
     }
 
     /// Has a job stored, and returns its handle.

@@ -128,6 +128,10 @@ impl Steps {
         self.0.finish();
     }
 
+    fn declare_secrets(&self, places: Vec<String>) {
+        self.0.declare_secrets(places.into_iter().map(Into::into).collect());
+    }
+
     #[getter]
     fn is_replaying(&self) -> bool {
         self.0.is_replaying()

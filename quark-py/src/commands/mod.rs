@@ -1,5 +1,6 @@
 //! The native halves of the command `quark`.
 
+pub(crate) mod admin;
 pub(crate) mod certs;
 pub(crate) mod messages_command;
 pub(crate) mod state_command;

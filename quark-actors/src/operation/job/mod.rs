@@ -7,6 +7,7 @@
 //! 4. **A job with a handle, a parent, a timeout or steps is remembered.** Any other is forgotten by its ending.
 //! 5. **What appends to another actor and may be sent again requires that its entry is absent**, so that it is stored once.
 
+mod cause;
 mod ending;
 mod old_queues;
 mod open_jobs;
@@ -17,6 +18,7 @@ mod record;
 mod stored;
 pub(crate) mod verdicts;
 
+pub(crate) use self::cause::cause_of;
 pub(crate) use self::ending::{JobEnd, is_remembered, places_freed};
 pub(crate) use self::old_queues::{Move, OldQueues};
 pub(crate) use self::open_jobs::OpenJobs;

@@ -221,6 +221,7 @@ impl OldQueues {
             sends.extend(parent.job.parse().map(|parent| Event::sent(&parent, outcome)));
         }
         // Most records have lost their arguments.
+        progress.may_lack_arguments = own.body().is_none() && record.body.arguments.is_empty();
         let body = own.body().unwrap_or(record.body);
         let job = StoredJob::new(self.id(id), Queue::named(record.sender), from_millis(record.sent), body);
         moved(&job.with(progress, 0, record.result), own.entries, removal, sends)

@@ -1,12 +1,14 @@
 //! All that changes in the row of a job. It is stored, so its form is frozen.
 
+use std::time::SystemTime;
+
 use prost::Message;
 
 use crate::letter::StoredError;
 use crate::operation::history::History;
 use crate::operation::journal::Rest;
 use crate::storage::jobs::{JobState, JobStatus};
-use crate::storage::{from_millis, to_millis};
+use crate::storage::{NEVER, from_millis, to_millis};
 
 /// The longest error in the column for people, in characters.
 const MAX_ERROR: usize = 2_000;
@@ -70,6 +72,15 @@ pub(crate) struct JobProgress {
     /// While it is suspended.
     #[prost(message, optional, tag = "23")]
     pub(super) step_pause: Option<Pause>,
+    /// An operator has paused it. Its times are then only here, and not in the columns.
+    #[prost(bool, tag = "24")]
+    pub(super) is_paused: bool,
+    /// The id of the job that an operator has started with its arguments.
+    #[prost(string, tag = "25")]
+    pub(super) run_again_as: String,
+    /// It has ended in Quark 0.2.0, which has not kept them.
+    #[prost(bool, tag = "26")]
+    pub(super) may_lack_arguments: bool,
 }
 
 /// The time between a failure and the next attempt.
@@ -91,10 +102,11 @@ impl JobProgress {
     /// The columns count, because a start and a retry write no note.
     pub(crate) fn of(state: &JobState) -> Self {
         let note = Self::decode(state.note.clone()).unwrap_or_default();
+        let is_parked = note.is_parked();
         Self {
             status: state.status as i32,
-            wakes: state.wakes.map(to_millis),
-            retry_at: state.retry_at.map(to_millis),
+            wakes: if is_parked { note.wakes } else { state.wakes.map(to_millis) },
+            retry_at: if is_parked { note.retry_at } else { state.retry_at.map(to_millis) },
             ended: state.ended.map(to_millis),
             retries: state.retries,
             is_problem: state.is_problem,
@@ -121,8 +133,8 @@ impl JobProgress {
             has_undos: history.has_undos,
             is_problem: self.is_problem,
             news_read: self.news_read,
-            wakes: self.wakes.map(from_millis),
-            retry_at: self.retry_at.map(from_millis),
+            wakes: self.wakes.map(from_millis).filter(|_| !self.is_parked()),
+            retry_at: if self.is_parked() { Some(*NEVER) } else { self.retry_at.map(from_millis) },
             watched: history.watched.clone().unwrap_or_default().into(),
             began: history.began.map(from_millis),
             ended: self.ended.map(from_millis),
@@ -133,6 +145,16 @@ impl JobProgress {
             replaced_by: (&self.replaced_by).into(),
             note: self.encode_to_vec().into(),
         }
+    }
+
+    pub(super) fn dismissed(&self, until: SystemTime) -> Self {
+        let [wakes, kept_until] = [self.wakes, self.kept_until].map(|time| time.or(Some(to_millis(until))));
+        Self { is_problem: false, wakes, kept_until, ..self.clone() }
+    }
+
+    /// Returns true if its pause keeps it from being due. A delayed job joins the order first.
+    fn is_parked(&self) -> bool {
+        self.is_paused && !self.is_delayed && !self.is_incomplete && !self.status().has_ended()
     }
 
     /// Returns that of a job which has not ended, and runs again at once.

@@ -49,6 +49,11 @@ pub(crate) struct JobRecord {
     /// Its own, or that of a step.
     #[prost(message, optional, tag = "29")]
     pub(crate) pause: Option<Pause>,
+    /// By an operator.
+    #[prost(bool, tag = "30")]
+    pub(crate) is_paused: bool,
+    #[prost(string, tag = "31")]
+    pub(crate) run_again_as: String,
 }
 
 impl JobRecord {
@@ -68,6 +73,8 @@ impl JobRecord {
             sender: row.start.sender.name().to_owned(),
             is_told: progress.is_told,
             waits_for: progress.waits_for.clone(),
+            is_paused: progress.is_paused && !has_ended,
+            run_again_as: progress.run_again_as.clone(),
             pause: progress
                 .retry_at
                 .map(|until| Pause { until, failure: progress.history.problem.clone() })
@@ -114,7 +121,8 @@ impl JobRecord {
             {
                 format!("is {}, and only a job that has failed can be retried", status.as_str())
             }
-            _ if self.has_sent_undos => "has sent undos, so it cannot go on; start a new job".to_owned(),
+            _ if !self.run_again_as.is_empty() => format!("was run again as {}", self.run_again_as),
+            _ if self.has_sent_undos => "has sent undos, so it cannot go on; start a new job with `quark jobs run-again`".to_owned(),
             Some(parent) if !is_by_parent => format!("is a child; retry its parent {}", parent.job),
             _ => return Ok(()),
         };

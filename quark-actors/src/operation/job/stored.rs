@@ -1,17 +1,18 @@
 //! A job as it was read from its row, and the rows that change it. They require that it still has that version.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use prost::Message as _;
 use quark_core::Error;
 
+use super::cause::cause_of;
 use super::progress::{JobProgress, Pause, new_version};
 use super::record::JobRecord;
 use super::verdicts::{self, cancellation};
 use crate::letter::{Body, Parent, StartKey};
 use crate::operation::history::History;
-use crate::operation::journal::{Dismissal, Entry, JournalRows, News, Rest, StepPath};
+use crate::operation::journal::{Dismissal, Entries, Entry, JournalRows, News, Rest, StepPath};
 use crate::operation::run::Ending;
 use crate::rows::Rows;
 use crate::step_failed::JobError;
@@ -19,8 +20,9 @@ use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{
     JobChange, JobCondition, JobId, JobRow, JobStart, JobState, JobStatus, NewJob, WholeJob,
 };
-use crate::storage::queues::{Queue, StoredKey};
+use crate::storage::queues::{MessageId, Queue, StoredKey};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
+use crate::terms::IfExists;
 
 #[derive(Clone)]
 pub(crate) struct StoredJob {
@@ -146,6 +148,24 @@ impl StoredJob {
         self.read_up_to.is_some_and(|read| position > read)
     }
 
+    pub(crate) fn may_lack_arguments(&self) -> bool {
+ self.body.method.is_empty() || self.progress.may_lack_arguments
+ }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.progress.is_paused
+    }
+
+    /// Returns true while the job itself, and not one of its steps, waits for its next attempt.
+    pub(crate) fn has_failure_pause(&self) -> bool {
+        self.progress.retry_at.is_some()
+    }
+
+    /// Returns its error without what differs from job to job.
+    pub(crate) fn cause(&self) -> String {
+        cause_of(&self.row.state.error, &self.actor().actor_id)
+    }
+
     pub(crate) fn is_incomplete(&self) -> bool {
         self.progress.is_incomplete
     }
@@ -212,6 +232,7 @@ impl StoredJob {
     pub(crate) fn claimed(&self, history: &History) -> (Rows, Self) {
         let progress = JobProgress {
             was_claimed: true,
+ is_paused: false,
             read_up_to: None,
             ..self.progress.due(JobStatus::Running, history)
         };
@@ -232,7 +253,7 @@ impl StoredJob {
     }
 
     /// Returns the rows that end a run, but not the job. `rest` is what a suspension waits for.
-    pub(crate) fn paused(&self, ending: &Ending, history: &History, news: News, rest: Option<&Rest>) -> Rows {
+    pub(crate) fn interrupted(&self, ending: &Ending, history: &History, news: News, rest: Option<&Rest>, is_paused: bool) -> Rows {
         let waiting = || self.progress.due(JobStatus::Waiting, history);
         let progress = match ending {
             Ending::Repeat(due) => {
@@ -255,7 +276,7 @@ impl StoredJob {
             },
             _ => self.progress.due(JobStatus::Queued, history),
         };
-        self.replaced(&JobProgress { news_read: news.count, read_up_to: news.position, ..progress })
+        self.replaced(&JobProgress { news_read: news.count, read_up_to: news.position, is_paused, ..progress })
     }
 
     /// Returns the rows that take the claim from a holder which runs it no more.
@@ -331,11 +352,45 @@ impl StoredJob {
         has_begun_later.then(|| self.replaced(&self.progress.due(JobStatus::Queued, &history)))
     }
 
+    /// Returns the rows that pause or resume it.
+    pub(crate) fn with_pause(&self, is_paused: bool, entries: &Entries) -> Rows {
+        let has_run = self.history().claim.is_some();
+        let mut rows = match has_run {
+            true => self.rows(Vec::new()),
+            false => self.replaced(&JobProgress { is_paused, ..self.progress.clone() }),
+        };
+        if is_paused != entries.is_paused() && (has_run || !is_paused) {
+            rows.push(self.journal().news(&entries.next_pause()));
+        }
+        rows
+    }
+
+    /// Returns the rows that end the time of a wait or of a step's pause; without one, that of its own pause after a failure.
+    pub(crate) fn woken(&self, wait: Option<&Entry>, now: SystemTime) -> Rows {
+        let mut rows = self.replaced(&self.progress.due(JobStatus::Queued, self.history()));
+        if let Some(wait) = wait {
+            rows.extend([self.journal().removed(wait.key()), self.journal().added(&wait.due_at(now))]);
+        }
+        rows
+    }
+
     /// Returns the rows that end the alarm about it. A task that was kept for that is forgotten at `until`.
     pub(crate) fn dismissed(&self, until: SystemTime) -> Rows {
-        let [wakes, kept_until] =
-            [self.progress.wakes, self.progress.kept_until].map(|time| time.or(Some(to_millis(until))));
-        self.replaced(&JobProgress { is_problem: false, wakes, kept_until, ..self.progress.clone() })
+        self.replaced(&self.progress.dismissed(until))
+    }
+
+    /// Returns the rows that dismiss it, and start a new job with its arguments.
+    pub(crate) fn run_again(&self, now: SystemTime, until: SystemTime) -> Rows {
+        let run_again_of = self.id().to_string();
+        let mut body = Body { key: None, is_tracked: true, run_again_of, ..self.body.clone() };
+        if let Some(terms) = &mut body.terms {
+            terms.set_delay(Duration::ZERO);
+            terms.set_if_exists(IfExists::Queue);
+        }
+        let new = Self::new(JobId::new(self.actor().clone(), MessageId::random()), Queue::OUTSIDE, now, body);
+        let mut rows = self.replaced(&JobProgress { run_again_as: new.id().to_string(), ..self.progress.dismissed(until) });
+        rows.extend(new.started());
+        rows
     }
 
     /// Returns the rows that delete it. One that runs, has steps or is waited for must end by itself.

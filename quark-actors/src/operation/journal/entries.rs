@@ -107,10 +107,12 @@ pub(crate) enum EntryKind {
     Dismissed = 14,
     /// For the job: the `value` of a signal in JSON, sent at `time` by the request `other`. Its path is its name, and no step.
     Signal = 15,
+    /// For the job: an operator has paused it or, with an even number, resumed it.
+    Pause = 16,
 }
 
 /// The names under which stores keep the kinds, by their numbers.
-const KINDS: [&str; 16] = [
+const KINDS: [&str; 17] = [
     "",
     "wait",
     "call",
@@ -127,6 +129,7 @@ const KINDS: [&str; 16] = [
     "handled",
     "dismissed",
     "signal",
+    "pause",
 ];
 
 impl EntryKind {
@@ -136,7 +139,7 @@ impl EntryKind {
 
     /// Returns true for the entries that others add.
     pub(crate) fn is_news(self) -> bool {
-        matches!(self, Self::Delivered | Self::Granted | Self::Verdict | Self::Dismissed | Self::Signal)
+        matches!(self, Self::Delivered | Self::Granted | Self::Verdict | Self::Dismissed | Self::Signal | Self::Pause)
     }
 
     /// Returns true if `other` is stored as the value, where people can read it.
@@ -339,6 +342,11 @@ impl Entry {
     pub(crate) fn is_failure(&self) -> bool {
         self.kind() == EntryKind::Outcome
             && self.outcome().is_err_and(|error| StepFailed::of(&error).is_some())
+    }
+
+    /// Returns a wait or a failed attempt whose time ends now.
+    pub(crate) fn due_at(&self, now: SystemTime) -> Self {
+        Self { time: Some(to_millis(now)), ..self.clone() }
     }
 
     pub(crate) fn with_number(self, number: u32) -> Self {
@@ -611,6 +619,26 @@ impl Entries {
         [Dismissal::Erased, Dismissal::Dropped, Dismissal::Cancelled]
             .into_iter()
             .find(|how| *how as u32 <= number)
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.number(&StepPath::default(), EntryKind::Pause) % 2 == 1
+    }
+
+    /// Returns the entry that reverses that answer.
+    pub(crate) fn next_pause(&self) -> Entry {
+        let job = StepPath::default();
+        Entry::new(&job, EntryKind::Pause, None).with_number(self.number(&job, EntryKind::Pause) + 1)
+    }
+
+    /// Iterates over the waits and failed attempts that are open, and whose times lie ahead.
+    pub(crate) fn times_after(&self, now: SystemTime) -> impl Iterator<Item = &Entry> {
+        let is_open = move |entry: &&Entry| {
+            let path = entry.path();
+            let is_over = path.outer_paths().chain([path.clone()]).any(|step| self.has_ended(&step));
+            entry.due() > Some(now) && !is_over && self.mark(&path).is_none()
+        };
+        self.of_kind(EntryKind::Wait).chain(self.of_kind(EntryKind::Attempt)).filter(is_open)
     }
 
     pub(crate) fn is_settled(&self) -> bool {

@@ -391,6 +391,12 @@ impl Journal {
         self.lock().verdict.clone()
     }
 
+    /// Returns true if an operator has paused the job. A verdict ends that.
+    pub(crate) fn is_paused(&self) -> bool {
+        let inner = self.lock();
+        inner.entries.is_paused() && inner.verdict.is_none()
+    }
+
     pub(crate) async fn gets_verdict(&self) {
         self.until(&self.got_verdict, |inner| inner.verdict.is_some()).await;
     }

@@ -11,6 +11,7 @@ from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Seq
 import msgspec
 
 from .._runtime.errors import InvalidArgumentError, ProtocolError
+from .._values import secrets
 from .._values.annotations import resolved, substituted, type_arguments
 from .._values.codecs import CODECS as CODECS
 from .._values.codecs import Codec, RawCodec
@@ -149,6 +150,13 @@ class Method:
         recognises the arguments of a key in another spelling.
         """
         return [(one.name, self._default_as_json(one), one.converter.set_places()) for one in self._parameters]
+
+    def secret_places(self) -> List[str]:
+        """Returns the places of the secrets in its arguments and its result."""
+        found = self._result.secret_places(secrets.result(self.name))
+        for position, one in enumerate(self._parameters):
+            found += one.converter.secret_places(secrets.argument(self.name, position), secrets.field(one.name))
+        return found
 
     def _default_as_json(self, parameter: _Parameter) -> Optional[str]:
         if parameter.default is EMPTY or isinstance(self.codec, RawCodec):
@@ -484,6 +492,9 @@ class Values:
             raise TypeError(f"{owner}: the {noun} {name_of(annotation)} cannot be stored: {problem(error)}") from error
         self._prepare(annotation)
         self._converter.check_types()
+
+    def secret_places(self, whole: str) -> List[str]:
+        return self._converter.secret_places(whole)
 
     def _prepare(self, annotation: Any) -> None:
         """Lets a state make its default."""

@@ -48,6 +48,11 @@ class JobInfo(NamedTuple):
     waits_for: Optional[str] = None
     #: While it or one of its steps pauses after a failure, which is then the ``error``: the time of the next attempt.
     retry_at: Optional[datetime] = None
+    #: Whether an operator has paused this job, and none of its steps runs any more.
+    is_paused: bool = False
+    #: The id of the job that an operator has started with its arguments, and the reverse, which lists leave out.
+    run_again_as: Optional[str] = None
+    run_again_of: Optional[str] = None
 
 
 class StepInfo(NamedTuple):
@@ -77,7 +82,8 @@ def _times(seconds: Any) -> Any:
 
 
 def job_info(row: Any) -> JobInfo:
-    return JobInfo._make([*row[:3], *_times(row[3:6]), *row[6:11], *_times(row[11:])])
+    waits_for, retry_at, *of_operators = row[10]
+    return JobInfo._make([*row[:3], *_times(row[3:6]), *row[6:10], waits_for, *_times([retry_at]), *of_operators])
 
 
 def step_infos(rows: Any) -> List[StepInfo]:

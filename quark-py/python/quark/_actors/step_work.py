@@ -21,6 +21,7 @@ from .._runtime.around import Run, Surroundings
 from .._runtime.errors import InvalidArgumentError, ReentrantError
 from .._runtime.owner import running_step
 from .._runtime.process import is_async
+from .._values import secrets
 from .._values.annotations import resolved, substituted
 from .._values.codecs import CODECS
 from .._values.converter import Converter, Role
@@ -78,6 +79,9 @@ class Results:
                 text = "the result of the step %r, a %s, comes back as plain data; annotate its function, or name the type with .returns(…)"
                 warn_once(f"{type(result)} {re.sub('[0-9]', '', name)}", text, name, type(result).__name__)
         return data
+
+    def secret_places(self, name: str) -> list[str]:
+        return self._converter.secret_places(secrets.step(name)) if self._converter.has_secrets else []
 
     def read(self, name: str, data: bytes) -> Any:
         try:
@@ -201,6 +205,8 @@ class Work:
         """Returns the result to store, and gives the step its undo."""
         name = step.name
         data = results.write(name, result)
+        if places := results.secret_places(name):
+            self._level.steps.declare_secrets(places)
         if self.undo is not None:
             try:
                 self.undo.give(step, results.read(name, data))

@@ -81,7 +81,9 @@ def parser() -> Callable[[bytes], Tuple[str, Any]]:
         except UnicodeDecodeError as error:
             raise ValueError(f"byte {error.start + 1} is not UTF-8; save the file as UTF-8") from None
         except msgspec.DecodeError as error:
-            raise ValueError(str(error)) from None
+            raise ValueError(str(error)[:200] + "…" * (len(str(error)) > 200)) from None
+        except RecursionError:
+            raise ValueError("its JSON is nested too deeply") from None
         for field in ("type", "id", "queue", "sender"):
             _check_name(field, getattr(line, field, "-"), 1024 if field in ("type", "id") else 4097)
         return kind, line

@@ -1,85 +1,142 @@
 """The command ``quark jobs``."""
 
 import argparse
-import itertools
-import json
+from collections.abc import Iterable
 from datetime import datetime, timezone
-from typing import Any, Dict, Iterator, Optional, Tuple
+from typing import Any
 
 from .. import _quark
 from .._actors.jobs import JobInfo, StepInfo, job_info, step_infos
-from . import output, stores
+from ..admin import Admin, _is_job
+from ..admin._selection import ACTIONS as BULK
+from ..admin._selection import announce
+from . import job_filters, output, stores
 from .call import as_json
 from .options import Options, add_cluster
+from .output import time_text
 
 #: The characters of the arguments that `show` prints without `--json`.
 _LONGEST_ARGUMENTS = 500
 
-HELP = "show, cancel and retry jobs"
+HELP = "find jobs, and retry, cancel or pause one or many"
 DESCRIPTION = """\
 Reads and changes the jobs that silos with storage= keep, also while they run.
 
-  quark jobs list [TYPE]    those that have not ended, and those that are remembered
-  quark jobs show JOB       one job, with its steps and waits
-  quark jobs cancel JOB     cancels it; it then sends the undos of its steps
-  quark jobs retry JOB      resumes a job at the steps that have failed; one that waits looks again
+  quark jobs list [TYPE]      those that have not ended, and those that are remembered
+  quark jobs causes [TYPE]    the failures by their causes, with counts
+  quark jobs show JOB         one job, with its steps and waits
+
+  quark jobs retry JOBS       resumes them at the steps that have failed; one JOB that waits looks again
+  quark jobs run-again JOBS   starts a new job with the arguments of each that has sent its undos
+  quark jobs cancel JOBS      cancels them; they then send the undos of their steps
+  quark jobs dismiss JOBS     ends the alarm about jobs that you have dealt with
+
+  quark jobs pause TYPE|JOB   lets no further step begin, until
+  quark jobs resume TYPE|JOB
+  quark jobs paused           what is paused
+  quark jobs wake JOB [STEP]  ends its sleep, its timeout, or the pause before its next attempt
   quark jobs signal JOB NAME [VALUE]
-                            stores a value for its quark.until(NAME): JSON or text, by default true
-  quark jobs dismiss JOB    ends the alarm about a job that you have dealt with
+                              stores a value for its quark.until(NAME): JSON or text, by default true
 
-JOB is an id from the list. Silos notice a change within 10 s."""
+JOB is an id from the list. JOBS are such ids, or a TYPE and filters; the command then counts them, and asks first."""
 
-ACTIONS = ("list", "show", "cancel", "retry", "signal", "dismiss")
-STATUSES = ("queued", "running", "waiting", "done", "refused", "failed", "cancelled")
-#: The number of rows whose columns are aligned with each other. Only so many are held in memory.
-_BLOCK = 1000
+ACTIONS = ("list", "causes", "show", *BULK, "pause", "resume", "paused", "wake", "signal")
 #: The actions that each flag is for.
-_FLAGS = {"status": ("list",), "json": ("list", "show"), "force": ("retry",)}
+_FLAGS = {
+    **dict.fromkeys(job_filters.FILTERS, ("list", "causes", *BULK)),
+    **dict.fromkeys(("all", "rate", "yes"), tuple(BULK)),
+    "json": ("list", "causes", "show"),
+    "force": ("retry", "run-again", "pause"),
+}
+#: The least and the most words after an action that needs a subject, and their names.
+_WORDS = {
+    "show": (1, 1, "the id of a job; `quark jobs list` has them"),
+    "pause": (1, 1, "a type, a task or the id of a job"),
+    "resume": (1, 1, "a type, a task or the id of a job"),
+    "paused": (0, 0, "nothing"),
+    "wake": (1, 2, "JOB [STEP]"),
+    "signal": (2, 3, "JOB NAME [VALUE]"),
+}
 
 
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
     sub.add_argument("action", metavar="ACTION", choices=ACTIONS, help=", ".join(ACTIONS))
     sub.add_argument("subject", metavar="TYPE | JOB", nargs="?", help="a type, as in Order, or the id of a job")
-    sub.add_argument("words", metavar="NAME VALUE", nargs="*", default=[], help="those of a signal")
+    sub.add_argument("words", metavar="WORD", nargs="*", default=[], help="further ids, a step, or a signal")
     stores.add_option(sub)
-    sub.add_argument("--status", metavar="STATUS", choices=STATUSES, help=f"list only these: {', '.join(STATUSES)}")
-    sub.add_argument("--json", action="store_true", help="print lines of JSON; show has the arguments, and the results of steps")
-    sub.add_argument("--force", action="store_true", help="retry a job that is older than its keys; its calls may take effect again")
+    job_filters.add_options(sub)
+    sub.add_argument("--json", action="store_true", help="print lines of JSON; show has the results of steps too")
+    sub.add_argument("--force", action="store_true", help="also where calls may take effect again; pause any type")
     add_cluster(sub)
 
 
 def run(options: Options) -> int:
     """Carries out the action."""
-    for flag, actions in _FLAGS.items():
-        if getattr(options, flag) and options.action not in actions:
-            raise options.refused(f"--{flag} is not for {options.action}")
-    if options.action != "list" and options.subject is None:
-        raise options.refused(f"{options.action} takes the id of a job; `quark jobs list` has them")
-    if len(options.words) not in ((1, 2) if options.action == "signal" else (0,)):
-        is_signal = options.action == "signal"
-        raise options.refused("signal takes JOB NAME [VALUE]" if is_signal else output.printable(f"unrecognized arguments: {' '.join(options.words)}"))
-    store = stores.opened(options)
-    jobs = store.jobs()
+    words = [word for word in (options.subject, *options.words) if word is not None]
+    _check(options, words)
+    store, admin = stores.opened(options), stores.admin(options)
+    if options.action in BULK:
+        return _act(options, store, admin, words)
     if options.action == "list":
-        _list(options, jobs.list(options.subject or "", options.status))
-        return 0
-    job = jobs.job(options.subject)
-    if options.action == "show":
-        _show(options, job_info(job.info(None)), job, _quark.Catalog(store).story(options.subject)[1])
+        _list(options, store, admin)
+    elif options.action == "causes":
+        _causes(options, admin)
+    elif options.action == "show":
+        job = store.jobs().job(words[0])
+        _show(options, job_info(job.info(None)), job, _quark.Catalog(store).story(words[0])[1])
     elif options.action == "signal":
         name, value, *_ = *options.words, "true"
-        job.signal(None, name, as_json(value).encode(errors="replace"))
+        store.jobs().job(words[0]).signal(None, name, as_json(value).encode(errors="replace"))
+        announce(admin._native)
         print("sent")
-    elif options.action == "retry":
+    elif options.action == "wake":
+        print(output.printable(f"ended the wait for {admin.end_wait(*words)}"))
+    elif options.action == "pause":
+        print("paused" if admin.pause(words[0], force=options.force) else "it is paused already")
+    elif options.action == "paused":
+        types, jobs = admin.paused()
+        rows = [*((name, time_text(since)) for name, since in types.items()), *((job.id, "") for job in jobs)]
+        output.print_table(("PAUSED", "SINCE"), rows, ())
+    elif admin.resume(words[0]):
+        print("resumed")
+    else:
+        raise options.refused(output.printable(f"{words[0]} is not paused; `quark jobs paused` tells what is"))
+    return 0
+
+
+def _check(options: Options, words: list[str]) -> None:
+    for flag, actions in _FLAGS.items():
+        if getattr(options, flag) not in (None, False) and options.action not in actions:
+            raise options.refused(f"--{flag} is not for {options.action}")
+    takes_many = options.action in BULK and all(map(_is_job, words))
+    least, most, wanted = _WORDS.get(options.action, (0, len(words) if takes_many else 1, ""))
+    if len(words) < least or len(words) > most and options.action in ("signal", "wake", "paused"):
+        raise options.refused(f"{options.action} takes {wanted}")
+    if len(words) > most:
+        raise options.refused(output.printable(f"unrecognized arguments: {' '.join(words[most:])}"))
+    if takes_many and words and job_filters.has_filters(options):
+        raise options.refused(f"{options.action} takes either the ids of jobs or filters")
+
+
+def _act(options: Options, store: _quark.Store, admin: Admin, words: list[str]) -> int:
+    # A type seldom has a colon, so without a filter that is a mistyped id.
+    if not words or not (_is_job(words[0]) or ":" in words[0] and not job_filters.has_filters(options)):
+        return job_filters.act_on_filter(options, admin)
+    if len(words) > 1 or options.action == "run-again":
+        code = job_filters.act_on_ids(options, admin, words)
+        if len(words) == 1 and code == 0:
+            print(output.printable(f"the new job is {job_info(store.jobs().job(words[0]).info(None)).run_again_as}"))
+        return code
+    job = store.jobs().job(words[0])
+    if options.action == "retry":
         job.retry(None, options.force)
-        print("retried")
     elif options.action == "dismiss":
-        _quark.Catalog(store).dismiss(options.subject)
-        print("dismissed")
+        _quark.Catalog(store).dismiss(words[0])
     else:
         cancel(options, job)
-        print("cancelled")
+    announce(admin._native)
+    print(job_filters.DONE[options.action])
     return 0
 
 
@@ -91,49 +148,67 @@ def cancel(options: Options, job: _quark.JobHandle) -> None:
     job.cancel(None)
 
 
-def _list(options: Options, pages: _quark.JobPages) -> None:
-    found = (job_info(row) for page in iter(lambda: pages.next(None), []) for row in page)
+def _list(options: Options, store: _quark.Store, admin: Admin) -> None:
+    found: Iterable[JobInfo] = job_filters.selection(options, admin)
+    if not job_filters.has_filters(options):  # This keeps the jobs of an actor together.
+        pages = store.jobs().list(options.subject or "", None)
+        found = (job_info(row) for page in iter(lambda: pages.next(None), []) for row in page)
     if options.json:
-        for job in found:
-            print(_as_json(job._asdict()))
-        return
-    rows = ((job.id, job.method, job.status, _time(job.sent), _time(job.ended), _problem(job)) for job in found)
-    _print_table(("JOB", "METHOD", "STATUS", "SENT", "ENDED", "ERROR"), rows, (1, 5))
+        count = output.print_json(job._asdict() for job in found)
+    else:
+        headings = ("JOB", "METHOD", "STATUS", "SENT", "ENDED", "ERROR")
+        count = output.print_table(headings, map(_job_row, found), (1, 5))
+    _warn_if_none(options, admin, count)
 
 
-def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: Dict[str, Any]) -> None:
-    steps, text = step_infos(handle.steps(None)), output.value_text(story["arguments"][0], story["arguments"][1], None if options.json else _LONGEST_ARGUMENTS)
+def _causes(options: Options, admin: Admin) -> None:
+    causes = job_filters.selection(options, admin).causes()
+    if options.json:
+        output.print_json({**cause._asdict(), "example": cause.example._asdict()} for cause in causes)
+    for cause in () if options.json else causes:
+        undone = f", {cause.undone:,} of them undone" if cause.undone else ""
+        print(output.printable(f"{output.some(cause.jobs, 'job')}{undone}: {cause.text}"))
+        print(output.fitting(output.printable(f"    such as {cause.example.id}: {cause.example.error}")))
+    if not causes and not options.json:
+        print("no failures")
+    _warn_if_none(options, admin, len(causes))
+
+
+def _warn_if_none(options: Options, admin: Admin, count: int) -> None:
+    if count == 0 and (mistake := job_filters.why_none(options, admin)) is not None:
+        output.warn(mistake)
+
+
+def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: dict[str, Any]) -> None:
+    steps, (encoding, arguments) = step_infos(handle.steps(None)), story["arguments"]
+    text = output.value_text(encoding, arguments, None if options.json else _LONGEST_ARGUMENTS)
     due = story["delayed_until"] and datetime.fromtimestamp(story["delayed_until"], timezone.utc)
     terms = {name: value for name, value in (("priority", story["priority"]), ("due", due)) if value}
     if options.json:
-        print(_as_json({**job._asdict(), **terms, "arguments": text, "steps": [step._asdict() for step in steps]}))
+        output.print_json([{**job._asdict(), **terms, "arguments": text, "steps": [step._asdict() for step in steps]}])
         return
     facts = {**job._asdict(), **terms, "doubts": ", ".join(job.doubts), "arguments": "" if text == "[]" else text}
     for name, value in facts.items():
         if value:
-            print(f"{name:<10}{output.printable(_time(value) if isinstance(value, datetime) else str(value))}")
+            print(f"{name:<9} {output.printable(time_text(value) if isinstance(value, datetime) else str(value))}")
     if steps:
         print()
-        _print_table(("STEP", "STATUS", "BEGAN", "ENDED", "DUE", "FAILURES", "CHILD OR ERROR"), map(_step_row, steps), (0, 6))
+        headings = ("STEP", "STATUS", "BEGAN", "ENDED", "DUE", "FAILURES", "CHILD OR ERROR")
+        output.print_table(headings, map(_step_row, steps), (0, 6))
 
 
-def _step_row(step: StepInfo) -> Tuple[str, ...]:
-    return step.name, step.status, *map(_time, (step.began, step.ended, step.due)), str(step.attempts), step.error or step.child or ""
+def _step_row(step: StepInfo) -> tuple[str, ...]:
+    times = map(time_text, (step.began, step.ended, step.due))
+    return step.name, step.status, *times, str(step.attempts), step.error or step.child or ""
 
 
-def _problem(job: JobInfo) -> str:
-    return (f"undo in doubt: {', '.join(job.doubts)}; " if job.doubts else "") + (job.error or "")
-
-
-def _time(time: Optional[datetime]) -> str:
-    return "-" if time is None else f"{time:%Y-%m-%d %H:%M:%S}Z"
-
-
-def _as_json(fields: Dict[str, Any]) -> str:
-    return json.dumps(fields, default=lambda value: value.isoformat() if isinstance(value, datetime) else repr(value))
-
-
-def _print_table(headings: Tuple[str, ...], rows: Iterator[Tuple[str, ...]], names: Tuple[int, ...]) -> None:
-    lines = itertools.chain([headings], (tuple(map(output.printable, row)) for row in rows))
-    while block := list(itertools.islice(lines, _BLOCK)):
-        print("\n".join(output.table(block, names=names)))
+def _job_row(job: JobInfo) -> tuple[str, ...]:
+    remarks = [
+        job.is_paused and "paused",
+        job.waits_for and f"waits for {job.waits_for}",
+        job.run_again_as and "was run again",
+        job.doubts and f"undo in doubt: {', '.join(job.doubts)}",
+        job.error,
+    ]
+    remark = "; ".join(str(one) for one in remarks if one)
+    return job.id, job.method, job.status, time_text(job.sent), time_text(job.ended), remark

@@ -77,6 +77,9 @@ class Options(argparse.Namespace):
     replace: bool
     aside: bool
     force: bool
+    yes: bool
+    rate: Optional[float]
+    token: Optional[str]
 
     words: List[str]
     tls_authority: Optional[str]
@@ -152,7 +155,7 @@ Exit codes: 0 success, 1 failure, 2 invalid usage, 130 interrupted."""
 
 
 #: Each is a module of this package.
-COMMANDS = ("run", "silo", "call", "follow", "actors", "status", "top", "web", "state", "messages", "jobs", "ring", "certs", "schema", "version")
+COMMANDS = ("run", "silo", "call", "follow", "actors", "status", "top", "web", "state", "messages", "jobs", "schedules", "limits", "forget", "ring", "certs", "schema", "version")
 
 
 def _command(name: str) -> Any:
@@ -174,7 +177,7 @@ def parse(argv: Sequence[str]) -> Options:
         command.add_options(parser)
         parser.set_defaults(command=name, run=command.run)
         return _unmarked(parser.parse_intermixed_args(_marked(argv[1:]), Options()))
-    about = "".join(f"\n  quark {name:8} {_command(name).HELP}" for name in COMMANDS)
+    about = "".join(f"\n  quark {name:9} {_command(name).HELP}" for name in COMMANDS)
     parser = Parser("quark", f"Runs actors, calls them and looks into a Quark cluster.\n{about}", EPILOG)
     parser.add_argument("--version", action="version", version=_command("version").text(), help="the same as quark version")
     parser.add_argument("command", metavar="COMMAND", choices=list(COMMANDS), help="described by quark COMMAND --help")

@@ -3,18 +3,22 @@
 import atexit
 import base64
 import contextlib
+import itertools
 import json
 import logging
 import os
 import shutil
 import sys
 import unicodedata
-from typing import Callable, List, Optional, Sequence, TextIO
+from datetime import datetime
+from typing import Callable, Iterable, List, Optional, Sequence, TextIO
 
 #: Bars from one eighth to eight eighths of a character.
 _BLOCKS = "▏▎▍▌▋▊▉█"
 #: The width below which no column of names is shortened.
 _SHORTEST_NAME = 12
+#: The number of rows whose columns are aligned with each other. Only so many are held in memory.
+_BLOCK = 1000
 #: The characters of a value that are shown by default.
 _LONGEST_VALUE = 10_000
 
@@ -137,6 +141,44 @@ def table(rows: Sequence[Sequence[str]], names: Sequence[int] = ()) -> List[str]
         widths[widest] -= widths[widest] > _SHORTEST_NAME
     rows = [[_shortened(cell, size) for cell, size in zip(row, widths)] for row in rows]
     return [fitting("  ".join(map(padded, row, widths))) for row in rows]
+
+
+def print_table(headings: Sequence[str], rows: Iterable[Sequence[str]], names: Sequence[int]) -> int:
+    """Prints any number of rows with users' text. Returns that number."""
+    lines, count = itertools.chain([headings], (tuple(map(printable, row)) for row in rows)), -1
+    while block := list(itertools.islice(lines, _BLOCK)):
+        print("\n".join(table(block, names=names)))
+        count += len(block)
+    return count
+
+
+def print_json(rows: Iterable[object]) -> int:
+    """Prints each as a line of JSON. Returns their number."""
+    count = 0
+    for row in rows:
+        print(json.dumps(row, default=lambda value: value.isoformat() if isinstance(value, datetime) else repr(value)))
+        count += 1
+    return count
+
+
+def time_text(time: Optional[datetime]) -> str:
+    """Takes a time in UTC."""
+    return "-" if time is None else f"{time:%Y-%m-%d %H:%M:%S}Z"
+
+
+def some(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def confirmed() -> bool:
+    """Asks whether to go on. Without a terminal, the answer is no."""
+    is_asked = sys.stdin is not None and sys.stdin.isatty()
+    if is_asked:
+        print("go on? [y/N] ", end="", file=sys.stderr, flush=True)
+        if sys.stdin.readline().strip().lower() in ("y", "yes"):
+            return True
+    print("nothing is changed" + ("" if is_asked else "; --yes goes on"), file=sys.stderr)
+    return False
 
 
 def _shortened(name: str, columns: int) -> str:

@@ -2,11 +2,13 @@
 
 import argparse
 import base64
+import contextlib
 import sys
 import time
 from typing import Callable, Tuple
 
 from .. import _quark
+from .._runtime.errors import QuarkError
 from . import output, stores
 from .options import Options
 from .state_export import Record, Reminder, collection_lines, export_lines, keys, records, reminders
@@ -21,7 +23,7 @@ Reads and changes the states that silos with storage= keep, also while they run.
   quark state show TYPE ID NAME  a log or a map, as lines of JSON
   quark state export [TYPE]      all states, logs, maps, reminders, messages and keys, as lines of JSON
   quark state import             writes such lines from standard input; without --replace, what exists stays
-  quark state delete TYPE ID     deletes one state, with the actor's logs, maps and reminders
+  quark state delete TYPE ID     deletes one state, with the actor's logs, maps and reminders; `quark forget` erases all
   quark state keys [TYPE]        the idempotency keys, with their ends
   quark state reminders [TYPE]   the reminders, with the time of the next call
   quark state retry TYPE ID NAME calls a reminder that was set aside again
@@ -98,6 +100,8 @@ def run(options: Options) -> int:
             _show(options, store, record)
         elif not store.delete(record.actor_type, record.actor_id, record.tag):
             raise options.refused("a silo has just stored another state; try again")
+        else:
+            _warn_of_jobs(options)
     return 0
 
 
@@ -149,6 +153,13 @@ def _export(options: Options, store: _quark.Store) -> None:
         output.warn(f"the cluster {options.cluster} has {what} in this store (hint: --cluster NAME chooses another one)")
 
 
+def _warn_of_jobs(options: Options) -> None:
+    with contextlib.suppress(QuarkError):  # The store may have an earlier format.
+        if any(stores.admin(options).jobs(options.words[0], id=options.words[1])):
+            hint = " ".join(["quark forget", *options.words])
+            output.warn(f"the actor's jobs stay, with their arguments and results (hint: {hint})")
+
+
 def _has_messages(options: Options, store: _quark.Store) -> bool:
     messages = _quark.Messages(store, options.words, False, (0, 0))
     while not messages.left_out() and messages.next_page() is not None:
@@ -157,7 +168,7 @@ def _has_messages(options: Options, store: _quark.Store) -> bool:
 
 
 def _time(seconds: float) -> str:
-    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(seconds))
+    return time.strftime("%Y-%m-%d %H:%M:%S%z", time.localtime(seconds))
 
 
 def _load(options: Options, store: _quark.Store) -> Record:

@@ -9,6 +9,8 @@ from .export_format import as_utf8, data_of, parser
 
 #: Lines that are written together, and their size.
 _MAX_LINES, _MAX_BYTES = 2000, 2 << 20
+#: The default of ``max_state``. Only the silos know their own.
+_MAX_STATE = 3 << 20
 #: The field with the data, for the kinds of lines that have one.
 _DATA = {"state": "state", "reminder": "arguments", "position": "value", "key": "value"}
 #: The field that names the collection, for the kinds of lines that belong to one.
@@ -93,6 +95,9 @@ class Import:
         """Takes the result of a line. `collections` are those of the actor whose state it has replaced."""
         self._written += is_written
         self._kept += not is_written
+        if is_written and len(line.data) > _MAX_STATE:
+            size = f"line {line.number} has {len(line.data):,} bytes of data"
+            self._warn(f"{size}; unless max_state is raised from {_MAX_STATE:,}, {'/'.join(line.actor)} cannot store them again")
         if line.kind == "state":
             self._warn_of_unnamed()
             self._unnamed = line.actor, collections

@@ -2,11 +2,15 @@
 
 import argparse
 import os
+from typing import TYPE_CHECKING
 
 from .. import _quark
 from .._silo import local_cluster
 from . import output
 from .options import Options
+
+if TYPE_CHECKING:
+    from ..admin import Admin
 
 
 def add_option(sub: argparse.ArgumentParser) -> None:
@@ -33,6 +37,14 @@ def opened(options: Options, may_be_new: bool = False) -> _quark.Store:
     if scheme == "sqlite" and not may_be_new and path and not os.path.exists(path):
         raise options.refused(output.printable(f"there is no file {path}"))
     return _quark.Store(options.storage, options.cluster)
+
+
+def admin(options: Options) -> "Admin":
+    """Opens the same store for an operator."""
+    from ..admin import Admin  # Most commands start without it.
+
+    opened(options)
+    return Admin(options.storage, options.cluster)
 
 
 def warn_of_intake(store: _quark.Store) -> None:

@@ -8,7 +8,7 @@ from numbers import Number
 from typing import Any, Callable, Dict, Iterable, List, Optional, Tuple, Type
 
 from .._actors.base import FREE_NAMES, SETTINGS, Actor, hidden_by_actor
-from .._actors.collections import check_collections
+from .._actors.collections import check_collections, collections_of, values_of
 from .._actors.encoding import Method, State, methods_of, own_method
 from .._actors.functions import functions_of, member_of
 from .._actors.proxies import id_text
@@ -16,6 +16,7 @@ from .._actors.retries import Retry
 from .._runtime import logging, requests
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import is_async
+from .._values import secrets
 from .._values.converter import warn
 from .._values.messages import shortened
 from . import unawaited
@@ -120,6 +121,7 @@ def _native_actor(
         options["is_task"] = True
     options["parameters"] = [(method.name, method.spellings()) for method in methods.values()]
     options["has_collections"], options["logs"] = check_collections(kind)
+    options["secrets"] = _secret_places(kind, state, [*methods.values(), *jobs])
     options["default_state"] = state.default
     options["interleaved"] = [method.name for method in methods.values() if method.is_interleaved]
     options["methods"] = [(method.name, method.signature_text) for method in methods.values()]
@@ -127,6 +129,14 @@ def _native_actor(
     options["supervisor"] = functools.partial(_supervisor, kind.supervisor) if has_supervisor else None
     start = runner.run_on_thread if coroutine is None else run_on_loop(runner)
     return kind.type_name, start, coroutine is not None, options
+
+
+def _secret_places(kind: Any, state: State, methods: List[Method]) -> List[str]:
+    found = state.secret_places(secrets.WHOLE_STATE)
+    found += [secrets.STATE] * bool(found)
+    for collection in collections_of(kind).values():
+        found += values_of(collection, kind).secret_places(secrets.collection(collection._name))
+    return found + [place for method in methods for place in method.secret_places()]
 
 
 def _settings(kind: Any, has_jobs: bool) -> Dict[str, Any]:

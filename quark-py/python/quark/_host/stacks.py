@@ -95,9 +95,18 @@ def _steps(stack: List[FrameType]) -> List[_Step]:
             if actor is not None and method is not None:
                 name = getattr(method, "name", None) or getattr(method.function, "__name__", "")
                 steps.append(_Step(frame, (actor._quark_runner.actor_type, str(actor.id), str(name)), []))
+        elif (level := _level_of_attempt(frame)) is not None:
+            actor = level.actor
+            steps.append(_Step(frame, (actor._quark_runner.actor_type, str(actor.id), f"the step {level.step.name}"), []))
         elif steps and not frame.f_code.co_filename.startswith(_MACHINERY):
             steps[-1].frames.append(frame)
     return steps
+
+
+def _level_of_attempt(frame: FrameType) -> Any:
+    """An attempt of a step runs in a task or on a thread of its own, so the frames of its job do not lead to it."""
+    is_on_thread = _is_function(frame, "quark._actors.step_work", "run") and "level" in frame.f_code.co_freevars
+    return frame.f_locals.get("level") if is_on_thread or _is_function(frame, "quark._actors.steps", "_attempt") else None
 
 
 def _is_function(frame: FrameType, module: str, *names: str) -> bool:

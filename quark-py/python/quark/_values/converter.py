@@ -5,6 +5,7 @@ import functools
 from typing import Any, Callable, List, Optional, Set, Tuple
 
 from .._runtime import logging
+from . import secrets
 from .catalog import Catalog
 from .codecs import Codec, Decode, RawCodec
 from .comparison import Difference, differences
@@ -57,6 +58,10 @@ class Converter:
         self.simple = form.cls if form.cls in (int, str, bool) else type(None) if form is form.catalog.anything else None
         #: Tests whether msgspec alone encodes a value rightly. May raise.
         self.is_plain: Callable[[Any], bool] = (lambda value: False) if self._needs_care else self._fits
+
+    def secret_places(self, *whole: str) -> List[str]:
+        """See `secrets.places`."""
+        return list(secrets.places(self._form, *whole)) if self.has_secrets else []
 
     def set_places(self) -> Optional[List[Place]]:
         """Returns the places of the encoded lists whose order means nothing; None if the annotation has no sets."""

@@ -2,6 +2,7 @@
 
 import argparse
 import contextlib
+import re
 from typing import Optional, Union
 
 from ... import _quark
@@ -13,7 +14,9 @@ from ..options import Options, UsageError, add_cluster
 HELP = "show a cluster, its jobs and its messages in the browser"
 DESCRIPTION = """\
 Serves a page on this machine that shows the same as `quark top`, and the jobs and messages in the store. With the token that
-it prints, the page also retries, cancels and drops them. Ctrl-C ends it."""
+it prints, the page also retries, cancels and drops them. Ctrl-C ends it.
+
+Behind a proxy, give --token: otherwise the proxy may pass for a reader on this machine, who needs none."""
 
 
 def add_options(sub: argparse.ArgumentParser) -> None:
@@ -23,6 +26,9 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument(
         "--listen", metavar="HOST:PORT", default="127.0.0.1:9465", help="the address of the page (default: 127.0.0.1:9465)"
     )
+    token = "a token that stays, and that each read needs too (default: QUARK_WEB_TOKEN)"
+    sub.add_argument("--token", metavar="TOKEN", default=_quark.variable("QUARK_WEB_TOKEN"), help=token)
+    sub.add_argument("--read-only", action="store_true", help="change nothing, whoever asks")
 
 
 def run(options: Options) -> int:
@@ -30,6 +36,8 @@ def run(options: Options) -> int:
     from .server import Server
     from .work import Work
 
+    if options.token is not None and not re.fullmatch(r"[\w-]{16,256}", options.token, re.ASCII):
+        raise options.refused("--token must have 16 to 256 letters, digits, - and _")
     store = _store(options)
     options.check_discovery()
     with contextlib.ExitStack() as stack:
@@ -42,7 +50,10 @@ def run(options: Options) -> int:
             print(f"jobs and messages are not shown: {store}")
         else:
             work = stack.enter_context(Work(options, store, client))
-            print(f"to retry, cancel and drop: {server.url}/#token={server.token}")
+        if options.token is not None:
+            print(f"open it with your token: {server.url}/#token=TOKEN")
+        elif not isinstance(store, str):
+            print(f"{'from other machines' if options.read_only else 'to retry, cancel and drop'}: {server.url}/#token={server.token}")
         print("\nCtrl-C ends", flush=True)
         server.serve(str(client.http_endpoint), work)
     return 0

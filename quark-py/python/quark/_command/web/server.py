@@ -20,9 +20,13 @@ from urllib.parse import parse_qsl
 
 from ..._runtime.errors import InvalidArgumentError, QuarkError
 from ..options import Options, UsageError
-from .work import Query, TooOld, Work
+from .queries import Query
+from .work import TooOld, Work
 
 _STORE = "/store/"
+_PROBES = ("/livez", "/readyz", "/metrics")
+#: The parts that it adds to the page, in their order.
+_PARTS = ("common", "jobs", "failures", "messages", "schedules", "overview")
 _OF_PROXIES = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")
 #: The headers of the server's own answers.
 _HEADERS = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff", "Content-Security-Policy": "default-src 'none'"}
@@ -57,7 +61,8 @@ class Server(socketserver.ThreadingTCPServer):
         except OSError as error:
             raise OSError(0, f"--listen {options.listen!r}: {error.strerror}") from error
         self.url = f"http://{host}:{self.server_address[1]}"
-        self.token = secrets.token_urlsafe(24)
+        self.token: str = options.token or secrets.token_urlsafe(24)
+        self.always_needs_token, self.is_read_only = options.token is not None, bool(options.read_only)
         self.has_tls = options.tls_authority is not None
 
     def serve(self, inner: str, work: Union[Work, str]) -> None:
@@ -80,8 +85,10 @@ class _Request(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         path, _, query = self.path.partition("?")
         try:
-            if self.server.has_tls and not _is_loopback(self.client_address[0]) and path not in ("/livez", "/readyz", "/metrics"):
+            if self.server.has_tls and not _is_loopback(self.client_address[0]) and path not in _PROBES:
                 raise Refusal(HTTPStatus.FORBIDDEN, "the cluster uses TLS: only callers on this machine may look")
+            if self.server.always_needs_token and path not in ("/", *_PROBES) and not self._has_token():
+                raise Refusal(HTTPStatus.UNAUTHORIZED, "this needs the token that quark web was started with")
             if path.startswith(_STORE):
                 answer = json.dumps(self._use_store(path.removeprefix(_STORE), Query(dict(parse_qsl(query)))))
                 self._send(HTTPStatus.OK, {**_HEADERS, "Content-Type": "application/json"}.items(), answer.encode())
@@ -104,8 +111,12 @@ class _Request(BaseHTTPRequestHandler):
         work, is_change = self.server.work, self.command == "POST"
         if self._is_from_another_site():
             raise Refusal(HTTPStatus.FORBIDDEN, "the request comes from another site")
-        if not self._has_token() and (is_change or not (self._is_on_this_machine() and self._names_this_machine())):
+        if is_change and self.server.is_read_only:
+            raise Refusal(HTTPStatus.FORBIDDEN, "quark web runs with --read-only")
+        if not self._has_token() and (is_change or name == "token" or not (self._is_on_this_machine() and self._names_this_machine())):
             raise Refusal(HTTPStatus.UNAUTHORIZED, "this needs the token that quark web has printed at its start")
+        if name == "token":
+            return {}
         if isinstance(work, str):
             raise Refusal(HTTPStatus.NOT_FOUND, work)
         answer = (work.changes if is_change else work.views).get(name)
@@ -114,8 +125,9 @@ class _Request(BaseHTTPRequestHandler):
         return answer(query)
 
     def _has_token(self) -> bool:
-        given = self.headers.get("Authorization", "").encode(errors="replace")
-        return secrets.compare_digest(given, f"Bearer {self.server.token}".encode())
+        """A proxy with a login of its own may need ``Authorization``, so the page has another header."""
+        given = self.headers.get("X-Quark-Token") or self.headers.get("Authorization", "").partition("Bearer ")[2]
+        return secrets.compare_digest(given.encode(errors="replace"), self.server.token.encode())
 
     def _is_from_another_site(self) -> bool:
         """Browsers set both headers themselves. They send the first only to loopback addresses, and over TLS."""
@@ -152,7 +164,9 @@ class _Request(BaseHTTPRequestHandler):
         except (ValueError, http.client.InvalidURL):
             raise Refusal(HTTPStatus.BAD_REQUEST, "the request has characters that HTTP does not allow") from None
         if is_page and answer.status == HTTPStatus.OK:
-            body = body.replace(b"</body>", (resources.files(__package__) / "work.html").read_bytes() + b"</body>")
+            setting = f"<script>const IS_READ_ONLY = {json.dumps(self.server.is_read_only)};</script>".encode()
+            parts = ((resources.files(__package__) / "page" / f"{name}.html").read_bytes() for name in _PARTS)
+            body = body.replace(b"</body>", b"".join([setting, *parts, b"</body>"]))
         self._send(answer.status, (pair for pair in answer.getheaders() if pair[0].lower() != "content-length"), body)
 
     def _refuse(self, status: HTTPStatus, text: str) -> None:

@@ -1,69 +1,30 @@
 """What the page reads from the store, and what it changes there. Each answer is one page of plain data."""
 
-import contextlib
 import json
 import time
 from typing import Any, Callable, Dict, List, Optional, Tuple
-
-import msgspec
+from urllib.parse import unquote
 
 from ... import _quark
+from ..._values import secrets
 from ...blocking import Client
-from .. import jobs, output
+from .. import jobs, stores
 from ..messages import MOST, Message, why_unchanged
-from ..options import Options, UsageError
+from ..options import Options
 from ..state_export import Record
+from .masks import Masks
+from .operations import Operations
+from .queries import LAST_TIME, Answer, Query, log
 from .survey import Survey
-
-Answer = Dict[str, Any]
 
 #: The number of jobs, messages or items on a page.
 PAGE = 50
 #: The number of steps on a page.
 STEPS = 200
-_LAST_TIME = (1 << 63) - 1
 
 
 class TooOld(Exception):
     """A retry needs force."""
-
-
-class Query:
-    """The parameters of a request. One that is missing is empty."""
-
-    def __init__(self, parameters: Dict[str, str]) -> None:
-        self._parameters = parameters
-
-    def __getitem__(self, name: str) -> str:
-        return self._parameters.get(name, "")
-
-    def wrong(self, name: str, problem: str) -> UsageError:
-        return UsageError(f"{name}={self[name][:200]!r}: {problem}", "quark web")
-
-    def number(self, name: str) -> Optional[int]:
-        text = self[name]
-        if text and not (text.isascii() and text.isdigit() and len(text) < 19):
-            raise self.wrong(name, "must be a number from 0 on")
-        return int(text) if text else None
-
-    def key(self, name: str, kind: Any) -> Any:
-        """Returns the place at which a page begins, as the page before has named it."""
-        try:
-            key = msgspec.json.decode(self[name], type=kind) if self[name] else None
-            if key is None or abs(key[0]) <= _LAST_TIME:
-                return key
-        except msgspec.DecodeError:
-            pass
-        raise self.wrong(name, "names no page")
-
-    def actor(self) -> Tuple[str, str]:
-        for name in ("type", "id"):
-            if not self[name]:
-                raise self.wrong(name, "must not be empty")
-        return self["type"], self["id"]
-
-    def actors(self) -> Tuple[str, str, bool]:
-        return self["type"], self["id"], bool(self["whole"])
 
 
 class Work:
@@ -73,7 +34,10 @@ class Work:
         self._options, self._store, self._client = options, store, client
         self._catalog = _quark.Catalog(store)
         self._survey = Survey(self._catalog)
+        self._admin = stores.admin(options)
+        operations = Operations(self._admin)
         self.views: Dict[str, Callable[[Query], Answer]] = {
+            **operations.views,
             "totals": self._totals,
             "jobs": self._jobs,
             "job": self._job,
@@ -83,6 +47,7 @@ class Work:
             "collection": self._collection,
         }
         self.changes: Dict[str, Callable[[Query], Answer]] = {
+            **operations.changes,
             "retry-job": self._retry_job,
             "cancel-job": self._cancel_job,
             "dismiss-job": self._dismiss_job,
@@ -99,11 +64,14 @@ class Work:
 
     # Views
 
+    def _masks(self, actor_type: str) -> Masks:
+        return Masks(self._admin._native.secrets().get(actor_type, ()))
+
     def _totals(self, query: Query) -> Answer:
         return {"survey": self._survey.look(), "types": self._catalog.totals(), "course": self._survey.course(query["type"])}
 
     def _jobs(self, query: Query) -> Answer:
-        times = (query.number("from") or 0, query.number("to") or _LAST_TIME)
+        times = (query.number("from") or 0, query.number("to") or LAST_TIME)
         before = query.key("before", Tuple[int, str])
         found, counts, is_partial, last = self._catalog.jobs(query.actors(), query["status"], times, before, PAGE)
         return {"jobs": [json.loads(job) for job in found], "counts": counts, "is_partial": is_partial, "next": last and json.dumps(last)}
@@ -117,9 +85,12 @@ class Work:
 
     def _job(self, query: Query) -> Answer:
         (job, story), first = self._catalog.story(query["id"]), query.number("step") or 0
-        steps = [{**step, "result": output.value_text(*step["result"])} for step in story["steps"][first : first + STEPS]]
-        values = {name: output.value_text(*story[name]) for name in ("arguments", "result")}
-        return {**json.loads(job), **story, **values, "steps": steps, "step_count": len(story["steps"]), "now": time.time()}
+        info = json.loads(job)
+        masks, method = self._masks(unquote(info["id"].partition(":")[0])), info["method"]
+        steps = [{**step, "result": masks.text(step["result"][0], step["result"][1], secrets.step(step["name"]))} for step in story["steps"][first : first + STEPS]]
+        (encoding, arguments), (_, result) = story["arguments"], story["result"]
+        values = {"arguments": masks.arguments(encoding, arguments, method), "result": masks.text(encoding, result, secrets.result(method))}
+        return {**info, **story, **values, "steps": steps, "step_count": len(story["steps"]), "now": time.time()}
 
     def _messages(self, query: Query) -> Answer:
         """Returns the fronts of the queues that have waited longest."""
@@ -145,9 +116,10 @@ class Work:
         return {"messages": messages, "next": messages[-1]["position"] if has_more else None}
 
     def _read(self, queue: Tuple[str, str, str], after: Optional[int], most: int) -> List[Answer]:
+        masks = self._masks(queue[0])
         found = ((position, due, Message(*row)) for position, due, row in self._catalog.messages(queue, after, most))
         return [
-            {**message._asdict(), "arguments": output.value_text(message.encoding, message.arguments), "position": str(position), "due": due / 1000}
+            {**message._asdict(), "arguments": masks.arguments(message.encoding, message.arguments, message.method), "position": str(position), "due": due / 1000}
             for position, due, message in found
         ]
 
@@ -158,7 +130,7 @@ class Work:
         fields = {"written": record.written, "silo": record.silo, "schema": record.schema, "bytes": len(record.data)}
         [collections] = _quark.Rows(self._store).collections([query.actor()])
         return {
-            "record": {**fields, "state": output.value_text(record.encoding, record.data)},
+            "record": {**fields, "state": self._masks(query["type"]).text(record.encoding, record.data, secrets.WHOLE_STATE)},
             "collections": [{"name": one.name, "positions": one.positions} for one in collections],
         }
 
@@ -183,7 +155,8 @@ class Work:
             while start < end and (page := rows.entries(actor, name, start)):
                 items[:0] = [(str(position), item) for position, item in reversed(page) if position < end]
                 start = page[-1][0] + 1
-        shown = [(key, output.value_text(record.encoding, data)) for key, (_, data) in items]
+        masks = self._masks(actor[0])
+        shown = [(key, masks.text(record.encoding, data, secrets.collection(name))) for key, (_, data) in items]
         return {"is_log": collection.positions is not None, "items": shown, "next": items[-1][0] if has_more and items else None}
 
     # Changes
@@ -201,7 +174,7 @@ class Work:
         return self._announce("dismissed", query["id"])
 
     def _announce(self, verb: str, job: str) -> Answer:
-        _log(f"{verb} the job {job}")
+        log(f"{verb} the job {job}")
         self._catalog.announce(self._client._native, job)
         return {}
 
@@ -215,12 +188,7 @@ class Work:
             raise TooOld("This job is older than its keys, so the calls that it repeats can take effect again.")
         if not changed:
             raise self._options.refused(why_unchanged(action, Message(*page[0])))
-        _log(f"{'retried' if action == 'retry' else 'dropped'} the message {query['message']} for {'/'.join(query.actor())}")
+        log(f"{'retried' if action == 'retry' else 'dropped'} the message {query['message']} for {'/'.join(query.actor())}")
         messages.wake(self._client._native)
         self._catalog.refresh(*query.actor())
         return {}
-
-
-def _log(change: str) -> None:
-    with contextlib.suppress(OSError):  # The change is made, also if nobody reads the output.
-        print(output.printable(f"{time.strftime('%Y-%m-%d %H:%M:%S')} {change}"), flush=True)

@@ -1,0 +1,133 @@
+//! What an operator does to many jobs.
+//!
+//! 1. **Each job has a commit of its own, which names its version.** So a repetition, or a second operator, finds nothing left to do.
+//! 2. **An action is for the try that the operator has seen**, and not for one that a retry has begun since.
+//! 3. **A job is either retried or run again.** The commit that starts the new job closes the old one for both.
+
+use std::str::FromStr;
+
+use futures_util::future::try_join_all;
+use quark_core::{Error, ErrorKind, Result};
+
+use super::undos::UndoChecks;
+use crate::jobs::{JobId, JobStatus};
+use crate::operation::job::{StoredJob, cause_of};
+use crate::persist::StoreLink;
+use crate::rows::Rows;
+use crate::schedule::{StoreClient, job_reads, job_retries};
+use crate::settings::OperationOptions;
+
+/// The number of jobs that are dealt with at once, so that their commits can share a batch.
+const AT_ONCE: usize = 128;
+const HAS_CHANGED: &str = "was changed by somebody else meanwhile";
+
+/// What is done to a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// It resumes at the steps that have failed.
+    Retry,
+    /// A new job with its arguments starts.
+    RunAgain,
+    /// It ends, and sends its undos.
+    Cancel,
+    /// It is no longer a problem.
+    Dismiss,
+}
+
+impl FromStr for Action {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        match text {
+            "retry" => Ok(Self::Retry),
+            "run-again" => Ok(Self::RunAgain),
+            "cancel" => Ok(Self::Cancel),
+            "dismiss" => Ok(Self::Dismiss),
+            _ => Err(Error::invalid("action", text, "must be retry, run-again, cancel or dismiss")),
+        }
+    }
+}
+
+/// The reason why a job is skipped. It goes on from "the job", and is the same for all jobs with this reason.
+type Skipped = String;
+
+pub(super) struct Batch<'a> {
+    link: &'a StoreLink,
+    action: Action,
+    is_forced: bool,
+    undos: UndoChecks<'a>,
+}
+
+impl<'a> Batch<'a> {
+    pub(super) fn new(link: &'a StoreLink, action: Action, is_forced: bool) -> Self {
+        Self { link, action, is_forced, undos: UndoChecks::new(link) }
+    }
+
+    /// Takes jobs, each with its retries as the operator has seen them.
+    pub(super) async fn apply(&self, jobs: &[(JobId, Option<u32>)]) -> Result<Vec<Option<Skipped>>> {
+        let mut outcomes = Vec::new();
+        for some in jobs.chunks(AT_ONCE) {
+            let each = some.iter().map(|(id, retries)| self.apply_to(id, *retries));
+            outcomes.extend(try_join_all(each.collect::<Vec<_>>()).await?);
+        }
+        Ok(outcomes)
+    }
+
+    async fn apply_to(&self, id: &JobId, mut retries: Option<u32>) -> Result<Option<Skipped>> {
+        loop {
+            let Some(job) = job_reads::load_known(self.link, id).await? else {
+                return Ok(Some("is not known".to_owned()));
+            };
+            if *retries.get_or_insert(job.row().state.retries) != job.row().state.retries {
+                return Ok(Some(HAS_CHANGED.to_owned()));
+            }
+            let rows = match self.plan(&job).await? {
+                Ok(rows) => rows,
+                Err(reason) => return Ok(Some(reason)),
+            };
+            if self.link.commit_rows(job.actor().clone(), rows).await? {
+                if self.action == Action::Cancel {
+                    StoreClient::new(self.link.clone(), None).end_cancelled(job.id()).await?;
+                }
+                return Ok(None);
+            }
+        }
+    }
+
+    async fn plan(&self, job: &StoredJob) -> Result<std::result::Result<Rows, Skipped>> {
+        let (record, status, now) = (job.record(), job.status(), self.link.now().await?.shown);
+        let kept_until = now + OperationOptions::default().keep_jobs;
+        let reason = match self.action {
+            Action::Cancel if status.has_ended() => "has ended already",
+            Action::Cancel if job.row().verdict.is_some() => "is cancelled already",
+            Action::Cancel => return Ok(Ok(job.rows(vec![job.cancelled("was cancelled")]))),
+            Action::Dismiss if job.row().state.is_problem => return Ok(Ok(job.dismissed(kept_until))),
+            Action::Dismiss => "is no problem, or is dismissed already",
+            _ if !status.has_ended() => "has not ended",
+            _ if status == JobStatus::Done => "has succeeded",
+            _ if !record.run_again_as.is_empty() => "was run again already",
+            _ if record.body.parent.is_some() => "is a child, which follows its parent",
+            Action::Retry if record.has_sent_undos => "has sent undos, so it can only be run again",
+            Action::Retry => {
+                return match job_retries::check(self.link, job, self.is_forced).await {
+                    Ok(()) => Ok(Ok(job.rows(vec![job.retried()]))),
+                    Err(error) if error.kind() == ErrorKind::Overloaded => Ok(Err("has a child that is still ending".into())),
+                    Err(error) if error.kind() == ErrorKind::InvalidArgument => {
+                        let problem = error.message().split_once("\": ").map_or(error.message(), |(_, rest)| rest);
+                        Ok(Err(cause_of(problem, "")))
+                    }
+                    Err(error) => Err(error),
+                };
+            }
+            Action::RunAgain if job.may_lack_arguments() => "has no stored arguments",
+            Action::RunAgain if !self.is_forced && record.check_retry(false).is_ok() => {
+                "can be retried, which repeats no step; --force runs it again anyway"
+            }
+            Action::RunAgain => match self.undos.obstacle(job, self.is_forced).await? {
+                Some(obstacle) => obstacle,
+                None => return Ok(Ok(job.run_again(now, kept_until))),
+            },
+        };
+        Ok(Err(reason.to_owned()))
+    }
+}

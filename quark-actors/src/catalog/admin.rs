@@ -1,0 +1,134 @@
+//! What an operator finds and changes in a store, with or without running silos.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quark_core::{Result, Text, host};
+
+use super::actions::{Action, Batch};
+use super::schedules::{self, Schedule};
+use super::selection::{Filter, Selection};
+use crate::clock::Clock;
+use crate::jobs::{JobId, JobInfo};
+use crate::persist::StoreLink;
+use crate::schedule::controls::{self, Orders, Secrets};
+use crate::schedule::forgetting::{self, Erasure};
+use crate::schedule::{LimitUsage, conversion, job_pauses};
+use crate::storage::{ActorKey, Store, to_millis};
+
+/// The time that a silo's read of the orders may take.
+const READING: Duration = Duration::from_millis(250);
+
+/// The jobs, schedules and limits of a store.
+#[derive(Clone)]
+pub struct Admin {
+    store: Arc<dyn Store>,
+    link: StoreLink,
+}
+
+impl Admin {
+    /// Uses a store, with the clock of a test or the default one.
+    #[must_use]
+    pub fn of(store: &Arc<dyn Store>, clock: Clock) -> Self {
+        Self { store: store.clone(), link: StoreLink::for_tool(store).on_clock(clock) }
+    }
+
+    async fn link(&self) -> Result<&StoreLink> {
+        conversion::check_is_done(&self.link).await.map(|()| &self.link)
+    }
+
+    /// Returns the types and tasks that have jobs.
+    pub async fn types(&self) -> Result<BTreeSet<String>> {
+        Ok(self.link().await?.count_jobs(true).await?.into_iter().map(|count| count.actor_type.into()).collect())
+    }
+
+    /// Finds jobs.
+    #[must_use]
+    pub fn select(&self, filter: Filter) -> Selection {
+        Selection::new(self.link.clone(), filter)
+    }
+
+    /// Applies an action to jobs, each with its [retries](super::Selected::retries). Returns for each why it was skipped, if it was.
+    /// Silos notice the changes within 10 s, or after an [announcement](Self::announce).
+    pub async fn apply(&self, action: Action, jobs: &[(JobId, Option<u32>)], is_forced: bool) -> Result<Vec<Option<String>>> {
+        Batch::new(self.link().await?, action, is_forced).apply(jobs).await
+    }
+
+    /// Has the silos with jobs look for changes within a second.
+    pub async fn announce(&self) -> Result<()> {
+        controls::announce(&self.link).await
+    }
+
+    /// Pauses or resumes a type or a task. Returns when the silos that reach the store know it; with false if it changes nothing.
+    pub async fn set_type_paused(&self, actor_type: &str, is_paused: bool) -> Result<bool> {
+        host::check_call(actor_type, "any", "")?;
+        let now = to_millis(self.link().await?.now().await?.shown);
+        let change = |orders: &mut Orders| match is_paused {
+            true if orders.paused.contains_key(actor_type) => false,
+            true => orders.paused.insert(actor_type.to_owned(), now).is_none(),
+            false => orders.paused.remove(actor_type).is_some(),
+        };
+        let is_changed = controls::amend(&self.link, change).await?;
+        tokio::time::sleep(controls::INTERVAL + READING).await;
+        Ok(is_changed)
+    }
+
+    /// The same for one job. A step that runs goes on to its end.
+    pub async fn set_job_paused(&self, job: &JobId, is_paused: bool) -> Result<bool> {
+        let is_changed = job_pauses::set(self.link().await?, job, is_paused).await?;
+        self.announce().await?;
+        tokio::time::sleep(controls::INTERVAL + READING).await;
+        Ok(is_changed)
+    }
+
+    /// Returns the paused types with the times of their pauses in Unix milliseconds, and the paused jobs.
+    pub async fn paused(&self) -> Result<(BTreeMap<String, i64>, Vec<JobInfo>)> {
+        let jobs = job_pauses::all(self.link().await?).await?;
+        let infos = jobs.iter().map(|job| JobInfo::of(&job.record())).collect();
+        Ok((controls::read::<Orders>(&self.link).await?.paused, infos))
+    }
+
+    /// Ends the time for which a job waits. Returns the name of the wait.
+    pub async fn end_wait(&self, job: &JobId, step: Option<&str>) -> Result<String> {
+        let name = job_pauses::end_wait(self.link().await?, job, step).await?;
+        self.announce().await.map(|()| name)
+    }
+
+    /// Returns up to `most` reminders that repeat.
+    pub async fn schedules(&self, actor_type: Option<Text>, most: usize) -> Result<Vec<Schedule>> {
+        schedules::all(&*self.store, self.link().await?, actor_type, most).await
+    }
+
+    /// Makes one of those due now.
+    pub async fn run_now(&self, actor: &ActorKey, name: &str) -> Result<()> {
+        schedules::run_now(&*self.store, self.link().await?, actor, name).await?;
+        self.announce().await
+    }
+
+    /// Returns up to `most` keys of limits that are in use.
+    pub async fn limits(&self, most: usize) -> Result<Vec<LimitUsage>> {
+        schedules::limits(&*self.store, self.link().await?, most).await
+    }
+
+    /// Erases an actor, unless it `only_looks`. Its jobs are left to [`finish_erasure`](Self::finish_erasure).
+    pub async fn forget_actor(&self, actor: &ActorKey, only_looks: bool) -> Result<Erasure> {
+        host::check_call(&actor.actor_type, &actor.actor_id, "")?;
+        forgetting::actor(self.link().await?, actor, only_looks).await
+    }
+
+    /// The same for a job.
+    pub async fn forget_job(&self, job: &JobId, only_looks: bool) -> Result<Erasure> {
+        forgetting::job(self.link().await?, job, only_looks).await
+    }
+
+    /// Erases the jobs of an erasure. Returns those that are left for now, because they run.
+    pub async fn finish_erasure(&self, jobs: Vec<JobId>) -> Result<Vec<JobId>> {
+        forgetting::finish(&self.link, jobs).await
+    }
+
+    /// Returns for each type the places of its secrets, as its hosts have named them.
+    pub async fn secrets(&self) -> Result<BTreeMap<String, BTreeSet<String>>> {
+        Ok(controls::read::<Secrets>(&self.link).await?.0)
+    }
+}

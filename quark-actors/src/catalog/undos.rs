@@ -1,0 +1,87 @@
+//! Finds out whether all that a job and its children have done with an undo is undone. Only then can a new job repeat it safely.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use quark_core::Result;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::jobs::JobStatus;
+use crate::operation::job::StoredJob;
+use crate::operation::journal::{Entry, EntryKind};
+use crate::persist::{Pages, StoreLink};
+use crate::schedule::job_reads;
+use crate::storage::ActorKey;
+use crate::storage::jobs::Stage;
+use crate::storage::queues::Queue;
+
+/// The number of messages that are read at a time.
+const PAGE: usize = 1_000;
+
+/// When the read has begun, and the queues of the undos that it has found.
+type Unhandled = Option<(Instant, HashSet<Queue>)>;
+
+pub(super) struct UndoChecks<'a> {
+    link: &'a StoreLink,
+    /// Thousands of jobs may have the same receiver, so they share its reads.
+    receivers: Mutex<HashMap<ActorKey, Arc<Mutex<Unhandled>>>>,
+}
+
+impl<'a> UndoChecks<'a> {
+    pub(super) fn new(link: &'a StoreLink) -> Self {
+        Self { link, receivers: Mutex::default() }
+    }
+
+    /// Returns why the job must not run again. With `accepts_doubts`, the operator has made sure of unknown outcomes.
+    pub(super) async fn obstacle(&self, job: &StoredJob, accepts_doubts: bool) -> Result<Option<&'static str>> {
+        let mut family = vec![job.clone()];
+        while let Some(job) = family.pop() {
+            let record = job.record();
+            if !job.status().has_ended() {
+                return Ok(Some("has a child that is still ending"));
+            }
+            if !record.doubts.is_empty() && !accepts_doubts {
+                return Ok(Some("has a step with an unknown outcome; check it, and then use --force"));
+            }
+            let entries = job_reads::entries(self.link, job.id()).await?;
+            let undos = if record.has_sent_undos { entries.undos() } else { Vec::new() };
+            let receivers: HashSet<_> = undos.iter().filter_map(|entry| Some(entry.undo()?.to())).collect();
+            for receiver in receivers {
+                if !self.has_handled(&receiver, &Queue::undos(job.id().message())).await? {
+                    return Ok(Some("has an undo that has not arrived"));
+                }
+            }
+            for child in entries.of_kind(EntryKind::Begun).filter_map(Entry::child) {
+                family.extend(job_reads::load(self.link, &child).await?.filter(|it| it.status() != JobStatus::Done));
+            }
+        }
+        Ok(None)
+    }
+
+    /// An undo leaves its queue for a job's row or for the dead letters, so those are read later.
+    async fn has_handled(&self, receiver: &ActorKey, queue: &Queue) -> Result<bool> {
+        if self.link.first_message(receiver.clone(), queue.clone()).await?.is_some() {
+            return Ok(false);
+        }
+        let asked = Instant::now();
+        let shared = self.receivers.lock().await.entry(receiver.clone()).or_default().clone();
+        let mut last = shared.lock().await;
+        if last.as_ref().is_none_or(|(began, _)| *began <= asked) {
+            *last = Some((Instant::now(), self.unhandled(receiver).await?));
+        }
+        Ok(last.as_ref().is_some_and(|(_, unhandled)| !unhandled.contains(queue)))
+    }
+
+    async fn unhandled(&self, receiver: &ActorKey) -> Result<HashSet<Queue>> {
+        let mut jobs = job_reads::open_rows(self.link, receiver).await?;
+        jobs.extend(job_reads::rows_of(self.link, receiver, Stage::Ended).await?);
+        jobs.retain(|row| row.state.status != JobStatus::Done);
+        let mut senders: HashSet<_> = jobs.into_iter().map(|row| row.start.sender).collect();
+        let mut pages = Pages::of(self.link, receiver, Queue::ASIDE);
+        while let Some(page) = pages.next(PAGE).await? {
+            senders.extend(page.into_iter().map(|message| message.sender));
+        }
+        Ok(senders)
+    }
+}

@@ -1,0 +1,147 @@
+//! Erases an actor or a job for an operator, as a deletion that forgets does. It needs a silo only for a job that runs.
+
+use std::collections::HashSet;
+
+use quark_core::{Error, Result};
+use serde::Serialize;
+
+use super::controls::{self, Orders};
+use super::dropped_jobs::Dropped;
+use super::{cancelled_jobs, erasures, job_reads};
+use crate::operation::job::{JobId, verdicts};
+use crate::operation::journal::{Dismissal, Entry, EntryKind};
+use crate::persist::StoreLink;
+use crate::rows::Rows;
+use crate::storage::ActorKey;
+use crate::storage::commit::{RowChange, StateChange};
+use crate::storage::jobs::Stage;
+use crate::type_context::TypeContext;
+
+/// What an erasure concerns.
+#[derive(Default, Serialize)]
+pub struct Erasure {
+    has_state: bool,
+    messages: u64,
+    keys: usize,
+    /// Parents before their children.
+    jobs: Vec<String>,
+}
+
+/// Finds what an actor has. Erases that unless `only_looks`, except for the jobs, which are left to [`finish`].
+pub(crate) async fn actor(link: &StoreLink, actor: &ActorKey, only_looks: bool) -> Result<Erasure> {
+    let context = TypeContext::stand_in(actor.actor_type.clone(), link.clone());
+    let (mut erasure, mut known, mut is_stored) = (Erasure::default(), HashSet::new(), false);
+    loop {
+        if !only_looks {
+            link.admit_for(actor).await?;
+        }
+        let (head, mut queues) = (link.read(actor.clone()).await?.head(), link.queues_of(actor, usize::MAX).await?);
+        queues.retain(|listed| listed.queue.has_messages());
+        let mut rows = job_reads::open_rows(link, actor).await?;
+        let name = || format!("{}/{}", actor.actor_type, actor.actor_id);
+        if let Some(open) = rows.iter().find(|row| row.state.has_undos) {
+            let problem = format!("its job {} has steps that it may have to undo; cancel that, or let it end", open.id);
+            return Err(Error::invalid("actor", name(), &problem));
+        }
+        if !is_stored && queues.iter().any(|listed| listed.queue.has_undos()) {
+            return Err(Error::invalid("actor", name(), "an undo still waits for it; see `quark messages list`"));
+        }
+        rows.extend(job_reads::rows_of(link, actor, Stage::Ended).await?);
+        let before = erasure.jobs.len();
+        add_families(link, rows.into_iter().map(|row| row.id).collect(), &mut known, &mut erasure.jobs).await?;
+        // A message may have become a job beside the commit.
+        if is_stored && erasure.jobs.len() == before {
+            break;
+        }
+        if !is_stored {
+            erasure.has_state = head.as_ref().is_some_and(|head| head.has_state);
+            erasure.messages = queues.iter().map(|listed| listed.length).sum();
+            erasure.keys = answered_keys(link, actor).await?;
+        }
+        if only_looks {
+            return Ok(erasure);
+        }
+        let mut changes = Rows::default();
+        changes.forget();
+        Dropped::complete(&context, actor, None, true, &mut changes).await?;
+        changes.extend(queues.into_iter().map(|listed| RowChange::Clear { queue: listed.queue, sender: None }));
+        let tag = head.map(|head| head.tag);
+        is_stored |= link.commit_state(actor.clone(), "quark".into(), tag, StateChange::Delete, changes).await?;
+    }
+    let now = link.now().await?.shown;
+    let name = |orders: &mut Orders| {
+        orders.add_erased(actor, now);
+        true
+    };
+    controls::amend(link, name).await.map(|_| erasure)
+}
+
+/// The same for one job.
+pub(crate) async fn job(link: &StoreLink, id: &JobId, only_looks: bool) -> Result<Erasure> {
+    let mut erasure = Erasure::default();
+    let Some(job) = job_reads::load(link, id).await? else { return Ok(erasure) };
+    let refused = |problem: &str| Err(Error::invalid("id", id.to_string(), problem));
+    if let Some(parent) = &job.body().parent
+        && job_reads::load(link, &parent.job.parse()?).await?.is_some()
+    {
+        return refused(&format!("is a child, and its parent has its result too; forget {}", parent.job));
+    }
+    if !job.status().has_ended() && job.history().has_undos {
+        return refused("has steps that it may have to undo; cancel it, or let it end");
+    }
+    add_families(link, vec![id.clone()], &mut HashSet::new(), &mut erasure.jobs).await?;
+    if !only_looks {
+        link.commit_rows(id.actor().clone(), verdicts::dismissed(id, Dismissal::Erased).into()).await?;
+        controls::announce(link).await?;
+    }
+    Ok(erasure)
+}
+
+/// Erases those of these jobs that need no silo for it. Returns the others.
+pub(crate) async fn finish(link: &StoreLink, jobs: Vec<JobId>) -> Result<Vec<JobId>> {
+    let mut left = Vec::new();
+    for id in jobs {
+        if job_reads::load(link, &id).await?.is_none() {
+            continue;
+        }
+        erasures::carry_out(link, id.actor(), &|_, _| ()).await?;
+        if let Some(job) = job_reads::load(link, &id).await?.filter(|job| job.history().claim.is_none()) {
+            let entries = job_reads::entries(link, &id).await?;
+            let context = TypeContext::stand_in(id.actor().actor_type.clone(), link.clone());
+            if !job.status().has_ended()
+                && entries.dismissal() == Some(Dismissal::Erased)
+                && entries.is_settled()
+                && let Some((rows, _)) = cancelled_jobs::ending(&context, &job).await?
+            {
+                link.commit_rows(id.actor().clone(), rows).await?;
+            }
+        }
+        left.extend(job_reads::load(link, &id).await?.map(|_| id));
+    }
+    Ok(left)
+}
+
+async fn answered_keys(link: &StoreLink, actor: &ActorKey) -> Result<usize> {
+    let mut count = 0;
+    for name in link.all_key_names(actor).await? {
+        count += usize::from(link.load_key(actor.clone(), name).await?.is_some_and(|key| !key.body.is_empty()));
+    }
+    Ok(count)
+}
+
+/// Adds these jobs and all below them, as far as they have rows and are not `known`.
+async fn add_families(
+    link: &StoreLink,
+    mut waiting: Vec<JobId>,
+    known: &mut HashSet<JobId>,
+    names: &mut Vec<String>,
+) -> Result<()> {
+    while let Some(id) = waiting.pop() {
+        if known.insert(id.clone()) && job_reads::load(link, &id).await?.is_some() {
+            let entries = job_reads::entries(link, &id).await?;
+            waiting.extend(entries.of_kind(EntryKind::Begun).filter_map(Entry::child));
+            names.push(id.to_string());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,126 @@
+"""The options of ``quark jobs`` that select jobs, and the actions on all that they find."""
+
+import argparse
+import re
+import sys
+import time
+from datetime import datetime, timedelta
+from typing import Optional, Union
+
+from .._runtime.errors import InvalidArgumentError
+from ..admin import Admin, JobSelection, Progress
+from ..admin._filter import STATUSES
+from ..admin._selection import carry_out
+from . import output
+from .options import Options, seconds
+
+FILTERS = ("id", "method", "status", "since", "until", "error", "cause", "argument")
+DONE = {"retry": "retried", "run-again": "run again", "cancel": "cancelled", "dismiss": "dismissed"}
+_UNITS = {"s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400}
+#: The seconds between two reports of progress.
+_REPORTS = 2.0
+
+
+def add_options(sub: argparse.ArgumentParser) -> None:
+    group = sub.add_argument_group("filters")
+    group.add_argument("--id", metavar="ID", help="the id of an actor or a task")
+    group.add_argument("--method", metavar="NAME", help="the job's method")
+    group.add_argument("--status", metavar="STATUS", choices=STATUSES, help=", ".join(STATUSES))
+    group.add_argument("--since", metavar="TIME", type=_time, help="ended, or else started, since 2h or 2026-03-01T14:00Z")
+    group.add_argument("--until", metavar="TIME", type=_time, help="the same for the other end")
+    group.add_argument("--error", metavar="TEXT", help="a part of the error")
+    group.add_argument("--cause", metavar="TEXT", help="a whole cause, as `causes` prints it")
+    group.add_argument("--argument", metavar="VALUE", help="a string or a number among the arguments")
+    group.add_argument("--all", action="store_true", help="act on all jobs, without a type or a filter")
+    sub.add_argument("--rate", metavar="N", type=_rate, help="act on at most this many jobs a second")
+    sub.add_argument("--yes", action="store_true", help="do not ask before acting on what a filter finds")
+
+
+def _rate(text: str) -> float:
+    try:
+        return seconds(text)
+    except argparse.ArgumentTypeError:
+        raise argparse.ArgumentTypeError(f"{text!r} must be a positive number of jobs a second") from None
+
+
+def _time(text: str) -> Union[datetime, timedelta]:
+    try:
+        if found := re.fullmatch(r"(\d+(?:\.\d+)?) ?(s|m|min|h|d)", text):
+            return timedelta(seconds=float(found[1]) * _UNITS[found[2]])
+        given = datetime.fromisoformat(re.sub("Z$", "+00:00", text))
+    except (ValueError, OverflowError):
+        raise argparse.ArgumentTypeError(f"{text!r} must be an age such as 90m, or 2026-03-01T14:00Z") from None
+    if given.tzinfo is None:
+        raise argparse.ArgumentTypeError(f"{text!r} needs a time zone, as in 2026-03-01T14:00Z or 2026-03-01T14:00+01:00")
+    return given
+
+
+def has_filters(options: Options) -> bool:
+    return any(getattr(options, name) is not None for name in FILTERS)
+
+
+def selection(options: Options, admin: Admin) -> JobSelection:
+    filters = {name: getattr(options, name) for name in FILTERS}
+    return admin.jobs(options.subject or None, **filters, everything=options.all)
+
+
+def why_none(options: Options, admin: Admin) -> Optional[str]:
+    """Returns a likely mistake behind a search that has found nothing."""
+    try:
+        admin.check_type(options.subject or "")
+    except InvalidArgumentError as error:
+        return error.message
+    return None
+
+
+def act_on_filter(options: Options, admin: Admin) -> int:
+    """Counts the jobs, asks, and carries out the action."""
+    if not (options.subject or has_filters(options) or options.all):
+        raise options.refused(f"{options.action} takes the id of a job, a type or a filter; --all takes all jobs")
+    jobs, verb = selection(options, admin), options.action.replace("-", " ")
+    total = jobs.count(options.action)
+    if total == 0:
+        if (mistake := why_none(options, admin)) is not None:
+            raise options.refused(output.printable(mistake))
+        print(f"the filter finds no job to {verb}")
+        return 0
+    print(f"the filter finds {output.some(total, 'job')} to {verb}", flush=True)
+    if not options.yes and not output.confirmed():
+        return 1
+    with _Report(options) as watch:
+        jobs.apply(options.action, rate=options.rate, force=options.force, progress=watch)
+    return 0
+
+
+def act_on_ids(options: Options, admin: Admin, ids: list[str]) -> int:
+    """Returns 1 if a job is skipped."""
+    targets = [(job, None) for job in dict.fromkeys(ids)]
+    with _Report(options) as watch:
+        result = carry_out(admin._native, options.action, targets, options.rate, options.force, watch)
+    return int(bool(result.skipped))
+
+
+class _Report:
+    """Prints the progress of an action, and its result also after an interruption."""
+
+    def __init__(self, options: Options) -> None:
+        self._done, self._printed = DONE[options.action], time.monotonic()
+        self._last: Optional[Progress] = None
+
+    def __enter__(self) -> "_Report":
+        return self
+
+    def __call__(self, progress: Progress) -> None:
+        self._last = progress
+        if progress.left and time.monotonic() - self._printed >= _REPORTS:
+            self._printed = time.monotonic()
+            print(f"quark: {progress.done:,} {self._done}, {progress.left:,} to go", file=sys.stderr)
+
+    def __exit__(self, *error: object) -> None:
+        if self._last is None:
+            return
+        print(f"{self._last.done:,} {self._done}")
+        for reason, jobs, example in self._last.skipped:
+            print(output.printable(f"{jobs:,} skipped, such as {example}: it {reason}"))
+        if self._last.left:
+            print(f"up to {self._last.left:,} are left; the same command takes them")

@@ -1,0 +1,167 @@
+"""What the page does to many jobs at once, and its views of failures, pauses, schedules and limits."""
+
+import itertools
+import threading
+import time
+from datetime import datetime
+from typing import Any, Callable, Optional
+
+from ..._runtime.errors import QuarkError
+from ...admin import Admin, JobSelection, Progress
+from ...admin._filter import Filter, Found
+from ...admin._selection import ACTIONS, carry_out, causes_among, check_rate
+from ..options import UsageError
+from .queries import LAST_TIME, Answer, Query, log
+
+#: The thousands of jobs that a view reads at most. An action reads all.
+_MOST_PAGES = 100
+#: The most rows of a view.
+_ROWS = 50
+
+
+class _Stopped(Exception):
+    """Somebody has stopped an action."""
+
+
+def plain(value: Any) -> Any:
+    """Returns named tuples as objects, and times in seconds."""
+    if hasattr(value, "_asdict"):
+        value = value._asdict()
+    if isinstance(value, dict):
+        return {name: plain(inner) for name, inner in value.items()}
+    if isinstance(value, (list, tuple)):
+        return list(map(plain, value))
+    return value.timestamp() if isinstance(value, datetime) else value
+
+
+def _filter(query: Query, status: str = "") -> Filter:
+    times = (query.number("from") or 0, query.number("to") or LAST_TIME)
+    words = (query[name] for name in ("error", "cause", "argument"))
+    return Filter(*query.actors(), query["method"], query["status"] or status, times, *words)
+
+
+class _Run:
+    """An action on many jobs, on a thread of its own."""
+
+    def __init__(self, jobs: JobSelection, action: str, rate: Optional[float], force: bool) -> None:
+        self._action, self._progress, self._is_stopped = action, Progress(0, 0, ()), False
+        self._error: Optional[str] = None
+        self._thread = threading.Thread(target=self._run, args=(jobs, rate, force), name="quark-action", daemon=True)
+        self._thread.start()
+
+    def _run(self, jobs: JobSelection, rate: Optional[float], force: bool) -> None:
+        try:
+            self._watch(Progress(jobs.count(self._action), 0, ()))
+            jobs.apply(self._action, rate=rate, force=force, progress=self._watch)
+        except _Stopped:
+            pass
+        except QuarkError as error:
+            self._error = error.message
+        log(f"{self._action}: {self._progress.done} of {self._progress.total} jobs")
+
+    def _watch(self, progress: Progress) -> None:
+        self._progress = progress
+        if self._is_stopped:
+            raise _Stopped
+
+    def stop(self) -> None:
+        self._is_stopped = True
+
+    @property
+    def is_running(self) -> bool:
+        return self._thread.is_alive()
+
+    def shown(self) -> Answer:
+        is_running, progress = self.is_running, self._progress
+        facts = {"action": self._action, "is_running": is_running, "left": progress.left, "error": self._error}
+        return {**plain(progress), **facts}
+
+
+class Operations:
+    """Each view and change takes a query, and returns plain data."""
+
+    def __init__(self, admin: Admin) -> None:
+        self._admin, self._native = admin, admin._native
+        self._runs: dict[int, _Run] = {}
+        self._numbers = itertools.count(1)
+        self.views: dict[str, Callable[[Query], Answer]] = {
+            "found": self._found,
+            "causes": self._causes,
+            "count": self._count,
+            "runs": lambda _: {"runs": {number: run.shown() for number, run in list(self._runs.items())}},
+            "paused": lambda _: plain(admin.paused()),
+            "schedules": lambda _: {"schedules": plain(admin.schedules()[:1000]), "limits": plain(admin.limits()[:1000])},
+        }
+        self.changes: dict[str, Callable[[Query], Answer]] = {
+            "act": self._act,
+            "end-run": self._end_run,
+            "run-again": self._run_again,
+            "pause": self._logged("paused", lambda query: admin.pause(query["subject"])),
+            "resume": self._logged("resumed", lambda query: admin.resume(query["subject"])),
+            "end-wait": self._logged("ended a wait of", lambda query: admin.end_wait(query["subject"], query["step"] or None)),
+            "run-now": self._logged("ran", lambda query: admin.run_now(query["subject"], query["name"], id=query["id"])),
+            "forget": self._forget,
+        }
+
+    @staticmethod
+    def _logged(verb: str, change: Callable[[Query], object]) -> Callable[[Query], Answer]:
+        def answer(query: Query) -> Answer:
+            query.required("subject")
+            change(query)
+            log(f"{verb} {query['subject']} {query['name']}".strip())
+            return {}
+
+        return answer
+
+    def _read(self, conditions: Filter) -> tuple[list[Found], bool]:
+        pages = conditions.pages(self._native)
+        found = list(itertools.chain.from_iterable(itertools.islice(pages, _MOST_PAGES)))
+        return found, next(pages, None) is not None
+
+    def _found(self, query: Query) -> Answer:
+        found, is_partial = self._read(_filter(query))
+        jobs = sorted((one.job for one in found), key=lambda job: job.ended or job.sent, reverse=True)
+        first = query.number("skip") or 0
+        following = first + _ROWS if first + _ROWS < len(jobs) else None
+        return {"jobs": plain(jobs[first:][:_ROWS]), "count": len(jobs), "is_partial": is_partial, "next": following}
+
+    def _causes(self, query: Query) -> Answer:
+        found, is_partial = self._read(_filter(query, "problem"))
+        causes = causes_among(iter(found))
+        return {"causes": plain(causes[:_ROWS]), "others": len(causes[_ROWS:]), "is_partial": is_partial}
+
+    def _count(self, query: Query) -> Answer:
+        """Also returns the end of time that keeps an action to these jobs."""
+        end = min(query.number("to") or LAST_TIME, int(1000 * time.time()) + 1)
+        count = JobSelection(self._native, _filter(query.with_number("to", end))).count(query["action"])
+        return {"count": count, "to": end}
+
+    def _act(self, query: Query) -> Answer:
+        if query["action"] not in ACTIONS:
+            raise query.wrong("action", f"must be one of {', '.join(ACTIONS)}")
+        rate = query.number("rate")
+        check_rate(rate)
+        jobs = JobSelection(self._native, _filter(query))
+        self._runs[next(self._numbers)] = _Run(jobs, query["action"], rate, bool(query["force"]))
+        return {}
+
+    def _end_run(self, query: Query) -> Answer:
+        """Stops an action, or removes the report of one that has ended."""
+        number = query.number("number") or 0
+        if (run := self._runs.get(number)) is not None and run.is_running:
+            run.stop()
+        else:
+            self._runs.pop(number, None)
+        return {}
+
+    def _run_again(self, query: Query) -> Answer:
+        result = carry_out(self._native, "run-again", [(query["id"], None)], None, bool(query["force"]), None)
+        for skipped in result.skipped:
+            raise UsageError(f"The job {skipped.reason}.", "quark web")
+        log(f"ran again the job {query['id']}")
+        return {}
+
+    def _forget(self, query: Query) -> Answer:
+        erased = self._admin.forget(query.required("subject"), query["id"] or None, timeout=10)
+        log(f"erased {query['subject']} {query['id']}".strip())
+        return {**plain(erased), "jobs": len(erased.jobs)}

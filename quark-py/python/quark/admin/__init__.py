@@ -1,0 +1,185 @@
+"""Finds and changes jobs as an operator: after an outage, after a bad deploy, or for an erasure.
+
+It works on the store itself, also while no silo runs. Its methods block, so a coroutine calls them with
+``asyncio.to_thread``.
+"""
+
+import json
+import os
+import time
+from typing import Any, Optional, Union
+
+from .. import _quark
+from .._actors.base import Actor
+from .._actors.jobs import JobHandle, JobInfo, job_info
+from .._actors.proxies import Startable, id_text
+from .._runtime.errors import InvalidArgumentError
+from .._tasks import stores
+from .._values.messages import shortened
+from ._filter import Filter, Time, times_of
+from ._records import Cause, Forgotten, LimitUsage, Paused, Progress, Schedule, Skipped, time_of
+from ._selection import JobSelection
+
+__all__ = ["Admin", "Cause", "Forgotten", "JobSelection", "LimitUsage", "Paused", "Progress", "Schedule", "Skipped"]
+
+#: The most schedules or limits in an answer.
+_MOST = 10_000
+#: The seconds between two looks at jobs that are yet to be erased.
+_LOOK = 0.25
+
+
+class Admin:
+    """The jobs, schedules and limits of a cluster: ``Admin("postgresql://…")``, or without a URL those of the store in
+    which tasks would be started.
+
+    A ``kind`` is a class of actors, a task, or the name of one. A ``job`` is a handle, a :class:`quark.JobInfo` or an
+    id.
+    """
+
+    def __init__(self, storage: Optional[str] = None, cluster: Optional[str] = None) -> None:
+        found = stores.location("Admin") if storage is None else (storage, _quark.variable("QUARK_CLUSTER") or "quark")
+        if not isinstance(found[0], str):
+            raise TypeError(f"storage={shortened(storage)}: must be the URL of a store")
+        scheme, _, path = found[0].partition(":")
+        if scheme == "sqlite" and path and not os.path.exists(path):
+            raise InvalidArgumentError(f"storage={shortened(found[0])}: there is no such file")
+        self._cluster = cluster or found[1]
+        self._native = _quark.Admin(found[0], self._cluster)
+
+    def jobs(
+        self,
+        kind: Any = None,
+        *,
+        id: Union[str, int, None] = None,
+        method: Optional[str] = None,
+        status: Optional[str] = None,
+        since: Optional[Time] = None,
+        until: Optional[Time] = None,
+        error: Optional[str] = None,
+        cause: Optional[str] = None,
+        argument: Union[str, int, None] = None,
+        everything: bool = False,
+    ) -> JobSelection:
+        """Selects the jobs that fit all conditions.
+
+        ``id`` is that of an actor or a task. ``status`` may also be ``open``, or ``problem`` for a job that has failed
+        or left an undo in doubt, and is not dismissed. The times are those of a job's end, or else of its start; a
+        ``timedelta`` counts back from now. ``error`` is a part of the error, ``cause`` the text of a :class:`Cause`,
+        and ``argument`` a string or a number anywhere among the arguments. An action without any condition needs
+        ``everything``.
+        """
+        texts = {"method": method, "status": status, "error": error, "cause": cause}
+        for name, value in {**texts, "id": id, "argument": argument}.items():
+            if value == "":
+                raise InvalidArgumentError(f"{name}='': must not be empty")
+            if value is not None and not isinstance(value, str) and name in texts:
+                raise TypeError(f"{name}={shortened(value)}: must be a string")
+        conditions = Filter(
+            actor_type="" if kind is None else _type_name(kind),
+            id_prefix="" if id is None else id_text(id),
+            is_whole_id=id is not None,
+            method=method or "",
+            status=status or "",
+            times=times_of(since, until),
+            error=error or "",
+            cause=cause or "",
+            argument="" if argument is None else str(argument),
+        )
+        return JobSelection(self._native, conditions, everything or conditions != Filter())
+
+    def types(self) -> list[str]:
+        """Returns the names of the types and tasks that have jobs in the store."""
+        return sorted(self._native.types())
+
+    def pause(self, subject: Any, *, force: bool = False) -> bool:
+        """Pauses a kind or one job, across restarts. Steps that run go on to their end, and starts are stored. Returns
+        False if it was paused already. A name that has no jobs in the store needs ``force``.
+        """
+        if isinstance(subject, str) and not (_is_job(subject) or force):
+            self.check_type(subject)
+        return self._set_paused(subject, True)
+
+    def resume(self, subject: Any) -> bool:
+        """Ends that pause. Returns False if there was none."""
+        return self._set_paused(subject, False)
+
+    def _set_paused(self, subject: Any, is_paused: bool) -> bool:
+        if _is_job(subject):
+            return self._native.set_job_paused(_job_id(subject), is_paused)
+        return self._native.set_type_paused(_type_name(subject), is_paused)
+
+    def check_type(self, name: str) -> None:
+        """Raises :class:`quark.InvalidArgumentError` unless the store has jobs of this type; for an empty name, any."""
+        known = self.types()
+        if not known:
+            raise InvalidArgumentError(f"cluster={self._cluster!r}: has no jobs in this store")
+        if name and name not in known:
+            others = ", ".join(known[:20]) + ", …" * (len(known) > 20)
+            raise InvalidArgumentError(f"type={shortened(name)}: has no jobs in this store; there are {others}")
+
+    def paused(self) -> Paused:
+        """Returns what is paused."""
+        types, jobs = self._native.paused()
+        return Paused({name: time_of(since / 1000) for name, since in types.items()}, list(map(job_info, jobs)))
+
+    def end_wait(self, job: Any, step: Optional[str] = None) -> str:
+        """Lets the time run out for which a job waits: a sleep, a timeout, or the pause before its next attempt.
+        Returns the name of the wait. ``step`` chooses among several.
+        """
+        return self._native.end_wait(_job_id(job), step)
+
+    def schedules(self, kind: Any = None) -> list[Schedule]:
+        """Returns the crons, and the other reminders that repeat; at most 10,000."""
+        rows = json.loads(self._native.schedules(None if kind is None else _type_name(kind), _MOST))
+        times = ({"last": row["last"] and time_of(row["last"]), "next": time_of(row["next"])} for row in rows)
+        return [Schedule(**{**row, **own}) for row, own in zip(rows, times)]
+
+    def run_now(self, kind: Any, name: str = "run", *, id: Union[str, int] = "cron") -> None:
+        """Runs a schedule now, unless its last job has not ended. ``name`` is that of the method or the reminder."""
+        self._native.run_now(_type_name(kind), id_text(id), name)
+
+    def limits(self) -> list[LimitUsage]:
+        """Returns the keys of limits that are in use; at most 10,000."""
+        return [LimitUsage(**row) for row in json.loads(self._native.limits(_MOST))]
+
+    def forget(
+        self, subject: Any, id: Union[str, int, None] = None, *, dry_run: bool = False, timeout: float = 30
+    ) -> Forgotten:
+        """Erases an actor, as in ``forget(Customer, "ann")``, or one job, each with all children of its jobs.
+
+        It refuses while a job may have to send undos. It waits for ``timeout`` seconds for jobs that run. With
+        ``dry_run``, it only tells what it would remove.
+        """
+        if id is None and not _is_job(subject):
+            raise InvalidArgumentError(f"subject={shortened(subject)}: must be a job, or come with the id of an actor")
+        if id is None:
+            found = json.loads(self._native.forget_job(_job_id(subject), dry_run))
+        else:
+            found = json.loads(self._native.forget_actor(_type_name(subject), id_text(id), dry_run))
+        left, end = [] if dry_run else found["jobs"], time.monotonic() + timeout
+        while left and (left := self._native.finish_erasure(left)) and time.monotonic() < end:
+            time.sleep(_LOOK)
+        return Forgotten(**found, running=left)
+
+
+def _is_job(subject: Any) -> bool:
+    if isinstance(subject, str):
+        start, _, end = subject.rpartition(":")
+        return ":" in start and len(end) == 32
+    return isinstance(subject, (JobHandle, JobInfo))
+
+
+def _job_id(job: Any) -> str:
+    if not isinstance(job, (str, JobHandle, JobInfo)):
+        raise TypeError(f"job={shortened(job)}: must be a handle, a JobInfo or an id")
+    return job if isinstance(job, str) else job.id
+
+
+def _type_name(kind: Any) -> str:
+    if isinstance(kind, Startable):
+        return str(kind._quark_target().actor_type)
+    if isinstance(kind, type) and issubclass(kind, Actor):
+        return kind.type_name
+    if not (isinstance(kind, str) and kind):
+        raise TypeError(f"kind={shortened(kind)}: must be a subclass of quark.Actor, a task, or the name of one")
+    return kind

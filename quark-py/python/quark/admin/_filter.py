@@ -1,0 +1,101 @@
+"""The conditions that select jobs."""
+
+import dataclasses
+import time
+import typing
+from collections.abc import Iterator
+from datetime import datetime, timedelta
+from typing import Any, NamedTuple, Optional, Union
+
+import msgspec
+
+from .. import _quark
+from .._actors.jobs import JobInfo, JobStatus, job_info
+from .._runtime.errors import InvalidArgumentError
+from .._values.codecs import CODECS
+from .._values.messages import shortened
+
+Time = Union[datetime, timedelta]
+
+_OPEN = ["queued", "running", "waiting"]
+#: Beside those of jobs: ``open`` for one that has not ended, and ``problem`` for one that needs an operator.
+STATUSES = (*typing.get_args(JobStatus), "open", "problem")
+_END_OF_TIME = (1 << 63) - 1
+
+
+class Found(NamedTuple):
+    job: JobInfo
+    retries: int
+    cause: str
+    is_undone: bool
+
+
+@dataclasses.dataclass(frozen=True)
+class Filter:
+    """An empty string is no condition."""
+
+    actor_type: str = ""
+    id_prefix: str = ""
+    is_whole_id: bool = False
+    method: str = ""
+    status: str = ""
+    #: In Unix milliseconds.
+    times: tuple[int, int] = (0, _END_OF_TIME)
+    error: str = ""
+    cause: str = ""
+    argument: str = ""
+
+    def __post_init__(self) -> None:
+        if self.status and self.status not in STATUSES:
+            raise InvalidArgumentError(f"status={shortened(self.status)}: must be one of {', '.join(STATUSES)}")
+        if self.times[0] >= self.times[1]:
+            raise InvalidArgumentError("since: must lie before until")
+
+    @property
+    def statuses(self) -> list[str]:
+        return {"": [], "problem": [], "open": _OPEN}.get(self.status, [self.status])
+
+    @property
+    def only_problems(self) -> bool:
+        return self.status == "problem"
+
+    @property
+    def needs_arguments(self) -> bool:
+        return bool(self.argument)
+
+    def pages(self, native: _quark.Admin) -> Iterator[list[Found]]:
+        """Yields what fits among each thousand jobs."""
+        selection = native.select(self)
+        while (page := selection.next()) is not None:
+            fitting = (row for row in page if not self.argument or self.argument in _values(row[4], row[5]))
+            yield [Found(job_info(row[0]), *row[1:4]) for row in fitting]
+
+
+def times_of(since: Optional[Time], until: Optional[Time]) -> tuple[int, int]:
+    return 0 if since is None else _millis("since", since), _END_OF_TIME if until is None else _millis("until", until)
+
+
+def _millis(name: str, given: Time) -> int:
+    if isinstance(given, timedelta):
+        return max(int(1000 * (time.time() - given.total_seconds())), 0)
+    if not isinstance(given, datetime):
+        raise TypeError(f"{name}={shortened(given)}: must be a datetime, or a timedelta for the time since then")
+    if given.utcoffset() is None:
+        raise InvalidArgumentError(f"{name}={given.isoformat()}: must have a time zone")
+    return max(int(1000 * given.timestamp()), 0)
+
+
+def _values(encoding: str, arguments: bytes) -> Iterator[str]:
+    """Yields the strings, numbers and booleans within encoded arguments, as JSON writes them."""
+    try:
+        waiting: list[Any] = [CODECS[encoding or "json"].plain(arguments)]
+    except (KeyError, RecursionError, msgspec.DecodeError):
+        return
+    while waiting:
+        value = waiting.pop()
+        if isinstance(value, (list, dict)):
+            waiting += value.values() if isinstance(value, dict) else value
+        elif isinstance(value, bytes):
+            yield value.decode(errors="replace")
+        else:
+            yield str(value).lower() if isinstance(value, bool) else str(value)

@@ -1,0 +1,107 @@
+"""What an operator is told."""
+
+from datetime import datetime, timezone
+from typing import NamedTuple, Optional
+
+from .._actors.jobs import JobInfo
+
+
+class Cause(NamedTuple):
+    """Jobs whose errors differ only in ids, numbers and addresses."""
+
+    #: The error with ``#`` for those. It selects the jobs as ``cause=``.
+    text: str
+    jobs: int
+    #: So many of them have sent undos. They cannot be retried, only run again.
+    undone: int
+    #: The newest.
+    example: JobInfo
+
+
+class Skipped(NamedTuple):
+    """Jobs that an action has left alone for the same reason."""
+
+    reason: str
+    jobs: int
+    #: The id of one.
+    example: str
+
+
+class Progress(NamedTuple):
+    """How far an action is."""
+
+    total: int
+    done: int
+    skipped: tuple[Skipped, ...]
+
+    @property
+    def left(self) -> int:
+        """The number of jobs that it has not come to."""
+        return self.total - self.done - sum(one.jobs for one in self.skipped)
+
+
+class Paused(NamedTuple):
+    """All that is paused."""
+
+    #: The types and tasks, each with the time of its pause.
+    types: dict[str, datetime]
+    jobs: list[JobInfo]
+
+
+class Schedule(NamedTuple):
+    """A cron, or another reminder that repeats."""
+
+    actor_type: str
+    actor_id: str
+    name: str
+    #: A cron expression with its zone, or an interval.
+    every: str
+    #: When its last run has begun. Only ``@quark.cron`` keeps that.
+    last: Optional[datetime]
+    next: datetime
+    #: The id of its last job, while that has not ended.
+    open_job: Optional[str]
+    #: The number of times that it has left out for that job.
+    skipped: int
+    #: Why it is no longer called.
+    error: Optional[str]
+
+
+class LimitUsage(NamedTuple):
+    """One key of a limit that is in use."""
+
+    #: Its name, and after a slash its key.
+    name: str
+    at_once: Optional[int]
+    rate: Optional[int]
+    per: float
+    #: What counts towards the rate now.
+    used: int
+    #: The number of steps that hold a slot, and the ids of up to 20 of their jobs.
+    holding: int
+    holders: list[str]
+    #: The same for those that wait, the next first.
+    waiting: int
+    waiters: list[str]
+
+
+class Forgotten(NamedTuple):
+    """What an erasure removes."""
+
+    #: A state, with its logs, maps and reminders.
+    has_state: bool
+    messages: int
+    keys: int
+    #: The ids of the jobs, with all their children.
+    jobs: list[str]
+    #: Those of them that still run. They are erased when they stop.
+    running: list[str]
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether there was nothing to remove."""
+        return not (self.has_state or self.messages or self.keys or self.jobs)
+
+
+def time_of(seconds: float) -> datetime:
+    return datetime.fromtimestamp(seconds, timezone.utc)
