@@ -95,7 +95,9 @@ Config &add_actor(Config &config, F create, const ActorOptions &options = {}) {
     Result<std::string> first = Encoding::encode_state(typename A::StateType(), typename Encoding::Rest());
     const std::string first_default = first ? *std::move(first) : std::string();
     const detail::ActorKind kind{options.schema, first_default, Functions::has_method, detail::Policy::never(options.retry_policy)};
-    quark_config_set_actor(to, type, &functions, new Functions{std::move(create), kind}, detail::destroy<Functions>);
+    Functions *const user_data = new Functions{std::move(create), kind};
+    detail::let_go(user_data);
+    quark_config_set_actor(to, type, &functions, user_data, detail::destroy<Functions>);
     quark_config_set_actor_encoding(to, type, Encoding::name, options.schema);
     const auto set_time = [&](auto *setter, const char *name, const Timeout &time) {
         if (!time) return;

@@ -7,6 +7,19 @@
 
 #include "bytes.hpp"
 
+/// @cond
+#if defined(__SANITIZE_THREAD__)
+#define QUARK_HPP_THREAD_SANITIZER
+#elif defined(__has_feature)
+#if __has_feature(thread_sanitizer)
+#define QUARK_HPP_THREAD_SANITIZER
+#endif
+#endif
+#ifdef QUARK_HPP_THREAD_SANITIZER
+#include <sanitizer/tsan_interface.h>
+#endif
+/// @endcond
+
 namespace quark {
 
 /// An error reported by Quark.
@@ -237,6 +250,28 @@ void destroy(void *user_data) { delete static_cast<F *>(user_data); }
 
 template <class F>
 F &callable(void *user_data) { return *static_cast<F *>(user_data); }
+
+/// ThreadSanitizer does not see the order that the library gives to threads. So a thread lets go of an object before the library
+/// passes it on, and the next one takes it over.
+#ifdef QUARK_HPP_THREAD_SANITIZER
+inline void let_go(const void *object) noexcept { __tsan_release(const_cast<void *>(object)); }
+inline void take_over(const void *object) noexcept { __tsan_acquire(const_cast<void *>(object)); }
+#else
+inline void let_go(const void *) noexcept {}
+inline void take_over(const void *) noexcept {}
+#endif
+
+/// Has an object in that way, for the lifetime of this one.
+class Custody {
+public:
+    explicit Custody(const void *object) noexcept : object_(object) { take_over(object); }
+    Custody(const Custody &) = delete;
+    Custody &operator=(const Custody &) = delete;
+    ~Custody() { let_go(object_); }
+
+private:
+    const void *object_;
+};
 
 /// A span in W3C Trace Context format.
 struct Trace {

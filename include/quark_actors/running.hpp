@@ -103,7 +103,14 @@ struct ActorFunctions {
 
     static A &of(void *actor) noexcept { return *static_cast<A *>(actor); }
 
+    /// A turn ends before its callback returns, by a write of `turn_`.
+    static Custody custody_of(void *actor) noexcept {
+        const ActorBase &base = of(actor);
+        return take_over(&base.turn_), Custody(actor);
+    }
+
     static void activate(void *user_data, quark_turn_t *turn) noexcept {
+        take_over(user_data);
         auto &self = callable<ActorFunctions>(user_data);
         Turn owned(turn);
         guarded(owned, [&] {
@@ -121,11 +128,13 @@ struct ActorFunctions {
             base.turn_ = nullptr;
             if (Result<void> stored = base.store(turn); !stored) base.keep_problem(stored.error());
             if (base.problem_) return static_cast<void>(quark_turn_fail(owned.release(), base.problem_->message().c_str()));
+            let_go(actor.get()), let_go(&self.kind);
             quark_turn_activated(owned.release(), actor.release());
         });
     }
 
     static void request(void *actor, quark_turn_t *turn) noexcept {
+        const Custody custody = custody_of(actor);
         const std::string_view name = view(quark_turn_method_name(turn));
         const auto call = [&](const auto &method) { return method.name == name && (run(of(actor), turn, method), true); };
         const auto find = [&](const auto &...methods) { return (call(methods) || ...); };
@@ -140,6 +149,7 @@ struct ActorFunctions {
     }
 
     static void deactivate(void *actor, quark_turn_t *turn, std::int32_t reason) noexcept {
+        const Custody custody = custody_of(actor);
         Actor<State, Encoding> &base = of(actor);
         Turn owned(turn);
         guarded(owned, [&] {
@@ -153,7 +163,12 @@ struct ActorFunctions {
         });
     }
 
-    static void destroy(void *actor) noexcept { delete &of(actor); }
+    static void destroy(void *actor) noexcept {
+        custody_of(actor);
+        let_go(static_cast<const ActorBase &>(of(actor)).actor_kind_), delete &of(actor);
+    }
+
+    ~ActorFunctions() { take_over(&kind); }
 
     /// Runs `call` in a turn for the interleaved method that has `beside`.
     template <class F>

@@ -130,7 +130,7 @@ private:
 
         std::vector<quark_step_t *> release() {
             std::vector<quark_step_t *> steps;
-            for (const auto &plan : plans) steps.push_back(plan->step.release());
+            for (const auto &plan : plans) steps.push_back(plan->step.release()), detail::let_go(plan.get());
             return steps;
         }
     };

@@ -162,6 +162,8 @@ struct StepPlan {
     std::function<Result<Letter>(BytesView)> undo_with;
     /// What that has returned last.
     std::optional<Result<Letter>> undo;
+
+    ~StepPlan() { take_over(this); }
 };
 
 /// A step that is yet to be taken, and the way to read its result.
@@ -319,6 +321,7 @@ struct Journal {
 
     static bool write_undo(void *user_data, quark_bytes_view_t result, quark_letter_t *written) noexcept {
         StepPlan &plan = callable<StepPlan>(user_data);
+        const Custody custody(&plan);
         Result<Letter> &undo = plan.undo.emplace(caught([&] { return plan.undo_with(BytesView(result)); }));
         if (undo) {
             if (const Result<void> passed = Post::with_first(*undo, [&](auto *first) { *written = *first; }); !passed) undo = passed.error();
@@ -334,20 +337,24 @@ struct Journal {
         // An attempt may run on another thread.
         const Trace parent = current_trace != nullptr ? *current_trace : Trace{};
         const quark_turn_t *const outer = RunningStep::within(RunningTurn::of(job));
-        const auto begun = [job, kind, attempt, never, parent, outer](quark_turn_t *turn) {
+        const auto begun = [job, kind, attempt, never, parent, outer](quark_turn_t *turn, const StepPlan *plan) {
             quark_turn_t *const of_job = RunningTurn::of(job);
             const RunningStep running(of_job, turn, never ? &*never : nullptr);
             A &actor = RunningTurn::actor_of(job);
             ActorFunctions<A>::run_step(actor, turn, kind == QUARK_STEP_TURN, [&] {
+                const Custody custody(plan);
                 const RunningSteps::Entry listed(RunningTurn::steps_of(job), turn, outer, kind != QUARK_STEP_UNTIL);
                 OpenSpan span = kind == QUARK_STEP_UNTIL ? OpenSpan() : span_of_step(of_job, turn, parent);
                 return in_span(span, [&]() -> Result<std::string> { return attempt(actor, turn); });
             });
         };
         // A copy, because the plan may be gone as soon as the turn has ended.
-        const quark_turn_fn enter = [](void *user_data, quark_turn_t *turn) { std::function(callable<StepPlan>(user_data).attempt)(turn); };
+        const quark_turn_fn enter = [](void *user_data, quark_turn_t *turn) {
+            take_over(user_data);
+            std::function(callable<StepPlan>(user_data).attempt)(turn);
+        };
         return describe(step, [&](const char *name, StepPlan &plan) {
-            plan.attempt = begun;
+            plan.attempt = [begun, own = &plan](quark_turn_t *turn) { begun(turn, own); };
             quark_step_t *const made = quark_step_new(name, kind, enter, &plan);
             return quark_step_set_arguments(made, arguments.get()), made;
         });

@@ -212,7 +212,12 @@ class Reply(BaseModel):
 
 async def test_a_test_replaces_the_model_and_gets_a_structured_output(shop):
     class Forms(Chat):
-        agent = Agent(FunctionModel(stream_function=shop._answer), name="a", output_type=Reply, capabilities=[QuarkDurability(log="events")])
+        agent = Agent(
+            FunctionModel(stream_function=shop._answer),
+            name="a",
+            output_type=Reply,
+            capabilities=[QuarkDurability(log="events")],
+        )
 
     with Forms.agent.override(model=TestModel(custom_output_args={"text": "free"})):
         async with shop.cluster.silo("b", actors=[Forms]) as silo:

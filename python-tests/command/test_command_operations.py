@@ -8,13 +8,13 @@ from collections import Counter
 
 import pydantic
 import pytest
-from test_command_web import Shop, ask, click, copy_order, in_browser, sees, until
 
 import quark
 from browser import Browser
 from command_for_tests import CLUSTER, child, gossip, printed, run, wrong
 from quark.admin import Admin
 from support import LIMIT
+from test_command_web import Shop, ask, click, copy_order, in_browser, sees, until
 
 pytestmark = pytest.mark.one_python
 
@@ -127,7 +127,9 @@ async def test_an_outage_is_mended_with_the_command(storage):
         assert "503" in (await problems(silo, "one of 10 .*commonest of several causes"))["text"]
         assert re.search(r'"Order/fulfil",error_type="HANDLER_FAILED"} 10\n', silo.metrics_text())
         first = (await quark_("jobs", "causes")).splitlines()[0]
-        assert first == '6 jobs, 3 of them undone: the step "ship" has failed: ConnectionError: status 503 for the order #'
+        assert (
+            first == '6 jobs, 3 of them undone: the step "ship" has failed: ConnectionError: status 503 for the order #'
+        )
         assert (await quark_("jobs", "list", "--argument", "customer-2")).count("Order:") == 1
 
         unasked = await quark_("jobs", "retry", "Order", "--error", "503", by=run)
@@ -136,7 +138,9 @@ async def test_an_outage_is_mended_with_the_command(storage):
         done = await quark_("jobs", "retry", "Order", "--error", "503", "--since", "1h", "--rate", "100", "--yes")
         assert re.search(r"^3 retried\n3 skipped, such as Order:\d+:\w+: it has sent undos", done, re.MULTILINE)
         assert "\n5 run again\n2 skipped" in await quark_("jobs", "run-again", "Order", "--yes")
-        [other] = [json.loads(line)["id"] for line in (await quark_("jobs", "list", "--id", "4", "--json")).splitlines()]
+        [other] = [
+            json.loads(line)["id"] for line in (await quark_("jobs", "list", "--id", "4", "--json")).splitlines()
+        ]
         assert await quark_("jobs", "retry", jobs[0].id, other) == "2 retried\n"
         assert await quark_("jobs", "retry", "Order", "--yes") == "the filter finds no job to retry\n"
         await asyncio.to_thread(until, lambda: list(ledger.values()) == [1] * 10)
@@ -149,7 +153,7 @@ async def test_an_outage_is_mended_with_the_command(storage):
         await asyncio.to_thread(until, lambda: ledger["20"])
 
         assert "this erases of Order/3: 2 jobs" in (await quark_("forget", "Order/3", by=run)).stdout
-        assert await quark_("forget", "Order", "3", "--yes") == "erased of Order/3: 2 jobs\n"
+        assert await quark_("forget", "Order", "3", "--yes") == "erased of Order/3: 2 jobs, 1 key\n"
         assert "has nothing of Order/3" in (await quark_("forget", "Order/3", "--yes", by=run)).stdout
         assert "type='Oder': has no jobs" in (await quark_("jobs", "list", "Oder", by=run)).stderr
         assert "cluster='other': has no jobs" in (await quark_("jobs", "list", "--cluster", "other", by=run)).stderr
@@ -175,7 +179,10 @@ async def test_a_cron_that_skips_and_the_line_of_a_hanging_step_are_named(storag
 
 def test_an_import_names_lines_that_are_too_deep_or_too_large(storage):
     def imported(*states, field="state"):
-        lines = (f'{{"type":"Cart","id":"{n}","encoding":"json","schema":1,"{field}":{one}}}\n' for n, one in enumerate(states))
+        lines = (
+            f'{{"type":"Cart","id":"{n}","encoding":"json","schema":1,"{field}":{one}}}\n'
+            for n, one in enumerate(states)
+        )
         return run("state", "import", "--replace", "--storage", storage, input="".join(lines)).stderr
 
     assert re.search("line 2: .*nested too deeply.*1 imported", imported("1", "[" * 100_000 + "]" * 100_000))
@@ -206,7 +213,10 @@ async def test_the_page_of_a_support_team_needs_its_token_changes_nothing_and_ma
                 assert path not in paths or ("Ann" in text and "*****" in text)
                 assert "job?" not in path or str(2**70) in text
             assert ask(address, "/")[0] == 200
-            assert ask(address, "/store/pause?subject=Wallet", "POST", **headers)[:2] == (403, "quark web runs with --read-only\n")
+            assert ask(address, "/store/pause?subject=Wallet", "POST", **headers)[:2] == (
+                403,
+                "quark web runs with --read-only\n",
+            )
     assert "16 to 256" in wrong("web", "--token", "short", code=2)
 
 

@@ -65,6 +65,14 @@ fn test_program(source: &Path, compiler: &str, standards: &[&str]) {
     }
 }
 
+#[test]
+fn jobs_with_children_need_few_threads() {
+    if !is_deep() {
+        return skip("only with --deep");
+    }
+    run(&compile(&root().join("quark-ffi/tests/cpp/families.cpp"), "c++", "c++17"));
+}
+
 macro_rules! programs {
     ($($name:ident: $path:literal, $compiler:literal, $($standard:literal)+;)+) => {
         $(#[test] fn $name() {

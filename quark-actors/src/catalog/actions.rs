@@ -111,9 +111,12 @@ impl<'a> Batch<'a> {
             Action::Retry => {
                 return match job_retries::check(self.link, job, self.is_forced).await {
                     Ok(()) => Ok(Ok(job.rows(vec![job.retried()]))),
-                    Err(error) if error.kind() == ErrorKind::Overloaded => Ok(Err("has a child that is still ending".into())),
+                    Err(error) if error.kind() == ErrorKind::Overloaded => {
+                        Ok(Err("has a child that is still ending".into()))
+                    }
                     Err(error) if error.kind() == ErrorKind::InvalidArgument => {
-                        let problem = error.message().split_once("\": ").map_or(error.message(), |(_, rest)| rest);
+                        let problem =
+                            error.message().split_once("\": ").map_or(error.message(), |(_, rest)| rest);
                         Ok(Err(cause_of(problem, "")))
                     }
                     Err(error) => Err(error),

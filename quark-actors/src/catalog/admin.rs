@@ -40,7 +40,14 @@ impl Admin {
 
     /// Returns the types and tasks that have jobs.
     pub async fn types(&self) -> Result<BTreeSet<String>> {
-        Ok(self.link().await?.count_jobs(true).await?.into_iter().map(|count| count.actor_type.into()).collect())
+        Ok(self
+            .link()
+            .await?
+            .count_jobs(true)
+            .await?
+            .into_iter()
+            .map(|count| count.actor_type.into())
+            .collect())
     }
 
     /// Finds jobs.
@@ -51,7 +58,12 @@ impl Admin {
 
     /// Applies an action to jobs, each with its [retries](super::Selected::retries). Returns for each why it was skipped, if it was.
     /// Silos notice the changes within 10 s, or after an [announcement](Self::announce).
-    pub async fn apply(&self, action: Action, jobs: &[(JobId, Option<u32>)], is_forced: bool) -> Result<Vec<Option<String>>> {
+    pub async fn apply(
+        &self,
+        action: Action,
+        jobs: &[(JobId, Option<u32>)],
+        is_forced: bool,
+    ) -> Result<Vec<Option<String>>> {
         Batch::new(self.link().await?, action, is_forced).apply(jobs).await
     }
 

@@ -7,12 +7,12 @@ use quark_core::{Error, Result, Text};
 use serde::Serialize;
 
 use crate::cron::Cron;
+use crate::limit::LIMITS;
 use crate::persist::StoreLink;
+use crate::rows::Rows;
 use crate::schedule::{LimitUsage, declared_crons, reminder_jobs};
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::{ActorKey, Reminder, ReminderChange, ReminderStore, Store, to_millis};
-use crate::limit::LIMITS;
-use crate::rows::Rows;
 
 /// The number of reminders or limits that are read at a time.
 const PAGE: usize = 1_000;
@@ -41,7 +41,12 @@ fn reminders(store: &dyn Store) -> Result<&dyn ReminderStore> {
     store.reminders().ok_or_else(|| "the store keeps no reminders".into())
 }
 
-pub(super) async fn all(store: &dyn Store, link: &StoreLink, actor_type: Option<Text>, most: usize) -> Result<Vec<Schedule>> {
+pub(super) async fn all(
+    store: &dyn Store,
+    link: &StoreLink,
+    actor_type: Option<Text>,
+    most: usize,
+) -> Result<Vec<Schedule>> {
     let (mut all, mut after) = (Vec::new(), None);
     while all.len() < most {
         let mut page = reminders(store)?.list_reminders(actor_type.clone(), after, PAGE).await?;

@@ -127,23 +127,29 @@ impl Selection {
             self.is_checked = true;
         }
         let Some((query, after)) = self.queries.front_mut() else { return Ok(None) };
-        let page = JobPages::of(link, query.clone()).after(after.clone()).next(PAGE.0).await?.unwrap_or_default();
+        let page =
+            JobPages::of(link, query.clone()).after(after.clone()).next(PAGE.0).await?.unwrap_or_default();
         let is_by_time = matches!(query, JobQuery::Newest { .. });
         *after = page.last().map(JobCursor::from);
-        if page.get(PAGE.0 - 1).is_none_or(|last| is_by_time && to_millis(last.since()) < filter.times.start) {
+        if page.get(PAGE.0 - 1).is_none_or(|last| is_by_time && to_millis(last.since()) < filter.times.start)
+        {
             self.queries.pop_front();
         }
         let now = link.now().await?.shown;
         let jobs = page.into_iter().filter(|row| filter.has(row)).map(StoredJob::listed);
-        let fits = |job: &StoredJob| job.is_known(now) && (filter.cause.is_empty() || job.cause() == filter.cause);
+        let fits =
+            |job: &StoredJob| job.is_known(now) && (filter.cause.is_empty() || job.cause() == filter.cause);
         let jobs: Vec<_> = jobs.filter(fits).collect();
         if !filter.needs_arguments {
             return Ok(Some(jobs.iter().map(Selected::from).collect()));
         }
         let mut found = Vec::new();
         for some in jobs.chunks(PAGE.1) {
-            let whole = try_join_all(some.iter().map(|job| job_reads::load(link, job.id())).collect::<Vec<_>>());
-            found.extend(whole.await?.iter().flatten().filter(|job| filter.has(job.row())).map(Selected::from));
+            let whole =
+                try_join_all(some.iter().map(|job| job_reads::load(link, job.id())).collect::<Vec<_>>());
+            found.extend(
+                whole.await?.iter().flatten().filter(|job| filter.has(job.row())).map(Selected::from),
+            );
         }
         Ok(Some(found))
     }

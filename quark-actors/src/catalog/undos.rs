@@ -34,7 +34,11 @@ impl<'a> UndoChecks<'a> {
     }
 
     /// Returns why the job must not run again. With `accepts_doubts`, the operator has made sure of unknown outcomes.
-    pub(super) async fn obstacle(&self, job: &StoredJob, accepts_doubts: bool) -> Result<Option<&'static str>> {
+    pub(super) async fn obstacle(
+        &self,
+        job: &StoredJob,
+        accepts_doubts: bool,
+    ) -> Result<Option<&'static str>> {
         let mut family = vec![job.clone()];
         while let Some(job) = family.pop() {
             let record = job.record();
@@ -53,7 +57,9 @@ impl<'a> UndoChecks<'a> {
                 }
             }
             for child in entries.of_kind(EntryKind::Begun).filter_map(Entry::child) {
-                family.extend(job_reads::load(self.link, &child).await?.filter(|it| it.status() != JobStatus::Done));
+                family.extend(
+                    job_reads::load(self.link, &child).await?.filter(|it| it.status() != JobStatus::Done),
+                );
             }
         }
         Ok(None)

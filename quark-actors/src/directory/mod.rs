@@ -230,7 +230,10 @@ impl<R: Runner> Mailboxes for Directory<R> {
 
     fn reload(&self, matches: &dyn Fn(&str) -> bool) {
         let slots = self.table.all(|_| true);
-        slots.iter().filter(|slot| matches(slot.id())).for_each(|slot| slot.tell(|actor, _| actor.distrust_object()));
+        slots
+            .iter()
+            .filter(|slot| matches(slot.id()))
+            .for_each(|slot| slot.tell(|actor, _| actor.distrust_object()));
     }
 
     fn take_last_owner(&self, id: &str) -> Option<SiloId> {

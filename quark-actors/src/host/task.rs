@@ -19,7 +19,6 @@ use super::runner::{HostSlot, Hosted, TaskOf};
 use super::save_target::SaveTarget;
 use super::steps::Steps;
 use super::task_handle::{TaskHandle, guarded};
-use crate::step_failed::StepFailed;
 use crate::actor::{Answer, Duty, EndReason, Failure, Report, Success, Task};
 use crate::directory::{ActorOf, Cx};
 use crate::inspect::Insight;
@@ -32,6 +31,7 @@ use crate::reminder::DueCall;
 use crate::rows::Rows;
 use crate::schedule::ReminderRun;
 use crate::settings::{OperationOptions, SILENCE_TIMEOUT};
+use crate::step_failed::StepFailed;
 use crate::storage::queues::MessageId;
 use crate::turn_changes::{Then, TurnChanges};
 

@@ -104,8 +104,8 @@ impl Details {
         stored.state =
             state.and_then(|state| text_of(&context.options().encoding, &state.data)).or(stored.state);
         if context.operations().secrets.iter().any(|place| place == "state") {
- stored.state = stored.state.map(|_| "(it has secret fields)".to_owned());
- }
+            stored.state = stored.state.map(|_| "(it has secret fields)".to_owned());
+        }
         let stacks = stacks.and_then(std::result::Result::ok).unwrap_or_default();
         Self { agenda, stacks, stored, last_error: reports.last_errors().of(&id), error }
     }

@@ -75,8 +75,8 @@ impl JobInfo {
             waits_for: Some(job.waits_for.clone()).filter(|what| is_waiting && !what.is_empty()),
             retry_at: pause.map(|pause| seconds(pause.until)),
             is_paused: job.is_paused,
- run_again_as: Some(job.run_again_as.clone()).filter(|id| !id.is_empty()),
- run_again_of: Some(job.body.run_again_of.clone()).filter(|id| !id.is_empty()),
+            run_again_as: Some(job.run_again_as.clone()).filter(|id| !id.is_empty()),
+            run_again_of: Some(job.body.run_again_of.clone()).filter(|id| !id.is_empty()),
         }
     }
 }

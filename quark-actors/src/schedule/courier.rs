@@ -152,7 +152,9 @@ impl Courier<'_> {
             }
             if store.journal().is_wound_down() {
                 delivery.revoke();
-            } else if store.journal().is_paused() || KnownOrders::of(self.caller).is_paused(self.context.name()) == Some(true) {
+            } else if store.journal().is_paused()
+                || KnownOrders::of(self.caller).is_paused(self.context.name()) == Some(true)
+            {
                 delivery.cancel();
             }
         }

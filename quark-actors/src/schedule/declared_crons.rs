@@ -12,14 +12,14 @@ use quark_core::host::Activity;
 use quark_core::{Caller, Error, ErrorKind, Result, SiloInfo};
 
 use crate::clock::{Alarm, Poller};
-use crate::reminder::Schedule;
 use crate::persist::StoreLink;
+use crate::reminder::Schedule;
 use crate::storage::commit::RowChange;
 use crate::storage::queues::StoredKey;
 use crate::storage::{ActorKey, from_millis, to_millis};
-use quark_core::Text;
 use crate::turn_changes::TurnChanges;
 use crate::type_context::TypeContext;
+use quark_core::Text;
 
 /// Asks a silo for its [`declaration`].
 pub(crate) const DECLARED: &str = "quark.declared";
@@ -75,7 +75,8 @@ pub(super) fn note_of_run(name: &str, now: SystemTime, next: Option<SystemTime>)
 
 /// Reads that.
 pub(crate) async fn last_run(link: &StoreLink, actor: &ActorKey, name: &str) -> Result<Option<SystemTime>> {
-    let key = if name.starts_with(PREFIX) { link.load_key(actor.clone(), run_key(name)).await? } else { None };
+    let key =
+        if name.starts_with(PREFIX) { link.load_key(actor.clone(), run_key(name)).await? } else { None };
     Ok(key.and_then(|key| String::from_utf8_lossy(&key.body).parse().ok()).map(from_millis))
 }
 

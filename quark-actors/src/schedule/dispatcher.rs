@@ -189,7 +189,10 @@ impl Dispatcher {
     /// Has a new job stored with its claim, if its round comes that far without any wait.
     pub(crate) fn offer(self: &Arc<Self>, id: &Text, job: &NewJob) {
         let may_run = |caller| KnownOrders::of(caller).is_paused(self.context.name()) == Some(false);
-        if self.context.caller().is_some_and(may_run) && !self.places.are_all_taken() && self.rounds(Kind::Jobs).begin_at_once(id) {
+        if self.context.caller().is_some_and(may_run)
+            && !self.places.are_all_taken()
+            && self.rounds(Kind::Jobs).begin_at_once(id)
+        {
             let mut round = Box::pin(self.round(Kind::Jobs, id.clone(), Source::New(job.clone()), None));
             if round.as_mut().now_or_never().is_none() {
                 self.context.spawn(round);

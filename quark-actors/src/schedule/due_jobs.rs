@@ -29,7 +29,9 @@ pub(super) async fn look(
     while let Some(page) = pages.next(PAGE).await? {
         let (ended, mut open): (Vec<_>, Vec<_>) =
             page.into_iter().partition(|row| row.state.stage() == Stage::Ended);
-        open.retain(|row| row.verdict.is_some() || orders.is_paused(&row.id.actor().actor_type) != Some(true));
+        open.retain(|row| {
+            row.verdict.is_some() || orders.is_paused(&row.id.actor().actor_type) != Some(true)
+        });
         wake(caller, &open).await;
         let forgotten = ended.into_iter().filter(|row| row.due() <= Some(now)).map(|row| {
             let (actor, forget) = (row.id.actor().clone(), RowChange::job(&row.id, JobChange::Forget));

@@ -117,7 +117,7 @@ impl DueQueues {
             self.convert_among(&page).await?;
             for listed in page.iter().filter(|listed| listed.queue == Queue::ERASURES) {
                 let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, WorkGuard::default());
- erasures::carry_out(&self.link, &listed.actor, &wake).await?;
+                erasures::carry_out(&self.link, &listed.actor, &wake).await?;
             }
             (pages, after) = (pages + 1, page.pop().filter(|_| page.len() + 1 == PAGE));
             if after.is_none() {

@@ -35,20 +35,27 @@ pub(crate) async fn actor(link: &StoreLink, actor: &ActorKey, only_looks: bool) 
         if !only_looks {
             link.admit_for(actor).await?;
         }
-        let (head, mut queues) = (link.read(actor.clone()).await?.head(), link.queues_of(actor, usize::MAX).await?);
+        let (head, mut queues) =
+            (link.read(actor.clone()).await?.head(), link.queues_of(actor, usize::MAX).await?);
         queues.retain(|listed| listed.queue.has_messages());
         let mut rows = job_reads::open_rows(link, actor).await?;
         let name = || format!("{}/{}", actor.actor_type, actor.actor_id);
         if let Some(open) = rows.iter().find(|row| row.state.has_undos) {
-            let problem = format!("its job {} has steps that it may have to undo; cancel that, or let it end", open.id);
+            let problem =
+                format!("its job {} has steps that it may have to undo; cancel that, or let it end", open.id);
             return Err(Error::invalid("actor", name(), &problem));
         }
         if !is_stored && queues.iter().any(|listed| listed.queue.has_undos()) {
-            return Err(Error::invalid("actor", name(), "an undo still waits for it; see `quark messages list`"));
+            return Err(Error::invalid(
+                "actor",
+                name(),
+                "an undo still waits for it; see `quark messages list`",
+            ));
         }
         rows.extend(job_reads::rows_of(link, actor, Stage::Ended).await?);
         let before = erasure.jobs.len();
-        add_families(link, rows.into_iter().map(|row| row.id).collect(), &mut known, &mut erasure.jobs).await?;
+        add_families(link, rows.into_iter().map(|row| row.id).collect(), &mut known, &mut erasure.jobs)
+            .await?;
         // A message may have become a job beside the commit.
         if is_stored && erasure.jobs.len() == before {
             break;
@@ -64,9 +71,11 @@ pub(crate) async fn actor(link: &StoreLink, actor: &ActorKey, only_looks: bool) 
         let mut changes = Rows::default();
         changes.forget();
         Dropped::complete(&context, actor, None, true, &mut changes).await?;
-        changes.extend(queues.into_iter().map(|listed| RowChange::Clear { queue: listed.queue, sender: None }));
+        changes
+            .extend(queues.into_iter().map(|listed| RowChange::Clear { queue: listed.queue, sender: None }));
         let tag = head.map(|head| head.tag);
-        is_stored |= link.commit_state(actor.clone(), "quark".into(), tag, StateChange::Delete, changes).await?;
+        is_stored |=
+            link.commit_state(actor.clone(), "quark".into(), tag, StateChange::Delete, changes).await?;
     }
     let now = link.now().await?.shown;
     let name = |orders: &mut Orders| {
@@ -124,7 +133,8 @@ pub(crate) async fn finish(link: &StoreLink, jobs: Vec<JobId>) -> Result<Vec<Job
 async fn answered_keys(link: &StoreLink, actor: &ActorKey) -> Result<usize> {
     let mut count = 0;
     for name in link.all_key_names(actor).await? {
-        count += usize::from(link.load_key(actor.clone(), name).await?.is_some_and(|key| !key.body.is_empty()));
+        count +=
+            usize::from(link.load_key(actor.clone(), name).await?.is_some_and(|key| !key.body.is_empty()));
     }
     Ok(count)
 }

@@ -11,11 +11,11 @@ use quark_core::{Caller, Result, Text};
 use tokio::time::Instant;
 
 use super::controls::{self, Orders};
-use super::{declared_crons, job_pauses, reminder_jobs};
-use crate::storage::ActorKey;
 use super::intake::{MESSAGES, partition_id};
+use super::{declared_crons, job_pauses, reminder_jobs};
 use crate::operation::job::{JobId, JobStatus, StoredJob};
 use crate::persist::StoreLink;
+use crate::storage::ActorKey;
 use crate::storage::jobs::{JobClass, JobCount, JobQuery, Stage};
 
 /// Tells that silo that a job has become a problem, or is none any more.
@@ -108,9 +108,16 @@ async fn count(link: &StoreLink) -> Result<Findings> {
     }
     for actor_type in controls::read::<Orders>(link).await?.paused.into_keys() {
         let count = findings.backlogs.get(&actor_type).map_or(0, |backlog| backlog.waiting_jobs);
-        findings.troubles.push(JobTrouble { actor_type, count, cause: JobCause::PausedType, ..JobTrouble::default() });
+        findings.troubles.push(JobTrouble {
+            actor_type,
+            count,
+            cause: JobCause::PausedType,
+            ..JobTrouble::default()
+        });
     }
-    findings.troubles.extend(job_pauses::all(link).await?.iter().map(|job| trouble(job.id(), 1, JobCause::Paused)));
+    findings
+        .troubles
+        .extend(job_pauses::all(link).await?.iter().map(|job| trouble(job.id(), 1, JobCause::Paused)));
     Ok(findings)
 }
 
@@ -124,7 +131,8 @@ async fn skipping_crons(link: &StoreLink, actor_type: &str) -> Result<Vec<JobTro
     let query = JobQuery::OfActor(ActorKey::new(actor_type, declared_crons::ACTOR_ID), Stage::Ordered);
     let mut troubles = Vec::new();
     for row in link.find_jobs(query, None, MAX_CRONS).await? {
-        let (method, times) = (row.start.method.to_string(), reminder_jobs::skipped_times(link, &row.id).await?);
+        let (method, times) =
+            (row.start.method.to_string(), reminder_jobs::skipped_times(link, &row.id).await?);
         troubles.extend((times > 0).then(|| trouble(&row.id, 1, JobCause::Skipped { method, times })));
     }
     Ok(troubles)
@@ -138,10 +146,12 @@ async fn problems(link: &StoreLink, actor_type: &Text, count: u64) -> Result<(u6
     let older = if known.len() == MAX_KNOWN { count.saturating_sub(MAX_KNOWN as u64) } else { 0 };
     let doubtful: Vec<_> = known.iter().filter(|job| !job.record().doubts.is_empty()).collect();
     let in_doubt = doubtful.len() as u64 + if doubtful.len() == MAX_KNOWN { older } else { 0 };
-    let doubt =
-        doubtful.first().map(|job| trouble(job.id(), in_doubt, JobCause::Doubt { steps: job.record().doubts }));
+    let doubt = doubtful
+        .first()
+        .map(|job| trouble(job.id(), in_doubt, JobCause::Doubt { steps: job.record().doubts }));
     let failed: Vec<_> = known.iter().filter(|job| job.status() == JobStatus::Failed).collect();
-    let (causes, mut counts) = (failed.iter().map(|job| job.cause()).collect::<Vec<_>>(), BTreeMap::<_, u64>::new());
+    let (causes, mut counts) =
+        (failed.iter().map(|job| job.cause()).collect::<Vec<_>>(), BTreeMap::<_, u64>::new());
     causes.iter().for_each(|cause| *counts.entry(cause).or_default() += 1);
     let commonest = failed.iter().zip(&causes).rev().max_by_key(|(_, cause)| counts[cause]);
     let failure = commonest.map(|(job, _)| {

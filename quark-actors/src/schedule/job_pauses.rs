@@ -41,7 +41,9 @@ pub(crate) async fn all(link: &StoreLink) -> Result<Vec<StoredJob>> {
     for name in controls::read::<PausedJobs>(link).await?.0 {
         let Ok(id) = name.parse() else { continue };
         match job_reads::load(link, &id).await?.filter(|job| !job.status().has_ended()) {
-            Some(job) if job.is_paused() || job_reads::entries(link, &id).await?.is_paused() => paused.push(job),
+            Some(job) if job.is_paused() || job_reads::entries(link, &id).await?.is_paused() => {
+                paused.push(job)
+            }
             Some(_) => {}
             None => gone.push(name),
         }
@@ -81,7 +83,11 @@ pub(crate) async fn end_wait(link: &StoreLink, id: &JobId, step: Option<&str>) -
                 return Err(Error::invalid("step", step, &format!("must be one of {names:?}")));
             }
             (None, None) if !all.is_empty() => {
-                return Err(Error::invalid("id", id.to_string(), &format!("has several waits; name one of {names:?}")));
+                return Err(Error::invalid(
+                    "id",
+                    id.to_string(),
+                    &format!("has several waits; name one of {names:?}"),
+                ));
             }
             (None, _) => {
                 let problem = "waits for no time; a wait without a timeout ends by its signal or condition, or by a cancellation";

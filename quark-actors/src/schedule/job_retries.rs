@@ -83,7 +83,9 @@ pub(super) async fn carried_out(
     let retrial = Retrial::new(&entries, cause);
     rows.extend(retrial.forgotten(now).into_iter().map(|key| job.journal().removed(key)));
     rows.extend(retrial.marks().iter().map(|mark| job.journal().added(mark)));
-    rows.extend(entries.get(&StepPath::default(), EntryKind::Pause).map(|pause| job.journal().removed(pause.key())));
+    rows.extend(
+        entries.get(&StepPath::default(), EntryKind::Pause).map(|pause| job.journal().removed(pause.key())),
+    );
     for child in children(link, &retrial).await? {
         rows.extend(retried(job, &entries, &child));
     }

@@ -161,8 +161,8 @@ impl JournalStore {
                 let position = known.position.and(Some(position));
                 self.journal.take_news(news, Some(News { count, position }));
                 if self.journal.is_paused() {
- self.job.pause();
- }
+                    self.job.pause();
+                }
             }
             Ok(true)
         };

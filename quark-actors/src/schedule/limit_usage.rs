@@ -44,8 +44,14 @@ impl LimitUsage {
             used,
             holding: places.holding(),
             holders: places.holders().take(MAX_NAMED).cloned().collect(),
-            waiting: queues.iter().find(|listed| listed.queue == Queue::ASKING).map_or(0, |listed| listed.length),
-            waiters: first.into_iter().filter_map(|(_, row)| Some(PlaceEvent::decode(row.body).ok()?.job)).collect(),
+            waiting: queues
+                .iter()
+                .find(|listed| listed.queue == Queue::ASKING)
+                .map_or(0, |listed| listed.length),
+            waiters: first
+                .into_iter()
+                .filter_map(|(_, row)| Some(PlaceEvent::decode(row.body).ok()?.job))
+                .collect(),
         })
     }
 }

@@ -44,8 +44,8 @@ pub(super) async fn start(
         skip(context, &last, call, next).await?
     } else {
         let mut rows = new_job(context, actor, (reminder, method), call)?;
- rows.extend(declared_crons::note_of_run(&reminder.name, context.now(), next));
- rows
+        rows.extend(declared_crons::note_of_run(&reminder.name, context.now(), next));
+        rows
     };
     let mut changes = TurnChanges::default();
     changes.rows().append(rows);
@@ -146,7 +146,12 @@ pub(super) async fn skipped_times(link: &StoreLink, job: &JobId) -> Result<u64> 
 }
 
 /// Returns the job of this reminder that has not ended, with that number.
-pub(crate) async fn open_job(link: &StoreLink, actor: &ActorKey, method: &str, reminder: &str) -> Result<Option<(JobId, u64)>> {
+pub(crate) async fn open_job(
+    link: &StoreLink,
+    actor: &ActorKey,
+    method: &str,
+    reminder: &str,
+) -> Result<Option<(JobId, u64)>> {
     let Some(last) = last_job(link, actor, method, reminder).await? else { return Ok(None) };
     let job = JobId::new(actor.clone(), last.id());
     Ok(Some((job.clone(), skipped_times(link, &job).await?)))

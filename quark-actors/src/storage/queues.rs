@@ -114,8 +114,8 @@ impl Queue {
 
     /// Returns true for such a queue.
     pub(crate) fn has_undos(&self) -> bool {
- self.0.strip_prefix(UNDOS).is_some_and(|job| job.parse::<MessageId>().is_ok())
- }
+        self.0.strip_prefix(UNDOS).is_some_and(|job| job.parse::<MessageId>().is_ok())
+    }
 
     /// Reads a stored name.
     #[must_use]

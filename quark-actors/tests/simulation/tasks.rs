@@ -345,12 +345,14 @@ impl Starter<'_> {
         let before = self.book.add(|piece| piece.is_task = false);
         let child = self.book.add(|piece| piece.follows = vec![before]);
         let after = self.book.add(|piece| (piece.follows, piece.is_task) = (vec![child], false));
-        let letter = Letter::task("Approval", ([before, child, after],)).delay(pick(&[0, 0, 500].map(millis)));
+        let letter =
+            Letter::task("Approval", ([before, child, after],)).delay(pick(&[0, 0, 500].map(millis)));
         let job = self.jobs[1].job(self.start(letter).await?.id().clone());
         let told = |error| format!("pause of a job: {error}");
         sleep(up_to(millis(1_000))).await;
         self.admin.set_job_paused(job.id(), true).await.map_err(told)?;
-        let (is_paused, steps) = (job.info().await.map_err(told)?.is_paused, job.steps().await.map_err(told)?.len());
+        let (is_paused, steps) =
+            (job.info().await.map_err(told)?.is_paused, job.steps().await.map_err(told)?.len());
         job.signal("answer", 1).await.map_err(told)?;
         sleep(up_to(millis(3_000))).await;
         let (info, later) = (job.info().await.map_err(told)?, job.steps().await.map_err(told)?.len());

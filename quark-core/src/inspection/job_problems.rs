@@ -34,7 +34,10 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
         JobCause::Failed { error, causes: ..2 } => (format!("the job {job} has failed{others}"), Some(error)),
         JobCause::Failed { error, .. } => {
             let all = format!("`quark jobs causes {actor_type}` has all");
-            (format!("the job {job} has failed{others}, with the commonest of several causes ({all})"), Some(error))
+            (
+                format!("the job {job} has failed{others}, with the commonest of several causes ({all})"),
+                Some(error),
+            )
         }
         JobCause::Paused => (format!("the job {job} is paused{others}; see `quark jobs paused`"), None),
         JobCause::PausedType => {
@@ -43,7 +46,12 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
         }
         JobCause::Skipped { method, times } => {
             let times = if times == 1 { "1 time".to_owned() } else { format!("{times} times") };
-            (format!("the cron of {actor_type}.{method} has skipped {times}, because the job {job} has not ended"), None)
+            (
+                format!(
+                    "the cron of {actor_type}.{method} has skipped {times}, because the job {job} has not ended"
+                ),
+                None,
+            )
         }
         JobCause::Places { max_jobs, is_stuck } => {
             let (jobs, wait) = if count == 1 { ("job", "waits") } else { ("jobs", "wait") };

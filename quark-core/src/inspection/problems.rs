@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::metrics::Backlog;
 use super::cluster_report::{ActorSummary, ClusterProblem, EventSummary, RequestStats, SiloSummary};
 use super::work_problems;
+use crate::metrics::Backlog;
 use crate::silo_info::machine::ADVICE;
 use crate::telemetry::failures::Failing;
 
@@ -55,7 +55,9 @@ impl Evidence<'_> {
         problems.extend(work_problems::find(self.failing));
         let mut of_load: Vec<_> =
             self.recent.iter().flat_map(|(name, silos)| slow_silos(name, silos)).collect();
-        of_load.extend(self.actors.iter().filter_map(|actor| busy_actor(actor, self.stored.get(&actor.actor_type))));
+        of_load.extend(
+            self.actors.iter().filter_map(|actor| busy_actor(actor, self.stored.get(&actor.actor_type))),
+        );
         of_load.extend(self.silos.iter().filter_map(waiting_requests));
         // Behind a blocked event loop, every actor seems slow and busy.
         let blocked = self.failing.iter().filter(|(_, failing)| failing.activity == "loop");

@@ -27,7 +27,11 @@ pub enum JobCause {
     /// Nobody knows whether these steps with an undo have taken effect.
     Doubt { steps: Vec<String> },
     /// They have ended as `failed`. The error has the commonest of the causes among the newest.
-    Failed { error: String, #[serde(default)] causes: usize },
+    Failed {
+        error: String,
+        #[serde(default)]
+        causes: usize,
+    },
     /// An operator has paused them, one by one.
     Paused,
     /// An operator has paused their type.
@@ -53,8 +57,8 @@ impl JobCause {
             Self::Doubt { .. } => "doubt",
             Self::Failed { .. } => "failed",
             Self::Paused => "paused",
- Self::PausedType => "pausedtype",
- Self::Skipped { .. } => "skipped",
+            Self::PausedType => "pausedtype",
+            Self::Skipped { .. } => "skipped",
             Self::Places { .. } => "places",
             Self::Limit { .. } => "limit",
             Self::Slow { .. } => "slow",

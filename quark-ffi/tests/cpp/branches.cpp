@@ -3,6 +3,7 @@
 
 #include <atomic>
 #include <future>
+#include <iostream>
 #include <quark_json.hpp>
 
 #include "check.hpp"
@@ -57,7 +58,17 @@ static void all(const Job &job) {
     group.turn_step("mark", &Video::mark), group.sleep("nap", 50ms);
     CHECK(fails(one.try_get(), QUARK_INVALID_ARGUMENT, "wait for its group"));
     group.wait_all();
-    CHECK(one.get() != other.get() && child.get() == 42 && sum.get() == 11 && ready.get() && (written[0] == 0 || written[0] == 1));
+    CHECK(one.get() != other.get() && child.get() == 42 && sum.get() == 11 && ready.get() && written[0] <= 1);
+}
+
+static int raced;
+
+/// For ThreadSanitizer to find.
+static void race(const Job &job) {
+    steps::StepGroup group(job);
+    const int both = arrived + 2;
+    for (const char *name : {"one", "other"}) group.step(name, [&] { ++arrived, wait_until([&] { return arrived >= both; }), ++raced; });
+    group.wait_all();
 }
 
 static void first(const Job &job) {
@@ -104,6 +115,7 @@ static void helpers(const Job &job) {
 void Video::run(Job job, std::string what) {
     if (what == "all") all(job);
     if (what == "first") first(job);
+    if (what == "race") race(job);
     if (what == "caught") caught_refusal(job);
     if (what == "between") between_steps(job);
     if (what == "refusal") refusal_beside_a_thread(job);
@@ -146,7 +158,14 @@ int main(int argc, char **) {
     auto begin = [&, number = 0](const std::string &what) mutable { return jobs.start(quark::letter<Video>(std::to_string(++number), &Video::run, what)); };
     for (const char *what : {"all", "first", "caught"}) jobs.result(begin(what));
     CHECK(fresh_lines == 1);
-    if (argc > 1) return silo.stop(), 0;
+    if (argc > 1) {
+        silo.stop();
+        std::cerr << "a race on purpose" << std::endl;
+        quark::Config other("b");
+        quark::Silo racing(quark::add_actor<Video>(other.membership("memory://race").storage("memory://race")));
+        Jobs(racing).result(Jobs(racing).start(quark::letter<Video>("1", &Video::run, "race")));
+        return racing.stop(), 0;
+    }
 
     const std::string refused = begin("refusal");
     for (const char *what : {"between", "helpers"}) jobs.result(begin(what));

@@ -71,8 +71,7 @@ fn is_there(compiler: &str, flags: Flags) -> bool {
 
 /// These programs protect data shared between threads with locks. Programs that rely on ordering by the
 /// library, for example for data written before a call and read in its callback, would give false positives,
-/// because the sanitizer does not see that ordering. This includes all C++ programs, whose header passes
-/// futures between threads that way.
+/// because the sanitizer does not see that ordering. This includes C++ programs that wait for futures.
 #[test]
 fn programs_have_no_data_races() {
     for program in ["batches", "calls", "drops", "event_loop", "standalone", "pressure"] {
@@ -80,6 +79,19 @@ fn programs_have_no_data_races() {
         let Some(output) = output(&[&source], "cc", "c11", THREADS, &[]) else { continue };
         assert_no_findings(&source, &output);
     }
+}
+
+/// The header tells the sanitizer of the order of turns and steps, and must hide no race between two steps.
+#[test]
+fn steps_side_by_side_have_no_data_races_but_those_of_the_program() {
+    if !is_deep() {
+        return skip("only with --deep");
+    }
+    let source = root().join("quark-ffi/tests/cpp/branches.cpp");
+    let Some(output) = output(&[&source], "c++", "c++17", THREADS, &["groups"]) else { return };
+    let said = String::from_utf8_lossy(&output.stderr);
+    let (_, after) = said.split_once("a race on purpose").unwrap_or_else(|| panic!("{said}"));
+    assert!(after.contains("data race") && after.contains("'raced'"), "{said}");
 }
 
 /// Ensures that the sanitizers work; otherwise every program would pass.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
-use quark_actors::host::SimulatedNetwork;
 use quark_actors::Clock;
+use quark_actors::host::SimulatedNetwork;
 use quark_actors::jobs::{self, JobInfo, StepInfo};
 use quark_actors::storage::{self, StorageUrl, StoreOptions};
 use quark_core::{Result, host};
@@ -36,7 +36,8 @@ pub(crate) fn job_row(py: Python<'_>, job: JobInfo) -> PyResult<Py<PyAny>> {
     let JobInfo { id, method, status, sent, began, ended, attempts, error, parent, doubts, .. } = job;
     let further = (job.waits_for, job.retry_at, job.is_paused, job.run_again_as, job.run_again_of);
     let doubts = PyTuple::new(py, doubts)?;
-    (id, method, status.as_str(), sent, began, ended, attempts, error, parent, doubts, further).into_py_any(py)
+    (id, method, status.as_str(), sent, began, ended, attempts, error, parent, doubts, further)
+        .into_py_any(py)
 }
 
 fn step_row(py: Python<'_>, step: StepInfo) -> PyResult<Py<PyAny>> {
@@ -60,7 +61,11 @@ pub(crate) fn open_files() -> usize {
 }
 
 /// Opens the store of a URL for a program without a silo. With `memory://`, it has the clock of that test cluster.
-pub(crate) fn open_for_program(py: Python<'_>, url: &str, cluster: &str) -> PyResult<(Arc<dyn storage::Store>, Clock)> {
+pub(crate) fn open_for_program(
+    py: Python<'_>,
+    url: &str,
+    cluster: &str,
+) -> PyResult<(Arc<dyn storage::Store>, Clock)> {
     interpreter_state::check_fork().or_raise(py)?;
     let (url, mut options) = (url.parse().or_raise(py)?, StoreOptions::default());
     // Only silos update the format.

@@ -62,7 +62,12 @@ impl Admin {
 
     fn select(&self, py: Python<'_>, conditions: Conditions) -> PyResult<Selection> {
         let filter = Filter {
-            statuses: conditions.statuses.iter().map(|name| name.parse()).collect::<Result<_>>().or_raise(py)?,
+            statuses: conditions
+                .statuses
+                .iter()
+                .map(|name| name.parse())
+                .collect::<Result<_>>()
+                .or_raise(py)?,
             times: conditions.times.0..conditions.times.1,
             actor_type: conditions.actor_type,
             id_prefix: conditions.id_prefix,
@@ -77,7 +82,13 @@ impl Admin {
     }
 
     /// Returns for each job why it was skipped, or None.
-    fn apply(&self, py: Python<'_>, action: &str, jobs: Vec<(String, Option<u32>)>, force: bool) -> PyResult<Vec<Option<String>>> {
+    fn apply(
+        &self,
+        py: Python<'_>,
+        action: &str,
+        jobs: Vec<(String, Option<u32>)>,
+        force: bool,
+    ) -> PyResult<Vec<Option<String>>> {
         let jobs = jobs.into_iter().map(|(id, retries)| Ok((id.parse()?, retries)));
         let (action, jobs) = (action.parse().or_raise(py)?, jobs.collect::<Result<Vec<_>>>().or_raise(py)?);
         self.run(py, |admin| async move { admin.apply(action, &jobs, force).await })
@@ -106,7 +117,10 @@ impl Admin {
 
     /// Returns JSON.
     fn schedules(&self, py: Python<'_>, actor_type: Option<String>, most: usize) -> PyResult<String> {
-        self.run(py, |admin| async move { Ok(json(&admin.schedules(actor_type.map(Into::into), most).await?)) })
+        self.run(
+            py,
+            |admin| async move { Ok(json(&admin.schedules(actor_type.map(Into::into), most).await?)) },
+        )
     }
 
     fn run_now(&self, py: Python<'_>, actor_type: &str, actor_id: &str, name: String) -> PyResult<()> {
@@ -120,7 +134,13 @@ impl Admin {
     }
 
     /// Returns JSON.
-    fn forget_actor(&self, py: Python<'_>, actor_type: &str, actor_id: &str, only_looks: bool) -> PyResult<String> {
+    fn forget_actor(
+        &self,
+        py: Python<'_>,
+        actor_type: &str,
+        actor_id: &str,
+        only_looks: bool,
+    ) -> PyResult<String> {
         let actor = ActorKey::new(actor_type, actor_id);
         self.run(py, |admin| async move { Ok(json(&admin.forget_actor(&actor, only_looks).await?)) })
     }

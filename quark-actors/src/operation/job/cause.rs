@@ -30,7 +30,10 @@ mod tests {
     #[test]
     fn ids_numbers_and_addresses_make_no_other_cause_but_codes_do() {
         let error = "StepFailed: the step \"item 17\" has failed: S3Error: status 503 for ann (ann@example.org), 1.5 s\nmore";
-        assert_eq!(cause_of(error, "ann"), "the step \"item #\" has failed: S3Error: status 503 for # (#), # s");
+        assert_eq!(
+            cause_of(error, "ann"),
+            "the step \"item #\" has failed: S3Error: status 503 for # (#), # s"
+        );
         assert_ne!(cause_of("KeyError: 'price'", "7"), cause_of("KeyError: 'name'", "7"));
     }
 }

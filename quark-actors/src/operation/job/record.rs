@@ -122,7 +122,9 @@ impl JobRecord {
                 format!("is {}, and only a job that has failed can be retried", status.as_str())
             }
             _ if !self.run_again_as.is_empty() => format!("was run again as {}", self.run_again_as),
-            _ if self.has_sent_undos => "has sent undos, so it cannot go on; start a new job with `quark jobs run-again`".to_owned(),
+            _ if self.has_sent_undos => {
+                "has sent undos, so it cannot go on; start a new job with `quark jobs run-again`".to_owned()
+            }
             Some(parent) if !is_by_parent => format!("is a child; retry its parent {}", parent.job),
             _ => return Ok(()),
         };

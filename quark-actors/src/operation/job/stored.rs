@@ -149,8 +149,8 @@ impl StoredJob {
     }
 
     pub(crate) fn may_lack_arguments(&self) -> bool {
- self.body.method.is_empty() || self.progress.may_lack_arguments
- }
+        self.body.method.is_empty() || self.progress.may_lack_arguments
+    }
 
     pub(crate) fn is_paused(&self) -> bool {
         self.progress.is_paused
@@ -232,7 +232,7 @@ impl StoredJob {
     pub(crate) fn claimed(&self, history: &History) -> (Rows, Self) {
         let progress = JobProgress {
             was_claimed: true,
- is_paused: false,
+            is_paused: false,
             read_up_to: None,
             ..self.progress.due(JobStatus::Running, history)
         };
@@ -253,7 +253,14 @@ impl StoredJob {
     }
 
     /// Returns the rows that end a run, but not the job. `rest` is what a suspension waits for.
-    pub(crate) fn interrupted(&self, ending: &Ending, history: &History, news: News, rest: Option<&Rest>, is_paused: bool) -> Rows {
+    pub(crate) fn interrupted(
+        &self,
+        ending: &Ending,
+        history: &History,
+        news: News,
+        rest: Option<&Rest>,
+        is_paused: bool,
+    ) -> Rows {
         let waiting = || self.progress.due(JobStatus::Waiting, history);
         let progress = match ending {
             Ending::Repeat(due) => {
@@ -276,7 +283,12 @@ impl StoredJob {
             },
             _ => self.progress.due(JobStatus::Queued, history),
         };
-        self.replaced(&JobProgress { news_read: news.count, read_up_to: news.position, is_paused, ..progress })
+        self.replaced(&JobProgress {
+            news_read: news.count,
+            read_up_to: news.position,
+            is_paused,
+            ..progress
+        })
     }
 
     /// Returns the rows that take the claim from a holder which runs it no more.
@@ -388,7 +400,8 @@ impl StoredJob {
             terms.set_if_exists(IfExists::Queue);
         }
         let new = Self::new(JobId::new(self.actor().clone(), MessageId::random()), Queue::OUTSIDE, now, body);
-        let mut rows = self.replaced(&JobProgress { run_again_as: new.id().to_string(), ..self.progress.dismissed(until) });
+        let mut rows = self
+            .replaced(&JobProgress { run_again_as: new.id().to_string(), ..self.progress.dismissed(until) });
         rows.extend(new.started());
         rows
     }

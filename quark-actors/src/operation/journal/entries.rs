@@ -139,7 +139,10 @@ impl EntryKind {
 
     /// Returns true for the entries that others add.
     pub(crate) fn is_news(self) -> bool {
-        matches!(self, Self::Delivered | Self::Granted | Self::Verdict | Self::Dismissed | Self::Signal | Self::Pause)
+        matches!(
+            self,
+            Self::Delivered | Self::Granted | Self::Verdict | Self::Dismissed | Self::Signal | Self::Pause
+        )
     }
 
     /// Returns true if `other` is stored as the value, where people can read it.

@@ -26,7 +26,9 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     group.add_argument("--id", metavar="ID", help="the id of an actor or a task")
     group.add_argument("--method", metavar="NAME", help="the job's method")
     group.add_argument("--status", metavar="STATUS", choices=STATUSES, help=", ".join(STATUSES))
-    group.add_argument("--since", metavar="TIME", type=_time, help="ended, or else started, since 2h or 2026-03-01T14:00Z")
+    group.add_argument(
+        "--since", metavar="TIME", type=_time, help="ended, or else started, since 2h or 2026-03-01T14:00Z"
+    )
     group.add_argument("--until", metavar="TIME", type=_time, help="the same for the other end")
     group.add_argument("--error", metavar="TEXT", help="a part of the error")
     group.add_argument("--cause", metavar="TEXT", help="a whole cause, as `causes` prints it")
@@ -51,7 +53,9 @@ def _time(text: str) -> Union[datetime, timedelta]:
     except (ValueError, OverflowError):
         raise argparse.ArgumentTypeError(f"{text!r} must be an age such as 90m, or 2026-03-01T14:00Z") from None
     if given.tzinfo is None:
-        raise argparse.ArgumentTypeError(f"{text!r} needs a time zone, as in 2026-03-01T14:00Z or 2026-03-01T14:00+01:00")
+        raise argparse.ArgumentTypeError(
+            f"{text!r} needs a time zone, as in 2026-03-01T14:00Z or 2026-03-01T14:00+01:00"
+        )
     return given
 
 

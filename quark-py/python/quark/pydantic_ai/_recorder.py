@@ -51,7 +51,11 @@ class Recorder(AbstractCapability[Any]):
         if not agent._output_validators:  # Otherwise the library takes no other type than the agent's.
             arguments["output_type"] = [arguments.get("output_type", agent.output_type), DeferredToolRequests]
         # The system prompt is in the first turn, which the chat may have forgotten, or moved behind others.
-        arguments["capabilities"] = [*arguments.get("capabilities", ()), ReinjectSystemPrompt(replace_existing=True), self]
+        arguments["capabilities"] = [
+            *arguments.get("capabilities", ()),
+            ReinjectSystemPrompt(replace_existing=True),
+            self,
+        ]
         with capture_run_messages() as messages:
             try:
                 result = await agent.run(**arguments)

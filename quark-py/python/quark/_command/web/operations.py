@@ -90,7 +90,10 @@ class Operations:
             "count": self._count,
             "runs": lambda _: {"runs": {number: run.shown() for number, run in list(self._runs.items())}},
             "paused": lambda _: plain(admin.paused()),
-            "schedules": lambda _: {"schedules": plain(admin.schedules()[:1000]), "limits": plain(admin.limits()[:1000])},
+            "schedules": lambda _: {
+                "schedules": plain(admin.schedules()[:1000]),
+                "limits": plain(admin.limits()[:1000]),
+            },
         }
         self.changes: dict[str, Callable[[Query], Answer]] = {
             "act": self._act,
@@ -98,8 +101,12 @@ class Operations:
             "run-again": self._run_again,
             "pause": self._logged("paused", lambda query: admin.pause(query["subject"])),
             "resume": self._logged("resumed", lambda query: admin.resume(query["subject"])),
-            "end-wait": self._logged("ended a wait of", lambda query: admin.end_wait(query["subject"], query["step"] or None)),
-            "run-now": self._logged("ran", lambda query: admin.run_now(query["subject"], query["name"], id=query["id"])),
+            "end-wait": self._logged(
+                "ended a wait of", lambda query: admin.end_wait(query["subject"], query["step"] or None)
+            ),
+            "run-now": self._logged(
+                "ran", lambda query: admin.run_now(query["subject"], query["name"], id=query["id"])
+            ),
             "forget": self._forget,
         }
 
