@@ -3,6 +3,9 @@
 #ifndef QUARK_ACTORS_STEP_GROUP_HPP
 #define QUARK_ACTORS_STEP_GROUP_HPP
 
+#include <exception>
+#include <stdexcept>
+
 #include "step_plans.hpp"
 
 namespace quark::steps {
@@ -47,6 +50,14 @@ public:
     explicit StepGroup(const Beside<A> &job) : job_(job) {}
     StepGroup(const StepGroup &) = delete;
     StepGroup &operator=(const StepGroup &) = delete;
+#if QUARK_HPP_EXCEPTIONS
+    /// Throws if steps were added and never waited for, unless another exception is under way.
+    ~StepGroup() noexcept(false) {
+        if (!added_.plans.empty() && std::uncaught_exceptions() == exceptions_) {
+            throw std::logic_error("the steps of a group have not run; call wait_all() or wait_first()");
+        }
+    }
+#endif
 
     template <class F>
     auto step(const Step &step, F function) { return add(Journal::function(job_, step, std::make_shared<F>(std::move(function)))); }
@@ -148,6 +159,7 @@ private:
     }
 
     Beside<A> job_;
+    int exceptions_ = std::uncaught_exceptions();
     Added added_;
 };
 

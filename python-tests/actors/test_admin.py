@@ -17,6 +17,7 @@ from shops import Order, Stock, scripts, started, story
 from support import LIMIT, until
 
 ONCE = quark.Retry(attempts=1)
+HOURLY = quark.Limit("hourly", at_once=1, rate=1, per=3600)
 #: The errors of the providers that are down, by the first part of an order's id.
 down = {}
 
@@ -27,6 +28,16 @@ async def mail(to: str) -> str:
     if "mail" in down:
         raise ConnectionError(f"{down['mail']} for {to}")
     return to
+
+
+@quark.task
+async def refund(to: str) -> None:
+    runs.append(f"refunded {to}")
+
+
+@quark.task
+async def asks() -> None:
+    await quark.step("ask", work, "paused").limit(HOURLY)
 
 
 class Bank(quark.Actor):
@@ -196,10 +207,10 @@ async def test_run_again_skips_what_could_take_effect_twice(quark_cluster, each_
         assert reasons(await admin.jobs(Order).run_again()) == {
             "can be retried, which repeats no step; --force runs it again anyway": 1,
             "has a step with an unknown outcome; check it, and then use --force": 1,
-            "has an undo that has not arrived": 1,
+            "has an undo that has not arrived, or has not succeeded": 1,
         }
         forced = await admin.jobs(Order).run_again(force=True)
-        assert (forced.done, reasons(forced)) == (2, {"has an undo that has not arrived": 1})
+        assert (forced.done, reasons(forced)) == (2, {"has an undo that has not arrived, or has not succeeded": 1})
         Bank.is_open = True
         await quark_cluster.advance(hours=2)
         assert (await admin.jobs(Order).run_again()).done == 1
@@ -284,6 +295,46 @@ async def test_a_paused_job_ends_its_step_and_waits_with_its_news_unless_it_is_c
         assert await admin.paused() == ({}, [])
 
 
+@pytest.mark.parametrize("minutes", [0, 1], ids=["in memory", "suspended"])
+@pytest.mark.parametrize("whole_type", [False, True], ids=["job", "type"])
+async def test_a_paused_job_blocks_no_slot_of_a_limit(quark_cluster, memory, whole_type, minutes):
+    async with quark_cluster.silo("a", actors=[Order], tasks=[asks], **memory) as silo:
+        admin = Waited(Admin(memory["storage"], memory["cluster"]))
+        await started(silo, lambda _: quark.step("ask", work, "first").limit(HOURLY), "a")
+        await quark_cluster.settle()
+        paused = await asks.astart()
+        await eventually(paused.steps)
+        await quark_cluster.advance(minutes=minutes)
+        await admin.pause(asks if whole_type else paused)
+        await started(silo, lambda _: quark.step("ask", work, "next").limit(HOURLY), "b")
+        await quark_cluster.advance(minutes=70)
+        assert runs == ["first", "next"]
+        await admin.resume(asks if whole_type else paused)
+        await quark_cluster.advance(minutes=70)
+        assert runs == ["first", "next", "paused"]
+
+
+async def test_a_bulk_spares_undos_and_takes_children_through_their_parents(quark_cluster, memory):
+    async def script(self, given):
+        await quark.step("charge", work, "charged").undo(refund, "ann")
+        await quark.step("label", mail, "ann")
+
+    async with quark_cluster.silo("a", actors=[Order], tasks=[mail, refund], **memory) as silo:
+        admin = Waited(Admin(memory["storage"], memory["cluster"]))
+        down["mail"] = "status 503"
+        await admin.pause(refund)
+        await failed(silo, script, ["a"])
+        await eventually(admin.jobs(refund).ids)
+        assert list(reasons(await admin.jobs(status="open").cancel())) == [
+            "is the undo of another job; --force cancels it anyway"
+        ]
+        down.clear()
+        await admin.resume(refund)
+        await eventually(admin.jobs(refund, status="done").ids)
+        assert await admin.jobs(error="503").run_again() == (1, 1, ())
+        assert await admin.jobs(status="problem").ids() == []
+
+
 async def test_a_wait_for_a_time_is_ended_by_hand_and_no_other(quark_cluster, each_store):
     async def script(self):
         await quark.sleep("cooling off", 86400)
@@ -307,6 +358,8 @@ async def test_a_wait_for_a_time_is_ended_by_hand_and_no_other(quark_cluster, ea
         with pytest.raises(quark.InvalidArgumentError, match="waits for no time"):
             await admin.end_wait(job)
         assert runs == ["shipped a", None]
+        delayed = await mail.using(delay=86400).astart("ann")
+        assert (await admin.end_wait(delayed), await delayed.result(LIMIT)) == ("its delay", "ann")
 
 
 async def test_a_schedule_shows_its_runs_and_skipped_times_and_runs_now(quark_cluster, each_store):

@@ -194,7 +194,7 @@ async def test_a_group_of_only_retry_later_counts_as_its_longest(quark_cluster: 
 @pytest.mark.parametrize("kind", ["message", "reminder"])
 async def test_a_turn_that_is_not_stored_keeps_the_pauses_and_uses_up_no_attempt(quark_cluster: Cluster, kind: str) -> None:
     async def too_large(self: Worker) -> None:
-        self.state.append("x" * 2_000_000)
+        self.state.append("x" * 4_000_000)
         self._act()
 
     too_large.__name__ = "_turn"

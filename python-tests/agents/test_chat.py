@@ -28,11 +28,11 @@ class Shop:
         self.cluster, self.requests, self.ran, self.gate, self.silo = cluster, [], [], asyncio.Event(), None
         self.deploy()
 
-    def deploy(self, needs_approval=True, **options):
+    def deploy(self, needs_approval=True, agent_name="shop", tools=("look", "pay", "slow", "refund"), **options):
         durability = QuarkDurability(log="events")
         model = FunctionModel(stream_function=self._answer)
-        agent = Agent(model, name="shop", system_prompt="Be brief.", capabilities=[durability])
-        for name in ("look", "pay", "slow", "refund"):
+        agent = Agent(model, name=agent_name, system_prompt="Be brief.", capabilities=[durability])
+        for name in tools:
             agent.tool_plain(self._tool(name), name=name, requires_approval=needs_approval and name == "refund")
         self.kind = type("Support", (Chat,), {"agent": agent, **options})
 
@@ -130,6 +130,27 @@ async def test_a_user_writes_while_an_approval_is_open_through_a_kill(shop, is_a
     assert shop.ran == ["look", *["refund"] * is_approved, "pay"] and await shop.chat.approvals() == []
     refund = "refund is done" if is_approved else "too old"
     assert await shop.history() == ["hello", "look+refund pay", "look is done", refund, "pay is done"]
+
+
+@pytest.mark.parametrize(
+    ("change", "status"), [({"agent_name": "store"}, "done"), ({"tools": ("refund", "slow")}, "failed")], ids=str
+)
+async def test_a_deploy_neither_repeats_nor_hides_an_approved_refund(monkeypatch, change, status):
+    monkeypatch.setenv("PYDANTIC_AI_NO_BANNER", "1")
+    async with Cluster() as cluster:
+        shop = Shop(cluster)
+        await shop.start()
+        turn = await shop.chat.say("refund look slow")
+        await shop.chat.decide((await shop.events(turn, Approval))[-1].id, True)
+        await until("the last tool runs", lambda: "slow" in shop.ran)
+        cluster.kill(shop.silo)
+        shop.deploy(**change)
+        shop.gate.set()
+        await shop.start()
+        assert (await shop.end_of(turn)).status == status
+        assert (await shop.history())[1:3] == ["refund is done", "look is done"]
+        assert shop.ran.count("refund") == 1
+        await shop.silo.stop()
 
 
 async def test_each_of_two_approvals_needs_its_verdict_and_a_turn_can_pause_again(shop):

@@ -49,7 +49,7 @@ def test_each_command_has_help(command: str):
 @pytest.mark.parametrize(
     "arguments, says",
     [
-        ("", r"a command is missing: run, silo, call, follow, actors, status, top, web, state, messages, jobs, ring, certs, schema, version \(hint: quark --help\)"),
+        ("", r"a command is missing: run, silo, call, follow, actors, status, top, web, state, messages, jobs, schedules, limits, forget, ring, certs, schema, version \(hint: quark --help\)"),
         ("bogus", r"argument COMMAND: invalid choice: 'bogus'.* \(hint: quark --help\)"),
         ("version --bogus", r"unrecognized arguments: --bogus \(hint: quark version --help\)"),
         ("call T 1", r"the following arguments are required: METHOD \(hint: --task starts a task .*\)"),

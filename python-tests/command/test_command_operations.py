@@ -212,6 +212,8 @@ async def test_the_page_of_a_support_team_needs_its_token_changes_nothing_and_ma
                 assert status == 200 and "hidden-" not in text, text
                 assert path not in paths or ("Ann" in text and "*****" in text)
                 assert "job?" not in path or str(2**70) in text
+            for value, count in [("Ann", 2), ("hidden-pin", 0), ("hidden-number", 0)]:
+                assert json.loads(ask(address, f"/store/found?argument={value}", **headers)[1])["count"] == count
             assert ask(address, "/")[0] == 200
             assert ask(address, "/store/pause?subject=Wallet", "POST", **headers)[:2] == (
                 403,

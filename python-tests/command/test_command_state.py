@@ -109,8 +109,8 @@ def test_reminders_are_listed_and_moved_and_those_that_were_set_aside_can_go_on(
             cluster.advance(hours=25)
             lines = states("reminders", "--storage", url).splitlines()
             assert lines[0].split() == ["TYPE", "ID", "NAME", "DUE", "EVERY", "PROBLEM"] and len(lines) == 3
-            assert re.fullmatch(r"Sender +1 +pay +\d{4}-\d\d-\d\d \d\d:\d\d:\d\d +ValueError: no money", lines[1])
-            assert re.fullmatch(r"Sender +1 +send +\d{4}-\d\d-\d\d \d\d:\d\d:\d\d +86400 s", lines[2])
+            assert re.fullmatch(r"Sender +1 +pay +\d{4}-\d\d-\d\d \d\d:\d\d:\d\d[+-]\d{4} +ValueError: no money", lines[1])
+            assert re.fullmatch(r"Sender +1 +send +\d{4}-\d\d-\d\d \d\d:\d\d:\d\d[+-]\d{4} +86400 s", lines[2])
             assert len(states("reminders", "Cart", "--storage", url).splitlines()) == 1
             exported = states("export", "--storage", url)
             other = f"sqlite:{tmp_path}/other.db"

@@ -259,7 +259,7 @@ def test_the_callback_threads_of_c_have_the_range_of_the_page() -> None:
 
 def test_a_time_of_silos_is_more_than_0() -> None:
     for setting in settings(*OF_SILOS):
-        if setting.is_time and setting.is_in("Python"):
+        if setting.is_time and setting.is_in("Python") and setting.name != "drain":  # A stop may wait for nothing.
             assert refusal(setting.name, 0).startswith(f"{setting.name}=0"), setting.name
 
 

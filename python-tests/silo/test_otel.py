@@ -231,7 +231,7 @@ async def test_the_span_of_a_request_includes_its_save(spans: InMemorySpanExport
             self.state = "x"
 
         async def grow(self) -> None:
-            self.state = "x" * 2_000_000
+            self.state = "x" * 4_000_000
 
     async with quark.Silo("a", membership="memory://otel", storage=f"sqlite:{tmp_path}/notes.db", actors=[Note]) as a:
         await a.actor(Note, "1").write()

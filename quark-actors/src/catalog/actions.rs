@@ -12,6 +12,7 @@ use quark_core::{Error, ErrorKind, Result};
 use super::undos::UndoChecks;
 use crate::jobs::{JobId, JobStatus};
 use crate::operation::job::{StoredJob, cause_of};
+use crate::operation::journal::{Entry, EntryKind};
 use crate::persist::StoreLink;
 use crate::rows::Rows;
 use crate::schedule::{StoreClient, job_reads, job_retries};
@@ -89,9 +90,34 @@ impl<'a> Batch<'a> {
                 if self.action == Action::Cancel {
                     StoreClient::new(self.link.clone(), None).end_cancelled(job.id()).await?;
                 }
+                if self.action == Action::RunAgain {
+                    self.dismiss_children(job.id()).await?;
+                }
                 return Ok(None);
             }
         }
+    }
+
+    /// The new job has children of its own.
+    async fn dismiss_children(&self, parent: &JobId) -> Result<()> {
+        let (mut parents, until) =
+            (vec![parent.clone()], self.link.now().await?.shown + OperationOptions::default().keep_jobs);
+        while let Some(parent) = parents.pop() {
+            let entries = job_reads::entries(self.link, &parent).await?;
+            let children: Vec<_> = entries.of_kind(EntryKind::Begun).filter_map(Entry::child).collect();
+            for child in children {
+                let Some(child) =
+                    job_reads::load(self.link, &child).await?.filter(|it| it.status() != JobStatus::Done)
+                else {
+                    continue;
+                };
+                if child.row().state.is_problem {
+                    self.link.commit_rows(child.actor().clone(), child.dismissed(until)).await?;
+                }
+                parents.push(child.id().clone());
+            }
+        }
+        Ok(())
     }
 
     async fn plan(&self, job: &StoredJob) -> Result<std::result::Result<Rows, Skipped>> {
@@ -100,6 +126,9 @@ impl<'a> Batch<'a> {
         let reason = match self.action {
             Action::Cancel if status.has_ended() => "has ended already",
             Action::Cancel if job.row().verdict.is_some() => "is cancelled already",
+            Action::Cancel if job.row().start.sender.has_undos() && !self.is_forced => {
+                "is the undo of another job; --force cancels it anyway"
+            }
             Action::Cancel => return Ok(Ok(job.rows(vec![job.cancelled("was cancelled")]))),
             Action::Dismiss if job.row().state.is_problem => return Ok(Ok(job.dismissed(kept_until))),
             Action::Dismiss => "is no problem, or is dismissed already",

@@ -53,7 +53,7 @@ impl<'a> UndoChecks<'a> {
             let receivers: HashSet<_> = undos.iter().filter_map(|entry| Some(entry.undo()?.to())).collect();
             for receiver in receivers {
                 if !self.has_handled(&receiver, &Queue::undos(job.id().message())).await? {
-                    return Ok(Some("has an undo that has not arrived"));
+                    return Ok(Some("has an undo that has not arrived, or has not succeeded"));
                 }
             }
             for child in entries.of_kind(EntryKind::Begun).filter_map(Entry::child) {

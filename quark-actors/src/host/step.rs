@@ -179,6 +179,13 @@ impl Step {
         self.0.journal().has_ended(&self.0.path)
     }
 
+    /// Returns when the step has ended in fact, if the store shows that it has. After an outage, that tells who has won a race.
+    #[must_use]
+    pub fn ended_at(&self) -> Option<SystemTime> {
+        let (this, is_signal) = (&self.0, matches!(self.0.plan.kind, StepKind::Signal(_)));
+        this.journal().entries(|all| all.end_of(&this.path, is_signal)).filter(|time| *time <= this.now())
+    }
+
     /// Gives the step up, as dropping it does.
     pub fn end(&self) {
         self.0.end();

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use bytes::Bytes;
 use quark_core::{Error, Result};
 use serde::Serialize;
 
@@ -10,12 +11,17 @@ use super::dropped_jobs::Dropped;
 use super::{cancelled_jobs, erasures, job_reads};
 use crate::operation::job::{JobId, verdicts};
 use crate::operation::journal::{Dismissal, Entry, EntryKind};
-use crate::persist::StoreLink;
+use crate::persist::{Pages, StoreLink};
 use crate::rows::Rows;
-use crate::storage::ActorKey;
 use crate::storage::commit::{RowChange, StateChange};
+use crate::storage::items::{ItemWrite, MAX_ITEM_KEY, Span};
 use crate::storage::jobs::Stage;
+use crate::storage::queues::Queue;
+use crate::storage::{ActorKey, Tag};
 use crate::type_context::TypeContext;
+
+/// The number of messages or items that one commit removes.
+const PAGE: usize = 1_000;
 
 /// What an erasure concerns.
 #[derive(Default, Serialize)]
@@ -68,12 +74,15 @@ pub(crate) async fn actor(link: &StoreLink, actor: &ActorKey, only_looks: bool) 
         if only_looks {
             return Ok(erasure);
         }
+        for listed in &queues {
+            remove_messages(link, actor, &listed.queue).await?;
+        }
+        let tag = remove_items(link, actor).await?;
         let mut changes = Rows::default();
         changes.forget();
         Dropped::complete(&context, actor, None, true, &mut changes).await?;
         changes
             .extend(queues.into_iter().map(|listed| RowChange::Clear { queue: listed.queue, sender: None }));
-        let tag = head.map(|head| head.tag);
         is_stored |=
             link.commit_state(actor.clone(), "quark".into(), tag, StateChange::Delete, changes).await?;
     }
@@ -128,6 +137,30 @@ pub(crate) async fn finish(link: &StoreLink, jobs: Vec<JobId>) -> Result<Vec<Job
         left.extend(job_reads::load(link, &id).await?.map(|_| id));
     }
     Ok(left)
+}
+
+/// A store removes the messages of a queue that is cleared only some time later.
+async fn remove_messages(link: &StoreLink, actor: &ActorKey, queue: &Queue) -> Result<()> {
+    let mut pages = Pages::of(link, actor, queue.clone());
+    while let Some(page) = pages.next(PAGE).await? {
+        let removals = page.iter().map(|message| RowChange::Remove { queue: queue.clone(), id: message.id });
+        link.commit_rows(actor.clone(), removals.collect::<Vec<_>>().into()).await?;
+    }
+    Ok(())
+}
+
+/// The same holds for the logs and maps of a deleted state. Returns a tag with which the actor has had none.
+async fn remove_items(link: &StoreLink, actor: &ActorKey) -> Result<Option<Tag>> {
+    loop {
+        let tag = link.read(actor.clone()).await?.head().map(|head| head.tag);
+        let Some(store) = link.item_store() else { return Ok(tag) };
+        let keys = Bytes::new()..Bytes::from(vec![u8::MAX; MAX_ITEM_KEY + 1]);
+        let page = store.read_items(actor.clone(), Span { keys, most: PAGE, is_reversed: false }).await?;
+        let Some(generation) = page.generation.filter(|_| !page.items.is_empty()) else { return Ok(tag) };
+        let items = page.items.into_iter().map(|(key, _)| (key, None)).collect();
+        let rows = vec![RowChange::Items(ItemWrite { generation, items, discards: Vec::new() })];
+        link.commit_state(actor.clone(), "quark".into(), tag, StateChange::Keep, rows.into()).await?;
+    }
 }
 
 async fn answered_keys(link: &StoreLink, actor: &ActorKey) -> Result<usize> {

@@ -3,6 +3,7 @@
 //! 1. **A job without a claim is paused in its row**, which is then never due, except for a verdict.
 //! 2. **A job with a claim is told by an entry.** Its run stores the steps that have begun, and then pauses the row.
 //! 3. That ending requires that no resumption has come, whose entry has the next number.
+//! 4. **A job that is paused, also by its type, keeps no slot of a limit.** It asks again when it resumes.
 
 use quark_core::{Error, ErrorKind, Result};
 
@@ -12,6 +13,7 @@ use super::job_reads;
 use crate::operation::job::{JobId, StoredJob};
 use crate::operation::journal::Entry;
 use crate::persist::StoreLink;
+use crate::rows::Rows;
 
 /// Pauses or resumes a job. Returns false if that changes nothing.
 pub(crate) async fn set(link: &StoreLink, id: &JobId, is_paused: bool) -> Result<bool> {
@@ -28,11 +30,33 @@ pub(crate) async fn set(link: &StoreLink, id: &JobId, is_paused: bool) -> Result
         if is_changed && !link.commit_rows(job.actor().clone(), job.with_pause(is_paused, &entries)).await? {
             continue;
         }
+        if is_paused
+            && let Some(job) = job_reads::load(link, job.id()).await?.filter(StoredJob::is_paused)
+            && let Some(rows) = slots_freed(link, &job).await?
+        {
+            link.commit_rows(job.actor().clone(), rows).await?;
+        }
         if !is_paused {
             controls::amend(link, |all: &mut PausedJobs| all.0.remove(&name)).await?;
         }
         return Ok(is_changed);
     }
+}
+
+/// Returns the rows that give up the slots of a paused job, unless it has a run, or none to give up. Its children keep theirs.
+pub(super) async fn slots_freed(link: &StoreLink, job: &StoredJob) -> Result<Option<Rows>> {
+    if job.history().claim.is_some() || !job.history().has_steps {
+        return Ok(None);
+    }
+    let (entries, journal) = (job_reads::entries(link, job.id()).await?, job.journal());
+    let unused = entries.places().filter(|(asked, _)| !entries.has_open_child(&asked.path()));
+    let freed = unused.map(|(asked, _)| journal.freed(asked, false, None));
+    let changes: Vec<_> = freed.flat_map(|(entry, told)| [told, journal.added(&entry)]).collect();
+    Ok((!changes.is_empty()).then(|| {
+        let mut rows = job.made_due();
+        rows.extend(changes);
+        rows
+    }))
 }
 
 /// Returns the jobs that are paused, or about to be.
@@ -56,7 +80,7 @@ pub(crate) async fn all(link: &StoreLink) -> Result<Vec<StoredJob>> {
     Ok(paused)
 }
 
-/// Ends the time of a sleep, of a wait with a timeout, or of a pause after a failure. Returns its name.
+/// Ends the time of a delay, of a sleep, of a wait with a timeout, or of a pause after a failure. Returns its name.
 ///
 /// # Errors
 /// `OVERLOADED` while the job has a run; `INVALID_ARGUMENT` unless `step` leaves exactly one such wait.
@@ -64,7 +88,9 @@ pub(crate) async fn end_wait(link: &StoreLink, id: &JobId, step: Option<&str>) -
     loop {
         let (job, now) = (open_job(link, id).await?, link.now().await?.shown);
         if job.history().claim.is_some() {
-            let message = format!("the job {id} runs; try again when its status is waiting");
+            let message = format!(
+                "the job {id} runs, or its silo has just ended; try again when its status is waiting"
+            );
             return Err(Error::new(ErrorKind::Overloaded, message));
         }
         let entries = job_reads::entries(link, job.id()).await?;
@@ -79,6 +105,7 @@ pub(crate) async fn end_wait(link: &StoreLink, id: &JobId, step: Option<&str>) -
         let name = match (chosen, step) {
             (Some(entry), _) => entry.path().to_string(),
             (None, None) if job.has_failure_pause() => record.waits_for,
+            (None, None) if job.row().state.is_delayed => "its delay".to_owned(),
             (None, Some(step)) if !all.is_empty() => {
                 return Err(Error::invalid("step", step, &format!("must be one of {names:?}")));
             }

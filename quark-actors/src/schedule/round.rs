@@ -16,7 +16,9 @@ use super::controls::KnownOrders;
 use super::courier::{Arrival, Begun, Courier};
 use super::rounds::{Kind, Next, Source};
 use super::wakeup::{NewestRead, Wakeup};
-use super::{cancelled_jobs, erasures, holders, job_census, job_order, job_reads, job_retries, starts};
+use super::{
+    cancelled_jobs, erasures, holders, job_census, job_order, job_pauses, job_reads, job_retries, starts,
+};
 use crate::clock::WorkGuard;
 use crate::haste;
 use crate::operation::job::{JobId, StoredJob};
@@ -308,6 +310,11 @@ impl Round<'_> {
             Source::Store | Source::Wakeups(_) => (job_reads::first(link, actor).await?, None),
         };
         let Some(job) = job else { return Ok(Next::Nothing) };
+        if (job.is_paused() || self.is_type_paused())
+            && let Some(rows) = Box::pin(job_pauses::slots_freed(link, &job)).await?
+        {
+            return self.courier.commit(rows).await.map(|_| Next::Again);
+        }
         let (Some(due), now) = (job.row().due(), link.now().await?.shown) else { return Ok(Next::Nothing) };
         let is_task = job.row().start.is_task && self.courier.context.is_task();
         let gives_way = (self.gives_way)(job.row().start.priority) && !is_task;
@@ -330,6 +337,10 @@ impl Round<'_> {
         Ok(Next::Again)
     }
 
+    fn is_type_paused(&self) -> bool {
+        KnownOrders::of(self.courier.caller).is_paused(self.courier.context.name()) == Some(true)
+    }
+
     async fn run_due_job(
         &self,
         job: StoredJob,
@@ -346,6 +357,10 @@ impl Round<'_> {
         let _witness =
             arrival.is_fresh().then(|| waiters.add_witness((actor.actor_id.clone(), job.id().message())));
         let next = self.run_with_place(job, arrival, journal.clone(), work).await;
+        if journal.is_used() && (journal.is_paused() || self.is_type_paused()) {
+            // Its owner gives up the slots that it has left.
+            self.courier.wake(actor.clone(), Wakeup::Jobs);
+        }
         journal.release();
         next
     }

@@ -90,10 +90,14 @@ async fn all(steps: Vec<Arc<OpenStep>>) -> Result<Vec<Bytes>> {
 /// Returns the place of the step that ends first, and its outcome. The others stop waiting.
 async fn race(level: Level, steps: Vec<Arc<OpenStep>>) -> Option<(usize, Result<Bytes>)> {
     let (first, never) = (OnceLock::new(), watch::Sender::new(false));
+    // Several may have ended while no silo ran.
+    let earliest =
+        steps.iter().enumerate().filter_map(|(place, step)| Some((step.core().ended_at()?, place))).min();
     join_all(steps.into_iter().enumerate().map(|(place, step)| {
         let (first, level, never) = (&first, &level, never.subscribe());
         async move {
-            if drive(&step, never).await.is_some_and(|outcome| first.set((place, outcome)).is_ok()) {
+            let outcome = drive(&step, never).await.filter(|_| earliest.is_none_or(|(_, own)| own == place));
+            if outcome.is_some_and(|outcome| first.set((place, outcome)).is_ok()) {
                 level.finish();
             }
         }

@@ -13,7 +13,7 @@ namespace steps = quark::steps;
 using quark::jobs::Jobs;
 using steps::Step;
 
-static std::atomic<int> arrived, fresh_lines;
+static std::atomic<int> arrived, fresh_lines, winners;
 static std::mutex encoder;
 
 struct Video;
@@ -59,6 +59,24 @@ static void all(const Job &job) {
     CHECK(fails(one.try_get(), QUARK_INVALID_ARGUMENT, "wait for its group"));
     group.wait_all();
     CHECK(one.get() != other.get() && child.get() == 42 && sum.get() == 11 && ready.get() && written[0] <= 1);
+}
+
+static void never_waits(const Job &job) {
+    bool has_thrown = false;
+    try {
+        steps::StepGroup(job).sleep("forgotten", 1s);
+    } catch (const std::logic_error &) {
+        has_thrown = true;
+    }
+    CHECK(has_thrown);
+}
+
+static void review(const Job &job) {
+    steps::StepGroup group(job);
+    group.sleep("deadline", 4s), group.sleep("later", 4500ms);
+    group.signal("approved");
+    const std::size_t winner = group.wait_first("review");
+    winners += static_cast<int>(winner) + 10;
 }
 
 static int raced;
@@ -116,6 +134,8 @@ void Video::run(Job job, std::string what) {
     if (what == "all") all(job);
     if (what == "first") first(job);
     if (what == "race") race(job);
+    if (what == "never waits") never_waits(job);
+    if (what == "review") review(job);
     if (what == "caught") caught_refusal(job);
     if (what == "between") between_steps(job);
     if (what == "refusal") refusal_beside_a_thread(job);
@@ -149,6 +169,24 @@ static void callbacks_block_what_the_main_thread_waits_for(const Jobs &jobs) {
 }
 
 /// With an argument, only the groups run. The library is not instrumented, so the thread sanitizer can check only those.
+/// The signal of one job comes in time, but its silo returns only after the deadline.
+static void the_earliest_wins_a_race_after_an_outage() {
+    const auto config = [](const char *id) { return std::move(quark::Config(id).membership("memory://outage").storage("memory://outage")); };
+    quark::Config of_first = config("first"), of_other = config("other"), of_second = config("second");
+    quark::Silo other(quark::add_actor<Napper>(of_other)), first(quark::add_actor<Video>(of_first));
+    const Jobs jobs(other);
+    const std::string approved = jobs.start(quark::letter<Video>("approved", &Video::run, "review"));
+    const std::string ignored = jobs.start(quark::letter<Video>("ignored", &Video::run, "review"));
+    wait_until([&] { return jobs.status(approved) == "waiting" && jobs.status(ignored) == "waiting"; });
+    first.stop();
+    jobs.signal(approved, "approved");
+    std::this_thread::sleep_for(5s);
+    quark::Silo second(quark::add_actor<Video>(of_second));
+    jobs.result(approved), jobs.result(ignored);
+    CHECK(winners == 12 + 10);
+    second.stop(), other.stop();
+}
+
 int main(int argc, char **) {
     quark::Config config("a");
     quark::ActorOptions options;
@@ -168,7 +206,7 @@ int main(int argc, char **) {
     }
 
     const std::string refused = begin("refusal");
-    for (const char *what : {"between", "helpers"}) jobs.result(begin(what));
+    for (const char *what : {"between", "helpers", "never waits"}) jobs.result(begin(what));
     CHECK(fails(jobs.try_result(begin("undo")), QUARK_HANDLER_FAILED, "does not list"));
 
     std::atomic<int> ended = 0;
@@ -184,6 +222,7 @@ int main(int argc, char **) {
 
     callbacks_block_what_the_main_thread_waits_for(jobs);
     jobs_do_not_block_an_event_loop();
+    if (std::getenv("QUARK_TEST_DEEP") != nullptr) the_earliest_wins_a_race_after_an_outage();
     silo.stop();
     CHECK(fails(Jobs(silo).try_status(sleeper), QUARK_NOT_RUNNING, "is not running"));
 }

@@ -237,7 +237,7 @@ impl JobEnd<'_> {
             &body.encoding,
             retries,
         );
-        Some(JournalRows::of(&parent.job.parse().ok()?).news(&entry))
+        Some(JournalRows::of(&parent.job.parse().ok()?).news(&entry.with_end(record.ended)))
     }
 
     /// It would start an actor again that was deleted.

@@ -377,9 +377,17 @@ impl StoredJob {
         rows
     }
 
-    /// Returns the rows that end the time of a wait or of a step's pause; without one, that of its own pause after a failure.
+    pub(crate) fn made_due(&self) -> Rows {
+        self.replaced(&self.progress.due(JobStatus::Queued, self.history()))
+    }
+
+    /// Returns the rows that end the time of a wait or of a step's pause; without one, that of its delay or its own pause after a failure.
     pub(crate) fn woken(&self, wait: Option<&Entry>, now: SystemTime) -> Rows {
-        let mut rows = self.replaced(&self.progress.due(JobStatus::Queued, self.history()));
+        if self.progress.is_delayed {
+            let wakes = self.progress.wakes.min(Some(to_millis(now)));
+            return self.replaced(&JobProgress { wakes, ..self.progress.clone() });
+        }
+        let mut rows = self.made_due();
         if let Some(wait) = wait {
             rows.extend([self.journal().removed(wait.key()), self.journal().added(&wait.due_at(now))]);
         }

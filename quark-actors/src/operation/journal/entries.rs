@@ -219,6 +219,9 @@ pub(crate) struct Entry {
     /// For a request for a place: the limits that follow `other`.
     #[prost(string, repeated, tag = "27")]
     further: Vec<String>,
+    /// For the outcome of a child: when that has ended, in Unix milliseconds.
+    #[prost(int64, optional, tag = "28")]
+    ended: Option<i64>,
 }
 
 impl Entry {
@@ -350,6 +353,10 @@ impl Entry {
     /// Returns a wait or a failed attempt whose time ends now.
     pub(crate) fn due_at(&self, now: SystemTime) -> Self {
         Self { time: Some(to_millis(now)), ..self.clone() }
+    }
+
+    pub(crate) fn with_end(self, ended: Option<i64>) -> Self {
+        Self { ended, ..self }
     }
 
     pub(crate) fn with_number(self, number: u32) -> Self {
@@ -622,6 +629,18 @@ impl Entries {
         [Dismissal::Erased, Dismissal::Dropped, Dismissal::Cancelled]
             .into_iter()
             .find(|how| *how as u32 <= number)
+    }
+
+    /// Returns the time at which a step has got its outcome, its signal or its child's result, or its wait ends. The epoch stands for
+    /// one that is not known, but has passed.
+    pub(crate) fn end_of(&self, path: &StepPath, is_signal: bool) -> Option<SystemTime> {
+        let signal = self.signal(path.name()).filter(|_| is_signal).and_then(Entry::due);
+        let child = self.delivered(path).map(|entry| from_millis(entry.ended.unwrap_or_default()));
+        let time = [signal, child, self.wait(path).and_then(Entry::due)].into_iter().flatten().min();
+        // A condition has become true before its timeout, if at all.
+        let is_met = self.get(path, EntryKind::Outcome).is_some_and(|it| it.outcome() != Ok(Bytes::new()));
+        let is_unknown = self.has_ended(path) && (time.is_none() || is_met && signal.or(child).is_none());
+        if is_unknown { Some(SystemTime::UNIX_EPOCH) } else { time }
     }
 
     pub(crate) fn is_paused(&self) -> bool {

@@ -34,7 +34,7 @@ Reads and changes the jobs that silos with storage= keep, also while they run.
   quark jobs pause TYPE|JOB   lets no further step begin, until
   quark jobs resume TYPE|JOB
   quark jobs paused           what is paused
-  quark jobs wake JOB [STEP]  ends its sleep, its timeout, or the pause before its next attempt
+  quark jobs wake JOB [STEP]  ends its delay, sleep or timeout, or the pause before its next attempt
   quark jobs signal JOB NAME [VALUE]
                               stores a value for its quark.until(NAME): JSON or text, by default true
 
@@ -46,7 +46,7 @@ _FLAGS = {
     **dict.fromkeys(job_filters.FILTERS, ("list", "causes", *BULK)),
     **dict.fromkeys(("all", "rate", "yes"), tuple(BULK)),
     "json": ("list", "causes", "show"),
-    "force": ("retry", "run-again", "pause"),
+    "force": ("retry", "run-again", "cancel", "pause"),
 }
 #: The least and the most words after an action that needs a subject, and their names.
 _WORDS = {
@@ -101,7 +101,9 @@ def run(options: Options) -> int:
     elif admin.resume(words[0]):
         print("resumed")
     else:
-        raise options.refused(output.printable(f"{words[0]} is not paused; `quark jobs paused` tells what is"))
+        raise options.refused(
+            output.printable(f"{words[0]} is not paused by itself; `quark jobs paused` tells what is")
+        )
     return 0
 
 
@@ -175,7 +177,7 @@ def _causes(options: Options, admin: Admin) -> None:
 
 
 def _warn_if_none(options: Options, admin: Admin, count: int) -> None:
-    if count == 0 and (mistake := job_filters.why_none(options, admin)) is not None:
+    if count == 0 and not options.json and (mistake := job_filters.why_none(options, admin)) is not None:
         output.warn(mistake)
 
 

@@ -167,8 +167,8 @@ def _has_messages(options: Options, store: _quark.Store) -> bool:
     return messages.left_out() > 0
 
 
-def _time(seconds: float) -> str:
-    return time.strftime("%Y-%m-%d %H:%M:%S%z", time.localtime(seconds))
+def _time(seconds: float, zone: str = "") -> str:
+    return time.strftime(f"%Y-%m-%d %H:%M:%S{zone}", time.localtime(seconds))
 
 
 def _load(options: Options, store: _quark.Store) -> Record:
@@ -186,7 +186,7 @@ def _row(record: Record) -> Tuple[str, ...]:
 
 def _reminder_row(reminder: Reminder) -> Tuple[str, ...]:
     every = reminder.cron or ("" if reminder.every is None else f"{reminder.every / 1000:g} s")
-    words = (*reminder[:3], _time(reminder.due / 1000), every, reminder.problem)
+    words = (*reminder[:3], _time(reminder.due / 1000, "%z"), every, reminder.problem)
     return tuple(output.printable(word) for word in words)
 
 

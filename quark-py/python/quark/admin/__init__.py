@@ -93,10 +93,13 @@ class Admin:
 
     def pause(self, subject: Any, *, force: bool = False) -> bool:
         """Pauses a kind or one job, across restarts. Steps that run go on to their end, and starts are stored. Returns
-        False if it was paused already. A name that has no jobs in the store needs ``force``.
+        False if it was paused already. A name that has no jobs or schedules in the store needs ``force``.
         """
-        if isinstance(subject, str) and not (_is_job(subject) or force):
-            self.check_type(subject)
+        if isinstance(subject, str) and not (_is_job(subject) or force or self._native.schedules(subject, 1) != "[]"):
+            try:
+                self.check_type(subject)
+            except InvalidArgumentError as error:
+                raise InvalidArgumentError(f"{error.message}; force pauses it anyway") from None
         return self._set_paused(subject, True)
 
     def resume(self, subject: Any) -> bool:
@@ -115,6 +118,7 @@ class Admin:
             raise InvalidArgumentError(f"cluster={self._cluster!r}: has no jobs in this store")
         if name and name not in known:
             others = ", ".join(known[:20]) + ", …" * (len(known) > 20)
+            others += " (a type does not include the id of an actor)" * (name.partition("/")[0] in known)
             raise InvalidArgumentError(f"type={shortened(name)}: has no jobs in this store; there are {others}")
 
     def paused(self) -> Paused:
@@ -123,7 +127,7 @@ class Admin:
         return Paused({name: time_of(since / 1000) for name, since in types.items()}, list(map(job_info, jobs)))
 
     def end_wait(self, job: Any, step: Optional[str] = None) -> str:
-        """Lets the time run out for which a job waits: a sleep, a timeout, or the pause before its next attempt.
+        """Lets the time run out for which a job waits: a delay, a sleep, a timeout, or the pause after a failure.
         Returns the name of the wait. ``step`` chooses among several.
         """
         return self._native.end_wait(_job_id(job), step)

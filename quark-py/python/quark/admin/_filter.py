@@ -5,7 +5,7 @@ import time
 import typing
 from collections.abc import Iterator
 from datetime import datetime, timedelta
-from typing import Any, NamedTuple, Optional, Union
+from typing import Any, Callable, NamedTuple, Optional, Union
 
 import msgspec
 
@@ -44,6 +44,8 @@ class Filter:
     error: str = ""
     cause: str = ""
     argument: str = ""
+    #: Returns the encoding and the arguments of a job as far as they may be searched.
+    visible: Optional[Callable[[JobInfo, str, bytes], tuple[str, bytes]]] = None
 
     def __post_init__(self) -> None:
         if self.status and self.status not in STATUSES:
@@ -67,8 +69,13 @@ class Filter:
         """Yields what fits among each thousand jobs."""
         selection = native.select(self)
         while (page := selection.next()) is not None:
-            fitting = (row for row in page if not self.argument or self.argument in _values(row[4], row[5]))
-            yield [Found(job_info(row[0]), *row[1:4]) for row in fitting]
+            found = ((Found(job_info(row[0]), *row[1:4]), row[4], row[5]) for row in page)
+            yield [one for one, encoding, data in found if self._has_argument(one.job, encoding, data)]
+
+    def _has_argument(self, job: JobInfo, encoding: str, data: bytes) -> bool:
+        if not self.argument:
+            return True
+        return self.argument in _values(*(self.visible(job, encoding, data) if self.visible else (encoding, data)))
 
 
 def times_of(since: Optional[Time], until: Optional[Time]) -> tuple[int, int]:

@@ -52,9 +52,12 @@ class JobSelection:
             return sum(map(len, self._found("")))
         if action not in ACTIONS:
             raise InvalidArgumentError(f"action={shortened(action)}: must be one of {', '.join(ACTIONS)}")
-        found = {one.job.id: one.retries for page in self._found(ACTIONS[action]) for one in page}
-        self._counted[action] = list(reversed(found.items()))
-        return len(found)
+        found = {one.job.id: (one.retries, one.job.parent) for page in self._found(ACTIONS[action]) for one in page}
+        # A child follows its parent, except that each is dismissed by itself.
+        parents = () if action == "dismiss" else found
+        jobs = [(job, retries) for job, (retries, parent) in reversed(found.items()) if parent not in parents]
+        self._counted[action] = list(jobs)
+        return len(jobs)
 
     def causes(self) -> list[Cause]:
         """Groups the jobs by their errors, the commonest first. Without a ``status``, it takes the problems."""
@@ -76,9 +79,11 @@ class JobSelection:
         """
         return self.apply("run-again", rate=rate, force=force, progress=progress)
 
-    def cancel(self, *, rate: Optional[float] = None, progress: Optional[Watcher] = None) -> Progress:
-        """Cancels the jobs, which then send their undos."""
-        return self.apply("cancel", rate=rate, progress=progress)
+    def cancel(
+        self, *, rate: Optional[float] = None, force: bool = False, progress: Optional[Watcher] = None
+    ) -> Progress:
+        """Cancels the jobs, which then send their undos. Without ``force``, it skips those that are undos."""
+        return self.apply("cancel", rate=rate, force=force, progress=progress)
 
     def dismiss(self, *, rate: Optional[float] = None, progress: Optional[Watcher] = None) -> Progress:
         """Ends the alarm about the jobs."""

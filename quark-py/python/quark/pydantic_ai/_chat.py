@@ -34,6 +34,7 @@ from ._chunks import ChatTurn, chat_turn
 from ._durability import QuarkDurability
 from ._events import Approval, End, Event, Question, Status, Verdict
 from ._exchanges import Call, Digests, Exchange, from_pieces, in_pieces
+from ._names import current_names
 from ._recorder import Change, Recorder, Stopped
 
 #: The most pieces in one commit.
@@ -59,6 +60,8 @@ class _Beginning:
     remembered: list[int]
     given: Digests
     calls: dict[str, Call]
+    #: The name of the agent. With a new one, calls that were approved and have run would run again.
+    agent: str
 
 
 class Chat(Actor[_Turns]):
@@ -173,7 +176,11 @@ class Chat(Actor[_Turns]):
         exchange.phase = "model"
         others = [other for other in self.state.remembered if other != turn]
         self.state.remembered = [*others, turn][-self.remembered_turns - 1 :]
-        return _Beginning(self.state.remembered[:-1], exchange.given, exchange.calls)
+        return _Beginning(self.state.remembered[:-1], exchange.given, exchange.calls, self._agent_name())
+
+    def _agent_name(self) -> str:
+        durability = QuarkDurability.from_agent(self.agent)
+        return durability.name if durability else ""
 
     async def _abandon(self, turn: int, pauses: int) -> None:
         """Ends a turn whose job was given up, or was cancelled from outside."""
@@ -213,6 +220,7 @@ class Chat(Actor[_Turns]):
         beginning = await step("begin", self._begin, turn).undo(self._abandon, turn, pauses)
         if beginning is None:
             return
+        current_names().keep_name(self._agent_name(), beginning.agent)
         history = []
         for earlier in beginning.remembered:
             history += (await self._exchange(earlier)).as_history(await self._pieces_of(earlier))

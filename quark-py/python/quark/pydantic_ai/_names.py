@@ -36,6 +36,11 @@ class Names:
         self._used: "Counter[str]" = Counter()
         self._runs: "Counter[str]" = Counter()
         self._running: Set[str] = set()
+        self._earlier: dict[str, str] = {}
+
+    def keep_name(self, agent: str, earlier: str) -> None:
+        """Has the steps of an agent keep the name that it had when the job began."""
+        self._earlier[agent] = earlier
 
     @contextlib.contextmanager
     def run_of(self, agent: str) -> Iterator[None]:
@@ -52,7 +57,7 @@ class Names:
 
     def run_name(self, agent: str) -> str:
         """Returns what the names of the agent's present run begin with."""
-        return _numbered(agent, self._runs[agent] + 1)
+        return _numbered(self._earlier.get(agent, agent), self._runs[agent] + 1)
 
     def take(self, name: str) -> None:
         """Counts a name that was not got from here."""

@@ -77,7 +77,8 @@ class Recorder(AbstractCapability[Any]):
         name = error.exception_type if isinstance(error, StepFailed) else type(error).__name__
 
         def change(exchange: Exchange, digests: Digests) -> None:
-            exchange.messages, exchange.error = digests or exchange.messages, name
+            # After a deploy, the run may fail before it has come as far as an earlier one.
+            exchange.messages, exchange.error = max(exchange.messages, digests, key=len), name
 
         await self._record("failure", messages, change)
         final(error)

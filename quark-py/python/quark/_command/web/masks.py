@@ -2,6 +2,7 @@
 
 import contextlib
 from collections.abc import Collection
+from urllib.parse import unquote
 
 import msgspec
 
@@ -21,21 +22,22 @@ class Masks:
 
     def text(self, encoding: str, data: bytes, place: str = "") -> str:
         """Returns a value as the page shows it. `place` names it as a whole."""
-        return self._shown(encoding, data, place, "")
+        return output.value_text(*self.visible(encoding, data, place, ""))
 
     def arguments(self, encoding: str, data: bytes, method: str) -> str:
-        return self._shown(encoding, data, "", method)
+        return output.value_text(*self.visible(encoding, data, "", method))
 
-    def _shown(self, encoding: str, data: bytes, place: str, method: str) -> str:
+    def visible(self, encoding: str, data: bytes, place: str, method: str) -> tuple[str, bytes]:
+        """Returns the encoding and the data of a value without its secrets. With a `method`, it is its arguments."""
         if not (self._places and data):
-            return output.value_text(encoding, data)
+            return encoding, data
         masked = _MASK
         # What cannot be taken apart stays masked as a whole.
         with contextlib.suppress(ValueError, TypeError, RecursionError, msgspec.DecodeError):
             if place not in self._places:
                 plain = _JSON.encode(CODECS["msgpack"].plain(data)) if encoding == "msgpack" else data
                 masked = self._masked(plain, method)
-        return output.value_text("json", masked)
+        return "json", masked
 
     def _masked(self, data: bytes, method: str = "") -> bytes:
         """With a `method`, these are its arguments. Parts stay encoded, because parsing could round their numbers."""
@@ -52,3 +54,7 @@ class Masks:
 
     def _part(self, data: msgspec.Raw, place: str) -> msgspec.Raw:
         return msgspec.Raw(_MASK if place in self._places else self._masked(bytes(data)))
+
+
+def type_of(job: str) -> str:
+    return unquote(job.partition(":")[0])

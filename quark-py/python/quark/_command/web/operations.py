@@ -6,11 +6,13 @@ import time
 from datetime import datetime
 from typing import Any, Callable, Optional
 
+from ..._actors.jobs import JobInfo
 from ..._runtime.errors import QuarkError
 from ...admin import Admin, JobSelection, Progress
 from ...admin._filter import Filter, Found
 from ...admin._selection import ACTIONS, carry_out, causes_among, check_rate
 from ..options import UsageError
+from .masks import Masks, type_of
 from .queries import LAST_TIME, Answer, Query, log
 
 #: The thousands of jobs that a view reads at most. An action reads all.
@@ -32,12 +34,6 @@ def plain(value: Any) -> Any:
     if isinstance(value, (list, tuple)):
         return list(map(plain, value))
     return value.timestamp() if isinstance(value, datetime) else value
-
-
-def _filter(query: Query, status: str = "") -> Filter:
-    times = (query.number("from") or 0, query.number("to") or LAST_TIME)
-    words = (query[name] for name in ("error", "cause", "argument"))
-    return Filter(*query.actors(), query["method"], query["status"] or status, times, *words)
 
 
 class _Run:
@@ -120,27 +116,38 @@ class Operations:
 
         return answer
 
+    def _filter(self, query: Query, status: str = "") -> Filter:
+        secrets = self._native.secrets() if query["argument"] else {}
+
+        def visible(job: JobInfo, encoding: str, data: bytes) -> tuple[str, bytes]:
+            """A search must not confirm the guess of a secret."""
+            return Masks(secrets.get(type_of(job.id), ())).visible(encoding, data, "", job.method)
+
+        times = (query.number("from") or 0, query.number("to") or LAST_TIME)
+        texts = query["error"], query["cause"], query["argument"]
+        return Filter(*query.actors(), query["method"], query["status"] or status, times, *texts, visible)
+
     def _read(self, conditions: Filter) -> tuple[list[Found], bool]:
         pages = conditions.pages(self._native)
         found = list(itertools.chain.from_iterable(itertools.islice(pages, _MOST_PAGES)))
         return found, next(pages, None) is not None
 
     def _found(self, query: Query) -> Answer:
-        found, is_partial = self._read(_filter(query))
+        found, is_partial = self._read(self._filter(query))
         jobs = sorted((one.job for one in found), key=lambda job: job.ended or job.sent, reverse=True)
         first = query.number("skip") or 0
         following = first + _ROWS if first + _ROWS < len(jobs) else None
         return {"jobs": plain(jobs[first:][:_ROWS]), "count": len(jobs), "is_partial": is_partial, "next": following}
 
     def _causes(self, query: Query) -> Answer:
-        found, is_partial = self._read(_filter(query, "problem"))
+        found, is_partial = self._read(self._filter(query, "problem"))
         causes = causes_among(iter(found))
         return {"causes": plain(causes[:_ROWS]), "others": len(causes[_ROWS:]), "is_partial": is_partial}
 
     def _count(self, query: Query) -> Answer:
         """Also returns the end of time that keeps an action to these jobs."""
         end = min(query.number("to") or LAST_TIME, int(1000 * time.time()) + 1)
-        count = JobSelection(self._native, _filter(query.with_number("to", end))).count(query["action"])
+        count = JobSelection(self._native, self._filter(query.with_number("to", end))).count(query["action"])
         return {"count": count, "to": end}
 
     def _act(self, query: Query) -> Answer:
@@ -148,7 +155,7 @@ class Operations:
             raise query.wrong("action", f"must be one of {', '.join(ACTIONS)}")
         rate = query.number("rate")
         check_rate(rate)
-        jobs = JobSelection(self._native, _filter(query))
+        jobs = JobSelection(self._native, self._filter(query))
         self._runs[next(self._numbers)] = _Run(jobs, query["action"], rate, bool(query["force"]))
         return {}
 

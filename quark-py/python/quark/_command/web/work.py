@@ -3,7 +3,6 @@
 import json
 import time
 from typing import Any, Callable, Dict, List, Optional, Tuple
-from urllib.parse import unquote
 
 from ... import _quark
 from ..._values import secrets
@@ -12,7 +11,7 @@ from .. import jobs, stores
 from ..messages import MOST, Message, why_unchanged
 from ..options import Options
 from ..state_export import Record
-from .masks import Masks
+from .masks import Masks, type_of
 from .operations import Operations
 from .queries import LAST_TIME, Answer, Query, log
 from .survey import Survey
@@ -86,7 +85,7 @@ class Work:
     def _job(self, query: Query) -> Answer:
         (job, story), first = self._catalog.story(query["id"]), query.number("step") or 0
         info = json.loads(job)
-        masks, method = self._masks(unquote(info["id"].partition(":")[0])), info["method"]
+        masks, method = self._masks(type_of(info["id"])), info["method"]
         steps = [{**step, "result": masks.text(step["result"][0], step["result"][1], secrets.step(step["name"]))} for step in story["steps"][first : first + STEPS]]
         (encoding, arguments), (_, result) = story["arguments"], story["result"]
         values = {"arguments": masks.arguments(encoding, arguments, method), "result": masks.text(encoding, result, secrets.result(method))}
