@@ -14,6 +14,7 @@ from pydantic_ai.models.function import DeltaToolCall, FunctionModel
 from pydantic_ai.models.test import TestModel
 
 import quark
+from quark.admin import Admin
 from quark.pydantic_ai import Approval, Chat, Chunk, End, QuarkDurability, Question, Verdict
 from quark.testing import Cluster
 from support import LIMIT, until
@@ -203,6 +204,7 @@ async def test_a_turn_that_fails_ends_at_once_and_keeps_what_has_happened(shop, 
     assert (await shop.history())[:2] == [f"pay {word}", "pay is done"] and shop.ran == ["pay"]
     with pytest.raises(quark.HandlerFailedError, match=error):
         await shop.cluster.settle()
+    assert (await asyncio.to_thread(Admin(shop.cluster.url).jobs(status="problem").dismiss)).done == 1
 
 
 async def test_a_turn_whose_job_is_cancelled_from_outside_has_an_end(shop):
