@@ -27,7 +27,7 @@ autodoc_member_order = "bysource"
 # Unresolved links are errors, except those to the standard library and to private types.
 nitpicky = True
 nitpick_ignore = [("py:obj", "typing.~_Parameters")]
-nitpick_ignore_regex = [("py:.*", r"(?!quark\.)[\w.]+(\[.*)?|quark\._.*")]
+nitpick_ignore_regex = [("py:.*", r"(?!quark\.)[\w.]+(\[.*)?|quark\.(admin\.)?_.*")]
 suppress_warnings = ["ref.python"]  # `Silo` is in two modules.
 
 # The package is imported from its source, with the stubs in place of the native module.

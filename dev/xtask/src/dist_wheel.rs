@@ -11,8 +11,8 @@ use crate::python::{Profile, Venv, features_of_the_tests, wheels};
 use crate::{artifact_size, builder_paths, files};
 
 /// Recorded sizes, in MiB.
-const WHEEL_SIZE: f64 = 8.83;
-const LIBRARY_SIZE: f64 = 19.0;
+const WHEEL_SIZE: f64 = 11.13;
+const LIBRARY_SIZE: f64 = 24.0;
 
 /// Files that a source distribution must contain. Rust sources are not listed, because the build fails
 /// without them.

@@ -66,7 +66,7 @@ pub(crate) async fn all(link: &StoreLink) -> Result<Vec<StoredJob>> {
         let Ok(id) = name.parse() else { continue };
         match job_reads::load(link, &id).await?.filter(|job| !job.status().has_ended()) {
             Some(job) if job.is_paused() || job_reads::entries(link, &id).await?.is_paused() => {
-                paused.push(job)
+                paused.push(job);
             }
             Some(_) => {}
             None => gone.push(name),

@@ -366,8 +366,8 @@ pub unsafe extern "C" fn quark_turn_step_name(turn: *const quark_turn_t) -> *con
 /// stored step. It then need not log. False for other turns and for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_is_replaying(turn: *const quark_turn_t) -> bool {
-    // SAFETY: quark.h requires NULL or a live turn.
     boundary::value_or(false, || {
+        // SAFETY: quark.h requires NULL or a live turn.
         unsafe { Level::of(turn, Waiting::Blocking) }.is_ok_and(|level| level.steps.is_replaying())
     })
 }

@@ -16,7 +16,7 @@ Shows the crons, and the other reminders that repeat.
 
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
-    sub.add_argument("action", metavar="ACTION", nargs="?", default="list", choices=("list", "run"), help="list, run")
+    sub.add_argument("action", metavar="ACTION", nargs="?", choices=("list", "run"), help="list, run")
     sub.add_argument("subject", metavar="TYPE", nargs="?", help="a type or a task")
     sub.add_argument("name", metavar="NAME", nargs="?", help="the name of a schedule, as the list has it")
     sub.add_argument("--id", metavar="ID", default="cron", help="the actor whose reminder it is (default: cron)")
@@ -29,7 +29,7 @@ def run(options: Options) -> int:
     """Carries out the action."""
     if options.action == "run" and options.subject is None:
         raise options.refused("run takes TYPE [NAME]")
-    if options.action == "list" and options.name is not None:
+    if options.action != "run" and options.name is not None:
         raise options.refused("list takes at most TYPE")
     admin = stores.admin(options)
     if options.action == "run":

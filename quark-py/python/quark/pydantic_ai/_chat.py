@@ -77,10 +77,10 @@ class Chat(Actor[_Turns]):
     #: The seconds for which a stop waits for running tools.
     stop_timeout: ClassVar[Seconds] = 10.0
     #: A user waits for the answer, and later questions wait behind it.
-    retry_policy = Retry(attempts=5)
+    retry_policy: ClassVar[Retry] = Retry(attempts=5)
 
     #: Each :class:`Question`, :class:`Chunk`, :class:`Approval`, :class:`Verdict` and :class:`End`.
-    events = Log[Event]()
+    events: Log[Event] = Log[Event]()
     _exchanges = Map[int, Exchange]()
     _pieces = Map[tuple[int, str], str]()
 

@@ -179,7 +179,7 @@ class _Writer:
         elif isinstance(event, PartDeltaEvent) and isinstance(event.delta, ToolCallPartDelta):
             if event.index in self._output_parts and isinstance(event.delta.args_delta, str):
                 self._json.text += event.delta.args_delta
-            elif event.index in self._output_parts and event.delta.args_delta:
+            elif event.index in self._output_parts and isinstance(event.delta.args_delta, dict):
                 arguments = {**from_json(self._json.text or "{}"), **event.delta.args_delta}
                 self._json.text, self._json.written = to_json(arguments).decode(), None
 

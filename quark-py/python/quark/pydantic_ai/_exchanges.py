@@ -26,7 +26,7 @@ Digests = list[list[str]]
 def in_pieces(messages: Sequence[ModelMessage]) -> tuple[Digests, dict[str, str]]:
     """Returns the messages as an exchange has them, and the pieces by their digests."""
     digests: Digests = []
-    pieces = {}
+    pieces: dict[str, str] = {}
     for message in messages:
         json = ModelMessagesTypeAdapter.dump_json([message]).decode()
         own = [json[start : start + _PIECE] for start in range(0, len(json), _PIECE)]

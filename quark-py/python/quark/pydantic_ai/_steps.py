@@ -145,7 +145,8 @@ class _AsStep(_Bound):
             await changes_of(self._agent).compare(name, note, result, context_of(params))
         if call is not None and note and note.get(_UNLOGGED):
             with contextlib.suppress(StepFailed):
-                await step(current_names().next(self._agent, "log"), call.append_whole, getattr(result, "response", result))
+                response: Any = getattr(result, "response", result)
+                await step(current_names().next(self._agent, "log"), call.append_whole, response)
         return result
 
     async def _step(self, name: str, params: Any, call: Optional[ModelCall], options: Options) -> Tuple[Any, bool]:
