@@ -17,6 +17,9 @@ use crate::commands::state_command::Store;
 /// The job, its retries, its cause, whether it has sent undos, the encoding, and the arguments.
 type SelectedRow<'py> = (Py<PyAny>, u32, String, bool, String, Bound<'py, PyBytes>);
 
+/// The types with the times of their pauses in Unix milliseconds, and the jobs.
+type Paused = (BTreeMap<String, i64>, Vec<Py<PyAny>>);
+
 #[derive(FromPyObject)]
 struct Conditions {
     actor_type: String,
@@ -106,7 +109,7 @@ impl Admin {
         self.run(py, |admin| async move { admin.set_job_paused(&job.parse()?, is_paused).await })
     }
 
-    fn paused(&self, py: Python<'_>) -> PyResult<(BTreeMap<String, i64>, Vec<Py<PyAny>>)> {
+    fn paused(&self, py: Python<'_>) -> PyResult<Paused> {
         let (types, jobs) = self.run(py, |admin| async move { admin.paused().await })?;
         Ok((types, jobs.into_iter().map(|job| job_row(py, job)).collect::<PyResult<_>>()?))
     }
