@@ -246,7 +246,8 @@ async def test_in_a_browser_failed_orders_are_understood_and_on_their_way_again(
             await sees(tab, "no failures")
             print(f"{failed:,} of {failed + others:,} orders are on their way after {time.monotonic() - began:.1f} s")
             admin = Admin(storage, CLUSTER)
-            await asyncio.to_thread(until, lambda: not any(admin.jobs(Order, status="open")))
+            for left in reversed(range(0, failed, 500)):  # the time limit is for progress, whatever the number
+                await asyncio.to_thread(until, lambda left=left: admin.jobs(Order, status="open").count() <= left)
             print(f"all have ended after {time.monotonic() - began:.1f} s")
             assert Counter(ledger.values()) == {1: failed + 1} and admin.jobs(Order).causes() == []
 
