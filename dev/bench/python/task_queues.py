@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 
 import quark
+import meter
 from on_quark import GOSSIP
 from peers import POOL, pool_of
 
@@ -32,6 +33,10 @@ class Queue:
     async def start(self, number: int) -> None:
         """Returns when the task is stored."""
         raise NotImplementedError
+
+    async def fill(self, count: int) -> None:
+        """Starts the tasks with the numbers below ``count``. This is not measured."""
+        await meter.for_each(range(count), self.start)
 
     async def work(self) -> None:
         """Runs tasks for ever."""
@@ -126,6 +131,9 @@ class Pgqueuer(OnPostgres):
 
     async def start(self, number: int) -> None:
         await self._queries.enqueue("nothing", b"%d" % number)
+
+    async def fill(self, count: int) -> None:
+        await self._queries.enqueue(["nothing"] * count, [b"%d" % number for number in range(count)], [0] * count)
 
     async def work(self) -> None:
         import asyncpg

@@ -86,7 +86,7 @@ async def starts(queue: Queue, load: Load) -> Figures:
 async def backlog(queue: Queue, load: Load) -> Figures:
     """The rate from the beginning of the first task until the end of the last one is stored."""
     count, worker = max(2, round(queue.pace * load.seconds)), Worker()
-    await meter.for_each(range(count), queue.start)
+    await queue.fill(count)
     await queue.settle()
     async with worker.running(queue, count):
         pass

@@ -63,6 +63,8 @@ impl Case {
     pub(super) fn seconds(&self) -> f64 {
         match self.work {
             "backlog" => 10.0,
+            "task-backlog" => 2.5,
+            "task-start" | "task-wait" => 1.8,
             "job" if self.needs_temporal() => 3.0,
             "job" if self.callers > 1 => 1.8,
             work if work.starts_with("transfer") || self.size > 1_000 => 1.8,

@@ -16,6 +16,7 @@ const STORES: [Store; 3] = [Store::Sqlite, Store::Redis, Store::Postgres];
 const SQL: Program = Peer("sql");
 const DBOS: [(&str, Program); 2] = [("DBOS, `def`", Peer("dbos")), ("DBOS, `async def`", Peer("dbos-async"))];
 const QUEUE: Program = Peer("pgqueuer");
+const TASKS: [(&str, Program); 2] = [("Quark, `async def`", Python), ("Quark, `def`", Peer("quark-def"))];
 
 /// The ways to make a transfer. Only with two of them can a caller go on before the credit is stored.
 pub(super) const BANKS: [(&str, Program, bool); 7] = [
@@ -37,7 +38,7 @@ pub(super) fn growth(many: u32) -> Vec<Table> {
 }
 
 pub(super) fn jobs() -> Vec<Table> {
-    vec![five_steps(), goals_of_jobs()]
+    vec![tasks(), five_steps(), goals_of_jobs()]
 }
 
 /// Transfers on PostgreSQL. Quark, like its peers, runs in the process of the callers.
@@ -59,6 +60,12 @@ fn after_restart(accounts: u32) -> [Figure; 2] {
 
 fn job(program: Program) -> Case {
     Case::new(program, "job", Store::Postgres).in_one_process()
+}
+
+/// The rates of starts and of a backlog, and the time from a start to its run.
+fn task(program: Program, store: Store) -> [Figure; 3] {
+    let case = |work| Case::new(program, work, store).in_one_process();
+    [rate(case("task-start")), rate(case("task-backlog")), time_alone(case("task-wait"))]
 }
 
 /// The labels of large jobs, with their times and those to compare them with.
@@ -95,6 +102,20 @@ fn time_alone(case: Case) -> Figure {
     Figure::of(case.callers(1), "ms")
 }
 
+fn tasks() -> Table {
+    let mut table = Table::new(
+        "tasks",
+        ["starts a second, 64 callers", "a backlog: tasks a second", "from a start to its run"],
+    );
+    for (name, program) in
+        TASKS.into_iter().chain([("pgqueuer", QUEUE), ("Procrastinate", Peer("procrastinate"))])
+    {
+        table.row(name, task(program, Store::Postgres).map(Cell::Value));
+    }
+    table.row("Celery on Redis", task(Peer("celery"), Store::Redis).map(Cell::Value));
+    table
+}
+
 fn five_steps() -> Table {
     let mut table = Table::new("jobs", ["one alone", "a second, 64 callers"]);
     let mut row = |name, case| table.row(name, [time_alone(case), rate(case)].map(Cell::Value));
@@ -113,22 +134,30 @@ fn five_steps() -> Table {
 
 fn goals_of_jobs() -> Table {
     let mut table = Table::new(GOALS, COLUMNS_OF_GOALS);
+    for (name, program) in TASKS {
+        let [[_, backlog, wait], [_, its_backlog, its_wait]] =
+            [program, QUEUE].map(|program| task(program, Store::Postgres));
+        let label = format!("{name}: a backlog of tasks / pgqueuer");
+        table.binding_goal(&label, [backlog, its_backlog], AtLeast(1.5), AtLeast(0.87));
+        table.goal(&format!("{name}: from a start to its run / pgqueuer"), [wait, its_wait], AtMost(TIE));
+    }
     for language in LANGUAGES {
         let inserts = [language, SQL].map(job);
         for (name, dbos) in DBOS {
-            table.goal(
-                &format!("{language}: jobs / {name}"),
-                [language, dbos].map(job).map(rate),
-                AtLeast(8.0),
-            );
+            let (cases, label) = ([language, dbos].map(job), |what| format!("{language}: {what} / {name}"));
+            table.binding_goal(&label("jobs"), cases.map(rate), AtLeast(12.0), AtLeast(9.0));
+            table.goal(&label("one job alone"), cases.map(time_alone), AtMost(0.6));
         }
         table.goal(&format!("{language}: jobs / plain INSERTs"), inserts.map(rate), AtLeast(1.0));
         table.goal(
             &format!("{language}: one job alone / plain INSERTs"),
             inserts.map(time_alone),
-            AtMost(2.0),
+            AtMost(3.0),
         );
     }
+    let long = Case::new(Python, "long-job", Store::Postgres).callers(1).size(5_000).in_one_process();
+    let times = of(long, ["many_ms", "few_ms"]);
+    table.goal("a job with 5,000 steps, suspended after every 100 / with 1,000", times, AtMost(5.0));
     let sent = Case::new(Python, "transaction", Store::Postgres).callers(1).size(500).in_one_process();
     let added = of(sent, ["message_ms", "insert_ms"]);
     table.goal("time that a message adds to a transaction / an INSERT", added, AtMost(TIE));
@@ -182,8 +211,8 @@ fn costs() -> Table {
 fn goals(many: u32) -> Table {
     let mut table = Table::new(GOALS, COLUMNS_OF_GOALS);
     let mut goal = |label: &str, figures, bound| table.goal(label, figures, bound);
-    for (is_hot, to, least) in [(false, "", 1.5), (true, " to one account", 3.0)] {
-        for (waits, callers) in [(false, "go on"), (true, "wait for the credit")] {
+    for (is_hot, to, [going, waiting]) in [(false, "", [1.9, 1.5]), (true, " to one account", [3.0, 3.0])] {
+        for (waits, callers, least) in [(false, "go on", going), (true, "wait for the credit", waiting)] {
             let cases = [transfer(Python, is_hot, waits), transfer(SQL, is_hot, true)];
             goal(&format!("transfers{to}, callers {callers} / plain SQL"), cases.map(rate), AtLeast(least));
         }

@@ -113,8 +113,14 @@ impl Programs {
         let needs_python =
             cases.iter().any(|case| matches!(case.program, Program::Python | Program::Peer(_)));
         let python = needs_python.then(|| build.python()).transpose()?;
-        let of_peers =
-            [("sql", "asyncpg"), ("pgqueuer", "pgqueuer"), ("dbos", "dbos"), ("temporal", "temporalio")];
+        let of_peers = [
+            ("sql", "asyncpg"),
+            ("pgqueuer", "pgqueuer"),
+            ("dbos", "dbos"),
+            ("temporal", "temporalio"),
+            ("procrastinate", "procrastinate"),
+            ("celery", "celery"),
+        ];
         let used =
             of_peers.into_iter().filter(|(peer, _)| uses(Program::Peer(peer))).map(|(_, package)| package);
         let packages = used.chain(["uvloop"]).collect();

@@ -4,7 +4,7 @@ use super::case::Case;
 use super::table::{Cell, Table};
 use crate::process::{Failure, Result};
 
-/// The figures of a goal are the medians of so many rounds. Other cases are measured once.
+/// The figures of goals and of tasks are the medians of so many rounds. Other cases are measured once.
 const ROUNDS_OF_GOALS: usize = 3;
 /// Transfers and jobs are compared with other software, and use both cores, so they vary most.
 const ROUNDS_OF_COMPARISONS: usize = 7;
@@ -46,7 +46,8 @@ impl Selection {
                     continue;
                 }
                 for case in cases {
-                    let is_repeated = matches!(cell, Cell::Goal(..)) && !case.fills_a_store();
+                    let is_repeated = (matches!(cell, Cell::Goal(..)) && !case.fills_a_store())
+                        || case.work.starts_with("task");
                     let rounds = match is_repeated {
                         true if case.work.starts_with("transfer") || case.work == "job" => {
                             ROUNDS_OF_COMPARISONS

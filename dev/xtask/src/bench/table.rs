@@ -91,6 +91,12 @@ impl Table {
         self.row(label, [Cell::Goal(figure, beside, bound)]);
     }
 
+    /// Adds a goal, and a second row with the weaker bound that must hold in any case.
+    pub(super) fn binding_goal(&mut self, label: &str, figures: [Figure; 2], goal: Bound, binding: Bound) {
+        self.goal(label, figures.clone(), goal);
+        self.goal(&format!("{label}, binding"), figures, binding);
+    }
+
     pub(super) fn title(&self) -> &'static str {
         self.title
     }
