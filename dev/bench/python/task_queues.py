@@ -8,8 +8,8 @@ import os
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 
-import quark
 import meter
+import quark
 from on_quark import GOSSIP
 from peers import POOL, pool_of
 
