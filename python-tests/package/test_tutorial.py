@@ -1,28 +1,36 @@
 """Follows docs/TUTORIAL.md as a reader does: in one shell, in an empty folder, with the installed package.
 
-A comment before each block says what the reader does. ``<!-- step: file NAME -->`` saves it. ``<!-- step: console -->`` types
-its commands, whose output must follow; three dots stand for any text. ``console soon`` repeats a command until its output fits.
+A comment before each block says what the reader does. ``<!-- step: file NAME -->`` saves it, and ``append NAME`` adds it to
+that file. ``<!-- step: console -->`` types its commands, whose output must follow; three dots stand for any text. ``console soon``
+repeats a command until its output fits.
+
+The containers run this machine's programs instead of downloaded images, so the page's Dockerfile is not built.
 """
 
 import contextlib
+import io
+import json
 import os
 import re
+import shlex
+import shutil
 import signal
 import subprocess
 import sys
+import tarfile
 import time
-import urllib.parse
 from pathlib import Path
-from typing import Callable, Dict
+from typing import Callable, Dict, Iterator, List, Tuple
 
 import pytest
 
 from command_for_tests import PLAIN
-from support import ROOT, own_postgres, postgres_program
+from support import ROOT, postgres_program
 from time_limits import keep_waiting
 
 PAGE = (ROOT / "docs" / "TUTORIAL.md").read_text(encoding="utf-8")
-STEPS = re.findall(r"^<!-- step: (\w+) ?(\S*) -->\n```\w*\n(.*?)^```$", PAGE, re.DOTALL | re.MULTILINE)
+STEP = re.compile(r"^<!-- step: (\w+) ?(\S*) -->\n```\w*\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+ON_THE_HOST, IN_CONTAINERS = map(STEP.findall, PAGE.split("\n## 4. Two containers\n"))
 #: What the page leaves out: records of the log, and the shell's words about its jobs.
 LEFT_OUT = re.compile(r"^(\d{4}-\d\d-\d\d .*(\n    .*)*|bash: line \d+: +\d+ (Killed|Terminated).*)\n", re.MULTILINE)
 #: Seconds for a command.
@@ -46,7 +54,9 @@ class Terminal:
         pattern = ".*".join(map(re.escape, expected.strip().split("...")))
 
         def fits() -> bool:
-            return re.fullmatch(pattern, LEFT_OUT.sub("", self._text()[self._seen :]).strip(), re.DOTALL) is not None
+            shown = LEFT_OUT.sub("", self._text()[self._seen :]).strip()
+            # The lines of a command and of a worker in the background may come in either order.
+            return re.fullmatch(pattern, shown, re.DOTALL) is not None or sorted(shown.splitlines()) == sorted(expected.splitlines())
 
         def fits_after_typing() -> bool:
             self._seen = len(self._text())
@@ -59,11 +69,9 @@ class Terminal:
         problem = f"{command} has not printed\n{expected}"
         if repeats:
             self._wait(fits_after_typing, problem)
-        elif command.endswith("&"):
+        else:
             fits_after_typing()
             self._wait(fits, problem)
-        else:
-            assert fits_after_typing(), f"{problem}\n{self._text()}"
 
     def _text(self) -> str:
         return self._screen.read_text(encoding="utf-8", errors="replace")
@@ -75,25 +83,98 @@ class Terminal:
             time.sleep(0.05)
 
 
+def follow(steps: List[Tuple[str, str, str]], folder: Path) -> None:
+    """Takes the steps in a folder. Programs in the folder `bin` beside it hide those of the machine."""
+    environment = {name: value for name, value in PLAIN.items() if not name.startswith("PYTHONPATH")}
+    environment["PATH"] = os.pathsep.join([str(folder.with_name("bin")), os.path.dirname(sys.executable), PLAIN["PATH"]])
+    with contextlib.closing(Terminal(folder, folder.with_name("screen"), environment)) as terminal:
+        for kind, option, block in steps:
+            if kind == "console":
+                for command, expected in re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", block, re.MULTILINE):
+                    terminal.enter(command, expected, repeats=option == "soon")
+            else:
+                with (folder / option).open("a" if kind == "append" else "w", encoding="utf-8") as file:
+                    file.write(block)
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> Path:
+    (tmp_path / "shop").mkdir()
+    return tmp_path / "shop"
+
+
+def compose_program() -> List[str]:
+    """Returns the command for Compose, or skips the test."""
+    if shutil.which("docker") and subprocess.run(["docker", "info"], capture_output=True).returncode == 0:
+        for name, *arguments in (["docker", "compose"], ["docker-compose"]):
+            path = shutil.which(name)
+            if path and subprocess.run([path, *arguments, "version"], capture_output=True).returncode == 0:
+                return [path, *arguments]
+    pytest.skip("Docker Compose does not run here")
+
+
+def empty_image() -> str:
+    """Creates an image into which a container mounts this machine's programs, and returns its name."""
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w") as tar:
+        for name in ("bin", "lib", "lib64"):
+            link = tarfile.TarInfo(name)
+            link.type, link.linkname = tarfile.SYMTYPE, f"usr/{name}"
+            tar.addfile(link)
+        temporary = tarfile.TarInfo("tmp")
+        temporary.type, temporary.mode = tarfile.DIRTYPE, 0o1777
+        tar.addfile(temporary)
+    subprocess.run(["docker", "import", "-", "quark-test-tutorial"], input=archive.getvalue(), check=True, capture_output=True)
+    return "quark-test-tutorial"
+
+
+@pytest.fixture
+def compose(folder: Path) -> Iterator[None]:
+    """Provides a `docker compose` that replaces the images of the page's compose.yaml, and keeps all its other settings."""
+    program, image = compose_program(), empty_image()
+    postgres = postgres_program("initdb").resolve().parent
+    needed = {"/usr", "/etc/passwd", str(Path(sys.executable).resolve().parents[1]), sys.prefix, str(postgres.parent)}
+    mounts = [f"{path}:{path}:ro" for path in sorted(needed) if not path.startswith("/usr/")]
+    variables = {"PATH": f"{Path(sys.executable).parent}:{postgres}:/usr/bin:/bin", "PGHOST": "/tmp"}
+    worker = {"image": image, "volumes": [*mounts, f"{folder}/shop.py:/app/shop.py:ro"], "working_dir": "/app", "environment": variables}
+    # What the real image does with its variables.
+    start = (
+        "echo $$POSTGRES_PASSWORD > /tmp/word && initdb -U $$POSTGRES_USER --pwfile /tmp/word -E UTF8 -N /tmp/pg"
+        " && echo CREATE DATABASE $$POSTGRES_USER | postgres --single -D /tmp/pg postgres"
+        " && echo host all all all scram-sha-256 >> /tmp/pg/pg_hba.conf && exec postgres -D /tmp/pg -h 0.0.0.0 -k /tmp"
+    )
+    server = {"image": image, "volumes": mounts, "environment": variables, "user": "65534", "entrypoint": ["sh", "-c", start]}
+    changes = folder.with_name("changes.json")
+    changes.write_text(json.dumps({"services": {"a": worker, "b": worker, "db": server}}))
+    command = [*program, "-p", f"quark-tutorial-{os.getpid()}", "-f", str(folder / "compose.yaml"), "-f", str(changes)]
+    docker = folder.with_name("bin") / "docker"
+    docker.parent.mkdir()
+    # The test's shell has no terminal, and `exec` must not read the shell's input.
+    docker.write_text(
+        f"""#!/bin/sh
+shift
+if [ "$1" = exec ] && [ "$2" != -T ]; then shift; set -- exec -T "$@"; fi
+PATH={shlex.quote(PLAIN["PATH"])} exec {shlex.join(command)} "$@" < /dev/null
+"""
+    )
+    docker.chmod(0o755)
+    yield
+    subprocess.run([*command, "down", "--volumes", "--timeout", "1"], capture_output=True)
+
+
 def test_each_block_is_a_step() -> None:
-    assert len(STEPS) == PAGE.count("\n```") // 2 > 0
-    assert all(kind == "file" or (kind, option) in (("console", ""), ("console", "soon")) for kind, option, _ in STEPS)
+    steps = ON_THE_HOST + IN_CONTAINERS
+    assert len(steps) == PAGE.count("\n```") // 2 > 0
+    assert all(kind in ("file", "append") or (kind, option) in (("console", ""), ("console", "soon")) for kind, option, _ in steps)
+
+
+@pytest.mark.one_python
+def test_each_step_on_the_host_prints_what_the_page_shows(folder: Path) -> None:
+    follow(ON_THE_HOST, folder)
 
 
 @pytest.mark.one_python
 @pytest.mark.timeout(130)
-def test_each_step_prints_what_the_page_shows(tmp_path: Path) -> None:
-    folder = tmp_path / "shop"
-    folder.mkdir()
-    with own_postgres() as url:
-        server = urllib.parse.urlsplit(url)
-        environment = {name: value for name, value in PLAIN.items() if not name.startswith(("PG", "PYTEST", "PYTHONPATH"))}
-        environment.update(PGHOST=server.hostname, PGPORT=str(server.port), PGUSER=server.username, PGPASSWORD=server.password or "")
-        environment["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), str(postgres_program("psql").parent), PLAIN["PATH"]])
-        with contextlib.closing(Terminal(folder, tmp_path / "screen", environment)) as terminal:
-            for kind, option, block in STEPS:
-                if kind == "file":
-                    (folder / option).write_text(block, encoding="utf-8")
-                    continue
-                for command, expected in re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", block, re.MULTILINE):
-                    terminal.enter(command, expected, repeats=option == "soon")
+@pytest.mark.usefixtures("compose")
+def test_each_step_with_containers_prints_what_the_page_shows(folder: Path) -> None:
+    follow([step for step in ON_THE_HOST if step[0] != "console"] + IN_CONTAINERS, folder)
