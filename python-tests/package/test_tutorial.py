@@ -113,8 +113,8 @@ def compose_program() -> List[str]:
     pytest.skip("Docker Compose does not run here")
 
 
-def empty_image() -> str:
-    """Creates an image into which a container mounts this machine's programs, and returns its name."""
+def create_image(image: str) -> None:
+    """Creates an image into which a container mounts this machine's programs."""
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as tar:
         for name in ("bin", "lib", "lib64"):
@@ -124,14 +124,14 @@ def empty_image() -> str:
         temporary = tarfile.TarInfo("tmp")
         temporary.type, temporary.mode = tarfile.DIRTYPE, 0o1777
         tar.addfile(temporary)
-    subprocess.run(["docker", "import", "-", "quark-test-tutorial"], input=archive.getvalue(), check=True, capture_output=True)
-    return "quark-test-tutorial"
+    subprocess.run(["docker", "import", "-", image], input=archive.getvalue(), check=True, capture_output=True)
 
 
 @pytest.fixture
 def compose(folder: Path) -> Iterator[None]:
     """Provides a `docker compose` that replaces the images of the page's compose.yaml, and keeps all its other settings."""
-    program, image = compose_program(), empty_image()
+    program, image = compose_program(), f"quark-tutorial-{os.getpid()}"
+    create_image(image)
     postgres = postgres_program("initdb").resolve().parent
     needed = {"/usr", "/etc/passwd", str(Path(sys.executable).resolve().parents[1]), sys.prefix, str(postgres.parent)}
     mounts = [f"{path}:{path}:ro" for path in sorted(needed) if not path.startswith("/usr/")]
@@ -146,7 +146,7 @@ def compose(folder: Path) -> Iterator[None]:
     server = {"image": image, "volumes": mounts, "environment": variables, "user": "65534", "entrypoint": ["sh", "-c", start]}
     changes = folder.with_name("changes.json")
     changes.write_text(json.dumps({"services": {"a": worker, "b": worker, "db": server}}))
-    command = [*program, "-p", f"quark-tutorial-{os.getpid()}", "-f", str(folder / "compose.yaml"), "-f", str(changes)]
+    command = [*program, "-p", image, "-f", str(folder / "compose.yaml"), "-f", str(changes)]
     docker = folder.with_name("bin") / "docker"
     docker.parent.mkdir()
     # The test's shell has no terminal, and `exec` must not read the shell's input.
@@ -160,6 +160,7 @@ PATH={shlex.quote(PLAIN["PATH"])} exec {shlex.join(command)} "$@" < /dev/null
     docker.chmod(0o755)
     yield
     subprocess.run([*command, "down", "--volumes", "--timeout", "1"], capture_output=True)
+    subprocess.run(["docker", "rmi", image], capture_output=True)
 
 
 def test_each_block_is_a_step() -> None:
