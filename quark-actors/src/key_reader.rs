@@ -17,6 +17,7 @@ use crate::directory::{Runner, Slot};
 use crate::operation::Purpose;
 use crate::operation::keys::{KeyedAttempt, row_name};
 use crate::persist::StoreLink;
+use crate::storage::commit::Found;
 use crate::storage::queues::StoredKey;
 use crate::type_context::silo_ended;
 
@@ -39,6 +40,16 @@ enum Knowledge {
 impl Knowledge {
     fn nothing() -> Self {
         Self::Ahead(HashMap::new())
+    }
+
+    /// Returns what is known once the store has named the keys, or has failed to.
+    fn learned(known: Option<Self>, names: Option<Vec<Text>>) -> Self {
+        match (known, names) {
+            (Some(Self::Learning(some)), Some(names)) if names.len() <= MAX_LEARNED => {
+                Self::All(names.iter().map(|name| fingerprint(name)).chain(some).collect())
+            }
+            _ => Self::nothing(),
+        }
     }
 
     /// Returns whether the key is free; `None` if the calls behind it are unknown too. From now on, it may be stored.
@@ -127,18 +138,33 @@ impl KeyReader {
         }
     }
 
+    /// Reads the record for a new object. If a call with a key waits for that, the names of its keys come along.
+    pub(crate) async fn read_record<R: Runner>(&self, slot: &Slot<R>, link: &StoreLink) -> Result<Found> {
+        let needs_names = slot.read(|actor| {
+            let needs_names = actor.is_starting() && actor.first_waiting().and_then(name_to_read).is_some();
+            if needs_names {
+                self.lock().insert(slot.id().clone(), Knowledge::Learning(Vec::new()));
+            }
+            needs_names
+        });
+        let most = if needs_names { MAX_LEARNED + 1 } else { 0 };
+        let (found, names) = link.read_with_keys(slot.key(), most).await?;
+        if needs_names
+            && names.is_some()
+            && let Some(known @ Knowledge::Learning(_)) = self.lock().get_mut(slot.id())
+        {
+            *known = Knowledge::learned(Some(std::mem::replace(known, Knowledge::nothing())), names);
+        }
+        Ok(found)
+    }
+
     /// Asks the store for the names of an object's keys, once.
     async fn learn_names<R: Runner>(&self, slot: &Slot<R>, link: &StoreLink, number: u64) -> Result<()> {
         if matches!(self.lock().get(slot.id()), None | Some(Knowledge::Learning(_))) {
             self.learn(slot, number, |_| Knowledge::Learning(Vec::new()));
             let names = link.key_names(slot.key(), MAX_LEARNED + 1).await;
             let names = names.inspect_err(|_| self.forget(slot.id()))?;
-            self.learn(slot, number, |known| match (known, names) {
-                (Some(Knowledge::Learning(some)), Some(names)) if names.len() <= MAX_LEARNED => {
-                    Knowledge::All(names.iter().map(|name| fingerprint(name)).chain(some).collect())
-                }
-                _ => Knowledge::nothing(),
-            });
+            self.learn(slot, number, |known| Knowledge::learned(known, names));
         }
         Ok(())
     }

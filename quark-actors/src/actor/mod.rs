@@ -349,7 +349,10 @@ impl<O: Clone, T> Actor<O, T> {
         (self.origin, self.is_outdated) = (self.new_task(cx), false);
         let first = self.lifecycle.queue().find_map(Entry::request);
         let scope = Box::new(RequestScope::of_hook(first, self.turn(cx)));
-        let task = WriterTask::Open { is_contested: right == Right::Contested };
+        let task = match cx.record.policy.is_task && self.first_waiting().is_some_and(Entry::is_stored) {
+            true => WriterTask::OpenUnread,
+            false => WriterTask::Open { is_contested: right == Right::Contested },
+        };
         self.write(cx, task, Waiting::Opened(self.origin, scope));
     }
 
@@ -1215,6 +1218,10 @@ impl<O: Clone, T> Actor<O, T> {
     /// Returns true if the actor has an object, or still writes for one.
     pub(crate) fn is_live(&self) -> bool {
         self.lifecycle.phase() != Phase::Absent || self.writer.has_tasks()
+    }
+
+    pub(crate) fn is_starting(&self) -> bool {
+        self.lifecycle.phase() == Phase::Starting
     }
 
     pub(crate) fn is_in_task(&self) -> bool {

@@ -18,6 +18,7 @@ use crate::operation::Purpose;
 use crate::persist::Draft;
 use crate::schedule::Dispatcher;
 use crate::storage::commit::Outcome;
+use crate::turn_changes::TurnChanges;
 use crate::type_context::TypeContext;
 
 /// A host, with the parts of Quark that work for its type.
@@ -121,6 +122,16 @@ impl<H: Host> Runner for Hosted<H> {
                     ticket.method.refuse(error);
                 }
                 return Begun::Skipped;
+            }
+            Duty::Start(_) | Duty::End(_) => {
+                let (is_start, task) =
+                    (matches!(task.duty, Duty::Start(_)), HostTask::new(slot.clone(), task));
+                let next = match task.host().blank_object() {
+                    Some(object) if is_start => task.started(object, TurnChanges::default()),
+                    Some(_) => task.ended(None, TurnChanges::default()),
+                    None => Some(task),
+                };
+                return next.map_or(Begun::Elsewhere, Begun::Task);
             }
             _ => return Begun::Task(HostTask::new(slot.clone(), task)),
         }
@@ -242,7 +253,7 @@ async fn read_record<H: Host>(slot: HostSlot<H>) {
                 drop(link.now().await);
             }
         };
-        tokio::join!(link.read(slot.key()), clock).0
+        tokio::join!(slot.runner().key_reader().read_record(&slot, link), clock).0
     };
     let found = read.await;
     slot.tell(|actor, cx| actor.read_ended(cx, found));

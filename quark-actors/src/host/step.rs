@@ -328,11 +328,13 @@ impl Shared {
                 return self.give(entry.outcome()).await;
             }
             let next = match self.plan.kind {
-                StepKind::Sleep(time) => self.sleep(self.now() + time.min(Clock::MAX_ADVANCE)).await?,
-                StepKind::SleepUntil(time) => self.sleep(time).await?,
+                StepKind::Sleep(time) => {
+                    Box::pin(self.sleep(self.now() + time.min(Clock::MAX_ADVANCE))).await?
+                }
+                StepKind::SleepUntil(time) => Box::pin(self.sleep(time)).await?,
                 StepKind::Until(timeout) => Box::pin(self.watch(seen.take(), timeout)).await?,
                 StepKind::Signal(timeout) => Box::pin(self.wait_for_signal(timeout)).await?,
-                StepKind::Child => self.wait_for_child().await?,
+                StepKind::Child => Box::pin(self.wait_for_child()).await?,
                 StepKind::Function | StepKind::Turn | StepKind::Call => self.begin_attempt().await?,
             };
             if let Some(next) = next {
@@ -493,11 +495,11 @@ impl Shared {
     /// Returns `None` if the step has ended without one.
     async fn begin_attempt(&self) -> Result<Option<Next>> {
         if let Some(due) = self.entry(EntryKind::Attempt).and_then(|entry| entry.due()) {
-            self.wait(Some(due), None).await?;
+            Box::pin(self.wait(Some(due), None)).await?;
         }
         self.check_may_run().await?;
         if let Some(limit) = &self.plan.limit {
-            self.wait_for_place(limit).await?;
+            Box::pin(self.wait_for_place(limit)).await?;
         }
         self.outwait_errors().await;
         self.go_on().await?;
@@ -569,7 +571,7 @@ impl Shared {
             self.job().leave();
             return self.go_on().await;
         }
-        self.attempt_failed(error, began).await
+        Box::pin(self.attempt_failed(error, began)).await
     }
 
     async fn attempt_failed(&self, error: Error, began: SystemTime) -> Result<()> {

@@ -66,6 +66,13 @@ pub trait Host: Sized + Send + Sync + 'static {
         OperationOptions::default()
     }
 
+    /// Returns an object that needs no code for its start and its end, if the type has such. The host then gets neither. Not a stable
+    /// interface.
+    #[doc(hidden)]
+    fn blank_object(&self) -> Option<Self::Object> {
+        None
+    }
+
     /// Changes the number of tasks that were given up and still run. A host with a limited number of threads replaces theirs.
     fn add_stuck(&self, _change: isize) {}
 

@@ -20,7 +20,7 @@ const ALL: usize = i32::MAX as usize;
 /// What keeps a store from being at rest.
 enum Unsettled {
     Queue(QueueSummary),
-    Job(Box<StoredJob>),
+    Job(StoredJob),
 }
 
 /// For tests: waits until no message or job is due or running. Those that have failed, and jobs that wait, wait for the clock.
@@ -39,7 +39,7 @@ pub async fn settle(caller: &Caller, store: &dyn Store, clock: &Clock, timeout: 
         let all = queues.list_queues((0..PARTITIONS).collect(), None, ALL).await?;
         let due = match all.iter().find(|listed| listed.queue != Queue::ASIDE && listed.due <= now) {
             Some(listed) => Some(Unsettled::Queue(listed.clone())),
-            None => due_job(caller, jobs, now, is_at_rest).await?.map(|job| Unsettled::Job(Box::new(job))),
+            None => due_job(caller, jobs, now, is_at_rest).await?.map(Unsettled::Job),
         };
         let (unsettled, kind, problem) = match due {
             None => {

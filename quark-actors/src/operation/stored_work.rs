@@ -18,7 +18,7 @@ use crate::storage::queues::MessageId;
 #[derive(Clone)]
 pub(crate) enum StoredWork {
     Message(QueuedMessage),
-    Job(Box<StoredJob>),
+    Job(StoredJob),
 }
 
 impl From<QueuedMessage> for StoredWork {
@@ -29,7 +29,7 @@ impl From<QueuedMessage> for StoredWork {
 
 impl From<StoredJob> for StoredWork {
     fn from(job: StoredJob) -> Self {
-        Self::Job(Box::new(job))
+        Self::Job(job)
     }
 }
 

@@ -11,8 +11,12 @@ use super::writer::Draft;
 use crate::clock::Clock;
 use crate::reminder::ReminderOp;
 use crate::rows::Rows;
-use crate::storage::commit::{Commit, Condition, Found, Outcome, RecordChange, RowChange, StateChange};
-use crate::storage::jobs::{JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, StoredEntry, WholeJob};
+use crate::storage::commit::{
+    Commit, Condition, Found, FoundWithKeys, Outcome, RecordChange, RowChange, StateChange,
+};
+use crate::storage::jobs::{
+    FoundTask, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, StoredEntry, WholeJob,
+};
 use crate::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueSummary, StoredKey, StoredMessage,
 };
@@ -75,6 +79,10 @@ impl StoreLink {
         self.committer.read(actor).await
     }
 
+    pub(crate) async fn read_with_keys(&self, actor: ActorKey, most: usize) -> Result<FoundWithKeys> {
+        self.committer.read_with_keys(actor, most).await
+    }
+
     pub(crate) async fn commit(&self, actor: ActorKey, silo: Text, draft: Draft) -> Result<Decision> {
         let Draft { tags, state, reminders, amends, mut rows, .. } = draft;
         if state == StateChange::Delete && self.has_queues() {
@@ -84,7 +92,10 @@ impl StoreLink {
         }
         let (sent, transaction) = (self.date_for(&rows).await?, rows.transaction().cloned());
         let (mut conditions, mut rows) = rows.into_commit(sent);
-        let (mut reminders, first_due) = self.schedule(&actor, reminders).await?;
+        let (mut reminders, first_due) = match reminders.is_empty() {
+            true => (Vec::new(), None),
+            false => Box::pin(self.schedule(&actor, reminders)).await?,
+        };
         if let Some(reminder) = amends {
             conditions.push(Condition::ReminderDue { name: reminder.name.clone(), due: reminder.due });
             reminders.push(ReminderChange::Set(*reminder));
@@ -293,6 +304,10 @@ impl StoreLink {
         self.committer.read_jobs("list_jobs", |store| store.find_jobs(query, after, most)).await
     }
 
+    pub(crate) async fn find_tasks(&self, query: JobQuery, most: usize) -> Result<Vec<FoundTask>> {
+        self.committer.read_jobs("list_jobs", |store| store.find_tasks(query, most)).await
+    }
+
     pub(crate) async fn read_entries(
         &self,
         job: JobId,
@@ -321,7 +336,7 @@ impl StoreLink {
         actor: &ActorKey,
         ops: Vec<ReminderOp>,
     ) -> Result<(Vec<ReminderChange>, Option<Duration>)> {
-        let Some(reminders) = self.store.reminders().filter(|_| !ops.is_empty()) else {
+        let Some(reminders) = self.store.reminders() else {
             return Ok((Vec::new(), None));
         };
         // The store reads its clock after this moment, so a slow answer cannot make a reminder early.

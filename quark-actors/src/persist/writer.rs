@@ -17,6 +17,7 @@
 //! 8. **Collections.** Their index is stored with the record, and changes of them must build on the one that was stored last.
 //! 9. **Watches.** A suspended job may watch any state that was read, or that a [watch](WriterTask::Watch) was stored on. The first
 //!    commit of another state says so.
+//! 10. **Tasks** have no state, and few take a turn. So their record is read only before their first write.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -80,6 +81,8 @@ impl Change {
 pub(crate) enum WriterTask {
     /// Gets the state for a new object. `is_contested` if an earlier owner may still run the actor.
     Open { is_contested: bool },
+    /// The same under rule 10.
+    OpenUnread,
     /// Stores a change now, with all that is unsaved.
     Save(Change),
     /// Stores the change of a turn, now or later.
@@ -242,6 +245,8 @@ enum Stage {
     Closed,
     /// The state is read, but needs a new tag.
     Unfenced,
+    /// An object has begun without it.
+    Unread,
     Open,
 }
 
@@ -389,10 +394,14 @@ impl<W> RecordWriter<W> {
         let is_deferrable = matches!(task, WriterTask::EndTurn(_)) && cx.policy.save_every.is_some();
         let is_last = matches!(task, WriterTask::Close(_));
         let (change, flushes) = match task {
-            WriterTask::Open { .. } => {
+            WriterTask::OpenUnread if self.stage == Stage::Closed && self.is_empty() => {
+                self.stage = Stage::Unread;
+                return Ok(Ok(true));
+            }
+            WriterTask::Open { .. } | WriterTask::OpenUnread => {
                 return match self.stage {
                     _ if !cx.policy.has_store => Ok(Ok(true)),
-                    Stage::Closed => Err(self.debt().unwrap_or(Need::Read)),
+                    Stage::Closed | Stage::Unread => Err(self.debt().unwrap_or(Need::Read)),
                     Stage::Unfenced => Err(Need::Fence),
                     Stage::Open => Ok(Ok(true)),
                 };
@@ -449,6 +458,9 @@ impl<W> RecordWriter<W> {
         }
         if change.is_empty() {
             return self.debt().filter(|_| flushes).map_or(Ok(Ok(true)), Err);
+        }
+        if self.stage == Stage::Unread {
+            return Err(Need::Read);
         }
         if self.doubt().is_some() {
             return Err(Need::Settle);
@@ -536,7 +548,7 @@ impl<W> RecordWriter<W> {
             _ => {}
         }
         match task {
-            WriterTask::Open { .. } | WriterTask::Amend(_) => result,
+            WriterTask::Open { .. } | WriterTask::OpenUnread | WriterTask::Amend(_) => result,
             _ => result.map_err(after_method),
         }
     }

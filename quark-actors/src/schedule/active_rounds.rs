@@ -1,6 +1,6 @@
 //! The rounds of one type that are under way, for what must reach them from outside: a move, a stop, a commit that drops their work.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -36,6 +36,10 @@ impl ActiveRounds {
 
     pub(super) fn is_empty(&self) -> bool {
         self.lock().is_empty()
+    }
+
+    pub(super) fn ids(&self, kind: Kind) -> HashSet<Text> {
+        self.lock().keys().filter(|(own, _)| *own == kind).map(|(_, id)| id.clone()).collect()
     }
 
     pub(super) fn add(&self, kind: Kind, id: &Text) -> Reading {

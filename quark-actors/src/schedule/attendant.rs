@@ -49,8 +49,9 @@ impl Attendant<'_> {
     pub(super) async fn attend(&self, permit: Option<OwnedSemaphorePermit>) {
         let (job, acquitted) = (self.job(), Notify::new());
         let probation = async {
-            let _ = timeout(PROBATION, acquitted.notified()).await;
-            drop(permit);
+            if let Some(_permit) = permit {
+                let _ = timeout(PROBATION, acquitted.notified()).await;
+            }
         };
         let first_step = async {
             sleep(FIRST_STEP).await;
@@ -108,7 +109,7 @@ impl Attendant<'_> {
         self.journal().gets_verdict().await;
         if !self.journal().is_wound_down() {
             let _work = self.journal().work();
-            drop(self.store.cancel_children().await);
+            drop(Box::pin(self.store.cancel_children()).await);
         }
         self.journal().wound_down().await;
         self.job().revoke();
@@ -133,7 +134,7 @@ impl Attendant<'_> {
             tokio::select! {
                 biased;
                 () = self.journal().rest_ends(rest) => {}
-                () = self.suspend_after(rest, acquitted, &mut may_catch_up) => self.journal().rest_ends(rest).await,
+                () = Box::pin(self.suspend_after(rest, acquitted, &mut may_catch_up)) => self.journal().rest_ends(rest).await,
             }
         }
     }
@@ -192,10 +193,12 @@ impl Attendant<'_> {
             let _work =
                 timeout(if may_miss_news { SHORT_JOB_CHECK } else { JOB_CHECK }, self.journal().doubted())
                     .await;
-            if self.store.take_news().await != Ok(false) {
+            if Box::pin(self.store.take_news()).await != Ok(false) {
                 continue;
             }
-            let Ok(row) = job_reads::load(self.link, self.job().stored_job().id()).await else { continue };
+            let Ok(row) = Box::pin(job_reads::load(self.link, self.job().stored_job().id())).await else {
+                continue;
+            };
             let Some(row) = row.filter(|row| !row.status().has_ended()) else {
                 return self.job().cancel_unclaimed();
             };

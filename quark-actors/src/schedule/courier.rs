@@ -21,7 +21,7 @@ use super::{job_census, job_reads, reminder_jobs};
 use crate::clock::Alarm;
 use crate::directory::Mailboxes;
 use crate::haste;
-use crate::operation::job::{JobRecord, StoredJob};
+use crate::operation::job::{JobId, JobRecord, StoredJob};
 use crate::operation::journal::{Entries, JOB, Journal};
 use crate::operation::{
     Delivery, Ending, Event, History, QueuedMessage, Reading, Run, State, StoredWork, run_context,
@@ -249,7 +249,9 @@ impl Courier<'_> {
         let (message, attempt) = (delivery.work(), delivery.operation().attempt);
         let activity = if delivery.is_job() { Activity::Job } else { Activity::Message };
         let ActorKey { actor_type, actor_id } = &self.actor;
-        let job = &message.job().map(|job| job.id().to_string()).unwrap_or_default();
+        let has_had_trouble = attempt > 1 || failure.is_some();
+        let job =
+            &message.job().filter(|_| has_had_trouble).map(|job| job.id().to_string()).unwrap_or_default();
         let work = ActorWork { job, ..ActorWork::new(activity, actor_type, actor_id, message.method()) };
         if let State::Recording(ending) = &state {
             if let Some(error) = &failure {
@@ -267,7 +269,7 @@ impl Courier<'_> {
             self.waiters.ended(actor_id.clone(), message.id(), delivery.record(&ending));
         }
         // The success of another message with the same method does not end the report of this one's failures.
-        if matches!(ending, Ending::Done | Ending::GivenUp(_)) && (attempt > 1 || failure.is_some()) {
+        if matches!(ending, Ending::Done | Ending::GivenUp(_)) && has_had_trouble {
             host::report_recovery(self.caller, &work);
         }
         Ok(ending)
@@ -287,17 +289,26 @@ impl Courier<'_> {
         let ending = delivery.read(|run| run.ending().cloned()).unwrap_or_else(|| ending.clone());
         let ends_job = delivery.is_job() && matches!(ending, Ending::Done | Ending::GivenUp(_));
         let store = async |rows| match ends_job {
-            true => self.commit_ending(rows, delivery.work().id(), delivery.record(&ending)).await,
+            true => {
+                let job = delivery.work().id();
+                let is_awaited = self.waiters.has(&(self.actor.actor_id.clone(), job));
+                self.commit_ending(rows, job, is_awaited.then(|| delivery.record(&ending)).flatten()).await
+            }
             false => self.commit(rows).await,
         };
         let mut pause = STORE_PAUSES.0;
         loop {
             let commit = async {
                 match JournalStore::of(delivery) {
-                    Some(store) if !store.send_first_undos().await? => Ok(false),
+                    Some(store)
+                        if delivery.first_undos().is_some()
+                            && !Box::pin(store.send_first_undos()).await? =>
+                    {
+                        Ok(false)
+                    }
                     _ if delivery.due_call().is_some() && is_failure(delivery, &ending) => {
                         let (job, rows) = (delivery.stored_job().id(), delivery.rows_for(&ending));
-                        reminder_jobs::end_with_catch_up(self.context, job, rows, store).await
+                        Box::pin(reminder_jobs::end_with_catch_up(self.context, job, rows, store)).await
                     }
                     _ => store(delivery.rows_for(&ending)).await,
                 }
@@ -306,7 +317,7 @@ impl Courier<'_> {
             let known = dismissal();
             let mut result = commit.await;
             if let (Ok(false), true, Some(store)) = (&result, ends_job, JournalStore::of(delivery)) {
-                match store.take_news().await {
+                match Box::pin(store.take_news()).await {
                     Ok(true) if dismissal() > known => continue,
                     read => result = read.map(|_| false),
                 }
@@ -325,7 +336,7 @@ impl Courier<'_> {
 
     /// Commits rows by themselves, and wakes those whom they concern. Returns false if their message or job has changed meanwhile.
     pub(super) async fn commit(&self, rows: Rows) -> Result<bool> {
-        self.commit_and(rows, || ()).await
+        self.commit_and(rows, |_| ()).await
     }
 
     /// The same for the end of a job. Those who wait for it get its record without a read.
@@ -335,17 +346,26 @@ impl Courier<'_> {
         job: MessageId,
         record: Option<JobRecord>,
     ) -> Result<bool> {
-        self.commit_and(rows, || self.waiters.ended(self.actor.actor_id.clone(), job, record)).await
+        let ActorKey { actor_type, actor_id } = &self.actor;
+        let if_stored = |receivers: &mut Receivers| {
+            self.waiters.ended(actor_id.clone(), job, record);
+            // Its owner need not call itself.
+            if self.caller.owns(actor_type, actor_id) == Ok(true) {
+                receivers.remove(&self.actor, &Wakeup::Ended(job));
+                host::report_job_end(self.caller, actor_id, &JobId::new(self.actor.clone(), job).to_string());
+            }
+        };
+        self.commit_and(rows, if_stored).await
     }
 
-    async fn commit_and(&self, rows: Rows, if_stored: impl FnOnce()) -> Result<bool> {
+    async fn commit_and(&self, rows: Rows, if_stored: impl FnOnce(&mut Receivers)) -> Result<bool> {
         if !self.caller.is_running() {
             return Err(silo_ended());
         }
-        let receivers = Receivers::of(&rows);
+        let mut receivers = Receivers::of(&rows);
         let result = Box::pin(self.context.link()?.commit_rows(self.actor.clone(), rows)).await;
         if result == Ok(true) {
-            if_stored();
+            if_stored(&mut receivers);
         }
         if result != Ok(false) {
             receivers.wake(self.caller, None, || self.alarm.work());

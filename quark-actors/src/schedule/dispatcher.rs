@@ -1,5 +1,6 @@
 //! Brings the stored messages and jobs of one type to its actors on this silo, in [rounds](super::round).
 
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicI16, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Once, Weak};
 use std::time::Duration;
@@ -35,6 +36,7 @@ use crate::persist::Draft;
 use crate::reminder::ReminderOp;
 use crate::storage::ActorKey;
 use crate::storage::commit::Outcome;
+use crate::storage::jobs::FoundTask;
 use crate::storage::queues::MessageId;
 use crate::type_context::{TypeContext, silo_ended};
 
@@ -163,15 +165,19 @@ impl Dispatcher {
     /// Begins a round that claims a task and runs it. Returns the slot if its id has a round on this silo already.
     pub(super) fn take_task(
         self: &Arc<Self>,
-        task: &JobId,
+        task: FoundTask,
         slot: OwnedSemaphorePermit,
     ) -> Option<OwnedSemaphorePermit> {
-        let id = &task.actor().actor_id;
-        if !self.rounds(Kind::Jobs).begin_at_once(id) {
+        let id = task.row().id.actor().actor_id.clone();
+        if !self.rounds(Kind::Jobs).begin_at_once(&id) {
             return Some(slot);
         }
-        self.context.spawn(self.round(Kind::Jobs, id.clone(), Source::Task(task.message(), slot), None));
+        self.context.spawn(self.round(Kind::Jobs, id, Source::Task(Box::new(task), slot), None));
         None
+    }
+
+    pub(super) fn ids_with_job_rounds(&self) -> HashSet<Text> {
+        self.active.ids(Kind::Jobs)
     }
 
     /// Begins the rounds that are due, as far as there is room.
@@ -295,7 +301,7 @@ impl Dispatcher {
                 }
             }
         }
-        let (receivers, partition) = (Receivers::of(draft.rows()), actor.partition());
+        let receivers = Receivers::of(draft.rows());
         let decision = link.commit(actor, caller.id().as_str().into(), draft).await;
         // A test clock must not see a gap between the answer and the messages.
         let _work = self.work();
@@ -323,7 +329,7 @@ impl Dispatcher {
             mailboxes.withdraw_stored(id);
         }
         if let Some(due) = decision.as_ref().ok().and_then(|decision| decision.first_due) {
-            scanner::announce_reminder(caller, &context.options().clock, partition, due);
+            scanner::announce_reminder(caller, &context.options().clock, context.key(id).partition(), due);
         }
         let at_front = decision.as_ref().ok().filter(|decision| decision.outcome == Outcome::StoredAtFront);
         let at_front = at_front.map(|decision| decision.sent);

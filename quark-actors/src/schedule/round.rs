@@ -21,10 +21,10 @@ use super::{
 };
 use crate::clock::WorkGuard;
 use crate::haste;
-use crate::operation::job::{JobId, StoredJob};
+use crate::operation::job::StoredJob;
 use crate::operation::journal::{Journal, Places};
 use crate::operation::{Ending, QueuedMessage};
-use crate::storage::jobs::JobRow;
+use crate::storage::jobs::{FoundTask, JobRow};
 use crate::storage::queues::{DueMessages, PageSize, Queue, StoredMessage};
 
 /// The most that a round reads. It leaves half of the mailbox to calls.
@@ -71,7 +71,7 @@ impl Round<'_> {
         let next = match kind {
             _ if !self.has_arrived().await => Ok(Next::Awaited(woken)),
             Kind::Jobs if self.courier.active.are_jobs_closed() => Ok(Next::Nothing),
-            Kind::Messages => self.run_messages(source, woken).await,
+            Kind::Messages => Box::pin(self.run_messages(source, woken)).await,
             Kind::Jobs => Box::pin(self.run_job(source, work)).await,
             Kind::Verdicts => Box::pin(self.carry_out_verdicts()).await,
             Kind::Delays => Box::pin(self.end_delays()).await,
@@ -287,7 +287,7 @@ impl Round<'_> {
     async fn outwait_last_owner(&self, work: &mut WorkGuard) {
         let Courier { caller, mailboxes, actor, alarm, .. } = &self.courier;
         let Some(silo) = mailboxes.take_last_owner(&actor.actor_id) else { return };
-        while self.courier.is_here() && holders::runs_job(caller, silo.clone(), actor).await {
+        while self.courier.is_here() && Box::pin(holders::runs_job(caller, silo.clone(), actor)).await {
             *work = WorkGuard::default();
             sleep(RETRY_DELAY).await;
             *work = alarm.work();
@@ -300,8 +300,11 @@ impl Round<'_> {
             Source::New(new) => {
                 return self.run_due_job(new.job().clone(), &Arrival::New(new), None, work).await;
             }
-            Source::Task(id, slot) => {
-                let task = job_reads::load(link, &JobId::new(actor.clone(), id)).await?;
+            Source::Task(found, slot) => {
+                let task = match *found {
+                    FoundTask::Whole(task) => Some(StoredJob::of(task)),
+                    FoundTask::Listed(row) => job_reads::load(link, &row.id).await?,
+                };
                 // Another worker may have been faster, or a start may have put it off.
                 let is_ready =
                     |row: &JobRow| row.waits_for_worker() && (row.is_first || StoredJob::ends_at_once(row));
@@ -322,12 +325,12 @@ impl Round<'_> {
             return Ok(if is_task { Next::Nothing } else { self.at(due, now) });
         }
         if StoredJob::ends_at_once(job.row()) {
-            cancelled_jobs::end(&self.courier, &job).await?;
+            Box::pin(cancelled_jobs::end(&self.courier, &job)).await?;
         } else if let Some(cause) = job.retried_after() {
-            self.courier.commit(job_retries::carried_out(link, &job, &cause, now).await?).await?;
+            self.courier.commit(Box::pin(job_retries::carried_out(link, &job, &cause, now)).await?).await?;
             job_census::announce(caller);
         } else if is_task && slot.is_none() {
-            return self.courier.release_task(job).await.map(|()| Next::Nothing);
+            return Box::pin(self.courier.release_task(job)).await.map(|()| Next::Nothing);
         } else if !KnownOrders::of(caller).let_run(self.courier.context).await {
             // The scanner finds it when its type is resumed.
             return Ok(Next::Nothing);

@@ -9,7 +9,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::new_job::NewJob;
-use crate::storage::queues::{MessageId, StoredMessage};
+use crate::storage::jobs::FoundTask;
+use crate::storage::queues::StoredMessage;
 
 /// Beyond this many actors, wake-ups are dropped, and beyond twice as many those with a priority too. The
 /// scanner of their partition repeats them.
@@ -39,7 +40,7 @@ pub(super) enum Source {
     /// Only for a round that [begins at once](Rounds::begin_at_once).
     New(NewJob),
     /// Likewise: a task that the worker has found, and a slot for it.
-    Task(MessageId, OwnedSemaphorePermit),
+    Task(Box<FoundTask>, OwnedSemaphorePermit),
 }
 
 impl Source {

@@ -47,6 +47,11 @@ impl Waiters {
         waiter
     }
 
+    /// Returns true if a question or a witness waits for the job.
+    pub(super) fn has(&self, job: &Job) -> bool {
+        self.lock().contains_key(job)
+    }
+
     /// Without the record, they read it.
     pub(super) fn ended(&self, actor_id: Text, job: MessageId, record: Option<JobRecord>) {
         if let Some(awaited) = self.lock().remove(&(actor_id, job)) {

@@ -211,6 +211,10 @@ impl Receivers {
         Self { queues, of_jobs }
     }
 
+    pub(super) fn remove(&mut self, actor: &ActorKey, wakeup: &Wakeup) {
+        self.of_jobs.retain(|(to, other)| (to, other) != (actor, wakeup));
+    }
+
     /// Wakes them after the commit. `at_front` is the time of its messages, if the store has put each at the front of its queue.
     pub(crate) fn wake(self, caller: &Caller, at_front: Option<SystemTime>, work: impl Fn() -> WorkGuard) {
         self.each(at_front, &|actor, wakeup| wakeup.send(caller, actor, work()));

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::controls::KnownOrders;
 use super::dispatcher::Dispatcher;
 use super::wakeup::Wakeup;
-use crate::storage::jobs::{JobId, JobQuery, JobRow, order_of_tasks};
+use crate::storage::jobs::{FoundTask, JobQuery, JobRow, order_of_tasks};
 use crate::task_slots::TaskSlots;
 use crate::type_context::TypeContext;
 
@@ -27,8 +27,10 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_m
 const FRESH: Duration = Duration::from_millis(50);
 /// The time between two reads without a free slot, which let delayed tasks join their order; and after a read that has failed.
 const LONG_PAUSE: Duration = Duration::from_secs(1);
-/// The least that is read of each name, and the most workers for which that is multiplied.
-const WINDOW: (usize, usize) = (32, 4);
+/// The least and the most that a worker reads of each name for itself.
+const WINDOW: (usize, usize) = (32, 512);
+/// The most workers for which that is multiplied, because the others take some.
+const RIVALS: usize = 4;
 
 /// The dispatchers of a silo's tasks.
 #[derive(Default)]
@@ -65,8 +67,9 @@ struct Worker {
 /// What the last read has found of one name.
 struct Line {
     dispatcher: Weak<Dispatcher>,
-    /// Each with its priority.
-    ready: VecDeque<(i16, JobId)>,
+    ready: VecDeque<FoundTask>,
+    /// The number of its tasks that have begun since.
+    begun: usize,
 }
 
 impl Worker {
@@ -121,41 +124,62 @@ impl Worker {
 
     async fn read(&mut self) -> Result<()> {
         let added = self.tasks.0.lock().expect("no panic while locked")[self.lines.len()..].to_vec();
-        self.lines.extend(added.into_iter().map(|dispatcher| Line { dispatcher, ready: VecDeque::new() }));
+        self.lines.extend(added.into_iter().map(|dispatcher| Line {
+            dispatcher,
+            ready: VecDeque::new(),
+            begun: 0,
+        }));
         let dispatchers: Option<Vec<_>> = self.lines.iter().map(|line| line.dispatcher.upgrade()).collect();
-        let names: Vec<_> =
-            dispatchers.into_iter().flatten().map(|dispatcher| dispatcher.context().name().clone()).collect();
+        let dispatchers = dispatchers.unwrap_or_default();
         let (link, workers) = (self.context.link()?, self.caller.view().ring(self.context.name()).len());
-        let (now, most) =
-            (link.now().await?.shown, WINDOW.0.max(2 * self.slots.count()) * workers.clamp(1, WINDOW.1));
+        let (now, most) = (link.now().await?.shown, self.window() * workers.clamp(1, RIVALS));
         let orders = KnownOrders::of(&self.caller);
         orders.let_run(&self.context).await;
-        let unpaused = names.iter().filter(|name| orders.is_paused(name) == Some(false)).cloned().collect();
-        let query = JobQuery::Ready { names: unpaused, now, changed: self.slots.take_changed() };
+        let names = dispatchers.iter().map(|dispatcher| dispatcher.context().name());
+        let names = names.filter(|name| orders.is_paused(name) == Some(false)).cloned().collect();
+        let query = JobQuery::Ready { names, now, changed: self.slots.take_changed() };
+        // The read may show these as they were before their claims. The end of each round causes another look.
+        let busy: Vec<_> = dispatchers.iter().map(|dispatcher| dispatcher.ids_with_job_rounds()).collect();
         let (mut due, later): (Vec<_>, Vec<_>) =
-            link.find_jobs(query, None, most).await?.into_iter().partition(|row| row.due() <= Some(now));
+            link.find_tasks(query, most).await?.into_iter().partition(|task| task.row().due() <= Some(now));
         self.read_at = Some(Instant::now());
-        if let Some(next) = later.iter().filter_map(JobRow::due).min() {
+        if let Some(next) = later.iter().filter_map(|task| task.row().due()).min() {
             let alarm = self.slots.alarm();
             alarm.set(alarm.now() + next.duration_since(self.context.now()).unwrap_or_default());
         }
-        due.sort_by_cached_key(|row| {
-            let (actor, priority) = (row.id.actor(), row.start.priority);
-            let is_foreign =
-                workers > 1 && !self.caller.owns(&actor.actor_type, &actor.actor_id).unwrap_or(false);
-            (Reverse(priority), is_foreign, order_of_tasks(priority, row.due().unwrap_or(now)))
+        let is_foreign = |row: &JobRow| {
+            let actor = row.id.actor();
+            workers > 1 && !self.caller.owns(&actor.actor_type, &actor.actor_id).unwrap_or(false)
+        };
+        due.sort_by_cached_key(|task| {
+            let (row, priority) = (task.row(), task.row().start.priority);
+            (Reverse(priority), is_foreign(row), order_of_tasks(priority, row.due().unwrap_or(now)))
         });
-        for (line, name) in self.lines.iter_mut().zip(names) {
+        for ((line, dispatcher), busy) in self.lines.iter_mut().zip(dispatchers).zip(busy) {
             line.ready.clear();
-            for row in due.extract_if(.., |row| row.id.actor().actor_type == name) {
-                if !row.state.is_delayed || row.verdict.is_some() {
-                    line.ready.push_back((row.start.priority, row.id));
-                } else if let Some(dispatcher) = line.dispatcher.upgrade() {
-                    dispatcher.wake(row.id.actor().actor_id.clone(), Wakeup::Delays);
+            line.begun = 0;
+            for task in
+                due.extract_if(.., |task| task.row().id.actor().actor_type == dispatcher.context().name())
+            {
+                let (row, id) = (task.row(), &task.row().id.actor().actor_id);
+                if row.state.is_delayed && row.verdict.is_none() {
+                    dispatcher.wake(id.clone(), Wakeup::Delays);
+                } else if !busy.contains(id) {
+                    // Its owner is likely to be faster, and a read finds that out at less cost than a claim.
+                    line.ready.push_back(if is_foreign(row) { FoundTask::Listed(row.clone()) } else { task });
                 }
             }
         }
         Ok(())
+    }
+
+    /// Returns how many tasks of a name this worker is likely to begin while a read is fresh, with those that it is claiming.
+    fn window(&self) -> usize {
+        let begun = self.lines.iter().map(|line| line.begun).max().unwrap_or(0);
+        let age = self.read_at.map_or(FRESH, |read_at| read_at.elapsed()).max(FRESH / 4);
+        let expected = (begun as f64 * FRESH.div_duration_f64(age)) as usize;
+        let slots = self.slots.count();
+        WINDOW.0.max(slots + expected.min(WINDOW.1).max(slots))
     }
 
     /// Returns true if it has begun any.
@@ -165,13 +189,13 @@ impl Worker {
             && let Some(slot) = spare.take().or_else(|| self.slots.take())
         {
             let line = &mut self.lines[place];
-            let (Some((_, task)), Some(dispatcher)) = (line.ready.pop_front(), line.dispatcher.upgrade())
-            else {
+            let (Some(task), Some(dispatcher)) = (line.ready.pop_front(), line.dispatcher.upgrade()) else {
                 break;
             };
-            spare = dispatcher.take_task(&task, slot);
+            spare = dispatcher.take_task(task, slot);
             if spare.is_none() {
                 has_begun = true;
+                line.begun += 1;
                 let line = self.lines.remove(place);
                 self.lines.extend(line);
             }
@@ -184,7 +208,7 @@ impl Worker {
             .lines
             .iter()
             .enumerate()
-            .filter_map(|(place, line)| Some((Reverse(line.ready.front()?.0), place)));
+            .filter_map(|(place, line)| Some((Reverse(line.ready.front()?.row().start.priority), place)));
         fronts.min().map(|(_, place)| place)
     }
 }

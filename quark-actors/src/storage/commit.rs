@@ -346,10 +346,19 @@ impl Outcome {
     }
 }
 
+/// What a store has of an actor, and names of its keys if they have come along.
+pub type FoundWithKeys = (Found, Option<Vec<Text>>);
+
 /// A store that takes commits.
 pub trait CommitStore: Send + Sync + 'static {
     /// Reads the record or the tombstone of an actor.
     fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>>;
+
+    /// The same for a silo that starts the actor. A store may add the names of up to `most` of its keys, as of the same moment.
+    fn read_with_keys(&self, actor: ActorKey, _most: usize) -> BoxFuture<'static, Result<FoundWithKeys>> {
+        let read = self.read(actor);
+        Box::pin(async move { Ok((read.await?, None)) })
+    }
 
     /// Decides about each commit by itself, in order, and returns a result for each. Sends nothing twice.
     ///

@@ -15,7 +15,8 @@ use tokio::time::{Instant, timeout};
 use super::adapter::Adapter;
 use super::batches::Batches;
 use super::commit::{
-    Commit, CommitStore, Found, Outcome, RecordChange, RowChange, StateChange, TransactionStore, is_expired,
+    Commit, CommitStore, Found, FoundWithKeys, Outcome, RecordChange, RowChange, StateChange,
+    TransactionStore, is_expired,
 };
 use super::health::StoreHealth;
 use super::items::{ItemPage, Span};
@@ -85,6 +86,11 @@ impl Committer {
     pub(crate) fn read(&self, actor: ActorKey) -> impl Future<Output = Result<Found>> + Send + use<> {
         let this = self.0.clone();
         async move { this.measured("load", Delivered::No, this.store.read(actor)).await }
+    }
+
+    /// See [`CommitStore::read_with_keys`].
+    pub(crate) async fn read_with_keys(&self, actor: ActorKey, most: usize) -> Result<FoundWithKeys> {
+        self.0.measured("load", Delivered::No, self.0.store.read_with_keys(actor, most)).await
     }
 
     /// Returns true if the store keeps messages and keys.

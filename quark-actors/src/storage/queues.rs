@@ -30,7 +30,10 @@ impl MessageId {
 /// 32 hexadecimal digits.
 impl fmt::Display for MessageId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", self.0)
+        // Several times as fast as `{:032x}`, and each run of a job and each step needs it.
+        let digits: [u8; 32] =
+            std::array::from_fn(|at| b"0123456789abcdef"[(self.0 >> (124 - 4 * at)) as usize & 15]);
+        f.write_str(std::str::from_utf8(&digits).map_err(|_| fmt::Error)?)
     }
 }
 

@@ -3,10 +3,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome, RowChange};
+use quark_actors::storage::commit::{Commit, CommitStore, Found, FoundWithKeys, Outcome, RowChange};
 use quark_actors::storage::items::{ItemPage, ItemStore, Span};
 use quark_actors::storage::jobs::{
-    JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, StoredEntry, WholeJob,
+    FoundTask, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, StoredEntry, WholeJob,
 };
 use quark_actors::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -232,6 +232,15 @@ impl CommitStore for Gate {
         self.ask(|database| database.memory().read(actor))
     }
 
+    fn read_with_keys(&self, actor: ActorKey, most: usize) -> Answer<FoundWithKeys> {
+        let has_names = one_in(2);
+        self.ask(move |database| {
+            let (found, names) =
+                (database.memory().read(actor.clone()), database.memory().key_names(actor, most));
+            Box::pin(async move { Ok((found.await?, names.await?.filter(|_| has_names))) })
+        })
+    }
+
     fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {
         let size = batch.len();
         if size > 1 {
@@ -279,6 +288,21 @@ impl JobStore for Gate {
 
     fn find_jobs(&self, query: JobQuery, after: Option<JobCursor>, most: usize) -> Answer<Vec<JobRow>> {
         self.ask(move |database| database.memory().find_jobs(query, after, most))
+    }
+
+    fn find_tasks(&self, query: JobQuery, most: usize) -> Answer<Vec<FoundTask>> {
+        let is_whole = one_in(2);
+        self.ask(move |database| {
+            let memory = database.memory().clone();
+            Box::pin(async move {
+                let mut found = Vec::new();
+                for row in memory.find_jobs(query, None, most).await? {
+                    let task = memory.load_job(row.id.actor().clone(), Some(row.id.message())).await?;
+                    found.push(task.filter(|_| is_whole).map_or(FoundTask::Listed(row), FoundTask::Whole));
+                }
+                Ok(found)
+            })
+        })
     }
 
     fn read_entries(&self, job: JobId, after: u64, most: usize) -> Answer<Vec<(u64, StoredEntry)>> {

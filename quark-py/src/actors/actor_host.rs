@@ -78,6 +78,7 @@ impl PythonActors {
         (options.store, options.max_state, options.clock) = (store.cloned(), max_state, clock.clone());
         let host = PythonHost {
             start: self.start.clone(),
+            is_task: self.is_task,
             mailbox,
             turns,
             interleaved,
@@ -122,6 +123,7 @@ impl TaskPool {
 /// Runs the actors of one Python class.
 pub(crate) struct PythonHost {
     start: Arc<SharedCallable>,
+    is_task: bool,
     /// The event loop, if the class has coroutine functions.
     mailbox: Option<Arc<Mailbox<LoopEvent>>>,
     /// The threads of `def` methods. Interleaved ones and jobs have their own, so that slow ones hold up no turn.
@@ -165,7 +167,8 @@ impl PythonHost {
 }
 
 impl Host for PythonHost {
-    type Object = Py<PyAny>;
+    /// `None` for a task, each of whose runs makes its own.
+    type Object = Option<Py<PyAny>>;
     type Ticket = Py<PyAny>;
 
     const TAKES_LOANS: bool = true;
@@ -184,6 +187,10 @@ impl Host for PythonHost {
 
     fn operation_options(&self) -> OperationOptions {
         self.operations.clone()
+    }
+
+    fn blank_object(&self) -> Option<Self::Object> {
+        self.is_task.then_some(None)
     }
 
     fn add_stuck(&self, change: isize) {

@@ -200,7 +200,7 @@ impl Job {
     /// The live actor; None if it has to be created.
     #[getter]
     fn object(&self, py: Python<'_>) -> Option<Py<PyAny>> {
-        self.with(|job| job.object().map(|object| object.clone_ref(py))).flatten()
+        self.with(|job| Some(job.object()?.as_ref().as_ref()?.clone_ref(py))).flatten()
     }
 
     /// Schema and data of the last stored state; None if there is none.
@@ -272,7 +272,7 @@ impl Job {
         let state = state.map(|state| state.to_vec().into());
         let (job, changes) = self.take(end)?;
         let next = match (object, &self.reason) {
-            (Some(object), _) if self.is_start => job.started_with(object, state, changes),
+            (Some(object), _) if self.is_start => job.started_with(Some(object), state, changes),
             (_, Some(_)) => job.ended(state, changes),
             _ => {
                 let request = self.request.as_ref().map(|request| request.clone_ref(py));

@@ -8,7 +8,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyBytes};
 use quark_actors::host::{self, Next, Report, StepKind, StepPlan};
 use quark_actors::steps::Limit;
-use quark_core::{Error, ErrorKind};
+use quark_core::{BoxFuture, Error, ErrorKind};
 
 use crate::actors::inherited_context::{CallOrigin, inherited};
 use crate::base::args;
@@ -178,8 +178,13 @@ pub(crate) struct OpenStep(pub(crate) host::Step);
 impl OpenStep {
     /// Returns what to do next: `("run", None)`, `("look", state)`, `("convert", result)` or `("done", value)`.
     fn next_blocking<'py>(&self, py: Python<'py>, report: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-        let next = self.0.next(reported(report)?);
-        run(py, None, async { next.await.map(returned) })
+        let mut next = self.0.next(reported(report)?);
+        quark_core::host::check_may_block().or_raise(py)?;
+        // Most steps of a job that resumes are stored, and need no other thread.
+        match poll_here(py, &mut next)? {
+            Poll::Ready(known) => Ok(to_python(py, known.or_raise(py)?)?.into_bound(py)),
+            Poll::Pending => run(py, None, async { next.await.map(returned) }),
+        }
     }
 
     /// The same on an event loop. Returns a future, which `end` completes, or `None` if the first attempt begins at once.
@@ -188,12 +193,10 @@ impl OpenStep {
     /// another task can cancel the step.
     fn next(&self, bridge: &Bound<'_, Bridge>, report: &Bound<'_, PyAny>) -> PyResult<Option<Py<PyAny>>> {
         let (py, report) = (bridge.py(), reported(report)?);
-        let (runtime, has_report) =
-            (quark_core::host::handle().or_raise(py)?, !matches!(report, Report::Nothing));
+        let has_report = !matches!(report, Report::Nothing);
         let mut next = self.0.next(report);
         Bridge::in_later_batch(bridge, || {
-            let _runtime = runtime.enter();
-            let polled = next.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            let polled = poll_here(py, &mut next)?;
             // A long row of failures or of stored steps must let the loop run.
             if matches!(polled, Poll::Ready(Ok(Next::Run))) && !has_report {
                 return Ok(None);
@@ -246,6 +249,13 @@ impl OpenStep {
     fn cancel(&self) {
         self.0.cancel();
     }
+}
+
+/// Takes a step as far as it goes without a wait.
+fn poll_here<T>(py: Python<'_>, next: &mut BoxFuture<'static, T>) -> PyResult<Poll<T>> {
+    let runtime = quark_core::host::handle().or_raise(py)?;
+    let _entered = runtime.enter();
+    Ok(next.as_mut().poll(&mut Context::from_waker(Waker::noop())))
 }
 
 fn returned(next: Next) -> ReturnValue {

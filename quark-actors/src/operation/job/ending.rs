@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quark_core::{Error, ErrorKind, Result, host};
+use quark_core::{ErrorKind, Result, host};
 
 use super::progress::{JobProgress, new_version};
 use super::record::JobRecord;
@@ -123,7 +123,7 @@ impl JobEnd<'_> {
             rows.extend(instead.or_else(|| self.set_aside(remark)));
             return rows;
         }
-        let (ended, record) = self.ended();
+        let ended = self.ended();
         rows.extend(places_freed(job.journal(), self.entries, false));
         if is_erased {
             rows.extend(verdicts::erased(job.id(), self.entries));
@@ -131,9 +131,9 @@ impl JobEnd<'_> {
             rows.extend(children_cancelled(self.entries, PARENT_HAS_ENDED));
             rows.push(ended.written());
         }
-        rows.extend(self.for_parent(&record));
+        rows.extend(self.for_parent(&ended));
         rows.extend(instead);
-        rows.extend(self.hook(record.status(), record.outcome().err().as_ref()));
+        rows.extend(self.hook(&ended));
         rows
     }
 
@@ -154,12 +154,15 @@ impl JobEnd<'_> {
 
     /// Returns what those who wait for a job get, if it is remembered.
     pub(crate) fn record(&self) -> Option<JobRecord> {
-        self.is_remembered().then(|| self.ended().1)
+        self.is_remembered().then(|| self.ended().record())
     }
 
     /// Logs an ending that needs an operator. Returns true if the job's row says so.
     pub(crate) fn report(&self) -> bool {
         let (ActorKey { actor_type, actor_id }, method) = (self.job.actor(), self.job.method());
+        if self.outcome.is_ok() && self.entries.doubts(true).is_empty() {
+            return false;
+        }
         let Some(record) = self.record() else {
             if let (Err(error), None) = (self.outcome, self.dismissal) {
                 message::report_given_up(self.job.id(), self.job.body(), error);
@@ -182,7 +185,7 @@ impl JobEnd<'_> {
     }
 
     /// Returns the job as its ending leaves it.
-    fn ended(&self) -> (StoredJob, JobRecord) {
+    fn ended(&self) -> StoredJob {
         let (body, status, now) = (self.job.body(), status_of(self.outcome), self.context.now());
         let kept_until = (now + self.context.operations().keep_jobs + Duration::from_secs(1)).min(*NEVER);
         let may_be_retried = body.parent.is_some() && status.may_be_retried();
@@ -205,9 +208,7 @@ impl JobEnd<'_> {
             holds_key_again: false,
             ..self.job.progress().due(status, &self.final_history())
         };
-        let ended = self.job.with(progress, new_version(), self.outcome.clone().unwrap_or_default());
-        let record = ended.record();
-        (ended, record)
+        self.job.with(progress, new_version(), self.outcome.clone().unwrap_or_default())
     }
 
     fn final_history(&self) -> History {
@@ -228,9 +229,9 @@ impl JobEnd<'_> {
         Some(message::set_aside(self.job.actor(), message, self.history.clone(), error, remark))
     }
 
-    fn for_parent(&self, record: &JobRecord) -> Option<RowChange> {
+    fn for_parent(&self, ended: &StoredJob) -> Option<RowChange> {
         let (body, retries) = (self.job.body(), self.job.progress().retries);
-        let parent = body.parent.as_ref()?;
+        let (parent, record) = (body.parent.as_ref()?, ended.record());
         let entry = Entry::of_child(
             &StepPath::stored(parent.path.clone()),
             record.outcome(),
@@ -241,11 +242,11 @@ impl JobEnd<'_> {
     }
 
     /// It would start an actor again that was deleted.
-    fn hook(&self, status: JobStatus, cause: Option<&Error>) -> Option<RowChange> {
+    fn hook(&self, ended: &StoredJob) -> Option<RowChange> {
         if !has_hook(self.context) || self.dismissal >= Some(Dismissal::Dropped) {
             return None;
         }
-        let (options, status) = (self.context.options(), status.as_str());
+        let (options, status) = (self.context.options(), ended.status().as_str());
         let arguments = match &*options.encoding {
             "msgpack" => [&[0x91, 0xa0 | status.len() as u8], status.as_bytes()].concat(),
             "raw" => status.into(),
@@ -255,7 +256,7 @@ impl JobEnd<'_> {
             method: ON_JOB_END.to_owned(),
             arguments: arguments.into(),
             encoding: options.encoding.to_string(),
-            cause: cause.map(StoredError::from),
+            cause: ended.record().outcome().err().as_ref().map(StoredError::from),
             ..self.job.body().in_same_trace()
         };
         Some(self.message(self.job.actor().clone(), &body))

@@ -1,5 +1,6 @@
 //! A job as it was read from its row, and the rows that change it. They require that it still has that version.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -24,12 +25,13 @@ use crate::storage::queues::{MessageId, Queue, StoredKey};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
 use crate::terms::IfExists;
 
+/// Its parts are large, and it passes through many futures. So they are on the heap.
 #[derive(Clone)]
 pub(crate) struct StoredJob {
-    row: JobRow,
+    row: Box<JobRow>,
     /// Without a method if it cannot be read.
-    body: Body,
-    progress: JobProgress,
+    body: Arc<Body>,
+    progress: Box<JobProgress>,
     result: Bytes,
     /// That of its progress before a claim.
     read_up_to: Option<u64>,
@@ -52,7 +54,8 @@ impl StoredJob {
             (state.is_delayed, state.wakes) = (true, Some((sent + body.delay()).min(*NEVER)));
         }
         let row = JobRow { id, start, state, number: 0, is_first: true, news: 0, verdict: None };
-        Self { progress: JobProgress::of(&row.state), row, body, result: Bytes::new(), read_up_to: None }
+        let progress = JobProgress::of(&row.state).into();
+        Self { progress, row: row.into(), body: body.into(), result: Bytes::new(), read_up_to: None }
     }
 
     pub(crate) fn of(WholeJob { row, arguments, body, result }: WholeJob) -> Self {
@@ -60,7 +63,13 @@ impl StoredJob {
         let body =
             Body::decode(body).map(|rest| Body { method, encoding, arguments, ..rest }).unwrap_or_default();
         let progress = JobProgress::of(&row.state);
-        Self { read_up_to: progress.read_up_to, progress, row, body, result }
+        Self {
+            read_up_to: progress.read_up_to,
+            progress: progress.into(),
+            row: row.into(),
+            body: body.into(),
+            result,
+        }
     }
 
     /// Returns a job from a list. Its body has only the method, the encoding and the parent.
@@ -68,14 +77,15 @@ impl StoredJob {
         let parent = Some(row.start.parent.to_string()).filter(|parent| !parent.is_empty());
         let mut job =
             Self::of(WholeJob { row, arguments: Bytes::new(), body: Bytes::new(), result: Bytes::new() });
-        job.body.parent = parent.map(|job| Box::new(Parent { job, ..Parent::default() }));
+        Arc::make_mut(&mut job.body).parent = parent.map(|job| Box::new(Parent { job, ..Parent::default() }));
         job
     }
 
     /// Returns the job as it is with this progress.
     pub(super) fn with(&self, progress: JobProgress, version: u64, result: Bytes) -> Self {
-        let row = JobRow { state: progress.state(version), ..self.row.clone() };
-        Self { row, body: self.body.clone(), progress, result, read_up_to: self.read_up_to }
+        let (id, start) = (self.row.id.clone(), self.row.start.clone());
+        let row = Box::new(JobRow { id, start, state: progress.state(version), ..*self.row });
+        Self { row, body: self.body.clone(), progress: progress.into(), result, read_up_to: self.read_up_to }
     }
 
     /// Returns a job whose entries have shown that it has steps. A key that it has used outside of them would be in its row.
@@ -128,7 +138,7 @@ impl StoredJob {
 
     /// Returns it as clients get it.
     pub(crate) fn record(&self) -> JobRecord {
-        JobRecord::new(&self.row, self.body.clone(), &self.progress, self.result.clone())
+        JobRecord::new(&self.row, self.body().clone(), &self.progress, self.result.clone())
     }
 
     /// Returns false once its time is over, while it lacks entries, and if it only leads to another job.
@@ -209,7 +219,7 @@ impl StoredJob {
             method: String::new(),
             encoding: String::new(),
             arguments: Bytes::new(),
-            ..self.body.clone()
+            ..self.body().clone()
         };
         let (start, arguments) = (self.row.start.clone(), self.body.arguments.clone());
         let delayed_until = self.row.state.wakes.filter(|_| self.row.state.is_delayed);
@@ -302,7 +312,7 @@ impl StoredJob {
     pub(crate) fn begun_anew(&self, key: Option<StoredKey>, now: SystemTime) -> Rows {
         let held = self.body.key.as_deref().map(StartKey::held);
         let key = key.zip(held).filter(|(key, held)| key.body == held.body && key.until > now);
-        let JobProgress { news_read, retries, was_claimed, .. } = self.progress;
+        let JobProgress { news_read, retries, was_claimed, .. } = *self.progress;
         let history =
             History { claim: None, began: None, watched: None, ..self.history().without_troubles(now) };
         let retried = Some(to_millis(now));
@@ -369,7 +379,7 @@ impl StoredJob {
         let has_run = self.history().claim.is_some();
         let mut rows = match has_run {
             true => self.rows(Vec::new()),
-            false => self.replaced(&JobProgress { is_paused, ..self.progress.clone() }),
+            false => self.replaced(&JobProgress { is_paused, ..self.progress().clone() }),
         };
         if is_paused != entries.is_paused() && (has_run || !is_paused) {
             rows.push(self.journal().news(&entries.next_pause()));
@@ -385,7 +395,7 @@ impl StoredJob {
     pub(crate) fn woken(&self, wait: Option<&Entry>, now: SystemTime) -> Rows {
         if self.progress.is_delayed {
             let wakes = self.progress.wakes.min(Some(to_millis(now)));
-            return self.replaced(&JobProgress { wakes, ..self.progress.clone() });
+            return self.replaced(&JobProgress { wakes, ..self.progress().clone() });
         }
         let mut rows = self.made_due();
         if let Some(wait) = wait {
@@ -402,7 +412,7 @@ impl StoredJob {
     /// Returns the rows that dismiss it, and start a new job with its arguments.
     pub(crate) fn run_again(&self, now: SystemTime, until: SystemTime) -> Rows {
         let run_again_of = self.id().to_string();
-        let mut body = Body { key: None, is_tracked: true, run_again_of, ..self.body.clone() };
+        let mut body = Body { key: None, is_tracked: true, run_again_of, ..self.body().clone() };
         if let Some(terms) = &mut body.terms {
             terms.set_delay(Duration::ZERO);
             terms.set_if_exists(IfExists::Queue);

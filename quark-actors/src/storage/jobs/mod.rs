@@ -29,7 +29,7 @@ pub use self::id::JobId;
 pub(crate) use self::query::order_of_tasks;
 pub use self::query::{JobClass, JobCount, JobCursor, JobQuery};
 pub(super) use self::query::{end_of_prefix, ready_tasks};
-pub use self::row::{JobRow, JobStart, JobState, Stage, WholeJob};
+pub use self::row::{FoundTask, JobRow, JobStart, JobState, Stage, WholeJob};
 pub use self::status::JobStatus;
 pub(super) use self::tables::{Effect, JobTables};
 use super::ActorKey;
@@ -52,6 +52,13 @@ pub trait JobStore: Send + Sync {
         after: Option<JobCursor>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<JobRow>>>;
+
+    /// Answers [`JobQuery::Ready`] as [`find_jobs`](Self::find_jobs) does. A store may return small tasks whole, which spares their
+    /// worker a read of each.
+    fn find_tasks(&self, query: JobQuery, most: usize) -> BoxFuture<'static, Result<Vec<FoundTask>>> {
+        let rows = self.find_jobs(query, None, most);
+        Box::pin(async move { Ok(rows.await?.into_iter().map(FoundTask::Listed).collect()) })
+    }
 
     /// Returns up to `most` entries of a job in the order in which they were added, each with a position from which `after` goes on.
     /// Positions begin above 0. A page may be short: only an empty one marks the end.

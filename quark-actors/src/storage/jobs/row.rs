@@ -79,6 +79,24 @@ pub struct WholeJob {
     pub result: Bytes,
 }
 
+/// A task as its worker finds it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FoundTask {
+    /// The worker must read the rest.
+    Listed(JobRow),
+    /// All of it.
+    Whole(WholeJob),
+}
+
+impl FoundTask {
+    /// Returns its row.
+    #[must_use]
+    pub fn row(&self) -> &JobRow {
+        let (Self::Listed(row) | Self::Whole(WholeJob { row, .. })) = self;
+        row
+    }
+}
+
 /// What never changes in a job's row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobStart {

@@ -1,8 +1,9 @@
 //! Turns commits into the arguments of `quark.commit_10` or `quark.commit_with_jobs_10`, and the verdicts into outcomes.
 //! `schema.sql` declares the types whose fields are listed here. No I/O.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
+use foldhash::{HashSet, HashSetExt as _};
 use quark_core::Result;
 use quark_core::postgres::{Parameter, PostgresError, Records, Row};
 
@@ -29,7 +30,7 @@ enum Part<'a> {
 /// Returns the number of leading commits that one call can decide. The function checks all of them before it changes anything, so
 /// one that depends on an earlier one needs another call.
 pub(super) fn decidable(commits: &[&Commit]) -> usize {
-    let mut changed = HashSet::new();
+    let mut changed = HashSet::with_capacity(2 * commits.len());
     for (at, commit) in commits.iter().enumerate() {
         let compared = commit.conditions.iter().filter_map(|condition| match condition {
             Condition::ReminderDue { .. } => Some(Part::Record),
@@ -142,7 +143,7 @@ pub(super) struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// The commits must be [`decidable`] together. With `may_shorten`, those that only add an entry take the shorter way.
+    /// The commits must be [`decidable`] together. With `may_shorten`, those that only change their own job take a shorter way.
     pub(super) fn new(commits: &'a [&'a Commit], may_shorten: bool) -> Self {
         let mut batch = Self { commits, jobs: JobBatch::new(commits, may_shorten), ..Self::default() };
         // Sorted, because the server locks actors and queues in their order.
@@ -331,7 +332,7 @@ impl<'a> Batch<'a> {
         ]);
     }
 
-    /// Returns the outcomes in the order of the batch. Without entries, one at least is there. A commit without one was left out, and
+    /// Returns the outcomes in the order of the batch. Without shortened commits, one at least is there. A commit without one was left out, and
     /// must be sent again.
     pub(super) fn outcomes(&self, answer: &[Row]) -> Result<Vec<Option<Outcome>>> {
         let unreadable = || PostgresError::unreadable("verdict");
@@ -344,7 +345,7 @@ impl<'a> Batch<'a> {
             let nth = nth.and_then(|nth| nth.parse().ok()).unwrap_or(0_usize).wrapping_sub(1);
             let of_actor = || self.commit_of_actor.get(nth).copied().flatten().ok_or_else(unreadable);
             let of_change = || self.jobs.commit_of_change(nth).ok_or_else(unreadable);
-            let of_entry = || self.jobs.commit_of_entry(nth).ok_or_else(unreadable);
+            let of_shortened = || self.jobs.commit_of_shortened(nth).ok_or_else(unreadable);
             match verdict.unwrap_or_default() {
                 "stored" => is_stored = true,
                 "behind" => {
@@ -353,8 +354,8 @@ impl<'a> Batch<'a> {
                 }
                 "job behind" => findings[of_change()?].is_behind = true,
                 "job news" => findings[of_change()?].has_news = true,
-                "entry news" => findings[of_entry()?].has_news = true,
-                "left" => left.push(of_entry()?),
+                "entry news" => findings[of_shortened()?].has_news = true,
+                "left" => left.push(of_shortened()?),
                 "expired" => return Err(expired()),
                 "stored before" => outcomes[of_actor()?] = Some(Outcome::Stored),
                 "other tag" => {

@@ -1,12 +1,13 @@
 //! The arguments of `quark.commit_with_jobs_10` that have to do with jobs. `schema.sql` declares the types whose fields are listed here. No I/O.
 
-use std::collections::HashMap;
+use std::borrow::Cow;
 
 use bytes::Bytes;
+use foldhash::{HashMap, HashMapExt as _};
 use quark_core::postgres::{Parameter, Records};
 
 use crate::storage::commit::{Commit, Condition, RowChange};
-use crate::storage::jobs::{EntryKey, JobChange, JobCondition, JobId, JobState, NewJob, StoredEntry};
+use crate::storage::jobs::{EntryKey, JobChange, JobCondition, JobId, JobState, NewJob, Stage, StoredEntry};
 use crate::storage::queues::MessageId;
 use crate::storage::{ActorKey, to_millis};
 
@@ -67,39 +68,60 @@ impl<'a> JobPart<'a> {
 pub(super) struct JobBatch {
     conditions: Records,
     changes: Records,
-    /// The commits that take the shorter way of `quark.add_entries_10`.
-    entries: Records,
+    /// The commits that take a [shorter way](Shortened).
+    shortened: Records,
     /// For each condition, the place of its commit, and its own place there.
     origin_of_conditions: Vec<(usize, usize)>,
     /// For each change, the place of its commit.
     commit_of_change: Vec<usize>,
-    /// The same for each entry, in ascending order.
-    commit_of_entry: Vec<usize>,
+    /// The same for each of the shortened, in ascending order.
+    commit_of_shortened: Vec<usize>,
 }
 
 impl JobBatch {
     pub(super) fn new(commits: &[&Commit], may_shorten: bool) -> Self {
-        // Entries are stored after all else. So a job that has several changes in the batch has none, to keep their order.
-        let mut counts = HashMap::<_, usize>::new();
+        let (mut of_job, mut of_actor) = (
+            HashMap::<_, usize>::with_capacity(commits.len()),
+            HashMap::<_, usize>::with_capacity(commits.len()),
+        );
         for (id, _) in commits.iter().flat_map(|commit| changes(commit)) {
-            *counts.entry(id).or_default() += 1;
+            *of_job.entry(id).or_default() += 1;
+            *of_actor.entry(id.actor()).or_default() += 1;
         }
+        // Shortened commits are stored after all else. So they must not have an order with other changes of the batch.
+        let is_alone = |short: &Shortened<'_>| match short.change {
+            JobChange::Add { .. } => of_job[short.id] == 1,
+            _ => of_actor[short.id.actor()] == 1,
+        };
         let mut batch = Self::default();
         for (at, commit) in commits.iter().enumerate() {
-            if let Some((id, change, version)) =
-                only_entry(commit).filter(|(id, ..)| may_shorten && counts[id] == 1)
-            {
-                batch.commit_of_entry.push(at);
-                add_change(&mut batch.entries, id, change, Some(version));
+            if let Some(short) = Shortened::of(commit).filter(|short| may_shorten && is_alone(short)) {
+                batch.commit_of_shortened.push(at);
+                short.fields().add_to(&mut batch.shortened, short.id);
                 continue;
             }
             for (place, condition) in conditions(commit) {
                 batch.origin_of_conditions.push((at, place));
                 add_condition(&mut batch.conditions, &commit.actor, condition);
             }
-            for (id, change) in changes(commit) {
+            let mut changes = changes(commit).peekable();
+            while let Some((id, change)) = changes.next() {
+                let mut fields = Fields::of(id, change);
+                if let JobChange::Start(job @ NewJob { delayed_until: None, .. }) = change {
+                    match (of_actor[id.actor()], changes.peek()) {
+                        (1, _) => add_state(&mut fields.states, &job.state(), None),
+                        (2, Some((next, JobChange::UpdateIfFirst(state))))
+                            if *next == id && state.stage() == Stage::Ordered =>
+                        {
+                            fields.action = "start and claim";
+                            add_state(&mut fields.states, state, None);
+                            changes.next();
+                        }
+                        _ => {}
+                    }
+                }
                 batch.commit_of_change.push(at);
-                add_change(&mut batch.changes, id, change, None);
+                fields.add_to(&mut batch.changes, id);
             }
         }
         batch
@@ -108,16 +130,16 @@ impl JobBatch {
     pub(super) fn is_empty(&self) -> bool {
         self.origin_of_conditions.is_empty()
             && self.commit_of_change.is_empty()
-            && self.commit_of_entry.is_empty()
+            && self.commit_of_shortened.is_empty()
     }
 
     pub(super) fn values(&self) -> [&dyn Parameter; 3] {
-        [&self.conditions, &self.changes, &self.entries]
+        [&self.conditions, &self.changes, &self.shortened]
     }
 
-    /// Returns true if the commit at this place takes the shorter way.
+    /// Returns true if the commit at this place takes a shorter way.
     pub(super) fn is_shortened(&self, commit: usize) -> bool {
-        self.commit_of_entry.binary_search(&commit).is_ok()
+        self.commit_of_shortened.binary_search(&commit).is_ok()
     }
 
     pub(super) fn origin_of_conditions(&self) -> impl Iterator<Item = (usize, usize)> {
@@ -128,19 +150,48 @@ impl JobBatch {
         self.commit_of_change.get(change).copied()
     }
 
-    pub(super) fn commit_of_entry(&self, entry: usize) -> Option<usize> {
-        self.commit_of_entry.get(entry).copied()
+    pub(super) fn commit_of_shortened(&self, place: usize) -> Option<usize> {
+        self.commit_of_shortened.get(place).copied()
     }
 }
 
-/// Returns the change and the version if a commit only adds an entry to a job that has this version, and leaves its row as it is.
-fn only_entry(commit: &Commit) -> Option<(&JobId, &JobChange, u64)> {
-    let [Condition::Job(JobCondition::Version(claimed, version))] = commit.conditions[..] else {
-        return None;
-    };
-    let [RowChange::Job(id, change)] = &commit.rows[..] else { return None };
-    let is_entry = matches!(&**change, JobChange::Add { entry, .. } if entry.key != EntryKey::VERDICT);
-    (is_entry && commit.record.is_none() && id.message() == claimed).then_some((id, change, version))
+/// A commit with one change of a job that has a version. The server stores many of these in one statement, without locking their actors.
+struct Shortened<'a> {
+    id: &'a JobId,
+    change: &'a JobChange,
+    version: u64,
+    /// What an update requires beside the version: a count of news, or that an entry with this key has a lower number.
+    further: Option<(u64, Option<&'a EntryKey>)>,
+}
+
+impl<'a> Shortened<'a> {
+    fn of(commit: &'a Commit) -> Option<Self> {
+        let ([RowChange::Job(id, change)], None) = (&commit.rows[..], &commit.record) else { return None };
+        let (Condition::Job(JobCondition::Version(job, version)), rest) = commit.conditions.split_first()?
+        else {
+            return None;
+        };
+        let further = match (&**change, rest) {
+            (JobChange::Add { entry, .. }, []) if entry.key != EntryKey::VERDICT => None,
+            (JobChange::Update { .. } | JobChange::Forget, []) => None,
+            (JobChange::Update { .. }, [Condition::Job(condition)]) => match condition {
+                JobCondition::News(of, news) if of == job => Some((*news, None)),
+                JobCondition::NoEntry(of, key, number) if of == job => Some(((*number).into(), Some(key))),
+                _ => return None,
+            },
+            _ => return None,
+        };
+        let is_own = id.message() == *job && *id.actor() == commit.actor;
+        is_own.then_some(Self { id, change, version: *version, further })
+    }
+
+    fn fields(&self) -> Fields {
+        let mut fields = Fields { version: Some(self.version), ..Fields::of(self.id, self.change) };
+        if let Some((number, key)) = self.further {
+            (fields.number, fields.key) = (Some(number), key.map(|key| key.joined().into()));
+        }
+        fields
+    }
 }
 
 fn add_condition(all: &mut Records, actor: &ActorKey, condition: &JobCondition) {
@@ -164,59 +215,76 @@ fn add_condition(all: &mut Records, actor: &ActorKey, condition: &JobCondition) 
     ]);
 }
 
-fn add_change(all: &mut Records, id: &JobId, change: &JobChange, mut version: Option<u64>) {
-    let [mut starts, mut states, mut entries]: [Records; 3] = Default::default();
-    let (mut number, mut key) = (None, None);
-    let action = match change {
-        JobChange::Start(job) => {
-            add_start(&mut starts, id.actor(), job);
-            "start"
-        }
-        JobChange::Tell { entry, retries } => {
-            add_entry(&mut entries, entry);
-            number = retries.map(u64::from);
-            "tell"
-        }
-        JobChange::Retry { retries, version: new } => {
-            (number, version) = (Some((*retries).into()), Some(*new));
-            "retry"
-        }
-        JobChange::Update { state, result } => {
-            add_state(&mut states, state, result.as_ref());
-            "update"
-        }
-        JobChange::UpdateIfFirst(state) => {
-            add_state(&mut states, state, None);
-            "update if first"
-        }
-        JobChange::Wake => "wake",
-        JobChange::Add { entry, news_read } => {
-            add_entry(&mut entries, entry);
-            number = Some(*news_read);
-            "add"
-        }
-        JobChange::Remove(removed) => {
-            key = Some(Bytes::from(removed.joined()));
-            "remove"
-        }
-        JobChange::Replace(arguments) => {
-            key = Some(arguments.clone());
-            "replace"
-        }
-        JobChange::Forget => "forget",
-    };
-    all.push(&[
-        &id.actor().actor_type.as_str(),
-        &id.actor().actor_id.as_str(),
-        &&id.message().0.to_be_bytes()[..],
-        &action,
-        &number.map(u64::cast_signed),
-        &version.map(u64::cast_signed),
-        &key.as_deref(),
-        &starts,
-        &states,
-        &entries,
-    ]);
+/// What a `quark.job_change_10` has beside the name of its job.
+#[derive(Default)]
+struct Fields {
+    action: &'static str,
+    number: Option<u64>,
+    version: Option<u64>,
+    key: Option<Bytes>,
+    starts: Records,
+    states: Records,
+    entries: Records,
+}
+
+impl Fields {
+    fn of(id: &JobId, change: &JobChange) -> Self {
+        let mut this = Self::default();
+        this.action = match change {
+            JobChange::Start(job) => {
+                add_start(&mut this.starts, id.actor(), job);
+                "start"
+            }
+            JobChange::Tell { entry, retries } => {
+                add_entry(&mut this.entries, entry);
+                this.number = retries.map(u64::from);
+                "tell"
+            }
+            JobChange::Retry { retries, version } => {
+                (this.number, this.version) = (Some((*retries).into()), Some(*version));
+                "retry"
+            }
+            JobChange::Update { state, result } => {
+                add_state(&mut this.states, state, result.as_ref());
+                "update"
+            }
+            JobChange::UpdateIfFirst(state) => {
+                add_state(&mut this.states, state, None);
+                "update if first"
+            }
+            JobChange::Wake => "wake",
+            JobChange::Add { entry, news_read } => {
+                add_entry(&mut this.entries, entry);
+                this.number = Some(*news_read);
+                "add"
+            }
+            JobChange::Remove(removed) => {
+                this.key = Some(removed.joined().into());
+                "remove"
+            }
+            JobChange::Replace(arguments) => {
+                this.key = Some(arguments.clone());
+                "replace"
+            }
+            JobChange::Forget => "forget",
+        };
+        this
+    }
+
+    fn add_to(&self, all: &mut Records, id: &JobId) {
+        all.push(&[
+            &id.actor().actor_type.as_str(),
+            &id.actor().actor_id.as_str(),
+            &&id.message().0.to_be_bytes()[..],
+            &self.action,
+            &self.number.map(u64::cast_signed),
+            &self.version.map(u64::cast_signed),
+            &self.key.as_deref(),
+            &self.starts,
+            &self.states,
+            &self.entries,
+        ]);
+    }
 }
 
 fn add_start(all: &mut Records, actor: &ActorKey, job: &NewJob) {
@@ -277,8 +345,9 @@ fn add_entry(all: &mut Records, entry: &StoredEntry) {
 }
 
 /// A text of PostgreSQL cannot have the character NUL.
-fn text_or_null(text: &str) -> Option<String> {
-    (!text.is_empty()).then(|| text.replace('\0', "\u{fffd}"))
+fn text_or_null(text: &str) -> Option<Cow<'_, str>> {
+    let storable = if text.contains('\0') { text.replace('\0', "\u{fffd}").into() } else { text.into() };
+    (!text.is_empty()).then_some(storable)
 }
 
 fn bytes_or_null(bytes: &[u8]) -> Option<&[u8]> {

@@ -1,5 +1,6 @@
 //! The reads of jobs and their entries.
 
+use std::cell::Cell;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -9,19 +10,21 @@ use quark_core::{BoxFuture, Result, Text};
 use super::lookups::{EntryLookup, JobLookup};
 use super::{Inner, PostgresStore, rows, signed};
 use crate::storage::jobs::{
-    Conversion, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart, JobState,
-    JobStatus, JobStore, StoredEntry, WholeJob, end_of_prefix,
+    Conversion, EntryKey, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart,
+    JobState, JobStatus, JobStore, StoredEntry, WholeJob, end_of_prefix,
 };
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{ActorKey, from_millis, to_millis};
 
 /// Completes a statement that reads jobs without their values.
 macro_rules! select {
-    ($rest:literal) => {
+    ($rest:literal $(, $values:literal)?) => {
         concat!(
-            "SELECT type, id, job, sender, sent, method, encoding, parent, priority, is_task, number, is_first, news, verdict, version, status, holder,
+            "SELECT job, type, id, sender, sent, method, encoding, parent, priority, is_task, version, status, holder,
             was_claimed, is_delayed, has_undos, is_problem, news_read, wakes, retry_at, watched, began, ended, attempts, retries, waits_for,
-            error, replaced_by, note FROM ",
+            error, replaced_by, note, number, is_first, news, verdict",
+            $($values,)?
+            " FROM ",
             $rest
         )
     };
@@ -30,7 +33,11 @@ macro_rules! select {
 const OF_ACTOR: &str = select!("quark.jobs_of_actor_10($1, $2, $3, $4, $5, $6)");
 const OF_ACTORS: &str = select!("quark.jobs_of_actors_10($1, $2, $3, $4, $5, $6, $7)");
 const DUE: &str = select!("quark.due_jobs_10($1, $2, $3, $4, $5, $6, $7)");
-const READY: &str = select!("quark.ready_tasks_10($1, $2, $3, $4)");
+/// Small tasks have their values. The `body` of the others is null.
+const READY: &str = select!(
+    "quark.ready_tasks_10($1, $2, $3, $4), LATERAL (SELECT result IS NULL AND octet_length(arguments) + octet_length(body) <= 2048) size (is_small)",
+    ", CASE WHEN is_small THEN arguments END AS arguments, CASE WHEN is_small THEN body END AS body"
+);
 const NEWEST: &str = select!(
     "quark.newest_jobs_10($1, $2, $3, $4, $5, $6) ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT $6"
 );
@@ -49,7 +56,7 @@ impl JobStore for PostgresStore {
     ) -> BoxFuture<'static, Result<Option<WholeJob>>> {
         self.run(move |store| async move {
             let lookup = JobLookup(id.map(|id| id.0.to_be_bytes().into()).unwrap_or_default());
-            store.jobs.read(actor, lookup).await?.first().map(|row| Columns(row).whole_job()).transpose()
+            store.jobs.read(actor, lookup).await?.first().map(|row| Columns::of(row).whole_job()).transpose()
         })
     }
 
@@ -63,8 +70,14 @@ impl JobStore for PostgresStore {
             find(&store, query, after.as_ref(), signed(most))
                 .await?
                 .iter()
-                .map(|row| Columns(row).job())
+                .map(|row| Columns::of(row).job())
                 .collect()
+        })
+    }
+
+    fn find_tasks(&self, query: JobQuery, most: usize) -> BoxFuture<'static, Result<Vec<FoundTask>>> {
+        self.run(move |store| async move {
+            find(&store, query, None, signed(most)).await?.iter().map(|row| Columns::of(row).task()).collect()
         })
     }
 
@@ -81,7 +94,7 @@ impl JobStore for PostgresStore {
                 .read(job.actor().clone(), lookup)
                 .await?
                 .iter()
-                .map(|row| Columns(row).entry())
+                .map(|row| Columns::of(row).entry())
                 .collect()
         })
     }
@@ -90,7 +103,12 @@ impl JobStore for PostgresStore {
         let statuses = JobStatus::all().filter(|status| with_ended || !status.has_ended());
         let statuses = statuses.map(JobStatus::as_str).collect::<Vec<_>>().join(" ");
         self.run(|store| async move {
-            store.read(COUNT, &[&statuses.as_str()]).await?.iter().map(|row| Columns(row).count()).collect()
+            store
+                .read(COUNT, &[&statuses.as_str()])
+                .await?
+                .iter()
+                .map(|row| Columns::of(row).count())
+                .collect()
         })
     }
 
@@ -149,9 +167,27 @@ async fn find(store: &Inner, query: JobQuery, after: Option<&JobCursor>, most: i
 }
 
 /// A row whose columns are read by their names. What is null is empty.
-struct Columns<'a>(&'a Row);
+struct Columns<'a> {
+    row: &'a Row,
+    /// The place after the column that was read last. Most columns are read in their order, which spares a search.
+    next: Cell<usize>,
+}
 
 impl<'a> Columns<'a> {
+    fn of(row: &'a Row) -> Self {
+        Self { row, next: Cell::new(0) }
+    }
+
+    fn task(&self) -> Result<FoundTask> {
+        let (row, arguments) = (self.job()?, self.bytes("arguments")?);
+        Ok(match self.get::<Option<Vec<u8>>>("body")? {
+            Some(body) => {
+                FoundTask::Whole(WholeJob { row, arguments, body: body.into(), result: Bytes::new() })
+            }
+            None => FoundTask::Listed(row),
+        })
+    }
+
     fn whole_job(&self) -> Result<WholeJob> {
         let (arguments, body, result) =
             (self.bytes("arguments")?, self.bytes("body")?, self.bytes("result")?);
@@ -226,7 +262,11 @@ impl<'a> Columns<'a> {
     }
 
     fn get<T: FromSql<'a>>(&self, column: &str) -> Result<T> {
-        Ok(self.0.try_get(column).map_err(PostgresError::from)?)
+        let (all, next) = (self.row.columns(), self.next.get());
+        let at = (next..all.len()).chain(0..next).find(|at| all[*at].name() == column);
+        let at = at.ok_or_else(|| PostgresError::unreadable(column))?;
+        self.next.set(at + 1);
+        rows::field(self.row, at)
     }
 
     fn text(&self, column: &str) -> Result<Text> {

@@ -40,6 +40,17 @@ impl Lookup for ActorLookup {
     }
 }
 
+/// The same, with the names of so many keys.
+pub(super) struct ActivationLookup(pub(super) usize);
+
+impl Lookup for ActivationLookup {
+    const SQL: &str = "SELECT * FROM quark.read_actors_10($1, $2, $3, $4)";
+
+    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
+        vec![column(batch, |(_, Self(most))| signed(*most))]
+    }
+}
+
 pub(super) struct ItemLookup(pub(super) Span);
 
 impl Lookup for ItemLookup {

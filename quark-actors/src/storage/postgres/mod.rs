@@ -19,12 +19,12 @@ use quark_core::{BoxFuture, Delivered, PostgresUrl, Result, Text};
 use self::commits::Commits;
 use self::links::{Links, WRITERS};
 use self::lookups::{
-    ActorLookup, DueLookup, EntryLookup, ItemLookup, JobLookup, KeyLookup, Lookups, NamesLookup, QueueLookup,
-    ReminderLookup,
+    ActivationLookup, ActorLookup, DueLookup, EntryLookup, ItemLookup, JobLookup, KeyLookup, Lookups,
+    NamesLookup, QueueLookup, ReminderLookup,
 };
 use self::upkeep::Upkeep;
 use super::by_commits::ByCommits;
-use super::commit::{Commit, CommitStore, Found, Outcome, TransactionStore, within_limit};
+use super::commit::{Commit, CommitStore, Found, FoundWithKeys, Outcome, TransactionStore, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::JobStore;
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
@@ -70,6 +70,7 @@ struct Inner {
     links: Arc<Links>,
     commits: Arc<Commits>,
     actors: Arc<Lookups<ActorLookup>>,
+    activations: Arc<Lookups<ActivationLookup>>,
     items: Arc<Lookups<ItemLookup>>,
     reminders: Arc<Lookups<ReminderLookup>>,
     keys: Arc<Lookups<KeyLookup>>,
@@ -91,6 +92,7 @@ impl PostgresStore {
         Ok(Self(Arc::new(Inner {
             commits: Commits::new(links.clone(), cluster),
             actors: Lookups::new(links.clone(), cluster),
+            activations: Lookups::new(links.clone(), cluster),
             items: Lookups::new(links.clone(), cluster),
             reminders: Lookups::new(links.clone(), cluster),
             keys: Lookups::new(links.clone(), cluster),
@@ -149,6 +151,13 @@ impl CommitStore for PostgresStore {
     fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>> {
         self.run(|store| async move {
             store.actors.read(actor, ActorLookup).await?.first().map_or(Ok(Found::Nothing), rows::found)
+        })
+    }
+
+    fn read_with_keys(&self, actor: ActorKey, most: usize) -> BoxFuture<'static, Result<FoundWithKeys>> {
+        self.run(move |store| async move {
+            let found = store.activations.read(actor, ActivationLookup(most)).await?;
+            found.first().map_or(Ok((Found::Nothing, None)), rows::found_with_keys)
         })
     }
 

@@ -7,7 +7,7 @@ use prost::Message;
 use quark_core::postgres::{FromSql, PostgresError, Row};
 use quark_core::{Result, Text};
 
-use crate::storage::commit::Found;
+use crate::storage::commit::{Found, FoundWithKeys};
 use crate::storage::items::{Generation, ItemPage};
 use crate::storage::queues::{DueMessages, MessageId, Progress, Queue, QueueSummary, StoredMessage};
 use crate::storage::{ActorKey, Record, Reminder, Tag, from_millis, to_millis};
@@ -39,7 +39,11 @@ pub(super) fn text(row: &Row, at: usize) -> Result<Text> {
 
 /// Reads a text that is stored as bytes, because it may contain NUL.
 pub(super) fn name(row: &Row, at: usize) -> Result<Text> {
-    Ok(std::str::from_utf8(field(row, at)?).map_err(|_| PostgresError::unreadable("name"))?.into())
+    name_in(field(row, at)?)
+}
+
+fn name_in(bytes: &[u8]) -> Result<Text> {
+    Ok(std::str::from_utf8(bytes).map_err(|_| PostgresError::unreadable("name"))?.into())
 }
 
 pub(super) fn bytes(row: &Row, at: usize) -> Result<Bytes> {
@@ -63,6 +67,13 @@ pub(super) fn found(row: &Row) -> Result<Found> {
     let record =
         Record { tag, silo, data: data.into(), encoding: text(row, 5)?, schema, written: time(row, 7)? };
     Ok(Found::Record(record, generation(row, 8, 9)?))
+}
+
+/// The same, followed by the names of keys. Without a record or a mark, the tag is null.
+pub(super) fn found_with_keys(row: &Row) -> Result<FoundWithKeys> {
+    let names = field::<Vec<&[u8]>>(row, 10)?.into_iter().map(name_in).collect::<Result<_>>()?;
+    let has_tag = field::<Option<i64>>(row, 2)?.is_some();
+    Ok((if has_tag { found(row)? } else { Found::Nothing }, Some(names)))
 }
 
 fn generation(row: &Row, id: usize, index: usize) -> Result<Option<Generation>> {

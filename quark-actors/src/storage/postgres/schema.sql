@@ -164,14 +164,18 @@ CREATE TYPE quark.job_entry_10 AS (key bytea, kind text, name text, number int8,
 
 -- An `action` has the fields that are named here. An array has one element at most.
 --
---   'start'                       starts
+--   'start'                       starts; states, with its first one, if no other job of its actor changes
+--   'start and claim'             the same for a 'start' and its 'update if first'
 --   'tell'                        entries; `number`, if any, is the job's retries as the sender has read them
 --   'retry'                       the job's retries as `number`, and its new `version`
 --   'update', 'update if first'   states
---   'add'                         entries; `number` is the news that the run has read. For `add_entries_10`, the job's `version`
+--   'add'                         entries; `number` is the news that the run has read
 --   'remove'                      the `key` of the entry
 --   'replace'                     the new arguments as `key`
 --   'wake', 'forget'
+--
+-- A change that takes a shorter way also has its conditions. The job must have the `version`. For an 'update', it must have no entry
+-- with the `key` and at least the `number` or, without a key, that `number` of news.
 CREATE TYPE quark.job_change_10 AS (
     type text, id text, job bytea, action text, number int8, version int8, key bytea,
     starts quark.job_start_10[], states quark.job_state_10[], entries quark.job_entry_10[]);
@@ -209,10 +213,23 @@ END $$;
 -- The frequent reads are functions, because these keep their plans. Each sees one snapshot. Those that take a batch of questions
 -- return the place of each row's question last.
 
+-- For commands, which also read databases of earlier formats.
 CREATE OR REPLACE FUNCTION quark.read_actor_1(cl text, a_type text, a_id text) RETURNS SETOF quark.actor LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
 AS $$ BEGIN
     RETURN QUERY SELECT * FROM quark.actor WHERE cluster = cl AND type = a_type AND id = a_id;
+END $$;
+
+-- Returns a row for each actor, whose `tag` is null if it has none, with the names of up to `a_keys` of its keys.
+CREATE OR REPLACE FUNCTION quark.read_actors_10(cl text, a_type text[], a_id text[], a_keys int8[])
+RETURNS TABLE (its_type text, its_id text, its_tag int8, its_silo text, its_data bytea, its_encoding text, its_schema int8, its_written int8,
+    its_life int8, its_collections bytea, its_keys bytea[], nth int4) LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT q.type, q.id, tag, silo, data, encoding, schema, written, life, collections,
+        ARRAY(SELECT name FROM quark.answer WHERE cluster = cl AND type = q.type AND id = q.id LIMIT q.most), q.ordinality::int4
+    FROM unnest(a_type, a_id, a_keys) WITH ORDINALITY q (type, id, most)
+        LEFT JOIN LATERAL (SELECT * FROM quark.actor WHERE cluster = cl AND type = q.type AND id = q.id OFFSET 0) a ON true;
 END $$;
 
 -- Returns the life and its collections, if there is one, and then items from `low` to before `high`.
@@ -954,26 +971,26 @@ END $$;
 --
 --   job_conditions   They are counted after `conditions`.
 --   job_changes      They are applied in their order.
---   entries          Commits that only add an entry to a job that has a version.
+--   shortened        Commits that only add an entry to a job with a version, update it, or forget it.
 --
 -- It returns what `commit_10` does. With 'stored', there may be more verdicts:
 --
---   'left'          The `nth` of the `entries` is not stored. The caller sends it again among the `job_changes`, which tells why.
+--   'left'          The `nth` of the `shortened` is not stored. The caller sends it again among the `job_changes`, which tells why.
 --   'job behind'    The `nth` of the `job_changes` is a start that has not made its job first.
 --   'job news'      It adds an entry to a job with news that the run has not read.
---   'entry news'    The same for the `nth` of the `entries`.
+--   'entry news'    The same for the `nth` of the `shortened`.
 --
 -- Jobs are locked only under the lock of their actor, or without waiting. So their order cannot cause a deadlock.
 CREATE OR REPLACE FUNCTION quark.commit_with_jobs_10(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
     conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
-    queues quark.queue_change_4[], job_conditions quark.job_condition_10[], job_changes quark.job_change_10[], entries quark.job_change_10[])
+    queues quark.queue_change_4[], job_conditions quark.job_condition_10[], job_changes quark.job_change_10[], shortened quark.job_change_10[])
 RETURNS text[] LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 SET lock_timeout = '4s'
 AS $$
 DECLARE
     a quark.actor_change_4; changed quark.actor_change_4[] := '{}'; has_blanks bool := false; mismatched int4[] := '{}';
-    unmet int4[] := '{}'; verdicts text[] := '{stored}'; n int4;
+    unmet int4[] := '{}'; verdicts text[] := '{stored}'; n int4; one quark.job_change_10; actions text[];
 BEGIN
     PERFORM quark.prepare_transaction_4();
     IF quark.now_1() > expires THEN
@@ -1011,7 +1028,10 @@ BEGIN
         END LOOP;
     END IF;
     -- Last, because no lock may be waited for after theirs.
-    IF cardinality(entries) > 0 THEN verdicts := verdicts || quark.add_entries_10(cl, entries); END IF;
+    FOREACH one IN ARRAY shortened LOOP actions := actions || one.action; END LOOP;
+    IF 'add' = ANY (actions) THEN verdicts := verdicts || quark.add_entries_10(cl, shortened); END IF;
+    IF 'update' = ANY (actions) THEN verdicts := verdicts || quark.update_jobs_10(cl, shortened); END IF;
+    IF 'forget' = ANY (actions) THEN verdicts := verdicts || quark.forget_jobs_10(cl, shortened); END IF;
     RETURN verdicts;
 END $$;
 
@@ -1043,10 +1063,32 @@ BEGIN
     RETURN unmet;
 END $$;
 
--- Returns the id of the job with the lowest number in an actor's order.
+-- Returns the id of the job with the lowest number in an actor's order. It locks the job, so that `update_jobs_10` does not end it
+-- while another joins behind it.
 CREATE OR REPLACE FUNCTION quark.front_job_10(cl text, a_type text, a_id text) RETURNS bytea LANGUAGE plpgsql AS $$ BEGIN
     RETURN (SELECT job FROM quark.job WHERE cluster = cl AND type = a_type AND id = a_id AND stage = 'ordered' AND number > 0
-        ORDER BY number LIMIT 1);
+        ORDER BY number LIMIT 1 FOR NO KEY UPDATE);
+END $$;
+
+-- Adds the new jobs that have a state and come first, in one statement. Returns for each change whether it is done.
+CREATE OR REPLACE FUNCTION quark.start_jobs_10(cl text, changes quark.job_change_10[]) RETURNS bool[] LANGUAGE plpgsql AS $$
+DECLARE is_done bool[];
+BEGIN
+    WITH given AS MATERIALIZED (
+        SELECT c.*, cardinality(c.starts) > 0 AND cardinality(c.states) > 0
+            AND (SELECT number FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id) IS NULL
+            AND (SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage = 'ordered' AND number > 0
+                ORDER BY number LIMIT 1) IS NULL AS is_new
+        FROM unnest(changes) c
+    ), added AS (
+        INSERT INTO quark.job (journal, number, job, cluster, type, id, is_first, part, sender, sent, method, encoding, parent, priority,
+            is_task, arguments, body, version, stage, status, holder, was_claimed, is_delayed, has_undos, is_problem, news_read, wakes,
+            retry_at, watched, began, ended, attempts, retries, waits_for, error, replaced_by, note, result)
+        SELECT nextval('quark.numbers'), nextval('quark.numbers'), c.job, cl, c.type, c.id, true, b.part, b.sender, b.sent, b.method,
+            b.encoding, b.parent, b.priority, b.is_task, b.arguments, b.body, s.*
+        FROM given c, unnest(c.starts) b, unnest(c.states) s WHERE c.is_new)
+    SELECT ARRAY(SELECT is_new FROM given) INTO is_done;
+    RETURN is_done;
 END $$;
 
 -- Adds an entry to a job that is locked, unless it has the key with at least that number. Returns true if it has added it.
@@ -1064,11 +1106,13 @@ END $$;
 CREATE OR REPLACE FUNCTION quark.write_jobs_10(cl text, changes quark.job_change_10[]) RETURNS text[] LANGUAGE plpgsql AS $$
 DECLARE
     c quark.job_change_10; b quark.job_start_10; s quark.job_state_10; e quark.job_entry_10; j record;
-    n int4 := 0; is_front bool; joins bool; next_job bytea; verdicts text[] := '{}';
+    n int4 := 0; is_front bool; joins bool; next_job bytea; verdicts text[] := '{}'; is_started bool[];
 BEGIN
     FOREACH c IN ARRAY changes LOOP
         n := n + 1;
-        IF c.action = 'start' THEN
+        IF c.action IN ('start', 'start and claim') THEN
+            IF is_started IS NULL AND cardinality(c.states) > 0 THEN is_started := quark.start_jobs_10(cl, changes); END IF;
+            CONTINUE WHEN is_started[n];
             b := c.starts[1];
             is_front := b.delayed_until IS NULL AND quark.front_job_10(cl, c.type, c.id) IS NULL;
             INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, parent, priority, is_task,
@@ -1078,7 +1122,8 @@ BEGIN
                 CASE WHEN b.delayed_until IS NULL THEN 'ordered' ELSE 'delayed' END, coalesce(b.delayed_until, 0))
             ON CONFLICT DO NOTHING;
             IF NOT (FOUND AND is_front) THEN verdicts := array_append(verdicts, concat('job behind,', n)); END IF;
-            CONTINUE;
+            CONTINUE WHEN c.action = 'start';
+            c.action := 'update if first';
         END IF;
 
         SELECT journal, stage, is_first, news, retries INTO j FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
@@ -1134,8 +1179,10 @@ BEGIN
     RETURN verdicts;
 END $$;
 
--- The commits of steps, in one statement. They need no lock of their actors, which may have no rows: whatever depends on the entries
--- or the version of a job locks that job. Each entry whose job is locked, or has another version, gets the verdict 'left'.
+-- The shorter ways follow. Each takes the changes with one action, and needs no lock of their actors, which may have no rows: whatever
+-- depends on the entries or the version of a job locks that job. A change whose job is locked, or is not as expected, gets the verdict 'left'.
+
+-- The commits of steps.
 CREATE OR REPLACE FUNCTION quark.add_entries_10(cl text, changes quark.job_change_10[]) RETURNS text[] LANGUAGE plpgsql AS $$
 DECLARE verdicts text[];
 BEGIN
@@ -1144,6 +1191,7 @@ BEGIN
         FROM unnest(changes) WITH ORDINALITY c LEFT JOIN LATERAL (
             SELECT journal, news FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.version
             FOR NO KEY UPDATE SKIP LOCKED) j ON true
+        WHERE c.action = 'add'
     ), added AS (
         INSERT INTO quark.entry AS old
         SELECT journal, nextval('quark.numbers'), (e).number, (e).sent, (e).due, quark.key_1((e).key), (e).kind, (e).name, (e).error, (e).note,
@@ -1154,6 +1202,50 @@ BEGIN
         WHERE old.number < excluded.number)
     SELECT ARRAY(SELECT concat(CASE WHEN has_news THEN 'entry news,' ELSE 'left,' END, nth) FROM held WHERE has_news IS NOT FALSE)
     INTO verdicts;
+    RETURN verdicts;
+END $$;
+
+-- Claims, suspensions and ends. The job must be first, and must leave its place only if no other waits for that. Its `has_undos` must
+-- stay, because the condition 'no undos' locks only the actor.
+CREATE OR REPLACE FUNCTION quark.update_jobs_10(cl text, changes quark.job_change_10[]) RETURNS text[] LANGUAGE plpgsql AS $$
+DECLARE held tid[]; verdicts text[];
+BEGIN
+    held := ARRAY(SELECT CASE WHEN c.action = 'update' THEN (
+        SELECT ctid FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.version
+        FOR NO KEY UPDATE SKIP LOCKED) END FROM unnest(changes) c);
+    -- A statement of its own, which sees the entries and the jobs that were added before the locks.
+    WITH updated AS (
+        UPDATE quark.job j SET is_first = (s.stage = 'ordered'), version = s.version, stage = s.stage, status = s.status, holder = s.holder,
+            was_claimed = s.was_claimed, is_delayed = s.is_delayed, is_problem = s.is_problem, news_read = s.news_read, wakes = s.wakes,
+            retry_at = s.retry_at, watched = s.watched, began = s.began, ended = s.ended, attempts = s.attempts, retries = s.retries,
+            waits_for = s.waits_for, error = s.error, replaced_by = s.replaced_by, note = s.note, result = coalesce(s.result, j.result)
+        FROM unnest(changes) WITH ORDINALITY c, unnest(c.states) s
+        WHERE j.ctid = held[c.ordinality] AND j.is_first AND j.has_undos = s.has_undos
+            AND CASE WHEN c.key IS NULL THEN coalesce(j.news = c.number, true)
+                ELSE (SELECT number >= c.number FROM quark.entry WHERE key = quark.key_1(c.key) AND journal = j.journal) IS NOT TRUE END
+            AND (s.stage = 'ordered' OR (
+                SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage = 'ordered' AND number > 0
+                    AND number > j.number ORDER BY number LIMIT 1) IS NULL)
+        RETURNING c.ordinality AS nth)
+    SELECT ARRAY(SELECT concat('left,', ordinality) FROM unnest(changes) WITH ORDINALITY
+        WHERE action = 'update' AND ordinality NOT IN (SELECT nth FROM updated)) INTO verdicts;
+    RETURN verdicts;
+END $$;
+
+-- Jobs that have ended, and whose time is over.
+CREATE OR REPLACE FUNCTION quark.forget_jobs_10(cl text, changes quark.job_change_10[]) RETURNS text[] LANGUAGE plpgsql AS $$
+DECLARE held tid[]; journals int8[]; verdicts text[];
+BEGIN
+    SELECT array_agg(j.ctid), array_agg(j.journal), array_agg(concat('left,', c.ordinality)) FILTER (WHERE j.ctid IS NULL)
+    INTO held, journals, verdicts
+    FROM unnest(changes) WITH ORDINALITY c LEFT JOIN LATERAL (
+        SELECT ctid, journal FROM quark.job
+        WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.version AND stage = 'ended'
+        FOR UPDATE SKIP LOCKED) j ON true
+    WHERE c.action = 'forget';
+    DELETE FROM quark.job WHERE ctid = ANY (held);
+    DELETE FROM quark.entry WHERE ctid = ANY (ARRAY(SELECT e.ctid FROM unnest(journals) its_journal, LATERAL (
+        SELECT ctid FROM quark.entry WHERE journal = its_journal AND position > 0 ORDER BY position OFFSET 0) e));
     RETURN verdicts;
 END $$;
 

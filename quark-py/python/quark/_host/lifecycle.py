@@ -175,13 +175,21 @@ class Runner:
             except InvalidArgumentError as error:
                 raise ArgumentsError(error.message) from None
         values, names = method.arguments(request.payload)
-        actor = job.object
+        if (actor := job.object) is None:
+            actor = self._object_of_task(job)
         if method.is_interleaved:
             running.set(View(job, actor))
         else:
             actor._quark_turn = job
             running.set(job)
         return actor, method, values, names
+
+    def _object_of_task(self, job: Job) -> Any:
+        """A task has no state and no hooks, so it needs no activation."""
+        actor = self._kind.__new__(self._kind)
+        actor.id, actor._quark_runner, actor._quark_turn, actor._quark_end = job.actor_id, self, NO_TURN, None
+        self.load(job, actor)
+        return actor
 
     def described(self, job: Job, actor: Any, method: Union[Method, Hook]) -> Run:
         """Returns a step as the program's ``around`` gets it."""
