@@ -10,6 +10,7 @@ use quark_core::{Error, Result, Text};
 
 use crate::clock::Clock;
 use crate::retry::StoredRetry;
+use crate::storage::queues::MessageId;
 
 /// The method of every task. Its name is the type of its actor.
 pub const TASK_METHOD: &str = "run";
@@ -105,9 +106,9 @@ impl Terms {
 
 /// Returns the id for a task that has none. Starts with the same key get the same one, because a key belongs to its actor.
 pub(crate) fn made_id(key: Option<&str>) -> Text {
-    let number = key
-        .map_or_else(|| fastrand::u64(..), |key| (u128::from_be_bytes(Md5::digest(key).into()) >> 64) as u64);
-    format!("{MADE}{number:016x}").into()
+    let number =
+        key.map_or_else(|| MessageId::ascending().0, |key| u128::from_be_bytes(Md5::digest(key).into()));
+    format!("{MADE}{:016x}", number >> 64).into()
 }
 
 pub(crate) fn is_made_id(id: &str) -> bool {

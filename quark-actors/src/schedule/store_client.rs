@@ -67,7 +67,7 @@ impl StoreClient {
         // A start that may lead to another job needs a key to be repeated. Any other is known by its id.
         let key = key.or_else(|| (letter.body.if_exists() != IfExists::Queue).then(CallKey::made));
         let (id, end) = (
-            JobId::new(letter.to(), MessageId::random()),
+            JobId::new(letter.to(), MessageId::ascending()),
             Instant::now() + timeout.unwrap_or(defaults.default_timeout),
         );
         let (mut pause, mut may_be_stored) = (STORE_PAUSES.0, false);

@@ -7,11 +7,11 @@
 //! 4. **It needs no wake-up**, because a program that has only the store sends none.
 
 use std::cmp::Reverse;
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use quark_core::{Caller, Result, host};
+use quark_core::{Caller, Result, Text, host};
 use tokio::time::{Instant, sleep};
 
 use super::controls::KnownOrders;
@@ -65,11 +65,16 @@ struct Worker {
 }
 
 /// What the last read has found of one name.
+#[derive(Default)]
 struct Line {
     dispatcher: Weak<Dispatcher>,
     ready: VecDeque<FoundTask>,
+    /// The read has left out further tasks.
+    has_more: bool,
     /// The number of its tasks that have begun since.
     begun: usize,
+    /// The ids that have had a round since the last read was sent. That may show them as they were before their claims.
+    busy: HashSet<Text>,
 }
 
 impl Worker {
@@ -111,37 +116,47 @@ impl Worker {
         {
             return Ok(false);
         }
-        let is_older = |read_at: Option<Instant>, age| read_at.is_none_or(|read_at| read_at.elapsed() >= age);
         // A test must see each task in its order, and at its time.
         let is_exact = self.context.options().clock.is_test_clock();
-        let has_begun = !is_exact && !is_older(self.read_at, FRESH) && self.begin_tasks();
-        if is_exact || self.slots.has_free() || is_older(self.read_at, LONG_PAUSE) {
+        let has_begun = !is_exact && self.age() < FRESH && self.begin_tasks();
+        if is_exact || self.slots.has_free() || self.age() >= LONG_PAUSE || has_begun && self.runs_low() {
             self.read().await?;
             return Ok(self.begin_tasks() || has_begun);
         }
         Ok(has_begun)
     }
 
+    /// Returns the time since the last read.
+    fn age(&self) -> Duration {
+        self.read_at.map_or(Duration::MAX, |read_at| read_at.elapsed())
+    }
+
+    /// Returns true if a backlog must be read again, so that no slot has to wait for that.
+    fn runs_low(&self) -> bool {
+        let left: usize = self.lines.iter().map(|line| line.ready.len()).sum();
+        self.lines.iter().any(|line| line.has_more)
+            && (2 * left < self.slots.count() || self.age() > FRESH * 4 / 5)
+    }
+
     async fn read(&mut self) -> Result<()> {
         let added = self.tasks.0.lock().expect("no panic while locked")[self.lines.len()..].to_vec();
-        self.lines.extend(added.into_iter().map(|dispatcher| Line {
-            dispatcher,
-            ready: VecDeque::new(),
-            begun: 0,
-        }));
+        self.lines.extend(added.into_iter().map(|dispatcher| Line { dispatcher, ..Line::default() }));
         let dispatchers: Option<Vec<_>> = self.lines.iter().map(|line| line.dispatcher.upgrade()).collect();
         let dispatchers = dispatchers.unwrap_or_default();
-        let (link, workers) = (self.context.link()?, self.caller.view().ring(self.context.name()).len());
+        let (link, workers) =
+            (self.context.link()?.clone(), self.caller.view().ring(self.context.name()).len());
         let (now, most) = (link.now().await?.shown, self.window() * workers.clamp(1, RIVALS));
         let orders = KnownOrders::of(&self.caller);
         orders.let_run(&self.context).await;
         let names = dispatchers.iter().map(|dispatcher| dispatcher.context().name());
         let names = names.filter(|name| orders.is_paused(name) == Some(false)).cloned().collect();
         let query = JobQuery::Ready { names, now, changed: self.slots.take_changed() };
-        // The read may show these as they were before their claims. The end of each round causes another look.
-        let busy: Vec<_> = dispatchers.iter().map(|dispatcher| dispatcher.ids_with_job_rounds()).collect();
+        for (line, dispatcher) in self.lines.iter_mut().zip(&dispatchers) {
+            line.busy = dispatcher.ids_with_job_rounds();
+        }
+        let found = self.keep_slots_filled(link.find_tasks(query, most)).await?;
         let (mut due, later): (Vec<_>, Vec<_>) =
-            link.find_tasks(query, most).await?.into_iter().partition(|task| task.row().due() <= Some(now));
+            found.into_iter().partition(|task| task.row().due() <= Some(now));
         self.read_at = Some(Instant::now());
         if let Some(next) = later.iter().filter_map(|task| task.row().due()).min() {
             let alarm = self.slots.alarm();
@@ -155,16 +170,17 @@ impl Worker {
             let (row, priority) = (task.row(), task.row().start.priority);
             (Reverse(priority), is_foreign(row), order_of_tasks(priority, row.due().unwrap_or(now)))
         });
-        for ((line, dispatcher), busy) in self.lines.iter_mut().zip(dispatchers).zip(busy) {
+        for (line, dispatcher) in self.lines.iter_mut().zip(dispatchers) {
+            let is_own =
+                |task: &mut FoundTask| task.row().id.actor().actor_type == dispatcher.context().name();
+            let tasks: Vec<_> = due.extract_if(.., is_own).collect();
             line.ready.clear();
-            line.begun = 0;
-            for task in
-                due.extract_if(.., |task| task.row().id.actor().actor_type == dispatcher.context().name())
-            {
+            (line.has_more, line.begun) = (tasks.len() >= most, 0);
+            for task in tasks {
                 let (row, id) = (task.row(), &task.row().id.actor().actor_id);
                 if row.state.is_delayed && row.verdict.is_none() {
                     dispatcher.wake(id.clone(), Wakeup::Delays);
-                } else if !busy.contains(id) {
+                } else if !line.busy.contains(id) {
                     // Its owner is likely to be faster, and a read finds that out at less cost than a claim.
                     line.ready.push_back(if is_foreign(row) { FoundTask::Listed(row.clone()) } else { task });
                 }
@@ -173,10 +189,34 @@ impl Worker {
         Ok(())
     }
 
+    /// Waits for a read, and meanwhile begins what is left of the last one.
+    async fn keep_slots_filled<T>(&mut self, read: impl Future<Output = T>) -> T {
+        let (mut read, alarm, mut was_woken) = (std::pin::pin!(read), self.slots.alarm().clone(), false);
+        let is_exact = self.context.options().clock.is_test_clock();
+        loop {
+            tokio::select! {
+                biased;
+                found = &mut read => {
+                    // The read may have missed what has caused that.
+                    if was_woken {
+                        alarm.set(alarm.now());
+                    }
+                    return found;
+                }
+                true = alarm.wait(), if !is_exact && self.next_line().is_some() => {
+                    was_woken = true;
+                    if self.age() < FRESH {
+                        self.begin_tasks();
+                    }
+                }
+            }
+        }
+    }
+
     /// Returns how many tasks of a name this worker is likely to begin while a read is fresh, with those that it is claiming.
     fn window(&self) -> usize {
         let begun = self.lines.iter().map(|line| line.begun).max().unwrap_or(0);
-        let age = self.read_at.map_or(FRESH, |read_at| read_at.elapsed()).max(FRESH / 4);
+        let age = self.age().max(FRESH / 4);
         let expected = (begun as f64 * FRESH.div_duration_f64(age)) as usize;
         let slots = self.slots.count();
         WINDOW.0.max(slots + expected.min(WINDOW.1).max(slots))
@@ -192,6 +232,7 @@ impl Worker {
             let (Some(task), Some(dispatcher)) = (line.ready.pop_front(), line.dispatcher.upgrade()) else {
                 break;
             };
+            line.busy.insert(task.row().id.actor().actor_id.clone());
             spare = dispatcher.take_task(task, slot);
             if spare.is_none() {
                 has_begun = true;

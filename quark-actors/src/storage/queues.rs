@@ -8,6 +8,8 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -24,6 +26,12 @@ impl MessageId {
     #[must_use]
     pub fn random() -> Self {
         Self(fastrand::u128(..))
+    }
+
+    /// The same for a job. The first 24 bits count up, so that jobs which run together are neighbours in the indexes of a store.
+    pub(crate) fn ascending() -> Self {
+        static COUNT: LazyLock<AtomicU32> = LazyLock::new(|| fastrand::u32(..).into());
+        Self(u128::from(COUNT.fetch_add(1, Ordering::Relaxed)) << 104 | fastrand::u128(..) >> 24)
     }
 }
 
