@@ -51,8 +51,8 @@ impl TaskSlots {
         self.0.free.clone()
     }
 
-    pub(crate) fn has_free(&self) -> bool {
-        self.0.free.available_permits() > 0
+    pub(crate) fn free(&self) -> usize {
+        self.0.free.available_permits()
     }
 
     /// Tasks that resume after a short wait get theirs first.

@@ -304,8 +304,13 @@ impl StoreLink {
         self.committer.read_jobs("list_jobs", |store| store.find_jobs(query, after, most)).await
     }
 
-    pub(crate) async fn find_tasks(&self, query: JobQuery, most: usize) -> Result<Vec<FoundTask>> {
-        self.committer.read_jobs("list_jobs", |store| store.find_tasks(query, most)).await
+    pub(crate) async fn find_tasks(
+        &self,
+        query: JobQuery,
+        most: usize,
+        taken: Vec<u64>,
+    ) -> Result<Vec<FoundTask>> {
+        self.committer.read_jobs("list_jobs", |store| store.find_tasks(query, most, taken)).await
     }
 
     pub(crate) async fn read_entries(

@@ -27,7 +27,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_m
 const FRESH: Duration = Duration::from_millis(50);
 /// The time between two reads without a free slot, which let delayed tasks join their order; and after a read that has failed.
 const LONG_PAUSE: Duration = Duration::from_secs(1);
-/// The least and the most that a worker reads of each name for itself.
+/// The least and the most that a worker reads of each name, beyond its free slots.
 const WINDOW: (usize, usize) = (32, 512);
 /// The most workers for which that is multiplied, because the others take some.
 const RIVALS: usize = 4;
@@ -75,6 +75,8 @@ struct Line {
     begun: usize,
     /// The ids that have had a round since the last read was sent. That may show them as they were before their claims.
     busy: HashSet<Text>,
+    /// The ids and the numbers of the tasks that have begun, and may not have ended.
+    taken: Vec<(Text, u64)>,
 }
 
 impl Worker {
@@ -119,7 +121,7 @@ impl Worker {
         // A test must see each task in its order, and at its time.
         let is_exact = self.context.options().clock.is_test_clock();
         let has_begun = !is_exact && self.age() < FRESH && self.begin_tasks();
-        if is_exact || self.slots.has_free() || self.age() >= LONG_PAUSE || has_begun && self.runs_low() {
+        if is_exact || self.slots.free() > 0 || self.age() >= LONG_PAUSE || has_begun && self.runs_low() {
             self.read().await?;
             return Ok(self.begin_tasks() || has_begun);
         }
@@ -133,9 +135,8 @@ impl Worker {
 
     /// Returns true if a backlog must be read again, so that no slot has to wait for that.
     fn runs_low(&self) -> bool {
-        let left: usize = self.lines.iter().map(|line| line.ready.len()).sum();
-        self.lines.iter().any(|line| line.has_more)
-            && (2 * left < self.slots.count() || self.age() > FRESH * 4 / 5)
+        let is_low = |line: &Line| 4 * line.ready.len() < line.begun || self.age() > FRESH * 4 / 5;
+        self.lines.iter().any(|line| line.has_more && is_low(line))
     }
 
     async fn read(&mut self) -> Result<()> {
@@ -153,8 +154,10 @@ impl Worker {
         let query = JobQuery::Ready { names, now, changed: self.slots.take_changed() };
         for (line, dispatcher) in self.lines.iter_mut().zip(&dispatchers) {
             line.busy = dispatcher.ids_with_job_rounds();
+            line.taken.retain(|(id, _)| line.busy.contains(id));
         }
-        let found = self.keep_slots_filled(link.find_tasks(query, most)).await?;
+        let taken = self.lines.iter().flat_map(|line| &line.taken).map(|(_, number)| *number).collect();
+        let found = self.keep_slots_filled(link.find_tasks(query, most, taken)).await?;
         let (mut due, later): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|task| task.row().due() <= Some(now));
         self.read_at = Some(Instant::now());
@@ -213,13 +216,12 @@ impl Worker {
         }
     }
 
-    /// Returns how many tasks of a name this worker is likely to begin while a read is fresh, with those that it is claiming.
+    /// Returns how many tasks of a name this worker is likely to begin while a read is fresh.
     fn window(&self) -> usize {
         let begun = self.lines.iter().map(|line| line.begun).max().unwrap_or(0);
         let age = self.age().max(FRESH / 4);
         let expected = (begun as f64 * FRESH.div_duration_f64(age)) as usize;
-        let slots = self.slots.count();
-        WINDOW.0.max(slots + expected.min(WINDOW.1).max(slots))
+        self.slots.free() + expected.clamp(WINDOW.0, WINDOW.1)
     }
 
     /// Returns true if it has begun any.
@@ -232,11 +234,13 @@ impl Worker {
             let (Some(task), Some(dispatcher)) = (line.ready.pop_front(), line.dispatcher.upgrade()) else {
                 break;
             };
-            line.busy.insert(task.row().id.actor().actor_id.clone());
+            let (id, number) = (task.row().id.actor().actor_id.clone(), task.row().number);
             spare = dispatcher.take_task(task, slot);
             if spare.is_none() {
                 has_begun = true;
                 line.begun += 1;
+                line.busy.insert(id.clone());
+                line.taken.push((id, number));
                 let line = self.lines.remove(place);
                 self.lines.extend(line);
             }

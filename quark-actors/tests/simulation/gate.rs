@@ -290,13 +290,13 @@ impl JobStore for Gate {
         self.ask(move |database| database.memory().find_jobs(query, after, most))
     }
 
-    fn find_tasks(&self, query: JobQuery, most: usize) -> Answer<Vec<FoundTask>> {
+    fn find_tasks(&self, query: JobQuery, most: usize, taken: Vec<u64>) -> Answer<Vec<FoundTask>> {
         let is_whole = one_in(2);
         self.ask(move |database| {
             let memory = database.memory().clone();
             Box::pin(async move {
                 let mut found = Vec::new();
-                for row in memory.find_jobs(query, None, most).await? {
+                for row in memory.find_jobs(query, None, most + taken.len()).await? {
                     let task = memory.load_job(row.id.actor().clone(), Some(row.id.message())).await?;
                     found.push(task.filter(|_| is_whole).map_or(FoundTask::Listed(row), FoundTask::Whole));
                 }

@@ -54,9 +54,14 @@ pub trait JobStore: Send + Sync {
     ) -> BoxFuture<'static, Result<Vec<JobRow>>>;
 
     /// Answers [`JobQuery::Ready`] as [`find_jobs`](Self::find_jobs) does. A store may return small tasks whole, which spares their
-    /// worker a read of each.
-    fn find_tasks(&self, query: JobQuery, most: usize) -> BoxFuture<'static, Result<Vec<FoundTask>>> {
-        let rows = self.find_jobs(query, None, most);
+    /// worker a read of each. `taken` has the numbers of those that it is claiming. They may be left out, and otherwise add to `most`.
+    fn find_tasks(
+        &self,
+        query: JobQuery,
+        most: usize,
+        taken: Vec<u64>,
+    ) -> BoxFuture<'static, Result<Vec<FoundTask>>> {
+        let rows = self.find_jobs(query, None, most + taken.len());
         Box::pin(async move { Ok(rows.await?.into_iter().map(FoundTask::Listed).collect()) })
     }
 

@@ -35,7 +35,7 @@ const OF_ACTORS: &str = select!("quark.jobs_of_actors_10($1, $2, $3, $4, $5, $6,
 const DUE: &str = select!("quark.due_jobs_10($1, $2, $3, $4, $5, $6, $7)");
 /// Small tasks have their values. The `body` of the others is null.
 const READY: &str = select!(
-    "quark.ready_tasks_10($1, $2, $3, $4), LATERAL (SELECT result IS NULL AND octet_length(arguments) + octet_length(body) <= 2048) size (is_small)",
+    "quark.ready_tasks_10($1, $2, $3, $4, $5), LATERAL (SELECT result IS NULL AND octet_length(arguments) + octet_length(body) <= 2048) size (is_small)",
     ", CASE WHEN is_small THEN arguments END AS arguments, CASE WHEN is_small THEN body END AS body"
 );
 const NEWEST: &str = select!(
@@ -75,9 +75,16 @@ impl JobStore for PostgresStore {
         })
     }
 
-    fn find_tasks(&self, query: JobQuery, most: usize) -> BoxFuture<'static, Result<Vec<FoundTask>>> {
+    fn find_tasks(
+        &self,
+        query: JobQuery,
+        most: usize,
+        taken: Vec<u64>,
+    ) -> BoxFuture<'static, Result<Vec<FoundTask>>> {
         self.run(move |store| async move {
-            find(&store, query, None, signed(most)).await?.iter().map(|row| Columns::of(row).task()).collect()
+            let JobQuery::Ready { names, now, .. } = query else { return Ok(Vec::new()) };
+            let rows = ready(&store, &names, now, signed(most), &taken).await?;
+            rows.iter().map(|row| Columns::of(row).task()).collect()
         })
     }
 
@@ -155,15 +162,18 @@ async fn find(store: &Inner, query: JobQuery, after: Option<&JobCursor>, most: i
             let due = after.and_then(|after| after.due).map_or(-1, to_millis);
             store.read(DUE, &[&parts, &to_millis(until), &first, &due, &number, &most]).await
         }
-        JobQuery::Ready { names, now, .. } => {
-            store.read(READY, &[&names.join("\n").as_str(), &to_millis(now), &most]).await
-        }
+        JobQuery::Ready { names, now, .. } => ready(store, &names, now, most, &[]).await,
         JobQuery::Newest { class, actor_type } => {
             let since = after.map_or(i64::MAX, |after| to_millis(after.since));
             let of = actor_type.as_ref().map_or("", Text::as_str);
             store.read(NEWEST, &[&class.as_str(), &of, &since, &number, &most]).await
         }
     }
+}
+
+async fn ready(store: &Inner, names: &[Text], now: SystemTime, most: i64, taken: &[u64]) -> Result<Vec<Row>> {
+    let taken: Vec<_> = taken.iter().map(|number| number.cast_signed()).collect();
+    store.read(READY, &[&names.join("\n").as_str(), &to_millis(now), &most, &taken]).await
 }
 
 /// A row whose columns are read by their names. What is null is empty.

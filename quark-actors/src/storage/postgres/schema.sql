@@ -401,8 +401,9 @@ AS $$ BEGIN
 END $$;
 
 -- Returns up to `most` tasks of each name that wait for a worker, and are due by `until`: by priority, and first those that were due at
--- a time. For each priority that it reaches, it adds the next one to become due. `names` has a line for each.
-CREATE OR REPLACE FUNCTION quark.ready_tasks_10(cl text, names text, until int8, most int8) RETURNS SETOF quark.job
+-- a time. For each priority that it reaches, it adds the next one to become due. `names` has a line for each. The tasks whose numbers
+-- are `taken` are left out.
+CREATE OR REPLACE FUNCTION quark.ready_tasks_10(cl text, names text, until int8, most int8, taken int8[]) RETURNS SETOF quark.job
 LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$
@@ -419,7 +420,7 @@ BEGIN
             FOREACH times SLICE 1 IN ARRAY ARRAY[[1, until], [0, 0], [until + 1, 9223372036854775807]] LOOP
                 RETURN QUERY SELECT * FROM quark.job
                 WHERE cluster = cl AND type = name AND priority = its_priority AND due BETWEEN times[1] AND times[2]
-                    AND is_task AND status IN ('queued', 'waiting')
+                    AND is_task AND status IN ('queued', 'waiting') AND number NOT IN (SELECT unnest(taken))
                 ORDER BY due, number LIMIT CASE WHEN times[1] > until THEN 1 ELSE room END;
                 GET DIAGNOSTICS n = ROW_COUNT;
                 IF times[1] <= until THEN room := room - n; END IF;
