@@ -16,6 +16,8 @@ pytestmark = pytest.mark.one_python
 
 FOLDER = ROOT / "examples" / "media"
 IS_DEEP = bool(os.environ.get("QUARK_TEST_DEEP"))
+#: The most rounds that a file lives through. Every other one has a kill, and Quark gives up a job that was running in five.
+ROUNDS = 8
 
 
 class Workers:
@@ -60,6 +62,8 @@ async def test_files_are_encoded_whole_through_kills_and_stops(workers, redis_ur
             file = tmp_path / str(number)
             file.write_bytes(bytes(random.choices(b"ab", k=1000)))
             jobs[file] = await quark.start(client.actor("Video", number).process, file, 10)
+            if number >= ROUNDS:
+                await jobs[tmp_path / str(number - ROUNDS)].result(timeout=4 * LIMIT)
             await asyncio.sleep(random.uniform(0, 0.5))
             await workers.end_oldest(ways[number % len(ways)])
             await workers.start()
