@@ -73,10 +73,13 @@ CREATE INDEX message_intake ON quark.message (queue, sender, place) WHERE queue 
 -- 'ended'. `version` is the claim of the silo `holder`. `news` counts what others have told the job, and `verdict` is its value when
 -- the job was told to end. Without news that it has not read, the job is `due` when it `wakes`; one that has ended is forgotten then.
 -- A task that nobody runs is found by the workers, in `job_ready`.
+--
+-- Each claim and each end adds to all indexes. That costs least if their columns come first, and if they do not look for duplicates.
 CREATE TABLE quark.job (
-    journal int8 NOT NULL, number int8 NOT NULL, sent int8 NOT NULL, version int8 NOT NULL DEFAULT 0,
-    news int8 NOT NULL DEFAULT 0, news_read int8 NOT NULL DEFAULT 0, verdict int8, wakes int8, retry_at int8, began int8, ended int8,
-    attempts int8 NOT NULL DEFAULT 0, retries int8 NOT NULL DEFAULT 0,
+    number int8 NOT NULL, sent int8 NOT NULL, part int4 NOT NULL, priority int4 NOT NULL,
+    is_task bool NOT NULL, is_problem bool NOT NULL DEFAULT false,
+    job bytea NOT NULL, cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
+    stage text COLLATE "C" NOT NULL, status text COLLATE "C" NOT NULL DEFAULT 'queued',
     due int8 GENERATED ALWAYS AS (CASE
         WHEN stage = 'ended' THEN wakes
         WHEN verdict IS NOT NULL AND NOT was_claimed THEN 0
@@ -85,22 +88,22 @@ CREATE TABLE quark.job (
         WHEN verdict > news_read THEN 0
         WHEN news > news_read THEN coalesce(retry_at, 0)
         ELSE wakes END) STORED,
-    part int4 NOT NULL, priority int4 NOT NULL,
-    is_task bool NOT NULL, is_first bool NOT NULL, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false, has_undos bool NOT NULL DEFAULT false,
-    is_problem bool NOT NULL DEFAULT false,
-    job bytea NOT NULL, cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
-    stage text COLLATE "C" NOT NULL, status text COLLATE "C" NOT NULL DEFAULT 'queued',
+    ended int8, verdict int8, journal int8 NOT NULL, version int8 NOT NULL DEFAULT 0,
+    news int8 NOT NULL DEFAULT 0, news_read int8 NOT NULL DEFAULT 0, wakes int8, retry_at int8, began int8,
+    attempts int8 NOT NULL DEFAULT 0, retries int8 NOT NULL DEFAULT 0,
+    is_first bool NOT NULL, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false, has_undos bool NOT NULL DEFAULT false,
     method text NOT NULL, encoding text NOT NULL, sender text NOT NULL, parent text, holder text, waits_for text, replaced_by text,
     error text, watched bytea, note bytea, body bytea NOT NULL, arguments bytea NOT NULL, result bytea,
-    PRIMARY KEY (job, cluster, type, id)
+    PRIMARY KEY (job, cluster, type, id) WITH (deduplicate_items = off)
 ) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
 -- The first two conditions always hold. Only the statements that an index is for have them, so no other can take it.
-CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WHERE number > 0;
-CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WHERE status <> '';
+CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WITH (deduplicate_items = off) WHERE number > 0;
+CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off) WHERE status <> '';
 CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), number) WHERE is_problem;
-CREATE INDEX job_due ON quark.job (cluster, part, due, number)
+CREATE INDEX job_due ON quark.job (cluster, part, due, number) WITH (deduplicate_items = off)
     WHERE due IS NOT NULL AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL);
-CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting');
+CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WITH (deduplicate_items = off)
+    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting');
 
 -- `key` is the `key_1` of `kind` and `name`.
 CREATE TABLE quark.entry (

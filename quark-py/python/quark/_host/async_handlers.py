@@ -96,7 +96,7 @@ else:
         """
         steps: "List[Tuple[Any, Optional[contextvars.Context]]]" = []
 
-        def keep(step: Any, *arguments: Any, context: Optional[contextvars.Context] = None) -> Any:
+        def keep(step: Any, *arguments: Any, context: "Optional[contextvars.Context]" = None) -> Any:
             task = getattr(step, "__self__", None)
             if isinstance(task, asyncio.Task) and task.get_coro() is coroutine:
                 return steps.append((step, context))
