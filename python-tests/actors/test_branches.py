@@ -200,6 +200,31 @@ async def test_a_race_outside_of_steps_keeps_its_winner_if_the_loser_is_cancelle
     assert (results, runs) == ([None], ["ship"])
 
 
+async def test_a_step_that_a_long_timeout_of_the_code_has_cancelled_does_not_run_in_a_replay(quark_cluster, silo):
+    async def script(self):
+        try:
+            # Longer than the 2 s for which any cancelled step is held back.
+            await asyncio.wait_for(quark.step("one", work, "slow provider"), 2.5)
+        except asyncio.TimeoutError:
+            await quark.step("other", work, "other provider")
+        await quark.sleep("night", DAY)
+
+    await start(silo, script)
+    await until("the other provider is asked", lambda: len(runs) == 2)
+    gate("slow provider").set()
+    await quark_cluster.advance(days=2)
+    assert (results, runs) == ([None], ["slow provider", "other provider"]) and len(beginnings) > 1
+
+
+async def test_a_suspension_within_a_timeout_of_asyncio_is_warned_of(quark_cluster, silo, caplog):
+    async def script(self):
+        await asyncio.wait_for(quark.until("approved"), DAY)
+
+    await start(silo, script)
+    await quark_cluster.advance(hours=1)
+    assert "Flow was interrupted within asyncio.wait_for" in caplog.text
+
+
 async def test_a_cancelled_wait_goes_on_if_new_code_no_longer_cancels_it(quark_cluster, silo):
     async def script(self):
         pause = asyncio.create_task(quark.sleep("pause", 3 * DAY))

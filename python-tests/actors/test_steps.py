@@ -536,6 +536,16 @@ async def test_a_cancelled_error_of_the_function_itself_is_a_failure_of_its_step
     assert results == [False]
 
 
+async def test_an_exit_on_the_thread_of_a_step_fails_only_that_step(quark_cluster, silo):
+    async def script(self):
+        with pytest.raises(quark.StepFailed, match=r"has raised SystemExit\(2\)"):
+            await quark.step("tool", sys.exit, 2).retry(quark.Retry(attempts=1))
+
+    await start(silo, script)
+    await quark_cluster.settle()
+    assert results == [None]
+
+
 async def test_the_running_steps_of_the_last_silo_can_still_call_it(quark_cluster):
     async def pay_and_note(self):
         await work("slow")

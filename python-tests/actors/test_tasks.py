@@ -13,7 +13,7 @@ import quark
 from boxes import each_store  # noqa: F401
 from quark import blocking
 from quark.testing import Cluster
-from support import LIMIT, until
+from support import LIMIT, run_child, until
 
 QUICK = quark.Retry(attempts=3, pauses=(0.01, 0.01))
 
@@ -534,3 +534,62 @@ async def test_a_timeout_between_two_attempts_is_logged_with_the_last_failure(qu
     assert "away" in caplog.text.partition("a task has timed out")[2]
     with pytest.raises(AttributeError, match=r"no attribute 'delay'; use start"):
         fetch.delay()
+
+
+async def test_a_backlog_of_several_names_is_drained_by_priority(postgres_url, cluster_name):
+    # With a real clock, because only then a worker reads ahead.
+    runs = []
+
+    def named(name):
+        async def note() -> None:
+            runs.append(name)
+
+        return quark.task(name=name)(note)
+
+    low, *urgent = tasks = [named(name) for name in ["report", "mail", "sms", "push"]]
+    options = {"membership": f"memory://{cluster_name}", "storage": postgres_url, "cluster": cluster_name}
+    async with quark.Silo("sender", tasks=[double_of], **options):
+        await asyncio.gather(*(low.using(priority=-50).astart() for _ in range(50)))
+        for _ in range(5):
+            await asyncio.gather(*(task.using(priority=50).astart() for task in urgent for _ in range(100)))
+    async with quark.Silo("worker", tasks=tasks, max_tasks=32, **options):
+        await until("all have run", lambda: len(runs) == 1550)
+    # Those that have their slots may be overtaken.
+    assert runs.index("report") > 1500 - 32
+
+
+def test_a_program_that_ends_without_a_stop_uses_up_no_attempt(tmp_path):
+    program = """
+        import asyncio, sys, quark
+
+        ONCE = quark.Retry(attempts=1, pauses=(0.01, 0.01))
+        is_first, begun = sys.argv[2] == "first", []
+
+        async def work() -> None:
+            begun.append(None)
+            await asyncio.sleep(600 if is_first else 0)
+
+        @quark.task(retry=ONCE)
+        async def plain() -> None:
+            await work()
+
+        @quark.task(retry=ONCE)
+        async def saga() -> None:
+            await quark.step("pay", int).undo(plain)
+            await quark.step("ship", work)
+
+        async def main():
+            silo = quark.Silo("a", membership="memory://ends", storage=sys.argv[1], tasks=[plain, saga])
+            await silo.start()
+            jobs = [await task.using(idempotency_key="one").astart() for task in (plain, saga)]
+            while is_first:
+                await asyncio.sleep(0.01)
+                if len(begun) == 2:
+                    return
+            print([await job.result() for job in jobs], len(begun))
+            await silo.stop()
+
+        asyncio.run(main())
+        """
+    printed = [run_child(program, args=[f"sqlite:{tmp_path}/quark.db", life]).stdout for life in ["first", "second"]]
+    assert printed == ["", "[None, None] 2\n"]

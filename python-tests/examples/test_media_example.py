@@ -16,7 +16,7 @@ pytestmark = pytest.mark.one_python
 
 FOLDER = ROOT / "examples" / "media"
 IS_DEEP = bool(os.environ.get("QUARK_TEST_DEEP"))
-#: The most rounds that a file lives through. Every other one has a kill, and Quark gives up a job that was running in five.
+#: The most rounds that a file lives through. Every other one has a kill, and five in a row end a job.
 ROUNDS = 8
 
 

@@ -13,8 +13,8 @@ import quark
 from on_quark import GOSSIP
 from peers import POOL, pool_of
 
-#: The number of tasks that a worker may run at once.
-SLOTS = 100
+#: The number of tasks that a worker takes at once.
+SLOTS = 400
 
 
 class Queue:
@@ -77,7 +77,7 @@ class OnPostgres(Queue):
 class Quark(OnPostgres):
     """An `async def` task. Its callers have no silo, only `QUARK_STORAGE`. Only the slots differ from the defaults."""
 
-    pace = 5000
+    pace, slots = 8000, SLOTS
     JOBS = "FROM quark.jobs WHERE cluster = 'quark' AND type = 'nothing'"
     BUSY, DONE = f"{JOBS} AND status IN ('queued', 'running', 'waiting')", f"{JOBS} AND status = 'done'"
 
@@ -96,12 +96,14 @@ class Quark(OnPostgres):
         await self._task.astart(number)
 
     async def work(self) -> None:
-        async with quark.Silo("worker", membership=GOSSIP, storage=self._url, tasks=[self._task], max_tasks=SLOTS):
+        async with quark.Silo("worker", membership=GOSSIP, storage=self._url, tasks=[self._task], max_tasks=self.slots):
             await asyncio.Event().wait()
 
 
 class QuarkOnThreads(Quark):
-    """The same with a `def` task."""
+    """The same with a `def` task, for which each slot is a thread."""
+
+    pace, slots = 4000, 100
 
     def _function(self) -> Callable[[int], object]:
         def nothing(number: int) -> None:
@@ -116,7 +118,7 @@ class Pgqueuer(OnPostgres):
     It runs a whole batch at once, so that has the size of the slots. Its further limit, which costs time, stays off.
     """
 
-    pace = 5000
+    pace = 8000
     BUSY, DONE = "FROM pgqueuer", "FROM pgqueuer_log WHERE status = 'successful'"
 
     @contextlib.asynccontextmanager

@@ -126,7 +126,13 @@ impl Postgres {
 
     /// Runs statements as `postgres` in the database `postgres`, and returns the rows as lines with `|` between the columns.
     pub fn sql(&self, statements: &str) -> Result<String> {
-        output(self.psql().args(["--command", statements]))
+        // An argument of a program may have 128 KiB.
+        if statements.len() < 100_000 {
+            return output(self.psql().args(["--command", statements]));
+        }
+        let script = self.folder.path().join("script.sql");
+        fs::write(&script, statements)?;
+        output(self.psql().arg("--file").arg(script))
     }
 
     /// Creates a command of `psql` that is connected as for [`sql`](Self::sql).

@@ -19,7 +19,7 @@ use crate::clock::{Clock, OneTime};
 use crate::haste;
 use crate::letter::{Letter, OutgoingMessage};
 use crate::operation::journal::{
-    Activity, CATCHING_UP, Entries, Entry, EntryKind, Journal, Mark, StepPath, Wait,
+    Activity, CATCHING_UP, Cancellation, Entries, Entry, EntryKind, Journal, Mark, StepPath, Wait,
 };
 use crate::operation::{Delivery, Ending, Event, History, Operation, Run, RunContext, digest, run_context};
 use crate::persist::StoredState;
@@ -79,6 +79,7 @@ struct Shared {
     child: Option<OutgoingMessage>,
     undo: Mutex<Option<OutgoingMessage>>,
     round: Mutex<Round>,
+    began: Instant,
     is_over: watch::Sender<bool>,
 }
 
@@ -104,7 +105,8 @@ impl Step {
     /// once the run was cancelled or suspended.
     pub fn begin(steps: &Steps, mut plan: StepPlan) -> Result<Self> {
         let ((number, path, child), (undo, round, is_over)) = (steps.enter(&mut plan)?, Default::default());
-        Ok(Self(Arc::new(Shared { steps: steps.clone(), number, path, plan, child, undo, round, is_over })))
+        let (steps, began) = (steps.clone(), Instant::now());
+        Ok(Self(Arc::new(Shared { steps, number, path, plan, child, undo, round, began, is_over })))
     }
 
     /// Takes the report, stores what follows from it, and waits until the host has something to do. Run it on the silo's runtime.
@@ -194,7 +196,13 @@ impl Step {
     /// Ends a step that the job's own code has cancelled. If that code goes on, the step stays cancelled in later runs.
     pub fn cancel(&self) {
         if !*self.0.is_over.borrow() {
-            self.0.journal().cancel_step(self.0.steps.level(), &self.0.path, self.0.cancellation());
+            let (level, path, mark) = (self.0.steps.level(), self.0.path.clone(), self.0.cancellation());
+            self.0.journal().cancel_step(Cancellation {
+                level,
+                path,
+                mark,
+                open_for: self.0.began.elapsed(),
+            });
         }
         self.0.end();
     }
@@ -362,10 +370,11 @@ impl Shared {
     }
 
     /// Takes up a step that an earlier run has skipped or cancelled. The code is expected to cancel it again, so it first does nothing
-    /// for as long as the run passes stored steps. If it is still there then, this run takes another way.
+    /// for as long as that took before, and while the run passes stored steps. If it is still there then, this run takes another way.
     async fn resume(&self, mark: Mark) -> Result<()> {
         let (journal, mut passed) = (self.journal(), None);
         let is_needed = journal.entries(|entries| entries.leads_to_unsettled(&self.path));
+        let expected = self.began + journal.entries(|entries| entries.time_until_cancellation(&self.path));
         while mark.is_cancellation()
             && !self.plan.holds_thread
             && (passed != Some(journal.passed()) || journal.is_behind_error(&self.path))
@@ -380,7 +389,7 @@ impl Shared {
                 () = journal.leaving() => return self.halt().await,
                 () = journal.gets_verdict() => return if is_needed { Ok(()) } else { self.halt().await },
                 () = journal.new_entry(self.number) => passed = None,
-                () = tokio::time::sleep(CATCHING_UP) => {}
+                () = tokio::time::sleep_until(expected.max(Instant::now()) + CATCHING_UP) => {}
             }
         }
         self.store_mark(Mark::Resumed).await

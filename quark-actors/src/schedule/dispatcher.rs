@@ -168,6 +168,7 @@ impl Dispatcher {
         task: FoundTask,
         slot: OwnedSemaphorePermit,
     ) -> Option<OwnedSemaphorePermit> {
+        debug_assert_eq!(task.row().id.actor().actor_type, *self.context.name());
         let id = task.row().id.actor().actor_id.clone();
         if !self.rounds(Kind::Jobs).begin_at_once(&id) {
             return Some(slot);

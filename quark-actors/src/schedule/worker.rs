@@ -69,8 +69,8 @@ struct Worker {
 struct Line {
     dispatcher: Weak<Dispatcher>,
     ready: VecDeque<FoundTask>,
-    /// The read has left out further tasks.
-    has_more: bool,
+    /// If the read has left out further tasks, the highest priority that they may have.
+    more: Option<i16>,
     /// The number of its tasks that have begun since.
     begun: usize,
     /// The ids that have had a round since the last read was sent. That may show them as they were before their claims.
@@ -136,7 +136,7 @@ impl Worker {
     /// Returns true if a backlog must be read again, so that no slot has to wait for that.
     fn runs_low(&self) -> bool {
         let is_low = |line: &Line| 4 * line.ready.len() < line.begun || self.age() > FRESH * 4 / 5;
-        self.lines.iter().any(|line| line.has_more && is_low(line))
+        self.lines.iter().any(|line| line.more.is_some() && is_low(line))
     }
 
     async fn read(&mut self) -> Result<()> {
@@ -173,12 +173,15 @@ impl Worker {
             let (row, priority) = (task.row(), task.row().start.priority);
             (Reverse(priority), is_foreign(row), order_of_tasks(priority, row.due().unwrap_or(now)))
         });
-        for (line, dispatcher) in self.lines.iter_mut().zip(dispatchers) {
+        // The lines have taken turns meanwhile.
+        for line in &mut self.lines {
+            let Some(dispatcher) = line.dispatcher.upgrade() else { continue };
             let is_own =
                 |task: &mut FoundTask| task.row().id.actor().actor_type == dispatcher.context().name();
             let tasks: Vec<_> = due.extract_if(.., is_own).collect();
             line.ready.clear();
-            (line.has_more, line.begun) = (tasks.len() >= most, 0);
+            line.more = tasks.last().filter(|_| tasks.len() >= most).map(|task| task.row().start.priority);
+            line.begun = 0;
             for task in tasks {
                 let (row, id) = (task.row(), &task.row().id.actor().actor_id);
                 if row.state.is_delayed && row.verdict.is_none() {
@@ -248,12 +251,15 @@ impl Worker {
         has_begun
     }
 
+    /// Returns `None` if the next task needs a read, because a line has run out of more urgent ones.
     fn next_line(&self) -> Option<usize> {
+        let used_up = self.lines.iter().filter(|line| line.ready.is_empty() && line.begun > 0);
+        let unread = used_up.filter_map(|line| line.more).max();
         let fronts = self
             .lines
             .iter()
             .enumerate()
             .filter_map(|(place, line)| Some((Reverse(line.ready.front()?.row().start.priority), place)));
-        fronts.min().map(|(_, place)| place)
+        fronts.min().filter(|(Reverse(priority), _)| Some(*priority) >= unread).map(|(_, place)| place)
     }
 }

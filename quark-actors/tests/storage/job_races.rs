@@ -112,6 +112,25 @@ async fn jobs_that_start_while_others_end_are_each_first_once(url: &str) {
     assert_eq!((done.len(), BTreeSet::from_iter(&done).len()), (4 * EACH, 4 * EACH));
 }
 
+in_each_store!(a_job_that_starts_while_the_only_other_one_ends_is_first);
+
+async fn a_job_that_starts_while_the_only_other_one_ends_is_first(url: &str) {
+    let [runner, sender] = silos(url);
+    let race = async |number: u32| {
+        let actor = ActorKey::new("Order", number.to_string());
+        let mut old = job_of(&actor);
+        decide(&*sender, changes(&old, [start()])).await;
+        for _ in 0..30 {
+            let new = job_of(&actor);
+            let end = decide(&*runner, claiming(0, &old, update(ended(JobStatus::Done, 1))));
+            let (end, _) = tokio::join!(end, decide(&*sender, changes(&new, [start()])));
+            assert!(end.is_stored() && load(&*runner, &new).await.unwrap().row.is_first);
+            old = new;
+        }
+    };
+    join_all((0..8).map(race)).await;
+}
+
 in_each_store!(a_run_that_reads_on_from_its_position_misses_no_entry, in_a_redis_cluster);
 
 /// Children report to a job whose run adds entries and is suspended again and again.
@@ -160,7 +179,7 @@ async fn random_batches_leave_what_they_leave_in_memory(url: &str) {
     let jobs: Vec<_> =
         (0..7).map(|number| job_of(&ActorKey::new("Order", (number % 2).to_string()))).collect();
     let mut seen = BTreeSet::new();
-    for round in 0..if quark_testbed::is_deep() { 5_000 } else { 300 } {
+    for round in 0..if quark_testbed::is_deep() { 5_000 } else { 500 } {
         let batch: Vec<_> = (0..dice.usize(1..6)).map(|_| random_commit(&mut dice, &jobs)).collect();
         let expected = commit(&model, batch.clone()).await;
         seen.extend(expected.iter().map(|outcome| format!("{outcome:?}")));
@@ -208,16 +227,27 @@ async fn contents(store: &dyn Store, jobs: &[JobId]) -> Contents {
 
 fn random_commit(dice: &mut fastrand::Rng, jobs: &[JobId]) -> Commit {
     let job = dice.choice(jobs).unwrap();
-    if dice.u8(..4) == 0 {
-        let change = JobChange::Add { entry: random_entry(dice), news_read: dice.u64(..3) };
-        return claiming(dice.u64(..2), job, change);
-    }
     let condition = |dice: &mut fastrand::Rng| match dice.u8(..4) {
         0 => JobCondition::Version(job.message(), dice.u64(..2)),
         1 => JobCondition::News(job.message(), dice.u64(..3)),
         2 => JobCondition::NoEntry(job.message(), random_entry(dice).key, dice.u32(..3)),
         _ => JobCondition::NoUndos,
     };
+    // Half of them have the forms of a run's commits, which PostgreSQL stores in shorter ways.
+    match dice.u8(..16) {
+        0..3 => {
+            let change = JobChange::Add { entry: random_entry(dice), news_read: dice.u64(..3) };
+            return claiming(dice.u64(..2), job, change);
+        }
+        3..6 => {
+            let mut commit = claiming(dice.u64(..2), job, update(random_state(dice)));
+            commit.conditions.extend(dice.bool().then(|| Condition::Job(condition(dice))));
+            return commit;
+        }
+        6 => return claiming(dice.u64(..2), job, JobChange::Forget),
+        7 => return changes(job, [start(), JobChange::UpdateIfFirst(random_state(dice))]),
+        _ => {}
+    }
     let conditions =
         (0..dice.usize(..5).saturating_sub(2)).map(|_| Condition::Job(condition(dice))).collect();
     let mut commit =

@@ -208,6 +208,7 @@ async fn live_through(store: &dyn Store, id: &str) {
     stored(store, vec![first, rows_of(actor.clone(), vec![letter(&actor, &queue()); 2])]).await;
     let size = PageSize { queues: 9, each: 9, bytes: 999 };
     commits.queues().unwrap().due_messages(actor.clone(), SystemTime::now(), size).await.unwrap();
+    commits.read_with_keys(actor.clone(), 9).await.unwrap();
     commits.queues().unwrap().read_queue(actor.clone(), queue(), None, 9).await.unwrap();
     commits.queues().unwrap().due_queues(vec![actor.partition()], SystemTime::now(), None, 1).await.unwrap();
     let claim = Condition::Message { queue: queue(), id, version: 0, is_first: true };
@@ -283,6 +284,13 @@ async fn job_lives_through(store: &dyn Store, actor: &ActorKey) {
         assert_eq!(jobs.find_jobs(query, None, 1).await.unwrap().len(), 1);
     }
     stored(store, vec![changes(job, [JobChange::Retry { retries: 0, version: 1 }, JobChange::Forget])]).await;
+
+    // The shorter ways, which only the first job of an actor takes.
+    let alone = &job_of(&ActorKey::new("Cart", "bob"));
+    stored(store, vec![changes(alone, [start(), JobChange::UpdateIfFirst(running(0))])]).await;
+    for change in [add(key("outcome", "pay")), update(ended(JobStatus::Done, 1)), JobChange::Forget] {
+        stored(store, vec![claiming(0, alone, change)]).await;
+    }
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ from sqlalchemy import Connection, Engine, event, text
 from sqlalchemy import inspect as inspect_mapped
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
-from ._actors.step_work import warn_once
+from ._runtime.logging import warn_once
 from ._runtime.errors import InvalidArgumentError
 from ._sql import stand_in, turns, writes
 from ._sql.outbox import Message, without_transaction

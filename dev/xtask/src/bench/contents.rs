@@ -138,7 +138,11 @@ fn goals_of_jobs() -> Table {
         let [[_, backlog, wait], [_, its_backlog, its_wait]] =
             [program, QUEUE].map(|program| task(program, Store::Postgres));
         let label = format!("{name}: a backlog of tasks / pgqueuer");
-        table.binding_goal(&label, [backlog, its_backlog], AtLeast(1.5), AtLeast(0.87));
+        match program {
+            Python => table.binding_goal(&label, [backlog, its_backlog], AtLeast(1.5), AtLeast(0.87)),
+            // The tasks of pgqueuer are coroutines, and need no thread.
+            _ => table.goal(&label, [backlog, its_backlog], AtLeast(0.87)),
+        }
         table.goal(&format!("{name}: from a start to its run / pgqueuer"), [wait, its_wait], AtMost(TIE));
     }
     for language in LANGUAGES {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use prost::Message;
@@ -222,6 +222,9 @@ pub(crate) struct Entry {
     /// For the outcome of a child: when that has ended, in Unix milliseconds.
     #[prost(int64, optional, tag = "28")]
     ended: Option<i64>,
+    /// For a cancellation: how long the step had been open, in milliseconds.
+    #[prost(uint32, tag = "29")]
+    open_for: u32,
 }
 
 impl Entry {
@@ -560,6 +563,16 @@ impl Entries {
     pub(crate) fn marked(&self, path: &StepPath, mark: Mark) -> Entry {
         let number = self.number(path, EntryKind::Mark) + 1;
         Entry { number, count: mark as u32, ..Entry::new(path, EntryKind::Mark, None) }
+    }
+
+    /// The same for a step that its code has cancelled after this time.
+    pub(super) fn cancelled(&self, path: &StepPath, mark: Mark, open_for: Duration) -> Entry {
+        Entry { open_for: open_for.as_millis().try_into().unwrap_or(u32::MAX), ..self.marked(path, mark) }
+    }
+
+    /// Returns that time.
+    pub(crate) fn time_until_cancellation(&self, path: &StepPath) -> Duration {
+        Duration::from_millis(self.get(path, EntryKind::Mark).map_or(0, |mark| mark.open_for.into()))
     }
 
     /// Returns true if the job's code has gone on from the failure of a step.

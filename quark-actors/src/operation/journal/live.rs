@@ -13,7 +13,7 @@ use super::entries::{Entries, Entry, EntryKind, Mark, StepPath};
 use super::open_steps::{Activity, Level, OpenSteps, Rest, Wait};
 use super::pace::{Slow, Stopwatches};
 use super::places::Places;
-use super::way::Way;
+use super::way::{Cancellation, Way};
 use crate::clock::WorkGuard;
 
 /// The most steps that one run marks as skipped.
@@ -135,10 +135,10 @@ impl Inner {
     }
 
     fn cancellations(&self) -> Vec<Entry> {
-        let cancelled = self.way.cancelled().iter().filter(|(level, path, mark)| {
+        let cancelled = self.way.cancelled().iter().filter(|Cancellation { level, path, mark, .. }| {
             self.verdict.is_none() && self.open.goes_on(*level) && self.entries.mark(path) != Some(*mark)
         });
-        cancelled.map(|(_, path, mark)| self.entries.marked(path, *mark)).collect()
+        cancelled.map(|one| self.entries.cancelled(&one.path, one.mark, one.open_for)).collect()
     }
 
     fn offer(&mut self, entry: &Entry) {
@@ -616,11 +616,11 @@ impl Journal {
 
     // ---- The way -------------------------------------------------------------------------------------------------
 
-    /// Records that the job's code has cancelled a step, which has begun at this level. A run that leaves holds outcomes back, so
-    /// a timeout of its code says nothing then.
-    pub(crate) fn cancel_step(&self, level: Level, path: &StepPath, mark: Mark) {
+    /// Records that the job's code has cancelled a step. A run that leaves holds outcomes back, so a timeout of its code says
+    /// nothing then.
+    pub(crate) fn cancel_step(&self, cancellation: Cancellation) {
         if !self.is_leaving() {
-            self.change(|inner| inner.way.cancel(level, path.clone(), mark));
+            self.change(|inner| inner.way.cancel(cancellation));
             self.step_cancelled.notify_one();
         }
     }

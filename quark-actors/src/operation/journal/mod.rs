@@ -26,4 +26,4 @@ pub(crate) use self::pace::Slow;
 pub(crate) use self::places::Places;
 pub(crate) use self::retry::Retrial;
 pub(crate) use self::rows::{JournalRows, state_digest};
-pub(crate) use self::way::CATCHING_UP;
+pub(crate) use self::way::{CATCHING_UP, Cancellation};

@@ -144,7 +144,10 @@ impl OpenSteps {
         };
         let path = outer.path.with(name)?;
         if let Some(option) = outer.takes_none {
-            let problem = format!("begins within \"{}\", but a step with {option} contains none", outer.path);
+            let problem = format!(
+                "begins within \"{}\", but a step with {option} contains none; make that one a child task or job",
+                outer.path
+            );
             return Err(Error::invalid("name", name, &problem));
         }
         if !outer.names.insert(path.clone()) {

@@ -16,14 +16,23 @@ use super::open_steps::Level;
 /// The real time that the code of a run may need to get from one stored step to the next.
 pub(crate) const CATCHING_UP: Duration = Duration::from_secs(2);
 
+/// A step that the job's code has cancelled.
+pub(crate) struct Cancellation {
+    /// Where the step has begun.
+    pub(crate) level: Level,
+    pub(crate) path: StepPath,
+    pub(crate) mark: Mark,
+    pub(crate) open_for: Duration,
+}
+
 #[derive(Default)]
 pub(super) struct Way {
     /// The stored steps that the run has not come to.
     ahead: BTreeSet<StepPath>,
     /// The number of stored steps that it has come to.
     passed: usize,
-    /// The steps whose cancellation is yet to be stored, each with the place where it has begun.
-    cancelled: Vec<(Level, StepPath, Mark)>,
+    /// Those that are yet to be stored.
+    cancelled: Vec<Cancellation>,
     /// The steps whose failures the job's code has got since it last began a new step.
     failures: Vec<StepPath>,
     /// For new steps, those that have preceded them. They are yet to be stored as handled.
@@ -95,9 +104,9 @@ impl Way {
         self.has_begun
     }
 
-    pub(super) fn cancel(&mut self, level: Level, path: StepPath, mark: Mark) {
+    pub(super) fn cancel(&mut self, cancellation: Cancellation) {
         self.ahead.clear();
-        self.cancelled.push((level, path, mark));
+        self.cancelled.push(cancellation);
     }
 
     pub(super) fn end(&mut self) {
@@ -116,7 +125,7 @@ impl Way {
         self.passed
     }
 
-    pub(super) fn cancelled(&self) -> &[(Level, StepPath, Mark)] {
+    pub(super) fn cancelled(&self) -> &[Cancellation] {
         &self.cancelled
     }
 

@@ -144,6 +144,16 @@ impl Bench {
 }
 
 #[test]
+fn the_record_of_a_task_is_read_only_before_its_first_write() {
+    let mut bench = Bench { writer: RecordWriter::default(), ..Bench::open(None, 1) };
+    bench.task("open", WriterTask::OpenUnread).task("nothing", WriterTask::EndTurn(Change::default()));
+    assert!(bench.request.is_none());
+    bench.task("write", WriterTask::EndTurn(set("1"))).answer_all();
+    assert_eq!(bench.answers, [("open", Ok(true)), ("nothing", Ok(true)), ("write", Ok(true))]);
+    assert_eq!((bench.written, bench.losses), (vec!["1".to_owned()], 0));
+}
+
+#[test]
 fn a_deferred_write_never_follows_a_later_save_or_deletion() {
     let deletion = Change { state: NewState::Deleted, ..Change::default() };
     for (last, written) in [(WriterTask::Save(set("3")), "3"), (WriterTask::EndTurn(deletion), "deleted")] {

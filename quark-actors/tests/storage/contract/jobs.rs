@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 use quark_actors::storage::ActorKey;
 use quark_actors::storage::commit::{Commit, Condition, Outcome, StateChange};
 use quark_actors::storage::jobs::{
-    EntryKey, JobChange, JobClass, JobCondition, JobId, JobQuery, JobRow, JobStart, JobState, JobStatus,
-    JobStore, NewJob, Stage, StoredEntry, WholeJob,
+    EntryKey, FoundTask, JobChange, JobClass, JobCondition, JobId, JobQuery, JobRow, JobStart, JobState,
+    JobStatus, JobStore, NewJob, Stage, StoredEntry, WholeJob,
 };
 use quark_actors::storage::queues::Queue;
 
@@ -525,6 +525,7 @@ impl CheckJobs<'_> {
         are_ready(2, &[high, due], "at first").await?;
         are_ready(9, &[high, due, plain, low], "at first").await?;
         ensure!(scanned().await?.is_empty(), "scanners find tasks that wait for a worker");
+        self.tasks_are_found_as_they_are_stored(high, due).await?;
 
         self.change(high, update(running(1))).await?;
         self.change(plain, update(ended(JobStatus::Done, FAR))).await?;
@@ -538,6 +539,27 @@ impl CheckJobs<'_> {
         ensure!(scanned().await?.contains(low), "scanners do not find a task that is cancelled");
         for task in [plain, behind, low, high, later] {
             self.change(task, JobChange::Forget).await?;
+        }
+        Ok(())
+    }
+
+    async fn tasks_are_found_as_they_are_stored(&self, first: &JobId, second: &JobId) -> Checked {
+        let find = async |taken| {
+            let (names, changed) = (vec![first.actor().actor_type.clone()], vec![first.actor().partition()]);
+            let query = JobQuery::Ready { names, now: at(1_000), changed };
+            done("find_tasks", self.store.find_tasks(query, 1, taken).await)
+        };
+        let mut taken = Vec::new();
+        for (task, size) in [(first, 10), (second, 10_000)] {
+            self.change(task, JobChange::Replace("7".repeat(size).into())).await?;
+            let found = find(taken.clone()).await?.into_iter().find(|found| found.row().id == *task);
+            let is_right = match (&found, self.load(task).await?) {
+                (Some(FoundTask::Whole(found)), Some(stored)) => *found == stored && size == 10,
+                (Some(FoundTask::Listed(found)), Some(stored)) => *found == stored.row,
+                _ => false,
+            };
+            ensure!(is_right, "with {taken:?} taken, find_tasks returned {found:?} for {task:?}");
+            taken.extend(found.map(|found| found.row().number));
         }
         Ok(())
     }

@@ -99,6 +99,15 @@ impl CheckCommits<'_> {
                 "key_names returned {all:?} and {one:?}"
             );
         }
+        for most in [1, 3] {
+            let (found, names) =
+                done("read_with_keys", self.store.read_with_keys(actor.clone(), most).await)?;
+            ensure!(
+                found == self.read(&actor).await?
+                    && names.as_ref().is_none_or(|all| all.len() == most.min(2)),
+                "read_with_keys returned {found:?} and {names:?} for up to {most} keys"
+            );
+        }
         Ok(())
     }
 

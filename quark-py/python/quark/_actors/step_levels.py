@@ -3,9 +3,11 @@
 import contextlib
 import sys
 import time
+import traceback
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, Set, Tuple, TypeVar
 
 from .. import _quark
+from .._runtime.logging import warn_once
 from .._runtime.owner import running, running_step
 from .interleaving import View
 
@@ -244,6 +246,19 @@ async def with_all_steps(view: View, job: Awaitable[_Result]) -> _Result:
         result = await job
         has_succeeded = True
         return result
+    except BaseException as error:
+        if view.level is not None and view.job.is_cancelled:
+            _warn_of_lost_timeout(view, error)
+        raise
     finally:
         if view.level is not None:
             await view.level.finish(has_succeeded)
+
+
+def _warn_of_lost_timeout(view: View, interruption: BaseException) -> None:
+    import asyncio
+
+    for frame, _ in traceback.walk_tb(interruption.__traceback__):
+        if frame.f_code is asyncio.wait_for.__code__:
+            text = "%s was interrupted within asyncio.wait_for, whose timeout cannot wake a job; use quark.until(…, timeout=…) or .timeout(…)"
+            warn_once(f"wait_for {view.actor.type_name}", text, view.actor.type_name)

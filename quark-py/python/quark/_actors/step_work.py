@@ -11,14 +11,15 @@ import time
 import types
 import typing
 import weakref
-from typing import Any, Awaitable, Callable, ContextManager, Dict, Mapping, Optional, Sequence, Set, Tuple
+from typing import Any, Awaitable, Callable, ContextManager, Dict, Mapping, Optional, Sequence, Tuple
 
 import msgspec
 
 from .. import _quark
-from .._runtime import logging, requests
+from .._runtime import requests
 from .._runtime.around import Run, Surroundings
 from .._runtime.errors import InvalidArgumentError, ReentrantError
+from .._runtime.logging import warn_once
 from .._runtime.owner import running_step
 from .._runtime.process import is_async
 from .._values import secrets
@@ -42,15 +43,6 @@ _NOTHING_AROUND = contextlib.nullcontext()
 
 class Unstorable(TypeError):
     """A result cannot be stored, so no further attempt would help."""
-
-
-_warned: Set[str] = set()
-
-
-def warn_once(subject: str, text: str, *values: object) -> None:
-    if subject not in _warned and len(_warned) < 1000:
-        _warned.add(subject)
-        logging.logger("quark.handler").warning(text, *values)
 
 
 class Results:
@@ -394,6 +386,10 @@ async def _on_thread(outer: Level, call: Callable[[], Any]) -> Any:
                 returned = context.run(requests.call_on_thread, call)
                 outer.job.leave_thread()
                 result.set_result(returned)
+            except SystemExit as ended:  # In a coroutine, it would end the event loop.
+                failure = RuntimeError(f"the function has raised {ended!r}")
+                failure.__cause__ = ended
+                result.set_exception(failure)
             except BaseException as error:
                 result.set_exception(error)
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Generator
 from .. import _quark
 from .._runtime import around, logging, requests
 from .._runtime.errors import CallCancelledError, ConflictError, HandlerFailedError, InvalidArgumentError
+from .._runtime.logging import warn_once
 from .._runtime.owner import running, running_step
 from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
@@ -22,7 +23,7 @@ from .refusals import failure, first_verdict, is_own
 from .retries import Retry, RetryLater, final, is_final, sole_member
 from .step_levels import CurrentStep, Level, current_level, effect_so_far, running_task
 from .step_options import Limit, Undo
-from .step_work import Unstorable, Work, results_of, returned_by, warn_once, work_of
+from .step_work import Unstorable, Work, results_of, returned_by, work_of
 
 if TYPE_CHECKING:
     import asyncio

@@ -4,6 +4,7 @@ import asyncio
 import contextvars
 import inspect
 import sys
+import traceback
 from typing import Any, Callable, Coroutine, List, Optional, Set, Tuple
 
 from .. import _quark
@@ -60,6 +61,14 @@ def _mark_exception_retrieved(task: "Optional[asyncio.Task[None]]") -> None:
     """Prevents asyncio's warning about the task's exception: the caller already has it, and it was logged or ends the loop."""
     if task is not None:
         task.add_done_callback(lambda task: task.cancelled() or task.exception())
+
+
+def is_cancelled_from_outside(task: "Optional[asyncio.Task[Any]]") -> bool:
+    """Tells the running task whether somebody has cancelled it, as the end of its loop does. Its code may also just raise the error."""
+    if sys.version_info >= (3, 11):
+        return task is not None and task.cancelling() > 0
+    else:
+        return any(frame.f_code.co_name == "_cancel_all_tasks" for frame, _ in traceback.walk_stack(None))
 
 
 #: The modules whose event loops use asyncio's own tasks.

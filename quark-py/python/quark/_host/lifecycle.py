@@ -505,7 +505,7 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
     """Returns the function that runs the jobs of a class on the event loop of its silo, each in a task of its own."""
     import asyncio
 
-    from .async_handlers import _mark_exception_retrieved, has_standard_tasks, schedule, start_eagerly
+    from .async_handlers import _mark_exception_retrieved, has_standard_tasks, is_cancelled_from_outside, schedule, start_eagerly
 
     tasks: "Set[asyncio.Task[Any]]" = set()  # Waiting tasks, to which the loop has only weak references.
     cancelled = "its silo stops, or it took too long"
@@ -534,6 +534,9 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
             is_on_thread = method is not None and not method.is_async
             # A cancellation is not a failure, but a timed-out deactivation has no caller, so it is logged.
             is_cut_off = job.reason is not None and bool(error.args)
+            is_foreign = isinstance(error, asyncio.CancelledError) and not error.args and not job.is_cancelled
+            if is_foreign and job.drops_result and is_cancelled_from_outside(asyncio.current_task(loop)):
+                job.advise("crash")  # The program ends without a stop, which must not use up an attempt.
             following = runner.fail(job, actor, method, error, log=is_cut_off, is_left_running=is_on_thread)
             if is_on_thread or not isinstance(error, (KeyboardInterrupt, SystemExit)):
                 return following

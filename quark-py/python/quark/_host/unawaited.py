@@ -10,7 +10,7 @@ import sys
 import warnings
 from typing import Any
 
-from .._actors.step_work import warn_once
+from .._runtime.logging import warn_once
 from .._runtime.owner import running
 
 _PACKAGE = os.path.dirname(os.path.dirname(__file__)) + os.sep

@@ -145,3 +145,12 @@ def _log(name: str, text: str, *arguments: object, level: int = logging.ERROR, *
         logger(name).log(level, text, *arguments, **options)
     except Exception:
         traceback.print_exc()  # The program's logging itself failed.
+
+
+_warned: "set[str]" = set()
+
+
+def warn_once(subject: str, text: str, *values: object) -> None:
+    if subject not in _warned and len(_warned) < 1000:
+        _warned.add(subject)
+        logger("quark.handler").warning(text, *values)

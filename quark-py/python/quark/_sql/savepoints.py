@@ -6,7 +6,7 @@ import re
 from collections.abc import AsyncIterator, Iterator
 from typing import Any, Callable, Optional
 
-from .._actors.step_work import warn_once
+from .._runtime.logging import warn_once
 
 _STATEMENT = re.compile(r"\s*(SAVEPOINT|ROLLBACK\s+TO(?:\s+SAVEPOINT)?)\s+\"?([^\s\";]+)", re.IGNORECASE)
 

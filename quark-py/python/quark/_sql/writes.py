@@ -3,7 +3,7 @@
 import re
 
 from .._actors.step_levels import note_effect
-from .._actors.step_work import warn_once
+from .._runtime.logging import warn_once
 from . import turns
 
 _WRITE = re.compile(

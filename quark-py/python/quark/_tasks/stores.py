@@ -6,9 +6,9 @@ import time
 from typing import Any, Callable, NamedTuple, Optional, Protocol
 
 from .. import _quark
-from .._actors.step_work import warn_once
 from .._runtime import logging, process
 from .._runtime.errors import InvalidArgumentError
+from .._runtime.logging import warn_once
 from .._runtime.requests import running_store
 from .._silo import local_cluster
 from .._sql import stand_in

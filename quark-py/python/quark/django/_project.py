@@ -16,7 +16,7 @@ from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string, module_has_submodule
 
-from .._actors.step_work import warn_once
+from .._runtime.logging import warn_once
 from .._command.run.discovery import check_crons, defined
 from .._runtime import around as surroundings
 from .._runtime.around import Run, Surroundings

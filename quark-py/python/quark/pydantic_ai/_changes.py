@@ -13,7 +13,7 @@ from pydantic_ai import ModelRetry, RunContext, ToolCallPart, ToolsetTool, UserE
 
 from .._actors.retries import Retry
 from .._actors.step_levels import Level, current_level
-from .._actors.step_work import warn_once
+from .._runtime.logging import warn_once
 from .._actors.steps import step
 from .._values.messages import shortened
 from ._names import current_names

@@ -13,7 +13,7 @@ from typing import Any, Callable, Dict, List, Mapping, Sequence
 from ..._actors.base import Actor
 from ..._actors.encoding import methods_of
 from ..._actors.functions import functions_of
-from ..._actors.step_work import warn_once
+from ..._runtime.logging import warn_once
 from ..._tasks.task import Task
 from .. import output
 from ..options import UsageError
