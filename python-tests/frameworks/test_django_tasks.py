@@ -53,6 +53,26 @@ def order(together: int) -> int:
     quark.step("book", book).blocking()
     return seen
 
+@quark.task(retry=quark.Retry(attempts=1))
+def copy(first: str, second: str) -> None:
+    with transaction.atomic(first):
+        time.sleep(0.1)
+        Row.objects.using(second).count()
+
+@quark.task
+def dun(level: int) -> None:
+    Row.objects.create(text=str(quark.now().date()))
+    if level < 3:
+        dun.using(delay=24 * 3600).start(level + 1)
+
+@quark.task
+async def remind(level: int) -> None:
+    await (remind.using(delay=24 * 3600).astart(level + 1) if level < 1 else dun.astart(1))
+
+@quark.task
+def note_directly() -> None:
+    note("within")
+
 barriers = {}
 
 def meet(together: int) -> None:
@@ -185,13 +205,27 @@ def test_many_jobs_share_few_connections_and_hold_none_between_steps(app, option
     assert 2 <= int(most) <= 4
 
 
+def test_tasks_that_use_two_databases_in_both_orders_do_not_wait_for_each_other(app):
+    app.configure(more="DATABASES['other'] = dict(DATABASES['default'])", connections=2)
+    app.migrate()
+    with app.silo():
+        said = app.view(
+            """
+            from shop.tasks import copy
+            jobs = [copy.start(*order) for order in [("default", "other"), ("other", "default")] * 4]
+            print({job.result(25) for job in jobs})
+            """
+        )
+    assert said == "{None}"
+
+
 TESTS = """
 import quark.django
 from asgiref.sync import sync_to_async
 from django.db import transaction
 from django.test import SimpleTestCase, TestCase, TransactionTestCase
 from .actors import Cart
-from .tasks import Row, count, fail, note
+from .tasks import Row, count, fail, note, note_directly, remind
 
 class Shared:
     def test_a_start_does_not_run_by_itself(self):
@@ -207,6 +241,18 @@ class Shared:
         quark.django.settle()
         self.assertEqual(sorted(Row.objects.values_list("text", flat=True)), ["own", "sent"])
         self.assertEqual(count.start().result(), 2)
+
+    def test_b_tasks_that_tasks_start_run_at_their_time(self):
+        remind.start(0)
+        quark.django.advance(days=30)
+        self.assertEqual(Row.objects.values("text").distinct().count(), 3)
+
+    def test_b_a_plain_task_that_calls_an_atomic_one_fails_at_once(self):
+        job = note_directly.start()
+        with self.assertRaisesMessage(quark.InvalidArgumentError, "the task note_directly that calls it is not"):
+            quark.django.settle()
+        quark.django.settle(allow_failures=True)
+        self.assertEqual(job.status(), "failed")
 
     def test_c_a_failure_fails_the_test_unless_it_is_allowed(self):
         job = fail.start()
@@ -260,7 +306,7 @@ def test_in_the_tests_of_a_project_tasks_run_only_when_asked(app, is_sqlite, run
     app.write({"shop/tests.py": TESTS})
     ended = app.python(*runner.split())
     said = ended.stdout + ended.stderr
-    assert ended.returncode == 0 and ("Ran 14 tests" in said or "14 passed" in said), said
+    assert ended.returncode == 0 and ("Ran 18 tests" in said or "18 passed" in said), said
 
 
 BACKEND = """

@@ -16,6 +16,8 @@ from .. import _quark
 from .._actors.base import Actor
 from .._actors.functions import member_of
 from .._actors.refusals import own
+from .._actors.retries import final
+from .._actors.step_levels import running_task
 from .._runtime import logging, requests
 from .._runtime.errors import ConflictError, InvalidArgumentError
 from .._runtime.owner import running
@@ -199,6 +201,9 @@ class _Call:
 
     def __init__(self, source: Source, method: Any, actor: Any, work: Callable[[], Any], origin: Any) -> None:
         if not _is_in_atomic_turn(actor):
+            if (task := running_task()) is not None:
+                problem = f"is atomic, but the task {task} that calls it is not; make that atomic too, or give this function to quark.step"
+                raise final(InvalidArgumentError(f"function={method.__qualname__!r}: {problem}"))
             advice = "make the turn that calls it atomic too; in a job, make it a step; from a hook or an interleaved method, enqueue or call it"
             raise InvalidArgumentError(f"method={method.__qualname__!r}: is atomic, so it must be a turn of its own or part of one; {advice}")
         self._source, self._actor, self._work, self._name = source, actor, work, method.__qualname__

@@ -3,6 +3,7 @@
 1. A connection takes a share when it opens, and returns it when it closes.
 2. One that rests, between runs and steps, is closed as soon as another thread needs its share.
 3. Jobs leave a part of the shares to turns. A turn that gets none fails in the end: turns may wait for each other.
+4. So may jobs that have a connection to another database. They wait as turns do.
 """
 
 import functools
@@ -11,7 +12,7 @@ import time
 import weakref
 from typing import Any, Callable
 
-from django.db import OperationalError
+from django.db import OperationalError, connections
 
 from .._runtime import logging
 
@@ -29,7 +30,7 @@ class Budget:
         self._busy: dict[Any, bool] = {}
         #: The others, the longest unused first.
         self._resting: dict[Any, None] = {}
-        #: Those that wait, in their order.
+        #: Those that wait, in their order, each with whether it leaves the turns their part.
         self._line: dict[Any, bool] = {}
 
     def take(self, connection: Any, is_for_job: bool) -> None:
@@ -37,11 +38,12 @@ class Budget:
         if connection in self._busy:
             return
         with self._changed:
-            self._line[connection], began = is_for_job, time.monotonic()
+            is_patient = is_for_job and not any(map(_is_in_use, connections.all(initialized_only=True)))
+            self._line[connection], began = is_patient, time.monotonic()
             try:
                 while not self._is_next(connection):
-                    if not self._changed.wait(_PATIENCE) or not is_for_job and time.monotonic() > began + _PATIENCE:
-                        self._complain(is_for_job)
+                    if not self._changed.wait(_PATIENCE) or not is_patient and time.monotonic() > began + _PATIENCE:
+                        self._complain(is_patient)
                 if connection not in self._resting and len(self._busy) + len(self._resting) >= self._count:
                     self._close(next(iter(self._resting)))
                 self._resting.pop(connection, None)
@@ -52,13 +54,13 @@ class Budget:
 
     def _is_next(self, connection: Any) -> bool:
         has_room_for_jobs = sum(self._busy.values()) < self._for_jobs
-        waiting = (other for other, is_for_job in self._line.items() if has_room_for_jobs or not is_for_job)
+        waiting = (other for other, is_patient in self._line.items() if has_room_for_jobs or not is_patient)
         return len(self._busy) < self._count and next(waiting, None) is connection
 
-    def _complain(self, is_for_job: bool) -> None:
+    def _complain(self, is_patient: bool) -> None:
         text = f"none of this worker's {self._count} connections to {self._alias!r} has become free in {_PATIENCE:g} s"
         text += "; see QUARK['connections'], and the max_size of Django's pool"
-        if not is_for_job:
+        if not is_patient:
             raise OperationalError(text)
         logging.logger("quark.handler").warning("a job waits: %s", text)
 
@@ -173,3 +175,7 @@ def end_run(connection: Any) -> None:
 def is_bound(connection: Any) -> bool:
     """Returns whether it has a budget."""
     return isinstance(connection, _Bounded)
+
+
+def _is_in_use(connection: Any) -> bool:
+    return is_bound(connection) and connection._quark_budget.has(connection)

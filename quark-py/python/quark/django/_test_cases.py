@@ -102,10 +102,13 @@ def advance(
 ) -> None:
     """In a test: moves Quark's clock on, and runs what becomes due as :func:`settle` does."""
 
-    def move(cluster: Cluster) -> None:
-        cluster.advance(seconds, minutes=minutes, hours=hours, days=days)
+    test = _checked("advance")
 
-    _checked("advance").run(move, allow_failures, 30.0)
+    def move(cluster: Cluster) -> None:
+        with test.sending_after_runs():
+            cluster.advance(seconds, minutes=minutes, hours=hours, days=days)
+
+    test.run(move, allow_failures, 30.0)
 
 
 def _checked(function: str) -> "_Test":
@@ -157,6 +160,7 @@ class _Test:
         self._in_transaction = threading.RLock()
         self._failures: list[Exception] = []
         self._allowed: set[str] = set()
+        self._sends_after_runs = False
 
     @functools.cached_property
     def _options(self) -> dict[str, Any]:
@@ -202,6 +206,19 @@ class _Test:
             if run.request is None or run.request._is_enqueued or run.request.reminder is not None:
                 self._failures.append(error)
             raise
+        finally:
+            if self._sends_after_runs:
+                with self._in_transaction:
+                    stand_in.send_held(self.name)
+
+    @contextlib.contextmanager
+    def sending_after_runs(self) -> Iterator[None]:
+        """While the clock moves, what a run has started must be sent at the time of that run."""
+        self._sends_after_runs = True
+        try:
+            yield
+        finally:
+            self._sends_after_runs = False
 
     @functools.cached_property
     def client(self) -> Client:
