@@ -9,7 +9,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sess
 import quark
 import quark.sqlalchemy
 from drivers import database, driver, eventually, server  # noqa: F401
-from quark._actors import step_work
+from quark._runtime import logging
 
 
 class Inbox(quark.Actor[list[int]]):
@@ -22,7 +22,7 @@ class Inbox(quark.Actor[list[int]]):
 
 @pytest.fixture(autouse=True)
 def no_warning_yet():
-    step_work._warned.clear()
+    logging._warned.clear()
 
 
 def nightly(sql):

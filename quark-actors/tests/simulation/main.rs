@@ -201,7 +201,7 @@ fn the_promises_hold_in_further_seeds() {
 /// returns just after its timeout; and a condition is true for a state that a conflict has just lost.
 #[test]
 fn the_promises_hold_in_seeds_with_rare_situations() {
-    [2953, 6059, 7598, 8904, 345, 512, 722].into_iter().for_each(|seed| check(&(seed..seed + 1)));
+    [2953, 6059, 7598, 392, 8904, 345, 512, 722].into_iter().for_each(|seed| check(&(seed..seed + 1)));
 }
 
 fn check(seeds: &Range<u64>) {

@@ -58,7 +58,9 @@ impl Way {
         self.ahead.remove(path);
         self.passed += usize::from(is_stored);
         self.has_diverged |= !is_stored && path.depth() > 0 && !self.is_repeated(path);
-        (self.has_begun, self.is_over) = (true, false);
+        // The job itself is no step.
+        self.has_begun |= path.depth() > 0;
+        self.is_over = false;
         if !is_stored && !self.failures.is_empty() {
             self.handled.insert(path.clone(), std::mem::take(&mut self.failures));
         }

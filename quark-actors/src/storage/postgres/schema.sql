@@ -1655,7 +1655,8 @@ IF to_regclass('quark.steps') IS NULL THEN
             max(error) FILTER (WHERE kind = 'attempt') AS last_error, max(number) FILTER (WHERE kind = 'attempt') AS attempts,
             max(due) FILTER (WHERE kind = 'attempt') AS next_attempt, max(due) FILTER (WHERE kind = 'wait') AS wait_ends,
             nullif(convert_from((array_agg(value) FILTER (WHERE kind = 'begun'))[1], 'UTF8'), '') AS child,
-            bool_or(kind = 'outcome' AND substr(note, 1, 2) = '\xb801') AS has_undo, (array_agg(note) FILTER (WHERE kind = 'mark'))[1] AS mark,
+            bool_or(kind = 'outcome' AND substr(note, 1, 2) = '\xb801') AS has_undo,
+            (array_agg(substr(note, 1, 3)) FILTER (WHERE kind = 'mark'))[1] AS mark,
             max(number) FILTER (WHERE kind = 'asked') AS asked, max(number) FILTER (WHERE kind IN ('granted', 'freed')) AS answered,
             convert_from((array_agg(value) FILTER (WHERE kind = 'asked'))[1], 'UTF8') AS limit_id
         FROM quark.entry WHERE journal = j.journal AND position > 0 AND name <> '' AND kind <> 'signal' GROUP BY name) s

@@ -202,7 +202,7 @@ class _Call:
     def __init__(self, source: Source, method: Any, actor: Any, work: Callable[[], Any], origin: Any) -> None:
         if not _is_in_atomic_turn(actor):
             if (task := running_task()) is not None:
-                problem = f"is atomic, but the task {task} that calls it is not; make that atomic too, or give this function to quark.step"
+                problem = f"is atomic, but the task {task} that calls it is not; make it a step, or make that task atomic too"
                 raise final(InvalidArgumentError(f"function={method.__qualname__!r}: {problem}"))
             advice = "make the turn that calls it atomic too; in a job, make it a step; from a hook or an interleaved method, enqueue or call it"
             raise InvalidArgumentError(f"method={method.__qualname__!r}: is atomic, so it must be a turn of its own or part of one; {advice}")
