@@ -112,25 +112,6 @@ async fn jobs_that_start_while_others_end_are_each_first_once(url: &str) {
     assert_eq!((done.len(), BTreeSet::from_iter(&done).len()), (4 * EACH, 4 * EACH));
 }
 
-in_each_store!(a_job_that_starts_while_the_only_other_one_ends_is_first);
-
-async fn a_job_that_starts_while_the_only_other_one_ends_is_first(url: &str) {
-    let [runner, sender] = silos(url);
-    let race = async |number: u32| {
-        let actor = ActorKey::new("Order", number.to_string());
-        let mut old = job_of(&actor);
-        decide(&*sender, changes(&old, [start()])).await;
-        for _ in 0..30 {
-            let new = job_of(&actor);
-            let end = decide(&*runner, claiming(0, &old, update(ended(JobStatus::Done, 1))));
-            let (end, _) = tokio::join!(end, decide(&*sender, changes(&new, [start()])));
-            assert!(end.is_stored() && load(&*runner, &new).await.unwrap().row.is_first);
-            old = new;
-        }
-    };
-    join_all((0..8).map(race)).await;
-}
-
 in_each_store!(a_run_that_reads_on_from_its_position_misses_no_entry, in_a_redis_cluster);
 
 /// Children report to a job whose run adds entries and is suspended again and again.

@@ -3,10 +3,12 @@
 use std::cell::Cell;
 
 use futures_util::future::join_all;
+use quark_actors::storage::jobs::JobStatus;
 use quark_actors::storage::{ActorKey, Store};
 use quark_testbed::Postgres;
 
-use crate::jobs::{add, changes, claiming, job_of, key, running, start, update};
+use crate::jobs::{add, changes, claiming, ended, job_of, key, running, start, update};
+use crate::support::eventually;
 use crate::{commit, store};
 
 #[tokio::test]
@@ -41,4 +43,24 @@ async fn no_entry_arrives_after_the_next_claim_has_read_the_entries() {
     let stored: usize = join_all((0..8).map(race)).await.into_iter().sum();
     assert!(stored > 0);
     assert_eq!(server.sql("SELECT count(*) FROM quark.entry").unwrap(), stored.to_string());
+}
+
+#[tokio::test]
+async fn a_job_that_starts_while_the_only_other_one_ends_is_first() {
+    let server = Postgres::start("").unwrap();
+    let ([runner, sender], actor) = ([(); 2].map(|()| store(&server.url())), ActorKey::new("Order", "7"));
+    let [old, new] = &[(); 2].map(|()| job_of(&actor));
+    commit(&*runner, vec![changes(old, [start()])]).await;
+    let slow = "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1); RETURN NEW; END';
+        CREATE TRIGGER slow AFTER INSERT ON quark.job FOR EACH ROW EXECUTE FUNCTION slow()";
+    server.sql(slow).unwrap();
+    let end = async {
+        let sleeping = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+        eventually("the start is halfway", || async { (server.sql(sleeping).unwrap() == "1").then_some(()) })
+            .await;
+        commit(&*runner, vec![claiming(0, old, update(ended(JobStatus::Done, 1)))]).await
+    };
+    tokio::join!(commit(&*sender, vec![changes(new, [start()])]), end);
+    let first = runner.commits().unwrap().jobs().unwrap().load_job(actor, Some(new.message())).await.unwrap();
+    assert!(first.unwrap().row.is_first);
 }
