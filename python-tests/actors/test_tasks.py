@@ -562,7 +562,8 @@ def test_a_program_that_ends_without_a_stop_uses_up_no_attempt(tmp_path):
     program = """
         import asyncio, sys, quark
 
-        ONCE = quark.Retry(attempts=1, pauses=(0.01, 0.01))
+        # The pause outlasts the first process, whose closed loop could not run the jobs again.
+        ONCE = quark.Retry(attempts=1, pauses=(6, 6))
         is_first, begun = sys.argv[2] == "first", []
 
         async def work() -> None:
@@ -585,7 +586,7 @@ def test_a_program_that_ends_without_a_stop_uses_up_no_attempt(tmp_path):
             while is_first:
                 await asyncio.sleep(0.01)
                 if len(begun) == 2:
-                    return
+                    sys.exit()
             print([await job.result() for job in jobs], len(begun))
             await silo.stop()
 
