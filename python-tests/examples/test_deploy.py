@@ -22,6 +22,7 @@ import yaml
 
 import quark
 from quark import _quark
+from containers import compose_program, create_image
 from support import ROOT, postgres_program
 from time_limits import keep_waiting
 from time_limits import keep_waiting
@@ -141,33 +142,12 @@ def test_the_service_tells_systemd_when_it_is_ready_and_stops_on_sigterm(tmp_pat
             service.kill()
 
 
-def compose_program() -> List[str]:
-    """Returns the command for Compose; an empty list if it does not run here."""
-    for program in (["docker", "compose"], ["docker-compose"]):
-        if shutil.which(program[0]) and subprocess.run([*program, "version"], capture_output=True).returncode == 0:
-            daemon = subprocess.run(["docker", "info"], capture_output=True)
-            return program if daemon.returncode == 0 else []
-    return []
-
-
 @pytest.fixture
 def compose(tmp_path: Path) -> Iterator[List[str]]:
     """The command for Compose, with images that have this machine's programs instead of downloaded ones."""
     program = compose_program()
-    if not program:
-        pytest.skip("Docker Compose does not run here")
     image = "quark-test-deploy"
-    archive = io.BytesIO()
-    with tarfile.open(fileobj=archive, mode="w") as tar:
-        for name in ("bin", "lib", "lib64"):
-            link = tarfile.TarInfo(name)
-            link.type, link.linkname = tarfile.SYMTYPE, f"usr/{name}"
-            tar.addfile(link)
-        for name in ("usr", "tmp", "data"):
-            folder = tarfile.TarInfo(name)
-            folder.type, folder.mode = tarfile.DIRTYPE, 0o1777
-            tar.addfile(folder)
-    subprocess.run(["docker", "import", "-", image], input=archive.getvalue(), check=True, capture_output=True)
+    create_image(image)
     python = Path(sys.executable).resolve().parent
     programs = postgres_program("initdb").resolve().parent
     folders = {"/usr", "/etc/passwd", str(python.parent), sys.prefix, str(programs.parent)}

@@ -25,6 +25,7 @@ from typing import Callable, Dict, Iterator, List, Tuple
 import pytest
 
 from command_for_tests import PLAIN
+from containers import compose_program, create_image
 from support import ROOT, postgres_program
 from time_limits import keep_waiting
 
@@ -101,30 +102,6 @@ def follow(steps: List[Tuple[str, str, str]], folder: Path) -> None:
 def folder(tmp_path: Path) -> Path:
     (tmp_path / "shop").mkdir()
     return tmp_path / "shop"
-
-
-def compose_program() -> List[str]:
-    """Returns the command for Compose, or skips the test."""
-    if shutil.which("docker") and subprocess.run(["docker", "info"], capture_output=True).returncode == 0:
-        for name, *arguments in (["docker", "compose"], ["docker-compose"]):
-            path = shutil.which(name)
-            if path and subprocess.run([path, *arguments, "version"], capture_output=True).returncode == 0:
-                return [path, *arguments]
-    pytest.skip("Docker Compose does not run here")
-
-
-def create_image(image: str) -> None:
-    """Creates an image into which a container mounts this machine's programs."""
-    archive = io.BytesIO()
-    with tarfile.open(fileobj=archive, mode="w") as tar:
-        for name in ("bin", "lib", "lib64"):
-            link = tarfile.TarInfo(name)
-            link.type, link.linkname = tarfile.SYMTYPE, f"usr/{name}"
-            tar.addfile(link)
-        temporary = tarfile.TarInfo("tmp")
-        temporary.type, temporary.mode = tarfile.DIRTYPE, 0o1777
-        tar.addfile(temporary)
-    subprocess.run(["docker", "import", "-", image], input=archive.getvalue(), check=True, capture_output=True)
 
 
 @pytest.fixture
