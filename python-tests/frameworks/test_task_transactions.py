@@ -1,6 +1,7 @@
 """Tasks and the application's transactions: their starts, and atomic functions."""
 
 import asyncio
+import contextlib
 import threading
 import time
 
@@ -8,10 +9,12 @@ import psycopg
 import pytest
 
 import quark
-from drivers import database, driver, one_driver, server  # noqa: F401
+from drivers import Rollback, database, driver, one_driver, server  # noqa: F401
 from support import LIMIT
 
 ONCE = quark.Retry(attempts=1)
+async_drivers = pytest.mark.parametrize("driver", ["AsyncPsycopg", "Asyncpg", "AsyncSqlAlchemy"], indirect=True)
+both_ways = pytest.mark.parametrize("is_task", [False, True], ids=["plain", "task"])
 
 
 @pytest.fixture
@@ -165,3 +168,144 @@ async def test_an_atomic_task_that_is_cancelled_is_rolled_back(db, sql):
         with pytest.raises(quark.JobCancelled, match="timeout=0.5"):
             await (await billing.astart()).result(LIMIT)
     assert began.is_set() and db.invoices() == []
+
+
+@quark.task
+async def echo(text: str) -> str:
+    return text
+
+
+@quark.task
+async def answer() -> str:
+    return await quark.until("answer")
+
+
+@async_drivers
+@both_ways
+async def test_code_that_outlives_an_atomic_function_is_outside_of_its_transaction(db, sql, is_task):
+    left = []
+
+    async def later():
+        with pytest.raises(quark.InvalidArgumentError, match="works only within"):
+            await sql.execute("SELECT 1")
+        return await echo.astart("later")
+
+    @sql.atomic
+    async def fail() -> None:
+        left.append(asyncio.create_task(later()))
+        raise Rollback
+
+    failing = quark.task(retry=ONCE)(fail)
+    async with db.silo(tasks=[echo, failing]):
+        with pytest.raises(quark.JobFailed if is_task else Rollback):
+            await ((await failing.astart()).result(LIMIT) if is_task else fail())
+        assert await (await left[0]).result(LIMIT) == "later"
+
+
+@async_drivers
+async def test_a_blocking_start_in_an_asynchronous_transaction_is_refused(db, sql):
+    @sql.atomic
+    async def bill() -> None:
+        await asyncio.to_thread(echo.start, "from a thread")
+
+    async with db.silo(tasks=[echo]):
+        with pytest.raises(RuntimeError, match="await echo.astart"):
+            await bill()
+
+
+@one_driver
+async def test_an_awaited_start_joins_a_blocking_transaction(db, sql):
+    @sql.atomic
+    def bill() -> str:
+        return asyncio.run(echo.astart("from a loop")).id
+
+    async with db.silo(tasks=[echo]):
+        assert await echo.ajob(await asyncio.to_thread(bill)).result(LIMIT) == "from a loop"
+
+
+@both_ways
+@pytest.mark.parametrize("by_id", [False, True], ids=["handle", "id"])
+async def test_a_signal_is_sent_only_if_its_transaction_and_savepoint_commit(db, sql, is_task, by_id):
+    if sql.is_async:
+
+        @sql.atomic
+        async def pay(id: str, value: str) -> None:
+            signal = answer.using(id=1).asignal if by_id else answer.ajob(id).signal
+            with contextlib.suppress(Rollback):
+                async with sql.savepoint():
+                    await signal("answer", "savepoint")
+                    raise Rollback
+            async with sql.savepoint():
+                await signal("answer", value)
+            if value == "lost":
+                raise Rollback
+
+    else:
+
+        @sql.atomic
+        def pay(id: str, value: str) -> None:
+            signal = answer.using(id=1).signal if by_id else answer.job(id).signal
+            with contextlib.suppress(Rollback), sql.savepoint():
+                signal("answer", "savepoint")
+                raise Rollback
+            with sql.savepoint():
+                signal("answer", value)
+            if value == "lost":
+                raise Rollback
+
+    def directly(*values):
+        try:
+            pay(*values)
+        finally:
+            with sql.transaction():  # It closes Django's connection.
+                pass
+
+    async def call(*values):
+        if is_task:
+            await (await paying.astart(*values)).result(LIMIT)
+        else:
+            await (pay(*values) if sql.is_async else asyncio.to_thread(directly, *values))
+
+    paying = quark.task(retry=ONCE)(pay)
+    async with db.silo(tasks=[answer, paying]):
+        job = await answer.using(id=1).astart()
+        with pytest.raises(quark.JobFailed if is_task else Rollback):
+            await call(job.id, "lost")
+        await call(job.id, "kept")
+        assert await job.result(LIMIT) == "kept"
+
+
+@one_driver
+async def test_a_quiet_rollback_sends_no_signal_and_a_late_signal_fails_no_commit(db, sql, caplog):
+    @sql.atomic
+    def pay(id: str, value: str) -> None:
+        answer.job(id).signal("answer", value)
+        if value == "asked for":
+            raise psycopg.Rollback
+        with contextlib.suppress(psycopg.Error):
+            sql.execute("SELECT 1 / 0" if value == "aborted" else "SELECT 1")
+
+    async with db.silo(tasks=[answer]):
+        job = await answer.astart()
+        await asyncio.to_thread(pay, job.id, "asked for")
+        with pytest.raises(psycopg.errors.InFailedSqlTransaction):
+            await asyncio.to_thread(pay, job.id, "aborted")
+        await asyncio.to_thread(pay, job.id, "kept")
+        assert await job.result(LIMIT) == "kept"
+        await asyncio.to_thread(pay, job.id, "late")
+    assert "a signal of" in caplog.text
+
+
+@pytest.mark.parametrize("driver", ["Asyncpg"], indirect=True)
+async def test_the_timeout_of_an_atomic_step_does_not_count_the_wait_for_another(db, sql):
+    @sql.atomic
+    async def take(seconds: float) -> float:
+        await asyncio.sleep(seconds)
+        return seconds
+
+    @quark.task(retry=ONCE)
+    async def both() -> list[float]:
+        return await asyncio.gather(quark.step("slow", take, 3), quark.step("quick", take, 0).timeout(2))
+
+    async with db.silo(tasks=[both]):
+        assert await (await both.astart()).result(LIMIT) == [3, 0]

@@ -121,4 +121,4 @@ async def _begin_async(pool: Any) -> AsyncIterator[turns.Open]:
     async with pool.acquire() if kind == "asyncpg.Pool" else pool.connection() as taken, taken.transaction():
         watching = savepoints.watching_asyncpg if kind == "asyncpg.Pool" else savepoints.watching_psycopg
         with watching(taken, turns.begin_savepoint):
-            yield turns.Open(taken, functools.partial(_execute_async, taken), taken.transaction)
+            yield turns.Open(taken, functools.partial(_execute_async, taken), taken.transaction, is_async=True)

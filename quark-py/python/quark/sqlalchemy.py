@@ -124,6 +124,25 @@ def _forget_engines(session: Session, transaction: Any) -> None:
             session.info.pop(what, None)
 
 
+@event.listens_for(Session, "after_transaction_create")
+def _begin_savepoint(session: Session, transaction: Any) -> None:
+    """A session sends SAVEPOINT only with its next statement, which may come after a signal or a message, or never."""
+    running = turns.running_transaction() if transaction.nested else None
+    if running is not None and getattr(running.open.given, "sync_session", running.open.given) is session:
+        session.info["quark.savepoint", transaction] = turns.begin_savepoint()
+
+
+@event.listens_for(Session, "after_commit")
+def _keep_savepoint(session: Session) -> None:
+    session.info.pop(("quark.savepoint", session.get_nested_transaction()), None)
+
+
+@event.listens_for(Session, "after_transaction_end")
+def _end_savepoint(session: Session, transaction: Any) -> None:
+    if (rolled_back := session.info.pop(("quark.savepoint", transaction), None)) is not None:
+        rolled_back()
+
+
 def _flush_and_execute(session: Session, statement: Statement) -> Any:
     """What the method has added must be written before its end, so that a violated constraint is its own error."""
     session.flush()
@@ -153,4 +172,4 @@ async def _begin_async(sessions: Any) -> AsyncIterator[turns.Open]:
     _check_commits(sessions)
     async with sessions.begin() as taken:
         connection = (await taken.connection()).sync_connection
-        yield turns.Open(taken, functools.partial(taken.run_sync, _flush_and_execute), taken.begin_nested, connection)
+        yield turns.Open(taken, functools.partial(taken.run_sync, _flush_and_execute), taken.begin_nested, connection, is_async=True)

@@ -229,7 +229,10 @@ class TurnWork(Work):
         self._method = method
 
     async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
+        level = running_step.get()
+        level.began = None  # Its timeout does not count the wait for other turns.
         async with Turn(self._level.actor, method=self._method, is_atomic=self._method is None):
+            level.began = time.monotonic()
             turn = self._level.actor._quark_turn
             turn.store_step(step, b"")
             result = await super().run(step, results)

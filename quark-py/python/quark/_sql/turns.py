@@ -6,6 +6,7 @@ other, and its commit comes back there, to be run in place of the store.
 
 import contextlib
 import contextvars
+import dataclasses
 import functools
 import inspect
 import weakref
@@ -21,9 +22,11 @@ from .._actors.step_levels import running_task
 from .._runtime import logging, requests
 from .._runtime.errors import ConflictError, InvalidArgumentError
 from .._runtime.owner import running
+from .._runtime.process import has_running_loop
 from .._values.messages import shortened
 from . import stand_in
 from .savepoints import Savepoints
+from .signals import Send, Signals
 from .statements import Execute, Statement, explained, server_error
 from .threads import Threads
 
@@ -47,6 +50,8 @@ class Open(NamedTuple):
     after_commit: Optional[Callable[[Callable[[], None]], object]] = None
     #: Starts a task in place of `execute`, and returns the id of its job.
     send: Optional[Callable[[Any], str]] = None
+    #: Whether the result of `execute` is awaited.
+    is_async: bool = False
 
 
 class Source(NamedTuple):
@@ -62,7 +67,8 @@ class Source(NamedTuple):
     can_join: Callable[[], bool] = lambda: True
 
 
-class Running(NamedTuple):
+@dataclasses.dataclass
+class Running:
     """The transaction of the running atomic method."""
 
     #: None outside of actors and tasks, as are the savepoints.
@@ -70,7 +76,10 @@ class Running(NamedTuple):
     source: Hashable
     open: Open
     method: str
+    signals: Signals
     savepoints: Optional[Savepoints] = None
+    #: The tasks and threads that the method has begun still have this in their context, but must not use the connection.
+    has_ended: bool = False
 
 
 class _RolledBack(Exception):
@@ -85,13 +94,39 @@ _tasks: Set[Any] = set()
 
 def running_transaction() -> Optional[Running]:
     found = _running.get()
-    return None if found is None or found.turn is not None and found.turn.actor_id is None else found
+    return None if found is None or found.has_ended or found.turn is not None and found.turn.actor_id is None else found
+
+
+def is_left_over() -> bool:
+    """Returns whether the running code has outlived an atomic method, whose turn may still be ending."""
+    found = _running.get()
+    return found is not None and found.has_ended and found.turn is running.get()
+
+
+def defer_signal(send: Send) -> bool:
+    """Has it sent after the commit of the running transaction. Returns False if there is none that can take it."""
+    if (found := running_transaction()) is None:
+        return False
+    if found.open.send is None:
+        found.signals.keep(send)
+    elif found.open.after_commit is not None and not has_running_loop():  # Only the framework knows of the transactions around it.
+        found.open.after_commit(functools.partial(found.signals.send_one, send))
+    else:
+        return False
+    return True
 
 
 def begin_savepoint() -> Callable[[], None]:
     """Returns the function to call if the savepoint that begins now is rolled back."""
-    found = running_transaction()
-    return (lambda: None) if found is None or found.savepoints is None else found.savepoints.begin()
+    if (found := running_transaction()) is None:
+        return lambda: None
+    drop_signals, drop_messages = found.signals.begin_savepoint(), found.savepoints.begin() if found.savepoints else lambda: None
+
+    def rolled_back() -> None:
+        drop_signals()
+        drop_messages()
+
+    return rolled_back
 
 
 def given_by(begin: Any, function: str) -> Any:
@@ -156,7 +191,7 @@ def _is_in_atomic_turn(actor: Any) -> bool:
     method, without seeing its rows, and wait for their locks.
     """
     turn = running.get()
-    if not isinstance(actor, Actor) or turn is not cast(Any, actor)._quark_turn:
+    if not isinstance(actor, Actor) or turn is not cast(Any, actor)._quark_turn or is_left_over():
         return False
     if turn.ticket and turn.ticket.is_atomic:
         return True
@@ -171,28 +206,40 @@ class _PlainCall:
         self._source, self._name, self._work, self._origin = source, method.__qualname__, work, origin
         outer = running_transaction()
         self._outer = outer if outer is not None and outer.source == (source.begin, origin) else None
+        self._signals = Signals(self._name)
 
     def run(self) -> Any:
         if self._outer is not None:
             with self._outer.open.nested():
                 return self._work()
-        with (self._source.begin_plain or self._source.begin)(self._origin) as transaction, self._entered(transaction):
-            return self._work()
+        result = None
+        with (self._source.begin_plain or self._source.begin)(self._origin) as transaction:
+            with self._entered(transaction):
+                result = self._work()
+            self._signals.confirm(transaction.execute)
+        self._signals.send()
+        return result
 
     async def run_async(self) -> Any:
         if self._outer is not None:
             async with self._outer.open.nested():
                 return await self._work()
+        result = None
         async with cast(Any, self._source.begin_async)(self._origin) as transaction:
             with self._entered(transaction):
-                return await self._work()
+                result = await self._work()
+            await self._signals.confirm_async(transaction.execute)
+        await self._signals.send_async()
+        return result
 
     @contextlib.contextmanager
     def _entered(self, transaction: Open) -> Iterator[None]:
-        token = _running.set(Running(None, (self._source.begin, self._origin), transaction, self._name))
+        entered = Running(None, (self._source.begin, self._origin), transaction, self._name, self._signals)
+        token = _running.set(entered)
         try:
             yield
         finally:
+            entered.has_ended = True
             _running.reset(token)
 
 
@@ -213,6 +260,8 @@ class _Call:
         self._joined: Optional[_quark.Transaction] = None
         self._outcome: "Future[Any]" = Future()
         self._has_joined = self._is_committed = False
+        self._signals = Signals(self._name)
+        self._entered: Optional[Running] = None
 
     def run(self) -> Any:
         if self._outer is not None:
@@ -233,7 +282,9 @@ class _Call:
                 if joined:
                     with explained():
                         transaction.execute(_BEGIN)
-                result = requests.call_on_thread(self._work, self._name)
+                with self._in_method():
+                    result = requests.call_on_thread(self._work, self._name)
+                self._signals.confirm(transaction.execute)
                 if joined:
                     with explained():
                         transaction.execute(_END)
@@ -241,9 +292,14 @@ class _Call:
                     transaction.execute(_joining(joined.wait(None)))
                     self._has_joined = True
         except BaseException as error:
+            self._leave()
             self._failed(error)
         else:
-            self._ended(result)
+            self._leave()
+            try:
+                self._signals.send()
+            finally:
+                self._ended(result)
 
     async def run_async(self) -> Any:
         import asyncio
@@ -279,7 +335,9 @@ class _Call:
                 if joined:
                     with explained():
                         await transaction.execute(_BEGIN)
-                result = await self._work()
+                with self._in_method():
+                    result = await self._work()
+                await self._signals.confirm_async(transaction.execute)
                 if joined:
                     with explained():
                         await transaction.execute(_END)
@@ -287,9 +345,14 @@ class _Call:
                     await transaction.execute(_joining(await wait_for(joined.wait(bridge()))))
                     self._has_joined = True
         except BaseException as error:
+            self._leave()
             self._failed(error)
         else:
-            self._ended(result)
+            self._leave()
+            try:
+                await self._signals.send_async()
+            finally:
+                self._ended(result)
 
     def _join(self) -> Optional[_quark.Transaction]:
         """Returns None in a test cluster, and with any other store than PostgreSQL, where the transaction commits by itself."""
@@ -300,9 +363,25 @@ class _Call:
         return self._joined
 
     def _enter(self, transaction: Open) -> None:
-        _running.set(Running(self._turn, self._key, transaction, self._name, Savepoints(self._actor, self._turn, self._name)))
+        self._entered = Running(self._turn, self._key, transaction, self._name, self._signals, Savepoints(self._actor, self._turn, self._name))
+        _running.set(self._entered)
         if transaction.after_commit is not None:
             transaction.after_commit(functools.partial(setattr, self, "_is_committed", True))
+
+    @contextlib.contextmanager
+    def _in_method(self) -> Iterator[None]:
+        """What the method leaves running loses the transaction at its end. The hooks of a framework keep it until `_leave`."""
+        inner = dataclasses.replace(cast(Running, self._entered))
+        _running.set(inner)
+        try:
+            yield
+        finally:
+            inner.has_ended = True
+            _running.set(self._entered)
+
+    def _leave(self) -> None:
+        if self._entered is not None:
+            self._entered.has_ended = True
 
     def _ended(self, result: Any) -> None:
         if self._joined and self._outcome.done():

@@ -4,12 +4,12 @@ import functools
 from typing import Any, Generic, Optional, TypeVar
 
 from .. import _quark
-from .._actors.jobs import JobHandle, JobInfo, JobStatus, StepInfo, job_info, signal_value
+from .._actors.jobs import JobHandle, JobInfo, JobStatus, StepInfo, asked, job_info, signal_value
 from .._actors.retries import final
 from .._actors.step_levels import running_task
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Seconds
-from .._sql import stand_in
+from .._sql import stand_in, turns
 from . import stores
 from .stores import Location
 
@@ -21,6 +21,17 @@ class TaskHandle(JobHandle[_Result]):
 
     def __init__(self, location: Location, id: str, annotation: object, is_awaited: bool) -> None:
         super().__init__(id, functools.partial(_find, location, id), annotation, is_awaited)
+
+    def signal(self, name: str, value: object = True) -> Any:
+        """Within an atomic function or a transaction of Django, it is sent after the commit."""
+        encoded = signal_value(value)
+
+        def send(is_awaited: bool = False) -> Any:
+            return asked(is_awaited, lambda bridge: self._find().signal(bridge, name, encoded))
+
+        if turns.defer_signal(send) or not self._is_awaited and stores.defer(send):
+            return _nothing() if self._is_awaited else None
+        return send(self._is_awaited)
 
     def _check_may_wait(self) -> None:
         if (task := running_task()) is not None:
@@ -34,6 +45,10 @@ class TaskHandle(JobHandle[_Result]):
                 raise InvalidArgumentError(
                     f"the job {self.id} {reason}; in a test, quark.django.advance(…) lets time pass"
                 )
+
+
+async def _nothing() -> None:
+    pass
 
 
 def _find(location: Location, id: str) -> _quark.JobHandle:
@@ -71,9 +86,7 @@ class BlockingJobHandle(Generic[_Result]):
 
     def signal(self, name: str, value: object = True) -> None:
         """Stores a value for the job's ``quark.until(name)``; see :meth:`JobHandle.signal`."""
-        signal_value(value)  # A mistake is told at once.
-        if not stores.defer(functools.partial(self._handle.signal, name, value)):
-            self._handle.signal(name, value)
+        self._handle.signal(name, value)
 
     def cancel(self) -> None:
         """Cancels the job, unless it has ended; see :meth:`JobHandle.cancel`."""

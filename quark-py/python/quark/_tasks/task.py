@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Callable, Generic, Optional, TypeVar, ove
 from .._actors import messages
 from .._actors.jobs import JobHandle, asked, signal_value
 from .._actors.proxies import IfExists, Startable, Target, Terms, Unconnected, id_text
-from .._actors.retries import Retry
+from .._actors.retries import Retry, final
 from .._actors.step_levels import note_effect
 from .._runtime import logging
 from .._runtime.errors import InvalidArgumentError
@@ -120,6 +120,9 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         self._check_may_block("start")
         message, location = self._prepared(values, names)
         if (running := turns.running_transaction()) is not None:
+            if running.open.is_async:
+                problem = f"cannot use the transaction of {running.method}, which is an `async def`, from a thread"
+                raise final(RuntimeError(f"{self.__name__}.start() {problem}; use `await {self.__name__}.astart(…)`"))
             id = running.open.send(message) if running.open.send else message.send(running.open.execute)
         elif (framework := stores.sender()) is not None:
             id = framework.send(message)
@@ -140,7 +143,8 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         """Same as :meth:`start` on an event loop."""
         message, location = self._prepared(values, names)
         if (running := turns.running_transaction()) is not None and running.open.send is None:
-            id = await message.send_async(running.open.execute)
+            execute = running.open.execute
+            id = await message.send_async(execute) if running.open.is_async else message.send(execute)
         elif (framework := stores.sender()) is not None:
             id = await framework.send_async(message)
         else:
@@ -167,31 +171,35 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         """Stores a value for ``quark.until(name)`` in the oldest job with this id that has not ended:
         ``buy.using(id=7).signal("approved")``. Returns whether there was such a job.
 
-        Within a transaction of Django, it is sent after the commit, and this returns True.
+        Within an atomic function or a transaction of Django, it is sent after the commit, and this returns True.
         """
         self._check_may_block("signal")
         return bool(self._signal(name, value, is_awaited=False))
 
     async def asignal(self, name: str, value: object = True) -> bool:
         """Same as :meth:`signal` on an event loop."""
-        return bool(await self._signal(name, value, is_awaited=True))
+        sent = self._signal(name, value, is_awaited=True)
+        return sent is True or bool(await sent)
 
     def _signal(self, name: str, value: object, is_awaited: bool) -> Any:
         if (id := self._id) is None:
             raise InvalidArgumentError(f"a signal needs an id, as in {self.name}.using(id=7).signal({name!r})")
         encoded = signal_value(value if stores.framework is None else stores.framework.plain(value))
         location = stores.location(self.name)
-        outbox.send_held_in_test()
 
         def ask(bridge: Any) -> Any:
+            outbox.send_held_in_test()
             return location.jobs().signal_task(bridge, self.name, id, name, encoded)
 
-        def ask_later() -> None:
-            if not ask(None):
+        def warn_unless(is_found: bool) -> None:
+            if not is_found:
                 text = "the signal %r has reached nobody: %s has no job with the id %r that has not ended"
                 logging.logger("quark.handler").warning(text, name, self.name, id)
 
-        return not is_awaited and stores.defer(ask_later) or asked(is_awaited, ask)
+        def ask_later(is_awaited: bool = False) -> Any:
+            return asked(is_awaited, ask, warn_unless)
+
+        return turns.defer_signal(ask_later) or not is_awaited and stores.defer(ask_later) or asked(is_awaited, ask)
 
     def _check_may_block(self, method: str) -> None:
         if has_running_loop():
@@ -204,7 +212,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         return id
 
     def _prepared(self, values: Sequence[Any], names: Mapping[str, Any]) -> tuple[outbox.Message, stores.Location]:
-        if turns.running_transaction() is None:
+        if turns.running_transaction() is None and not turns.is_left_over():
             messages.check_is_outside_of_turns(f"{self.__name__}.start")
         if stores.framework is not None:
             values, names = stores.framework.plain(tuple(values)), stores.framework.plain(dict(names))
@@ -216,7 +224,8 @@ class Task(Startable, Generic[_Parameters, _Returned]):
     def _store(self, location: stores.Location, message: outbox.Message, is_awaited: bool) -> Any:
         def ask(bridge: Any) -> Any:
             with messages.sending(message.letter) as letter:
-                return location.jobs().start(bridge, letter, current.get(), self._key)
+                scope = None if turns.is_left_over() else current.get()
+                return location.jobs().start(bridge, letter, scope, self._key)
 
         return asked(is_awaited, ask, lambda native: native.id)
 
