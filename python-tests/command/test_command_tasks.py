@@ -98,10 +98,33 @@ def test_commands_start_show_and_signal_tasks_and_name_those_without_a_worker():
         assert printed("jobs", "signal", job, "more", "10") == "sent\n"
         with worker("--queue", "billing", "--max-tasks", "1"):
             assert python(f"print(approve.job({job!r}).result())").stdout == "16\n"
+            assert "result    16\n" in printed("jobs", "show", job)
         assert "has ended as done" in wrong("jobs", "signal", job, "more", code=2)
     assert "--queue mail: no task has this queue; they have billing, default" in wrong(
         "run", "hello", "--queue", "mail", code=2
     )
+
+
+def test_a_misspelt_value_of_a_signal_is_refused_and_a_misspelt_name_is_told():
+    with worker():
+        job = printed("call", "--task", "approve", "5", "--enqueue").strip()
+        end = time.monotonic() + LIMIT
+        while "more" not in printed("jobs", "show", job):
+            keep_waiting(end, "the wait is stored")
+        for value in ("False", "None", "“false”", "'true'", "{'ok': False}"):
+            assert "is no JSON" in wrong("jobs", "signal", job, "more", value, code=2)
+        misspelt = run("jobs", "signal", job, "more ", '"False"')
+        assert misspelt.stdout == "sent\n" and "waits for 'more', not for 'more '" in misspelt.stderr
+        right = run("jobs", "signal", job, "more", "1")
+        assert (right.stdout, right.stderr) == ("sent\n", "")
+
+
+def test_spaces_around_an_id_a_type_or_a_filter_are_dropped_or_named():
+    with worker():
+        job = printed("call", "--task", "approve", "5", "--enqueue").strip()
+    assert job in printed("jobs", "show", f" {job} ")
+    assert job in printed("jobs", "list", " approve ", "--method", "run ", "--status", " open", "--since", "1h ")
+    assert "--argument '5 ' begins or ends with a space" in run("jobs", "list", "--argument", "5 ").stderr
 
 
 @pytest.mark.parametrize("server", ["postgres_url", "redis_url"])

@@ -247,6 +247,14 @@ def test_a_failed_job_tells_its_story_and_goes_on_after_a_retry(shop: Shop) -> N
         assert status == 400 and reason in text
 
 
+def test_spaces_around_a_job_or_a_type_are_dropped_and_the_log_names_a_filter(shop: Shop) -> None:
+    job = shop.failed_order("spaced", "private")
+    assert shop.get("job", id=f" {job.id} ")["id"] == job.id
+    assert shop.get("found", type=" Order ", method="fulfil ", id="spaced")["count"] == 1
+    assert shop.post("act", action="dismiss", type="Order", id="spaced", argument="private")[0] == 200
+    shop.web.wait_for(r"dismiss: 1 of 1 jobs with type='Order', id='spaced', an argument$")
+
+
 def test_a_cancelled_job_shows_its_wait_and_its_undo(shop: Shop) -> None:
     job = quark.start(shop.silo.actor(Order, "undo").wait)
     until(lambda: len(job.steps()) == 2)
@@ -443,6 +451,21 @@ async def test_in_a_browser_a_failed_order_is_found_understood_and_continued(sho
             await sees(tab, "is not the token" if token == "wrong" else '"charged tea"')
         await tab.until("document.querySelector('main .status').textContent == 'done'")
         assert runs["4711", "reserve"] == 1
+
+
+@in_browser
+async def test_in_a_browser_a_search_drops_spaces_and_the_token_of_a_proxy_is_enough(shop: Shop, tmp_path) -> None:
+    await asyncio.to_thread(shop.failed_order, "proxied")
+    async with Browser(tmp_path) as browser:
+        tab = await browser.open(f"http://{shop.address}/#/jobs?id=nobody")
+        await tab.command("Network.enable")
+        await tab.command("Network.setExtraHTTPHeaders", headers={"X-Quark-Token": shop.token})
+        await sees(tab, "no such jobs")
+        await tab.value("(field => { field.value = ' proxied '; field.form.requestSubmit(); })(document.querySelector('main [name=id]'))")
+        await click(tab, "main a", "Order/proxied")
+        await click(tab, "main button", "Dismiss")
+        await click(tab, "#confirm")
+        await sees(tab, "The job is dismissed")
 
 
 @in_browser

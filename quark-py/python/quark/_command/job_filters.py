@@ -24,8 +24,8 @@ _REPORTS = 2.0
 def add_options(sub: argparse.ArgumentParser) -> None:
     group = sub.add_argument_group("filters")
     group.add_argument("--id", metavar="ID", help="the id of an actor or a task")
-    group.add_argument("--method", metavar="NAME", help="the job's method")
-    group.add_argument("--status", metavar="STATUS", choices=STATUSES, help=", ".join(STATUSES))
+    group.add_argument("--method", metavar="NAME", type=trimmed, help="the job's method")
+    group.add_argument("--status", metavar="STATUS", type=trimmed, choices=STATUSES, help=", ".join(STATUSES))
     group.add_argument(
         "--since", metavar="TIME", type=_time, help="ended, or else started, since 2h or 2026-03-01T14:00Z"
     )
@@ -38,6 +38,11 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("--yes", action="store_true", help="do not ask before acting on what a filter finds")
 
 
+def trimmed(word: str) -> str:
+    """Spaces alone stay, because an empty type or filter stands for all jobs."""
+    return word.strip() or word
+
+
 def _rate(text: str) -> float:
     try:
         return seconds(text)
@@ -46,6 +51,7 @@ def _rate(text: str) -> float:
 
 
 def _time(text: str) -> Union[datetime, timedelta]:
+    text = text.strip()
     try:
         if found := re.fullmatch(r"(\d+(?:\.\d+)?) ?(s|m|min|h|d)", text):
             return timedelta(seconds=float(found[1]) * _UNITS[found[2]])
@@ -74,6 +80,9 @@ def why_none(options: Options, admin: Admin) -> Optional[str]:
         admin.check_type(options.subject or "")
     except InvalidArgumentError as error:
         return error.message
+    for name in ("id", "error", "cause", "argument"):  # Their spaces may be meant.
+        if (text := getattr(options, name)) and text != text.strip():
+            return f"--{name} {text!r} begins or ends with a space, and no job fits"
     return None
 
 

@@ -1,6 +1,7 @@
 """The command ``quark jobs``."""
 
 import argparse
+import re
 from collections.abc import Iterable
 from datetime import datetime, timezone
 from typing import Any
@@ -15,8 +16,10 @@ from .call import as_json
 from .options import Options, add_cluster
 from .output import time_text
 
-#: The characters of the arguments that `show` prints without `--json`.
-_LONGEST_ARGUMENTS = 500
+#: The characters of the arguments and of the result that `show` prints without `--json`.
+_LONGEST_VALUE = 500
+#: A word that is no JSON, but was probably meant to be. As a string, even `False` would count as true.
+_MISSPELT = re.compile(r"\W*(true|false|null|none|nil)\W*$|\s*[\[{\"'“”„‘’«»]", re.IGNORECASE)
 
 HELP = "find jobs, and retry, cancel or pause one or many"
 DESCRIPTION = """\
@@ -62,7 +65,8 @@ _WORDS = {
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
     sub.add_argument("action", metavar="ACTION", choices=ACTIONS, help=", ".join(ACTIONS))
-    sub.add_argument("subject", metavar="TYPE | JOB", nargs="?", help="a type, as in Order, or the id of a job")
+    subject = "a type, as in Order, or the id of a job"
+    sub.add_argument("subject", metavar="TYPE | JOB", nargs="?", type=job_filters.trimmed, help=subject)
     sub.add_argument("words", metavar="WORD", nargs="*", default=[], help="further ids, a step, or a signal")
     stores.add_option(sub)
     job_filters.add_options(sub)
@@ -74,6 +78,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
 def run(options: Options) -> int:
     """Carries out the action."""
     words = [word for word in (options.subject, *options.words) if word is not None]
+    words = list(map(job_filters.trimmed, words)) if options.action in BULK else words
     _check(options, words)
     store, admin = stores.opened(options), stores.admin(options)
     if options.action in BULK:
@@ -86,8 +91,7 @@ def run(options: Options) -> int:
         job = store.jobs().job(words[0])
         _show(options, job_info(job.info(None)), job, _quark.Catalog(store).story(words[0])[1])
     elif options.action == "signal":
-        name, value, *_ = *options.words, "true"
-        store.jobs().job(words[0]).signal(None, name, as_json(value).encode(errors="replace"))
+        _signal(options, store, *words)
         announce(admin._native)
         print("sent")
     elif options.action == "wake":
@@ -142,6 +146,19 @@ def _act(options: Options, store: _quark.Store, admin: Admin, words: list[str]) 
     return 0
 
 
+def _signal(options: Options, store: _quark.Store, job: str, name: str, value: str = "true") -> None:
+    encoded = as_json(value)
+    if encoded != value and _MISSPELT.match(value):
+        advice = """write true, false or null, and a text in straight double quotes, as in '"False"'"""
+        raise options.refused(output.printable(f"the value {value} is no JSON; {advice}"))
+    steps = _quark.Catalog(store).story(job)[1]["steps"]
+    waits = [step["name"] for step in steps if step["is_wait"] and step["status"] == "waiting"]
+    store.jobs().job(job).signal(None, name, encoded.encode(errors="replace"))
+    if waits and not any(f"/{wait}".endswith(f"/{name}") for wait in waits):
+        names = ", ".join(map(repr, waits))
+        output.warn(f"the job now waits for {names}, not for {name!r}; the signal is kept for a later wait")
+
+
 def cancel(options: Options, job: _quark.JobHandle) -> None:
     """Cancels a job, and refuses one that has ended."""
     info = job_info(job.info(None))
@@ -182,14 +199,15 @@ def _warn_if_none(options: Options, admin: Admin, count: int) -> None:
 
 
 def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: dict[str, Any]) -> None:
-    steps, (encoding, arguments) = step_infos(handle.steps(None)), story["arguments"]
-    text = output.value_text(encoding, arguments, None if options.json else _LONGEST_ARGUMENTS)
+    steps, longest = step_infos(handle.steps(None)), None if options.json else _LONGEST_VALUE
+    values = {name: output.value_text(story[name][0], story[name][1], longest) for name in ("arguments", "result")}
     due = story["delayed_until"] and datetime.fromtimestamp(story["delayed_until"], timezone.utc)
     terms = {name: value for name, value in (("priority", story["priority"]), ("due", due)) if value}
     if options.json:
-        output.print_json([{**job._asdict(), **terms, "arguments": text, "steps": [step._asdict() for step in steps]}])
+        output.print_json([{**job._asdict(), **terms, **values, "steps": [step._asdict() for step in steps]}])
         return
-    facts = {**job._asdict(), **terms, "doubts": ", ".join(job.doubts), "arguments": "" if text == "[]" else text}
+    facts = {**job._asdict(), **terms, "doubts": ", ".join(job.doubts), **values}
+    facts["arguments"] = "" if values["arguments"] == "[]" else values["arguments"]
     for name, value in facts.items():
         if value:
             print(f"{name:<9} {output.printable(time_text(value) if isinstance(value, datetime) else str(value))}")

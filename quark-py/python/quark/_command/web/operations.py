@@ -36,11 +36,19 @@ def plain(value: Any) -> Any:
     return value.timestamp() if isinstance(value, datetime) else value
 
 
+def _described(query: Query) -> str:
+    """Returns the filters for the log, without the value of an argument, which may be personal."""
+    names = ("type", "id", "method", "status", "error", "cause", "from", "to")
+    filters = [f"{name}={query[name]!r}" for name in names if query[name]] + ["an argument"] * bool(query["argument"])
+    return f"with {', '.join(filters) or 'no filter'}"
+
+
 class _Run:
     """An action on many jobs, on a thread of its own."""
 
-    def __init__(self, jobs: JobSelection, action: str, rate: Optional[float], force: bool) -> None:
+    def __init__(self, jobs: JobSelection, action: str, rate: Optional[float], force: bool, filters: str) -> None:
         self._action, self._progress, self._is_stopped = action, Progress(0, 0, ()), False
+        self._filters = filters
         self._error: Optional[str] = None
         self._thread = threading.Thread(target=self._run, args=(jobs, rate, force), name="quark-action", daemon=True)
         self._thread.start()
@@ -53,7 +61,7 @@ class _Run:
             pass
         except QuarkError as error:
             self._error = error.message
-        log(f"{self._action}: {self._progress.done} of {self._progress.total} jobs")
+        log(f"{self._action}: {self._progress.done} of {self._progress.total} jobs {self._filters}")
 
     def _watch(self, progress: Progress) -> None:
         self._progress = progress
@@ -156,7 +164,7 @@ class Operations:
         rate = query.number("rate")
         check_rate(rate)
         jobs = JobSelection(self._native, self._filter(query))
-        self._runs[next(self._numbers)] = _Run(jobs, query["action"], rate, bool(query["force"]))
+        self._runs[next(self._numbers)] = _Run(jobs, query["action"], rate, bool(query["force"]), _described(query))
         return {}
 
     def _end_run(self, query: Query) -> Answer:

@@ -6,7 +6,9 @@ from typing import Any, Optional
 
 import msgspec
 
+from ...admin import _is_job
 from .. import output
+from ..job_filters import trimmed
 from ..options import UsageError
 
 Answer = dict[str, Any]
@@ -21,7 +23,9 @@ class Query:
         self._parameters = parameters
 
     def __getitem__(self, name: str) -> str:
-        return self._parameters.get(name, "")
+        text = self._parameters.get(name, "")
+        is_job = name in ("id", "subject") and _is_job(text.strip())
+        return trimmed(text) if is_job or name in ("type", "method", "status") else text
 
     def wrong(self, name: str, problem: str) -> UsageError:
         return UsageError(f"{name}={self[name][:200]!r}: {problem}", "quark web")
