@@ -419,8 +419,11 @@ async def test_a_model_is_asked_again_after_the_pause_that_it_names(world):
         (ModelHTTPError(500, "m"), quark.Retry(never=ModelHTTPError), 1),
         (ModelAuthenticationError("m", "no key"), None, 1),
         (UserError("wrong"), None, 1),
+        *[(ModelHTTPError(status, "m"), quark.Retry(attempts=2), 1) for status in (400, 401, 403, 404)],
+        (ModelHTTPError(401, "m", "wrong key"), quark.Retry(attempts=2), 1),
+        (ModelHTTPError(408, "m"), quark.Retry(attempts=2), 2),
     ],
-    ids=["pauses", "attempts", "never", "rejected", "misuse"],
+    ids=["pauses", "attempts", "never", "rejected", "misuse", "400", "401", "403", "404", "401 with a body", "408"],
 )
 async def test_a_model_that_is_given_up_fails_the_job_at_once(world, error, policy, attempts):
     times = []
@@ -478,6 +481,16 @@ async def test_each_error_of_a_model_keeps_its_class(world):
         return [await raised_for(kind) for kind in kinds]
 
     assert len(kinds) > 10 and await world.run(work) == [True] * len(kinds)
+
+
+@pytest.mark.skipif(not hasattr(exceptions, "ModelFeatureUnsupportedError"), reason="a later version has this error")
+async def test_the_error_of_a_model_keeps_the_feature_that_it_lacks(world):
+    async def work(actor):
+        with pytest.raises(exceptions.ModelFeatureUnsupportedError) as raised:
+            await agent_of(failing([exceptions.ModelFeatureUnsupportedError("m", "native_output", "no")], [])).run("go")
+        return raised.value.feature
+
+    assert await world.run(work) == "native_output"
 
 
 async def test_the_job_is_suspended_while_a_provider_works_in_the_background(world):

@@ -13,6 +13,8 @@ from .._runtime.errors import HandlerFailedError
 
 #: The longest pause, in seconds, that a provider can ask for.
 _LONGEST_PAUSE = 3600.0
+#: The statuses with which a provider rejects the request itself.
+_REJECTIONS = (400, 401, 403, 404, 413, 422)
 #: The library's errors for those with which Quark gives up a call.
 _FOR_QUARKS = {RetryLater.__name__: exceptions.ModelRateLimitError, TimeoutError.__name__: exceptions.ModelTimeoutError}
 
@@ -49,18 +51,23 @@ class Failures:
 def hide_body(raised: Exception) -> None:
     """Raises another error for one whose text has a provider's answer, because that may quote a key or a user."""
     error = sole_member(raised)
-    if not isinstance(error, (exceptions.ModelAPIError, exceptions.UnexpectedModelBehavior)) or error.body is None:
+    feature = getattr(error, "feature", None)  # The library asks again without some, so this is stored too.
+    if not isinstance(error, (exceptions.ModelAPIError, exceptions.UnexpectedModelBehavior)) or (error.body, feature) == (None, None):
         return
-    if isinstance(error, exceptions.ModelHTTPError):
+    if error.body is None:
+        text = error.message
+    elif isinstance(error, exceptions.ModelHTTPError):
         text = error.message.replace(f", body: {error.body}", "")
     else:
         text = error.message if isinstance(error, exceptions.UnexpectedModelBehavior) else f"model_name: {error.model_name}"
-    raise _WithoutBody(f"{type(error).__name__}: {text}") from raised
+    raise _WithoutBody(f"{type(error).__name__}: {text}" + (f", feature: {feature}" if feature else "")) from raised
 
 
 def _is_hopeless(error: BaseException) -> bool:
     if isinstance(error, exceptions.FallbackExceptionGroup):
         return all(map(_is_hopeless, error.exceptions))
+    if type(error) is exceptions.ModelHTTPError and error.status_code in _REJECTIONS:  # It has no category that knows better.
+        return True
     return is_non_retryable(error) or isinstance(error, (exceptions.ModelRequestRejectedError, exceptions.ModelQuotaExceededError))
 
 
@@ -74,6 +81,8 @@ def for_agent(failed: StepFailed, model: str) -> StepFailed:
         return failed
     kinds = [kind]
     fields = vars(exceptions.ModelConnectionError(model, text))  # It has the fields of nearly all.
+    if issubclass(kind, exceptions.ModelRequestRejectedError):
+        fields["feature"] = text.rpartition(", feature: ")[2] if ", feature: " in text else None
     if status := re.match(r"status_code: (\d+)", text):
         fields.update(vars(exceptions.ModelHTTPError(int(status[1]), model)))
         kinds = [exceptions.ModelHTTPError] if issubclass(exceptions.ModelHTTPError, kind) else [kind, exceptions.ModelHTTPError]
