@@ -277,6 +277,7 @@ async def test_an_unchanged_agent_comes_to_all_its_steps_and_a_call_without_appr
     assert (await shop.finish(), shop.paid, shop.requests) == ("paid|paid", BOTH, 3)
     own = [name.split()[1] for name in await shop.names() if name.startswith("a: ")]
     stop = {"definition": [], "handler": [], "validation hook": ["rejected"]}.get(rule, ["stopped"])
-    large = ["validate", "rejected", "verdicts", "validate"] if rule == "validator" else [*stop, "verdicts"]
-    small = ["verdicts"] if rule == "handler" else []
+    asked = ["arguments", "verdicts"]
+    large = ["validate", "rejected", *asked, "validate"] if rule == "validator" else [*stop, *asked]
+    small = asked if rule == "handler" else []
     assert own == ["model", *small, "tool", "model", *large, "tool", "model"]

@@ -2,14 +2,24 @@
 
 import asyncio
 import sys
+from typing import Annotated
 
 import pytest
 
 if sys.version_info < (3, 11):
     pytest.skip("the libraries for agents need CPython 3.11", allow_module_level=True)
 
-from pydantic import BaseModel
-from pydantic_ai import Agent, BinaryContent, ModelHTTPError, ToolReturnPart, UserPromptPart
+from pydantic import BaseModel, Field
+from pydantic_ai import (
+    Agent,
+    ApprovalRequired,
+    BinaryContent,
+    ModelHTTPError,
+    RunContext,
+    ToolReturnPart,
+    UsageLimits,
+    UserPromptPart,
+)
 from pydantic_ai.models.function import DeltaToolCall, FunctionModel
 from pydantic_ai.models.test import TestModel
 
@@ -20,6 +30,11 @@ from quark.testing import Cluster
 from support import LIMIT, until
 
 pytestmark = pytest.mark.one_python
+
+
+def is_notice(part):
+    """The library tells the model of a tool that is gone, in the form of a prompt."""
+    return isinstance(part, UserPromptPart) and str(part.content).startswith("<system>")
 
 
 class Shop:
@@ -48,7 +63,7 @@ class Shop:
 
     async def _answer(self, messages, _):
         self.requests.append(messages)
-        parts = [part for message in messages for part in message.parts]
+        parts = [part for message in messages for part in message.parts if not is_notice(part)]
         start = max(place for place, part in enumerate(parts) if isinstance(part, UserPromptPart))
         question = parts[start].content if isinstance(parts[start].content, str) else parts[start].content[0]
         done = len({part.tool_call_id.split(".")[0] for part in parts[start:] if part.part_kind == "tool-call"})
@@ -84,7 +99,7 @@ class Shop:
     async def history(self):
         """Asks a question, and returns what the model is told before it."""
         assert (await self.end_of(await self.chat.say("hello"))).status == "done"
-        parts = [part for message in self.requests[-1] for part in message.parts]
+        parts = [part for message in self.requests[-1] for part in message.parts if not is_notice(part)]
         assert parts[0].content == "Be brief."
         return [part.content for part in parts[1:-1] if isinstance(part, (UserPromptPart, ToolReturnPart))]
 
@@ -178,6 +193,107 @@ async def test_a_stop_lets_a_running_tool_end(shop):
     shop.gate.set()
     assert (await shop.end_of(turn)).status == "stopped"
     assert await shop.history() == ["slow pay", "slow is done"] and shop.ran == ["slow"]
+
+
+@pytest.mark.parametrize("has_own_step", [False, True])
+@pytest.mark.parametrize("words", ["slow pay", "think"])
+@pytest.mark.parametrize(
+    ("shop", "beside"), [(False, ["slow"]), (True, [])], indirect=["shop"], ids=["plain", "restart"]
+)
+async def test_a_sub_agent_begins_no_call_after_a_stop(shop, beside, has_own_step, words):
+    main, helper = shop.kind.agent, Shop(shop.cluster)
+    helper.deploy(agent_name="helper")
+
+    async def ask() -> str:
+        return "|".join([(await helper.kind.agent.run(words)).output for _ in range(2)])
+
+    @main.tool_plain
+    async def delegate() -> str:
+        return await (quark.step("ask", ask) if has_own_step else ask())
+
+    turn = await shop.chat.say("+".join(["delegate", *beside]) + " pay")
+    await until("the sub-agent works", lambda: helper.ran or words == "think" and helper.requests)
+    await until("the tools beside it run", lambda: shop.ran == beside)
+    await shop.chat.stop()
+    helper.gate.set()
+    shop.gate.set()
+    assert (await shop.end_of(turn)).status == "stopped"
+    assert (len(helper.requests), helper.ran) == (1, ["slow"] if words == "slow pay" else [])
+    interrupted, *others = (await shop.history())[1:]
+    assert "was interrupted" in interrupted and others == [f"{name} is done" for name in beside]
+
+
+@pytest.mark.parametrize("word", ["think", "slow"])
+async def test_the_stop_of_another_answer_spares_an_approved_call(shop, word):
+    first = await shop.chat.say("refund")
+    approval = (await shop.events(first, Approval))[-1]
+    second = await shop.chat.say(word)
+    await until("the answer is under way", lambda: shop.ran or word == "think" and len(shop.requests) == 2)
+    await shop.chat.decide(approval.id, True)
+    await shop.chat.stop()
+    shop.gate.set()
+    assert [(await shop.end_of(one)).status for one in (second, first)] == ["stopped", "done"]
+    assert shop.ran.count("refund") == 1
+
+
+async def test_a_stop_ends_an_answer_that_goes_on_after_its_approval(shop):
+    turn = await shop.chat.say("refund think")
+    await shop.chat.decide((await shop.events(turn, Approval))[-1].id, True)
+    await until("the model thinks", lambda: len(shop.requests) == 2)
+    await shop.chat.stop()
+    assert (await shop.end_of(turn)).status == "stopped"
+
+
+async def test_an_approval_has_its_metadata_and_passes_it_to_the_tool(shop):
+    @shop.kind.agent.tool
+    async def book(context: RunContext) -> None:
+        if not context.tool_call_approved:
+            raise ApprovalRequired({"price": 900})
+        shop.ran.append(context.tool_call_metadata)
+
+    turn = await shop.chat.say("book")
+    approval = (await shop.events(turn, Approval))[-1]
+    await shop.chat.decide(approval.id, True)
+    assert (await shop.end_of(turn)).status == "done" and [approval.metadata] == shop.ran == [{"price": 900}]
+
+
+async def test_an_approved_call_runs_with_the_arguments_of_its_approval(shop):
+    prices = iter(range(1, 1000))
+
+    @shop.kind.agent.tool_plain(requires_approval=True)
+    async def book(price: Annotated[int, Field(default_factory=lambda: next(prices))]) -> None:
+        shop.ran.append({"price": price})
+
+    turn = await shop.chat.say("book")
+    approval = (await shop.events(turn, Approval))[-1]
+    await shop.chat.decide(approval.id, True)
+    assert (await shop.end_of(turn)).status == "done" and shop.ran == [approval.arguments]
+
+
+async def test_usage_limits_hold_across_the_approvals_of_a_turn(shop):
+    shop.kind._run_options = lambda _: {"usage_limits": UsageLimits(request_limit=2)}
+    turn = await shop.chat.say("refund refund")
+    for _ in range(2):
+        await shop.cluster.settle()
+        await shop.chat.decide((await shop.chat.approvals())[0].id, True)
+    assert ((await shop.end_of(turn)).error, len(shop.requests)) == ("UsageLimitExceeded", 2)
+    with pytest.raises(quark.HandlerFailedError, match="UsageLimitExceeded"):
+        await shop.cluster.settle()
+    await asyncio.to_thread(Admin(shop.cluster.url).jobs(status="problem").dismiss)
+    assert "refund is done" in await shop.history()
+
+
+async def test_a_failed_turn_that_is_run_again_is_refused_with_the_reason(shop):
+    await shop.end_of(await shop.chat.say("pay broken"))
+    with pytest.raises(quark.HandlerFailedError, match="ModelHTTPError"):
+        await shop.cluster.settle()
+    [first] = [job async for job in shop.silo.jobs(shop.kind)]
+    assert (await asyncio.to_thread(Admin(shop.cluster.url).jobs(status="problem").run_again, force=True)).done == 1
+    [again] = [job async for job in shop.silo.jobs(shop.kind) if job.id != first.id]
+    with pytest.raises(quark.ActorError, match="turn 1 has ended, and cannot run again; ask anew with say"):
+        await shop.silo.job(again.id).result(timeout=LIMIT)
+    assert await shop.silo.job(again.id).status() == "refused"
+    assert shop.ran == ["pay"]
 
 
 async def test_a_tool_that_outlasts_a_stop_is_interrupted_and_the_one_beside_it_is_kept(monkeypatch):

@@ -18,9 +18,11 @@ from pydantic_ai import (
     DeferredToolResults,
     ModelMessage,
     ModelRequest,
+    RunUsage,
     ToolDenied,
     UserPromptPart,
 )
+from pydantic_ai.durable_exec import JSON_CODEC
 from pydantic_core import to_jsonable_python
 
 from .._actors.base import Actor
@@ -30,12 +32,14 @@ from .._actors.refusals import ActorError
 from .._actors.retries import Retry
 from .._actors.steps import step
 from .._runtime.types import Seconds
-from ._chunks import ChatTurn, chat_turn
+from ._arguments import Asked, asked_of
+from ._chunks import ChatTurn, Stopped, chat_turn
 from ._durability import QuarkDurability
 from ._events import Approval, End, Event, Question, Status, Verdict
 from ._exchanges import Call, Digests, Exchange, from_pieces, in_pieces
 from ._names import current_names
-from ._recorder import Change, Recorder, Stopped
+from ._recorder import Change, Recorder
+from ._stops import plain
 
 #: The most pieces in one commit.
 _BATCH = 16
@@ -62,6 +66,7 @@ class _Beginning:
     calls: dict[str, Call]
     #: The name of the agent. With a new one, calls that were approved and have run would run again.
     agent: str
+    usage: dict[str, Any] = dataclasses.field(default_factory=dict)
 
 
 class Chat(Actor[_Turns]):
@@ -130,11 +135,14 @@ class Chat(Actor[_Turns]):
         return False
 
     async def stop(self) -> None:
-        """Stops the answer that is under way, and those that wait behind it. Open approvals stay open."""
+        """Stops the answer that is under way, and those that wait behind it.
+
+        Open approvals stay open, and a turn that waits behind it with an approved call goes on.
+        """
         exchanges = [await self._exchange(turn) for turn in self.state.working]
         was_stopped = bool(exchanges) and exchanges[0].is_stopped
-        for exchange in exchanges:
-            exchange.is_stopped = True
+        for place, exchange in enumerate(exchanges):
+            exchange.is_stopped |= place == 0 or not exchange.has_approved_call
         if not any(exchange.phase == "tools" for exchange in exchanges):
             await self._interrupt()
         elif not was_stopped:
@@ -160,13 +168,14 @@ class Chat(Actor[_Turns]):
         for turn, exchange in working.items():
             if exchange.is_stopped:
                 await self._end(turn, "stopped")
-            else:  # It has come after the stop.
+            else:  # It has come after the stop, or has an approved call.
                 self.enqueue(self._answer, turn, exchange.pauses)
 
-    async def _begin(self, turn: int) -> Optional[_Beginning]:
-        """Returns None if the turn is not to run."""
-        if turn not in self.state.working:
-            return None
+    async def _begin(self, turn: int, pauses: int) -> Optional[_Beginning]:
+        """Returns None if the turn is stopped."""
+        if turn not in self.state.working or (await self._exchange(turn)).pauses != pauses:
+            # A new job would repeat the tools that have run, behind the turn's end.
+            raise ActorError(f"the job of turn {turn} has ended, and cannot run again; ask anew with say()")
         for earlier in self.state.working[: self.state.working.index(turn)]:
             await self._abandon(earlier, (await self._exchange(earlier)).pauses)
         exchange = await self._exchange(turn)
@@ -176,7 +185,9 @@ class Chat(Actor[_Turns]):
         exchange.phase = "model"
         others = [other for other in self.state.remembered if other != turn]
         self.state.remembered = [*others, turn][-self.remembered_turns - 1 :]
-        return _Beginning(self.state.remembered[:-1], exchange.given, exchange.calls, self._agent_name())
+        return _Beginning(
+            self.state.remembered[:-1], exchange.given, exchange.calls, self._agent_name(), exchange.usage
+        )
 
     def _agent_name(self) -> str:
         durability = QuarkDurability.from_agent(self.agent)
@@ -187,16 +198,18 @@ class Chat(Actor[_Turns]):
         if (exchange := await self._exchanges.get(turn)) and exchange.pauses == pauses:
             await self._end(turn, "failed", error=exchange.error)
 
-    async def _pause(self, turn: int, requests: DeferredToolRequests) -> None:
+    async def _pause(self, turn: int, requests: DeferredToolRequests, usage: RunUsage) -> None:
         exchange = await self._exchange(turn)
         if exchange.is_stopped or turn not in self.state.working:
             return await self._end(turn, "stopped")
         before, exchange.phase, exchange.given = exchange.digests, "paused", exchange.messages
         self._drop_pieces(turn, before - exchange.digests)
         exchange.pauses += 1
+        exchange.usage = JSON_CODEC.dump(RunUsage, usage)
         for place, call in enumerate(requests.approvals, 1):
-            arguments = requests.validated_args.get(call.tool_call_id) or call.args_as_dict()
-            approval = Approval(str(turn), f"{turn}.{exchange.pauses}.{place}", call.tool_name, arguments)
+            arguments = plain(requests.validated_args.get(call.tool_call_id, call.args_as_dict()))
+            metadata = plain(requests.metadata.get(call.tool_call_id) or {})
+            approval = Approval(str(turn), f"{turn}.{exchange.pauses}.{place}", call.tool_name, arguments, metadata)
             exchange.calls[call.tool_call_id] = Call(approval)
             self.events.append(approval)
         self.state.working.remove(turn)
@@ -217,7 +230,7 @@ class Chat(Actor[_Turns]):
 
     @job
     async def _answer(self, turn: int, pauses: int) -> None:
-        beginning = await step("begin", self._begin, turn).undo(self._abandon, turn, pauses)
+        beginning = await step("begin", self._begin, turn, pauses).undo(self._abandon, turn, pauses)
         if beginning is None:
             return
         current_names().keep_name(self._agent_name(), beginning.agent)
@@ -226,28 +239,38 @@ class Chat(Actor[_Turns]):
             history += (await self._exchange(earlier)).as_history(await self._pieces_of(earlier))
         given = from_pieces(beginning.given, await self._pieces_of(turn))
         recorder = Recorder(given if pauses else [], functools.partial(self._store, turn))
-        token = chat_turn.set(ChatTurn(str(turn), lambda: turn in self.state.working))
+        for call_id, call in beginning.calls.items():
+            asked_of(self._agent_name())[call_id] = Asked(call.approval.tool, call.approval.arguments)
+        is_stopped = functools.partial(self._is_stopped, turn)
+        token = chat_turn.set(ChatTurn(str(turn), lambda: turn in self.state.working, is_stopped))
         try:
-            output = await recorder.run(self.agent, self._arguments(history, given, beginning.calls))
+            result = await recorder.run(self.agent, self._arguments(history, given, beginning))
         except Stopped:
             async with self.turn(last=True):
                 return await self._end(turn, "stopped")
         finally:
             chat_turn.reset(token)
         async with self.turn(last=True):
-            if isinstance(output, DeferredToolRequests):
-                await self._pause(turn, output)
+            if isinstance(output := result.output, DeferredToolRequests):
+                await self._pause(turn, output, result.usage)
             else:
                 await self._end(turn, "done", to_jsonable_python(output, bytes_mode="base64", inf_nan_mode="null"))
 
-    def _arguments(self, history: list[ModelMessage], given: list[Any], calls: dict[str, Call]) -> dict[str, Any]:
+    def _arguments(self, history: list[ModelMessage], given: list[Any], beginning: _Beginning) -> dict[str, Any]:
         arguments = {"deps": self, **self._run_options()}
-        if not calls:
+        if not beginning.calls:
             return {**arguments, "user_prompt": given[0].parts[0].content, "message_history": history}
+        arguments.setdefault("usage", JSON_CODEC.load(RunUsage, beginning.usage))  # Limits hold for the whole turn.
         verdicts = DeferredToolResults()
-        for call_id, call in calls.items():
+        for call_id, call in beginning.calls.items():
             verdicts.approvals[call_id] = call.is_approved or (ToolDenied(call.reason) if call.reason else False)
+            if call.approval.metadata:
+                verdicts.metadata[call_id] = call.approval.metadata
         return {**arguments, "deferred_tool_results": verdicts, "message_history": [*history, *given]}
+
+    async def _is_stopped(self, turn: int) -> bool:
+        async with self.turn():
+            return (await self._exchange(turn)).is_stopped
 
     async def _pieces_of(self, turn: int) -> dict[str, str]:
         return {digest: piece for (_, digest), piece in await self._pieces.items(start=(turn,), stop=(turn + 1,))}

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import dataclasses
 import uuid
-from collections.abc import AsyncIterable, AsyncIterator, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Sequence
 from contextvars import ContextVar
 from typing import Any, Callable, Literal, NamedTuple, Optional
 
@@ -61,10 +61,21 @@ class ChatTurn(NamedTuple):
     id: str
     #: Is asked within a turn of the actor, so that no chunk follows the end.
     is_open: Callable[[], bool]
+    is_stopped: Optional[Callable[[], Awaitable[bool]]] = None
 
 
 #: Set while a chat runs its agent.
 chat_turn: "ContextVar[Optional[ChatTurn]]" = ContextVar("chat_turn", default=None)
+
+
+class Stopped(Exception):
+    """Ends the runs of a turn that was stopped."""
+
+
+async def is_stopped() -> bool:
+    """Whether the running code belongs to a turn of a chat that was stopped."""
+    turn = chat_turn.get()
+    return turn is not None and turn.is_stopped is not None and await turn.is_stopped()
 
 
 class ModelCall:

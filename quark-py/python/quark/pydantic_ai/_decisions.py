@@ -6,12 +6,14 @@
 | needs approval by its tool's definition | the note of the response |
 | was deferred or refused while it was validated | the step `rejected TOOL REQUEST ID` |
 | was deferred, refused or answered by a hook or a wrapper | the step `stopped TOOL REQUEST ID` |
+| was put before the handlers | the step `arguments TOOL REQUEST ID`, which has what they were shown |
 | was approved, denied or left open by the handlers | the step `verdicts REQUEST`, one for all calls of a response |
 
 Where none of these is stored, a call does not run if the model was asked again without it, or if the run leaves out a
 wait that may hold its verdict.
 """
 
+import copy
 import dataclasses
 import functools
 from collections.abc import Awaitable
@@ -22,6 +24,7 @@ from pydantic_ai import (
     ApprovalRequired,
     DeferredToolRequests,
     DeferredToolResults,
+    ModelResponse,
     ModelRetry,
     RunContext,
     RunUsage,
@@ -37,6 +40,7 @@ from .._actors.step_levels import needs_steps
 from .._actors.steps import step
 from .._values.messages import shortened
 from . import _stops as stops
+from ._arguments import Asked, asked_of, restore_approved
 from ._changes import arguments_of, changes_of, is_taken
 from ._gates import Gate, current_gate
 from ._names import current_names
@@ -51,15 +55,26 @@ def keep_decisions(manager: ToolManager[Any]) -> None:
         manager.__class__ = _DecidingManager
 
 
+def is_models_call(call: ToolCallPart, context: RunContext[Any]) -> bool:
+    """Whether the last response has a call with this id. One behind a gate tool has the id of the gate's."""
+    responses = (one for one in reversed(context.messages) if isinstance(one, ModelResponse))
+    return any(one.tool_call_id == call.tool_call_id for one in next(responses, ModelResponse([])).tool_calls)
+
+
 class _DecidingManager(ToolManager[Any]):
-    async def validate_tool_call(self, call: ToolCallPart, **options: Any) -> ValidatedToolCall[Any]:
-        validate = functools.partial(super().validate_tool_call, call, **options)
+    async def validate_tool_call(self, call: ToolCallPart, *others: Any, **options: Any) -> ValidatedToolCall[Any]:
+        validate = functools.partial(super().validate_tool_call, call, *others, **options)
         if not (decisions := await self._decisions(options)) or self.get_tool_def(call.tool_name) is None:
             return await validate()
         return await decisions.validate(call, options.get("approved", False), options.get("metadata"), validate)
 
-    async def execute_tool_call(self, validated: ValidatedToolCall[Any], **options: Any) -> Any:
-        execute: Callable[..., Awaitable[Any]] = functools.partial(super().execute_tool_call, **options)
+    async def execute_tool_call(self, validated: ValidatedToolCall[Any], *others: Any, **options: Any) -> Any:
+        inherited = super().execute_tool_call
+
+        async def execute(one: ValidatedToolCall[Any]) -> Any:
+            self._restore_approved(one, options)
+            return await inherited(one, *others, **options)
+
         if not (decisions := await self._decisions(options)) or _stop_of(validated):
             return await execute(validated)
         outcome = await decisions.execute(validated, execute)
@@ -67,15 +82,41 @@ class _DecidingManager(ToolManager[Any]):
             raise outcome
         return outcome
 
-    async def resolve_deferred_tool_calls(self, requests: DeferredToolRequests) -> Optional[DeferredToolResults]:
-        resolve = super().resolve_deferred_tool_calls
-        if not (decisions := await self._decisions({})) or not requests.approvals:
+    async def resolve_deferred_tool_calls(
+        self, requests: DeferredToolRequests, *others: Any, **options: Any
+    ) -> Optional[DeferredToolResults]:
+        # A call through a gate tool (`bridged_calls`) is put forward under its own id, by which its verdict is stored.
+        inherited = super().resolve_deferred_tool_calls
+
+        async def resolve(remaining: DeferredToolRequests) -> Optional[DeferredToolResults]:
+            return await inherited(remaining, *others, **options)
+
+        if not (requests.approvals and self.ctx and (durability := self._durability())):
             return await resolve(requests)
-        return await decisions.resolve(requests, resolve)
+        decisions = _Decisions(durability, self, self.ctx)
+        await decisions.recall()
+        for call in requests.approvals:
+            if is_models_call(call, self.ctx):
+                await decisions.keep_arguments(requests, call)
+        return await (resolve(requests) if current_gate(durability.name) else decisions.resolve(requests, resolve))
+
+    def _durability(self) -> Optional[BaseDurabilityCapability[Any]]:
+        return BaseDurabilityCapability.from_run_context(self.ctx) if self.ctx and needs_steps() else None
+
+    def _restore_approved(self, validated: ValidatedToolCall[Any], options: dict[str, Any]) -> None:
+        durability = self._durability()
+        if not (durability and validated.ctx.tool_call_approved) or validated.validated_args is None:
+            return
+        try:
+            restore_approved(durability.name, validated.call, validated.validated_args)
+        except ToolFailed as error:
+            if not options.get("wrap_validation_errors", True):
+                raise
+            raise self._wrap_error_as_failed(validated.call.tool_name, validated.call, error) from None
 
     async def _decisions(self, options: dict[str, Any]) -> "Optional[_Decisions]":
         """Returns None for calls that a tool makes itself. They are not the model's, and their ids may differ."""
-        durability = BaseDurabilityCapability.from_run_context(self.ctx) if self.ctx and needs_steps() else None
+        durability = self._durability()
         if not (durability and self.ctx) or current_gate(durability.name):
             return None
         if not options.get("wrap_validation_errors", True):
@@ -255,6 +296,24 @@ class _Decisions:
                     results.approvals.setdefault(one, False)
             await self._store_verdicts(name, results, ids, [one for one in ids if one not in begun], gate)
         return results if results.approvals or results.calls else None
+
+    async def keep_arguments(self, requests: DeferredToolRequests, call: ToolCallPart) -> None:
+        """Has each run of the job put a call forward with the same arguments."""
+        call_id, asked = call.tool_call_id, asked_of(self._agent)
+        asked.pop(call_id, None)
+        name = self._round.name_for("arguments", *self._subject(call, False))
+        if stored := await self._round.decision(name):
+            arguments = stored["arguments"]
+            if stops.plain(requests.validated_args.get(call_id)) != arguments:
+                requests.validated_args[call_id] = copy.deepcopy(arguments)
+        elif self._round.tool_step(self._context, call_id) or not self._round.has_decisions:
+            return
+        elif call_id not in requests.validated_args:  # A streamed run does not validate the call.
+            return
+        else:
+            arguments = stops.plain(requests.validated_args[call_id])
+            await self._round.store(name, {"arguments": arguments}, [])
+        asked[call_id] = Asked(call.tool_name, arguments, call.args_as_dict())
 
     async def _store_verdicts(
         self, name: str, results: DeferredToolResults, ids: list[str], new: list[str], gate: Gate

@@ -6,7 +6,7 @@ import weakref
 from datetime import datetime
 from typing import Any, Awaitable, Callable, ClassVar, Mapping, Optional
 
-from pydantic_ai import AgentRunResult, FunctionToolset, RunContext, ToolCallPart, ToolDefinition, UnexpectedModelBehavior, UsageLimitExceeded, UserError
+from pydantic_ai import AgentRunResult, FunctionToolset, RunContext, ToolCallPart, UnexpectedModelBehavior, UsageLimitExceeded, UserError
 from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.capabilities import RawToolArgs, WrapOutputProcessHandler, WrapOutputValidateHandler, WrapRunHandler
 from pydantic_ai.durable_exec import (
@@ -31,7 +31,7 @@ from .._runtime.types import Seconds
 from .._values.messages import shortened
 from ._changes import changes_of
 from ._chunks import writing_chunks
-from ._decisions import decide_output, keep_decisions
+from ._decisions import decide_output, is_models_call, keep_decisions
 from ._gates import current_gate
 from ._names import current_names
 from ._rounds import current_rounds
@@ -95,22 +95,22 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
     def in_durable_context(self) -> bool:
         return needs_steps()
 
-    def get_durable_operation_backend(self) -> DurableOperationBackend[Any]:
+    def get_durable_operation_backend(self, **_: Any) -> DurableOperationBackend[Any]:
         return Backend(self.name, self._of_models, self._of_others, self._has_handler, self._log)
 
-    def _find_model_id(self, model: Model) -> Optional[str]:
+    def _find_model_id(self, model: Model, *others: Any, **options: Any) -> Optional[str]:
         """A step runs in its job's process, so it can use any model, such as that of ``agent.override``."""
         try:
-            return super()._find_model_id(model)
+            return super()._find_model_id(model, *others, **options)
         except UserError:
             key = f"unregistered {id(model)}"
             self._unregistered[key] = model
             return key
 
-    async def _resolve_model_for_request(self, model_id: Optional[str], run_context: RunContext[AgentDepsT]) -> Model:
-        return self._unregistered.get(model_id or "") or await super()._resolve_model_for_request(model_id, run_context)
+    async def _resolve_model_for_request(self, model_id: Optional[str], *others: Any, **options: Any) -> Model:
+        return self._unregistered.get(model_id or "") or await super()._resolve_model_for_request(model_id, *others, **options)
 
-    async def wrap_run(self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
+    async def wrap_run(self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler, **options: Any) -> AgentRunResult[Any]:
         if not needs_steps():
             return await handler()
         if asyncio.get_running_loop() is not getattr(current_level("QuarkDurability").actor.silo, "_loop", None):
@@ -124,18 +124,18 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
             if ctx.tool_manager is not None:
                 keep_decisions(ctx.tool_manager)
             try:
-                return await super().wrap_run(ctx, handler=handler)
+                return await super().wrap_run(ctx, handler=handler, **options)
             except (UnexpectedModelBehavior, UsageLimitExceeded) as error:
                 final(error)  # Each repetition would get the same stored answers.
                 raise
 
     async def wrap_output_validate(
-        self, ctx: RunContext[AgentDepsT], *, output_context: OutputContext, output: Any, handler: WrapOutputValidateHandler
+        self, ctx: RunContext[AgentDepsT], *, output_context: OutputContext, output: Any, handler: WrapOutputValidateHandler, **_: Any
     ) -> Any:
         return await self._decide_output("invalid", ctx, lambda: handler(output))
 
     async def wrap_output_process(
-        self, ctx: RunContext[AgentDepsT], *, output_context: OutputContext, output: Any, handler: WrapOutputProcessHandler
+        self, ctx: RunContext[AgentDepsT], *, output_context: OutputContext, output: Any, handler: WrapOutputProcessHandler, **_: Any
     ) -> Any:
         return await self._decide_output("rejected", ctx, lambda: handler(output))
 
@@ -144,24 +144,26 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
             return await check()
         return await decide_output(self.name, word, ctx, check)
 
-    async def before_tool_validate(self, ctx: RunContext[AgentDepsT], *, call: ToolCallPart, tool_def: ToolDefinition, args: RawToolArgs) -> RawToolArgs:
+    async def before_tool_validate(self, ctx: RunContext[AgentDepsT], *, call: ToolCallPart, args: RawToolArgs, **_: Any) -> RawToolArgs:
         if needs_steps():
             changes_of(self.name).keep_rejected(call, ctx)
+            if ctx.tool_manager is not None and is_models_call(call, ctx):
+                keep_decisions(ctx.tool_manager)  # The tools behind a gate tool have a manager of their own.
         return args
 
-    async def durable_sleep(self, seconds: float) -> None:
+    async def durable_sleep(self, seconds: float, **_: Any) -> None:
         await sleep(self._name_for("pause"), max(seconds, 0))
 
-    def get_default_run_id(self) -> Optional[str]:
+    def get_default_run_id(self, **_: Any) -> Optional[str]:
         return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{operation_id()} {self._name_for('id')}")) if needs_steps() else None
 
-    def get_default_conversation_id(self, run_id: str) -> Optional[str]:
+    def get_default_conversation_id(self, run_id: str, **_: Any) -> Optional[str]:
         return conversation_id_from_run_id(run_id) if needs_steps() else None
 
-    def get_run_clock(self) -> Optional[Callable[[], datetime]]:
+    def get_run_clock(self, **_: Any) -> Optional[Callable[[], datetime]]:
         return now if needs_steps() else None
 
-    async def get_run_start_time(self, run_id: str) -> Optional[datetime]:
+    async def get_run_start_time(self, run_id: str, **_: Any) -> Optional[datetime]:
         return await step(self._name_for("start"), now) if needs_steps() else None
 
     def _name_for(self, purpose: str) -> str:

@@ -24,6 +24,8 @@ class Approval:
     id: str
     tool: str
     arguments: dict[str, Any]
+    #: That of ``ApprovalRequired``, as plain data. The approved tool gets it as ``tool_call_metadata``.
+    metadata: dict[str, Any] = dataclasses.field(default_factory=dict)
     kind: Literal["approval"] = "approval"
 
 

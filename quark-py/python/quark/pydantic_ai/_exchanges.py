@@ -18,6 +18,7 @@ from ._events import Approval
 
 #: A message is stored in pieces of this many characters, so that it may have any size.
 _PIECE = 64_000
+INTERRUPTED = "This call was interrupted. It may have taken effect."
 
 #: For each message, the digests of its pieces.
 Digests = list[list[str]]
@@ -69,6 +70,8 @@ class Exchange:
     may_have_run: bool = False
     #: The class of the error with which its job is about to fail.
     error: Optional[str] = None
+    #: The `RunUsage` up to its last pause, as plain data.
+    usage: dict[str, Any] = dataclasses.field(default_factory=dict)
 
     @property
     def digests(self) -> set[str]:
@@ -77,6 +80,10 @@ class Exchange:
     @property
     def open_approvals(self) -> list[Approval]:
         return [call.approval for call in self.calls.values() if call.is_approved is None and self.phase == "paused"]
+
+    @property
+    def has_approved_call(self) -> bool:
+        return any(call.is_approved for call in self.calls.values())
 
     def as_history(self, pieces: dict[str, str]) -> list[ModelMessage]:
         """Returns its messages with a result for each tool call, since a model takes no other history."""
@@ -97,7 +104,7 @@ class Exchange:
         elif asked and self.phase in ("paused", "queued"):
             text = "This call has not run yet. It runs by itself once a person has approved it, so do not repeat it."
         elif self.may_have_run:
-            text = "This call was interrupted. It may have taken effect."
+            text = INTERRUPTED
         else:
             text = "This call has not run, because the answer was stopped."
         return ToolReturnPart(call.tool_name, text, call.tool_call_id)

@@ -6,6 +6,7 @@ from typing import Any, Callable, Optional
 
 from pydantic_ai import (
     Agent,
+    AgentRunResult,
     CallToolsNode,
     DeferredToolRequests,
     ModelMessage,
@@ -24,6 +25,7 @@ from .._actors.refusals import StepFailed
 from .._actors.retries import RetryLater, final, sole_member
 from .._actors.steps import step
 from .._runtime.errors import QuarkError
+from ._chunks import Stopped
 from ._exchanges import Digests, Exchange
 from ._names import current_names
 
@@ -31,10 +33,6 @@ from ._names import current_names
 Change = Callable[[Exchange, Digests], None]
 #: Stores messages with a change. Returns whether the turn is stopped.
 Store = Callable[[Sequence[ModelMessage], Change], Awaitable[bool]]
-
-
-class Stopped(Exception):
-    """Ends the run of a turn that was stopped."""
 
 
 class Recorder(AbstractCapability[Any]):
@@ -46,8 +44,8 @@ class Recorder(AbstractCapability[Any]):
         self._run_id: Optional[str] = None
         self._has_called_tools = False
 
-    async def run(self, agent: Agent[Any, Any], arguments: dict[str, Any]) -> Any:
-        """Returns the agent's output, or the calls that need an approval."""
+    async def run(self, agent: Agent[Any, Any], arguments: dict[str, Any]) -> AgentRunResult[Any]:
+        """The output of the result is the agent's, or the calls that need an approval."""
         if not agent._output_validators:  # Otherwise the library takes no other type than the agent's.
             arguments["output_type"] = [arguments.get("output_type", agent.output_type), DeferredToolRequests]
         # The system prompt is in the first turn, which the chat may have forgotten, or moved behind others.
@@ -58,7 +56,7 @@ class Recorder(AbstractCapability[Any]):
         ]
         with capture_run_messages() as messages:
             try:
-                result = await agent.run(**arguments)
+                result: AgentRunResult[Any] = await agent.run(**arguments)
                 if isinstance(result.output, DeferredToolRequests) and result.output.calls:
                     tool = result.output.calls[0].tool_name
                     raise UserError(f"the tool {tool!r} is deferred, but a chat waits only for approvals")
@@ -68,7 +66,7 @@ class Recorder(AbstractCapability[Any]):
         is_stopped = await self._record("end", result.all_messages(), _before_model)
         if is_stopped and isinstance(result.output, DeferredToolRequests):
             raise Stopped
-        return result.output
+        return result
 
     async def _fail(self, error: BaseException, messages: list[ModelMessage]) -> None:
         """Makes the error the end of the job, unless it may pass."""
@@ -83,7 +81,7 @@ class Recorder(AbstractCapability[Any]):
         await self._record("failure", messages, change)
         final(error)
 
-    async def before_node_run(self, ctx: RunContext[Any], *, node: Any) -> Any:
+    async def before_node_run(self, ctx: RunContext[Any], *, node: Any, **_: Any) -> Any:
         self._run_id, is_stopped = ctx.run_id, False
         if isinstance(node, CallToolsNode) and node.model_response.tool_calls:
             self._has_called_tools = True

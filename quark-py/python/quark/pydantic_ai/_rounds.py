@@ -62,6 +62,10 @@ class Round:
         """Whether an earlier run of the job has gone on to the next request."""
         return not self.is_new and any(map(self._is_next_request, self._stored.after(self._response)))
 
+    def has_inner(self, name: str) -> bool:
+        """Whether an earlier run of the job has stored a step within this one."""
+        return any(one.name.startswith(f"{name}/") for one in self._steps())
+
     def has_reached_handlers(self, context: RunContext[Any], call_id: str) -> bool:
         """Whether they have given a verdict on the call, or have stored a step with its id."""
         verdicts = None if self.is_new else self._stored.get(self._own + purpose("verdicts", context.run_step))

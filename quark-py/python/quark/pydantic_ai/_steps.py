@@ -4,7 +4,7 @@ import contextlib
 import dataclasses
 from typing import Any, Callable, Literal, Optional, Sequence, Tuple, Union
 
-from pydantic_ai import RunContext, ToolsetTool, UserError
+from pydantic_ai import RunContext, ToolFailed, ToolsetTool, UserError
 from pydantic_ai.durable_exec import (
     BoundDurableOperation,
     DurableOperation,
@@ -16,8 +16,8 @@ from pydantic_ai.durable_exec import (
 )
 
 from .. import _quark
-from .._actors.refusals import StepFailed
-from .._actors.retries import Retry
+from .._actors.refusals import StepFailed, members_of
+from .._actors.retries import Retry, final
 from .._actors.step_levels import current_level, current_step
 from .._actors.step_options import Limit
 from .._actors.steps import step
@@ -25,7 +25,8 @@ from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Seconds
 from .._values.messages import shortened
 from ._changes import KINDS, NOTE, changes_of, note_on
-from ._chunks import ModelCall, model_call
+from ._chunks import ModelCall, Stopped, is_stopped, model_call
+from ._exchanges import INTERRUPTED
 from ._failures import Failures, for_agent, hide_body
 from ._gates import current_gate
 from ._names import context_of, current_names, purpose_of
@@ -35,6 +36,8 @@ from ._rounds import current_rounds
 TOOL_KEY = "quark"
 #: In the note of a response: the log lacks some of it, so a further step writes it there.
 _UNLOGGED = "unlogged"
+#: Is stored for a call that the stop of a chat has prevented or ended. It is no failure, so nothing is logged or repeated.
+_STOPPED = {NOTE: "stopped"}
 
 _Operation = DurableOperation[Any, Any, Any]
 _Limits = Union[Limit, Sequence[Limit]]
@@ -65,6 +68,13 @@ def _listed(limits: Any) -> Sequence[Any]:
     return limits if isinstance(limits, (list, tuple)) else [limits]
 
 
+def _is_stop(error: BaseException) -> bool:
+    """Whether a sub-agent was stopped, which may have run in a step of its own."""
+    if members := members_of(error):
+        return all(map(_is_stop, members))
+    return isinstance(error, Stopped) or isinstance(error, StepFailed) and error.exception_type == Stopped.__name__
+
+
 class Backend(DurableOperationBackend[Options]):
     """The steps of one agent."""
 
@@ -72,12 +82,12 @@ class Backend(DurableOperationBackend[Options]):
         self._agent, self._of_models, self._of_others, self._has_handler = agent, of_models, of_others, has_handler
         self._log = log
 
-    def bind(self, operation: _Operation) -> BoundDurableOperation[Any, Any, Any]:
+    def bind(self, operation: _Operation, **_: Any) -> BoundDurableOperation[Any, Any, Any]:
         if operation.config_role == "event" and not self._has_handler:
             return _Unheard(operation)
         return _AsStep(operation, self._agent, self._of_models if operation.config_role == "model" else self._of_others, self._log)
 
-    def config_for_tool(self, operation: _Operation, *, tool: Optional[object], tool_name: str) -> Union[Options, Literal[False]]:
+    def config_for_tool(self, operation: _Operation, *, tool: Optional[object], tool_name: str, **_: Any) -> Union[Options, Literal[False]]:
         given = (tool.tool_def.metadata or {}).get(TOOL_KEY, {}) if isinstance(tool, ToolsetTool) else {}
         subject = f"the metadata {TOOL_KEY!r} of the tool {tool_name!r}"
         if not isinstance(given, dict) or given.keys() - vars(self._of_others):
@@ -87,10 +97,10 @@ class Backend(DurableOperationBackend[Options]):
         except (TypeError, InvalidArgumentError) as error:
             raise UserError(f"{subject}: {error}") from None
 
-    def registrations(self) -> Sequence[Callable[..., object]]:
+    def registrations(self, **_: Any) -> Sequence[Callable[..., object]]:
         return ()
 
-    def execution_attempt(self) -> int:
+    def execution_attempt(self, **_: Any) -> int:
         running = current_step()
         return running.attempt if running else 1
 
@@ -107,7 +117,7 @@ class _Bound(BoundDurableOperation[Any, Any, Any]):
 class _Unheard(_Bound):
     """The delivery of an event for which the program has no handler. It is not worth a commit."""
 
-    async def __call__(self, params: Any, *, config: Optional[object] = None) -> None:
+    async def __call__(self, params: Any, *, config: Optional[object] = None, **_: Any) -> None:
         return None
 
 
@@ -116,9 +126,10 @@ class _AsStep(_Bound):
         super().__init__(operation)
         self._agent, self._options, self._log = agent, options, log
         self._is_request = isinstance(operation.operation_id, ModelRequestId)
+        self._is_tool = isinstance(operation.operation_id, ToolsetCallToolId)
 
-    async def __call__(self, params: Any, *, config: Optional[object] = None) -> Any:
-        if isinstance(self.operation.operation_id, ToolsetCallToolId) and (gate := current_gate(self._agent)):
+    async def __call__(self, params: Any, *, config: Optional[object] = None, **_: Any) -> Any:
+        if self._is_tool and (gate := current_gate(self._agent)):
             await gate.before_tool(context_of(params))
             if gate.feigns_approval:
                 params = dataclasses.replace(params, ctx=dataclasses.replace(params.ctx, tool_call_approved=False))
@@ -136,11 +147,14 @@ class _AsStep(_Bound):
             model = getattr(self.operation.operation_id, "model_name", None)
             raise (failed if model is None else for_agent(failed, model)) from None
         record_durable_unit(executed=has_run)
+        if stored == _STOPPED and (self._is_request or self._is_tool):
+            # Any other exception would cancel the tools that run beside this one.
+            raise ToolFailed(INTERRUPTED) if self._is_tool else final(Stopped())
         note = stored.pop(NOTE, None) if self._is_request else None
         result = self.operation.result_codec.load(stored)
         if self._is_request:
             present.is_new, present.has_decisions = has_run, KINDS in (note or {})
-        present.has_worked |= has_run and (self._is_request or isinstance(self.operation.operation_id, ToolsetCallToolId))
+        present.has_worked |= has_run and (self._is_request or self._is_tool)
         if note and not has_run:
             await changes_of(self._agent).compare(name, note, result, context_of(params))
         if call is not None and note and note.get(_UNLOGGED):
@@ -154,11 +168,15 @@ class _AsStep(_Bound):
         actor = current_level("QuarkDurability").actor
         runner = actor._quark_runner
         failures, has_run = Failures(options.retry or runner.retry_policy, runner.actor_type), False
+        known = current_rounds().of(self._agent)
 
         async def attempt() -> Any:
             nonlocal has_run
             has_run = True
             model_call.set(call)  # Each attempt is a task of its own.
+            # A tool with inner steps is under way, and may finish.
+            if (self._is_request or self._is_tool) and await is_stopped() and not known.has_inner(name):
+                return _STOPPED
             try:
                 if call is not None:
                     call.check_log()
@@ -166,6 +184,8 @@ class _AsStep(_Bound):
                     result = await self.operation.handler(params)
                     stored: Any = self.operation.result_codec.dump(result)
             except Exception as error:
+                if self._is_tool and _is_stop(error) and await is_stopped():
+                    return _STOPPED
                 failures.heed_provider(error)
                 hide_body(error)
                 raise

@@ -32,7 +32,7 @@ def dump_stop(stop: object) -> dict[str, Any]:
         value = stop.tool_retry
     else:
         value = stop.tool_failed if isinstance(stop, ToolFailedError) else stop
-    return {"kind": kind_of(stop), "value": _plain(value)}
+    return {"kind": kind_of(stop), "value": plain(value)}
 
 
 def load_stop(stored: dict[str, Any]) -> object:
@@ -51,7 +51,7 @@ def is_approval(verdict: object) -> bool:
 
 
 def dump_verdict(verdict: Verdict) -> Any:
-    return _plain(verdict)
+    return plain(verdict)
 
 
 def load_verdict(stored: Any) -> Verdict:
@@ -59,5 +59,5 @@ def load_verdict(stored: Any) -> Verdict:
     return verdict
 
 
-def _plain(value: object) -> Any:
+def plain(value: object) -> Any:
     return to_jsonable_python(value, serialize_unknown=True, bytes_mode="base64", inf_nan_mode="strings")
