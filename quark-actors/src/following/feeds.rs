@@ -283,7 +283,8 @@ impl Tail {
         }
         // A follower that has not seen this generation may have come after its end.
         let is_of_this_generation = has_waited || poll.generation != 0;
-        if poll.position.is_none() || self.is_deleted && !is_of_this_generation {
+        // A follower begins with what the store has, because another silo may have deleted the actor, as in a hand-over.
+        if !poll.waits || self.is_deleted && !is_of_this_generation {
             return None;
         }
         let batch = self.window.answer(poll, bytes).ok()?.filter(|batch| !batch.is_over)?;
