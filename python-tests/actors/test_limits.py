@@ -239,3 +239,23 @@ async def test_an_attempt_counts_its_cost_towards_the_rate(quark_cluster, shop):
 def test_a_cost_or_numbers_that_cannot_work_are_named(make, problem):
     with pytest.raises(quark.InvalidArgumentError, match=problem):
         make()
+
+
+async def test_an_attempt_that_ends_does_not_bring_back_its_numbers(quark_cluster):
+    async def ask(self):
+        own = TWO["plan"].using(at_once=5 if self.id == "old" else 1)
+        await quark.step("ask", work, f"slow {self.id}").limit(own)
+
+    async with quark_cluster.silo("a", actors=[Order]) as silo:
+        await started(silo, ask, "old")
+        await until("it runs", lambda: runs)
+        jobs = [await started(silo, ask, f"new-{number}") for number in range(3)]
+        while not all([await job.steps() for job in jobs]):
+            await asyncio.sleep(0.01)
+        gate("slow old").set()
+        await until("the next runs", lambda: len(runs) > 1)
+        await time_for_a_mistake()
+        assert len(runs) == 2
+        for number in range(3):
+            gate(f"slow new-{number}").set()
+        await quark_cluster.settle()

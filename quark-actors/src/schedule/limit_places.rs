@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 
 use crate::limit::Numbers;
-use crate::operation::job::PlaceEvent;
+use crate::operation::job::{PlaceEvent, PlaceEventKind};
 use crate::operation::journal::JournalRows;
 use crate::storage::commit::RowChange;
 use crate::storage::from_millis;
@@ -37,9 +37,12 @@ pub(super) struct Places {
 }
 
 impl Places {
-    /// Takes the numbers of an event. Returns what passes it on, if its request has gone to a further limit.
+    /// Takes the numbers of a request. Returns what passes it on, if its request has gone to a further limit.
     pub(super) fn hear(&mut self, event: &PlaceEvent) -> Option<RowChange> {
-        self.numbers = event.numbers.unwrap_or(self.numbers);
+        // An attempt that has its place may have asked before the numbers were changed.
+        if matches!(event.kind(), PlaceEventKind::Ask | PlaceEventKind::Numbers) {
+            self.numbers = event.numbers.unwrap_or(self.numbers);
+        }
         self.next_limits.get(&event.ticket).map(|next| event.passed_on().sent_to(next))
     }
 
