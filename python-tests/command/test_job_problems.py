@@ -171,7 +171,7 @@ async def test_jobs_that_wait_behind_hanging_ones_are_named(silo: quark.Silo, ha
     for number in range(8):
         report = silo.actor(Report, str(number))
         await (quark.enqueue(report.make_later) if has_waited else quark.enqueue(report.make, True))
-    await named(silo, "5 jobs of Report wait, because all max_jobs=3 places of a silo are taken, and none has become free for a while")
+    await named(silo, "5 jobs of Report wait, because all max_jobs=3 slots of a silo are taken, and none has become free for a while")
     assert troubled(silo) == {"Report places": 5}
     mended.set()
     await named(silo)

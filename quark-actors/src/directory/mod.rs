@@ -46,6 +46,8 @@ pub(crate) struct Directory<R: Runner> {
 pub(crate) trait Mailboxes: Send + Sync {
     /// Returns true if this silo may start an actor, because its hand-over has ended.
     fn has_right(&self, id: &Text) -> bool;
+    /// Returns true if the host can run nothing any more.
+    fn has_lost_its_loop(&self) -> bool;
     /// Returns for how long an actor has had its object.
     fn age_of(&self, id: &str) -> Option<Duration>;
     /// Returns the silo that has handed an actor over while interleaved methods or a job of it still ran; only once.
@@ -222,6 +224,10 @@ impl<R: Runner> Named for Slot<R> {
 impl<R: Runner> Mailboxes for Directory<R> {
     fn has_right(&self, id: &Text) -> bool {
         self.right(&self.ring_key(id)) != Right::Missing
+    }
+
+    fn has_lost_its_loop(&self) -> bool {
+        self.runner.has_lost_its_loop()
     }
 
     fn age_of(&self, id: &str) -> Option<Duration> {

@@ -41,6 +41,7 @@ pub(crate) trait Runner: Sized + Send + Sync + 'static {
     fn distrust(&self);
     fn has_stored_work(&self) -> bool;
     fn has_interleaved(&self) -> bool;
+    fn has_lost_its_loop(&self) -> bool;
     /// Stops waiting for jobs, because the time for the stop is over.
     fn cut_off(&self);
 }

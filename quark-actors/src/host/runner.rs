@@ -202,6 +202,10 @@ impl<H: Host> Runner for Hosted<H> {
         !self.dispatcher.is_idle()
     }
 
+    fn has_lost_its_loop(&self) -> bool {
+        self.host.has_lost_its_loop()
+    }
+
     fn has_interleaved(&self) -> bool {
         !self.interleaved.is_empty()
     }

@@ -35,6 +35,9 @@ use crate::step_failed::StepFailed;
 use crate::storage::queues::MessageId;
 use crate::turn_changes::{Then, TurnChanges};
 
+/// The pause of stored work that has found its event loop gone. Most such programs are about to exit.
+const PAUSE_WITHOUT_LOOP: Duration = Duration::from_secs(2);
+
 /// Runs the actors of one type.
 pub trait Host: Sized + Send + Sync + 'static {
     /// A live actor.
@@ -48,6 +51,10 @@ pub trait Host: Sized + Send + Sync + 'static {
     /// The host sets a [way to cancel](HostTask::on_cancel) each turn that waits. Otherwise the silo prepares to answer in the
     /// place of a turn that takes too long.
     const CANCELS_TURNS: bool = false;
+    /// The host drops a task only when its event loop ends. Stored work then waits for another silo, and uses up no attempt. Not a stable
+    /// interface.
+    #[doc(hidden)]
+    const DROPS_WITH_ITS_LOOP: bool = false;
 
     /// Runs a task, now or later, on any thread. Must not block.
     fn run(&self, task: Job<Self>);
@@ -71,6 +78,12 @@ pub trait Host: Sized + Send + Sync + 'static {
     #[doc(hidden)]
     fn blank_object(&self) -> Option<Self::Object> {
         None
+    }
+
+    /// Returns true if the event loop of the type has ended. Its silo then claims none of its tasks. Not a stable interface.
+    #[doc(hidden)]
+    fn has_lost_its_loop(&self) -> bool {
+        false
     }
 
     /// Changes the number of tasks that were given up and still run. A host with a limited number of threads replaces theirs.
@@ -778,11 +791,19 @@ fn is_postponement(error: &Error) -> bool {
 
 impl<H: Host> Drop for Job<H> {
     fn drop(&mut self) {
-        if !matches!(self.role, Role::Over) {
-            let error =
-                Error::new(ErrorKind::HandlerFailed, "the actor's program dropped the work unfinished");
-            self.fail(drop, Failure::new(error, true)).into_iter().for_each(Self::run);
+        if matches!(self.role, Role::Over) {
+            return;
         }
+        let error = if H::DROPS_WITH_ITS_LOOP && self.operation().is_some_and(Operation::drops_result) {
+            Error::new(
+                ErrorKind::HandlerFailed,
+                "the event loop of its silo has ended, but the silo was not stopped",
+            )
+            .with_retry_advice(RetryAdvice::After(PAUSE_WITHOUT_LOOP))
+        } else {
+            Error::new(ErrorKind::HandlerFailed, "the actor's program dropped the work unfinished")
+        };
+        self.fail(drop, Failure::new(error, true)).into_iter().for_each(Self::run);
     }
 }
 

@@ -177,6 +177,11 @@ impl Dispatcher {
         None
     }
 
+    /// Returns false if a task that is claimed here could not run.
+    pub(super) fn can_run(&self) -> bool {
+        self.mailboxes.upgrade().is_some_and(|mailboxes| !mailboxes.has_lost_its_loop())
+    }
+
     pub(super) fn ids_with_job_rounds(&self) -> HashSet<Text> {
         self.active.ids(Kind::Jobs)
     }
@@ -503,7 +508,7 @@ impl Dispatcher {
         let full_since = self.rounds(Kind::Jobs).full_since()?;
         (self.alarm.now() >= full_since + STANDSTILL).then(|| {
             format!(
-                "jobs of {} wait, because all max_jobs={} places are taken and none has ended for {} min; those may wait for the others",
+                "jobs of {} wait, because all max_jobs={} slots are taken and none has ended for {} min; those may wait for the others",
                 self.context.name(),
                 self.context.operations().max_jobs,
                 STANDSTILL.as_secs() / 60

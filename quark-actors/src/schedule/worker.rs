@@ -149,7 +149,7 @@ impl Worker {
         let (now, most) = (link.now().await?.shown, self.window() * workers.clamp(1, RIVALS));
         let orders = KnownOrders::of(&self.caller);
         orders.let_run(&self.context).await;
-        let names = dispatchers.iter().map(|dispatcher| dispatcher.context().name());
+        let names = dispatchers.iter().filter(|it| it.can_run()).map(|it| it.context().name());
         let names = names.filter(|name| orders.is_paused(name) == Some(false)).cloned().collect();
         let query = JobQuery::Ready { names, now, changed: self.slots.take_changed() };
         for (line, dispatcher) in self.lines.iter_mut().zip(&dispatchers) {

@@ -139,6 +139,12 @@ impl<T: Send + 'static> Mailbox<T> {
         std::mem::take(&mut *items).into()
     }
 
+    /// Returns true once it is [closed](Self::close).
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Relaxed)
+    }
+
     /// Takes all items, in order. The descriptor is not readable until the next push.
     pub fn take(&self) -> Vec<T> {
         // Cleared before taking the items: one that arrives in between causes at worst a superfluous wake-up.

@@ -56,7 +56,7 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
         JobCause::Places { max_jobs, is_stuck } => {
             let (jobs, wait) = if count == 1 { ("job", "waits") } else { ("jobs", "wait") };
             let course = if is_stuck { "none has become free for a while" } else { "the queue grows" };
-            let reason = format!("all max_jobs={max_jobs} places of a silo are taken");
+            let reason = format!("all max_jobs={max_jobs} slots of a silo are taken");
             (format!("{count} {jobs} of {actor_type} {wait}, because {reason}, and {course}"), None)
         }
         JobCause::Limit { name } => {

@@ -172,6 +172,7 @@ impl Host for PythonHost {
     type Ticket = Py<PyAny>;
 
     const TAKES_LOANS: bool = true;
+    const DROPS_WITH_ITS_LOOP: bool = true;
 
     fn run(&self, job: CoreJob<Self>) {
         self.push(ActorTask::Job(job));
@@ -191,6 +192,10 @@ impl Host for PythonHost {
 
     fn blank_object(&self) -> Option<Self::Object> {
         self.is_task.then_some(None)
+    }
+
+    fn has_lost_its_loop(&self) -> bool {
+        self.mailbox.as_ref().is_some_and(|mailbox| mailbox.is_closed())
     }
 
     fn add_stuck(&self, change: isize) {

@@ -535,7 +535,8 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
             # A cancellation is not a failure, but a timed-out deactivation has no caller, so it is logged.
             is_cut_off = job.reason is not None and bool(error.args)
             is_foreign = isinstance(error, asyncio.CancelledError) and not error.args and not job.is_cancelled
-            if is_foreign and job.drops_result and is_cancelled_from_outside(asyncio.current_task(loop)):
+            ends_loop = isinstance(error, GeneratorExit) or is_foreign and is_cancelled_from_outside(asyncio.current_task(loop))
+            if ends_loop and job.drops_result:
                 job.advise("crash")  # The program ends without a stop, which must not use up an attempt.
             following = runner.fail(job, actor, method, error, log=is_cut_off, is_left_running=is_on_thread)
             if is_on_thread or not isinstance(error, (KeyboardInterrupt, SystemExit)):
