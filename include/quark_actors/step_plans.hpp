@@ -76,15 +76,15 @@ public:
         Step copy = *this;
         return copy.timeout_ = limit, copy;
     }
-    /// Has each attempt wait for a place of this limit.
+    /// Has each attempt wait for a slot of this limit, and of those that the step has already.
     Step limit(Limit limit) const {
         Step copy = *this;
-        return copy.limit_ = std::move(limit), copy;
+        return copy.limit_ = limit_ ? limit_->also(limit) : std::move(limit), copy;
     }
-    /// Stores a message with the result, which the job sends if it ends without success.
+    /// Stores a message with the result, which the job sends if it ends without success. A step has at most one.
     Step undo(Letter letter) const {
         Step copy = *this;
-        return copy.undo_ = std::move(letter), copy.undo_with_ = nullptr, copy;
+        return copy.undo_ = std::move(letter), ++copy.undos_, copy;
     }
     /// The same for a callable `Letter(T)` that gets the result. It may run on any thread. `Encoding` is that of the job's results.
     template <class T, class Encoding = Json, class F>
@@ -95,7 +95,7 @@ public:
             const Result<void> read = Encoding::decode(stored, result);
             return read ? Result<Letter>(write(std::move(result))) : read.error();
         };
-        return copy.undo_.reset(), copy;
+        return ++copy.undos_, copy;
     }
 
 private:
@@ -109,6 +109,7 @@ private:
     std::optional<Limit> limit_;
     std::optional<Letter> undo_;
     std::function<Result<Letter>(BytesView)> undo_with_;
+    int undos_ = 0;
 };
 
 /// A step has failed until its policy gave it up. Like a refusal, this ends the outer step or the job that passes it on.
@@ -288,6 +289,7 @@ struct Journal {
         Arguments given;
         const std::string name = given.text("name", step.name_);
         if (given.problem()) return *given.problem();
+        if (step.undos_ > 1) return Error(QUARK_INVALID_ARGUMENT, "undo: the step \"" + name + "\" has an undo already");
         auto plan = std::make_unique<StepPlan>();
         plan->step.reset(make(name.c_str(), *plan));
         quark_step_t *const made = plan->step.get();

@@ -562,8 +562,7 @@ def test_a_program_that_ends_without_a_stop_uses_up_no_attempt(tmp_path):
     program = """
         import asyncio, sys, quark
 
-        # The pause outlasts the first process, whose closed loop could not run the jobs again.
-        ONCE = quark.Retry(attempts=1, pauses=(6, 6))
+        ONCE = quark.Retry(attempts=1, pauses=(0.01, 0.01))
         is_first, begun = sys.argv[2] == "first", []
 
         async def work() -> None:
@@ -594,3 +593,58 @@ def test_a_program_that_ends_without_a_stop_uses_up_no_attempt(tmp_path):
         """
     printed = [run_child(program, args=[f"sqlite:{tmp_path}/quark.db", life]).stdout for life in ["first", "second"]]
     assert printed == ["", "[None, None] 2\n"]
+
+
+def test_a_silo_without_its_event_loop_leaves_its_tasks_to_others(tmp_path):
+    program = """
+        import asyncio, gc, sys, quark
+
+        @quark.task(retry=quark.Retry(attempts=1))
+        async def double(number: int) -> int:
+            return 2 * number
+
+        @quark.task
+        def later() -> None:
+            pass
+
+        async def started(name, *tasks):
+            silo = quark.Silo(name, membership="memory://ends", storage=sys.argv[1], tasks=tasks)
+            await silo.start()
+            return silo
+
+        async def main():
+            jobs = [await double.astart(number) for number in range(3)]
+            await (await later.astart()).result()
+            other = await started("b", double)
+            print([await job.result() for job in jobs])
+            await asyncio.gather(left.stop(), other.stop())
+
+        left = asyncio.run(started("a", double, later))
+        gc.collect()
+        asyncio.run(main())
+        """
+    assert run_child(program, args=[f"sqlite:{tmp_path}/quark.db"]).stdout == "[0, 2, 4]\n"
+
+
+async def test_steps_that_wait_for_a_thread_do_not_begin_during_a_stop(quark_cluster):
+    begun, is_open = [], threading.Event()
+
+    def work(number: int) -> None:
+        begun.append(number)
+        is_open.wait(LIMIT)
+
+    @quark.task
+    async def wide() -> None:
+        await asyncio.gather(*(quark.step(f"part {number}", work, number) for number in range(100)))
+
+    async with quark_cluster.silo("a", tasks=[wide], max_tasks=1) as silo:
+        job = await wide.astart()
+        await until("a step runs", lambda: begun)
+        stop = asyncio.ensure_future(silo.stop(LIMIT))
+        await asyncio.sleep(0.5)
+        is_open.set()
+        await stop
+    assert len(begun) < 100
+    async with quark_cluster.silo("b", tasks=[wide]) as silo:
+        await silo.job(job.id).result(LIMIT)
+    assert sorted(begun) == list(range(100))

@@ -89,6 +89,8 @@ enum Round {
     #[default]
     New,
     Running(Instant, SystemTime),
+    /// The attempt has waited for a thread, and has not begun.
+    Withdrawn,
     Looking(Option<StoredState>),
     /// The condition was true, and is tested again on what the store has.
     Confirming,
@@ -157,6 +159,24 @@ impl Step {
     #[must_use]
     pub fn steps(&self) -> Steps {
         self.0.steps.within(self.0.number)
+    }
+
+    /// Asks again whether an attempt that has waited for a thread is to begin: the job may have left, or been cancelled, meanwhile.
+    /// If not, the host runs nothing, and reports [nothing](Report::Nothing).
+    #[must_use]
+    pub fn may_begin(&self) -> bool {
+        let (this, journal) = (&self.0, self.0.journal());
+        let is_lost = this.is_outlived() && !journal.entries(|all| all.is_unsettled(&this.path));
+        let is_stopped =
+            journal.is_leaving() || !journal.may_run(&this.path) || journal.is_behind_error(&this.path);
+        let mut round = this.round.lock().expect("no panic while locked");
+        let is_withdrawn = this.plan.kind == StepKind::Function
+            && matches!(*round, Round::Running(..))
+            && (is_lost || is_stopped);
+        if is_withdrawn {
+            *round = Round::Withdrawn;
+        }
+        !is_withdrawn
     }
 
     /// Says that the attempt begins at this moment. Until then, or until its end, a limit's rate counts it as one that is just beginning.
@@ -313,6 +333,10 @@ impl Shared {
                 }
             }
             (Round::Running(at, began), report) => self.attempt_ended(report, at.elapsed(), began).await?,
+            (Round::Withdrawn, _) => {
+                self.journal().stop_stopwatch(self.number, self.job().stored_job().method(), false);
+                self.check_is_needed().await?;
+            }
             // The job must not go on from a state that a crash would lose.
             (Round::Looking(state), Report::Value(_)) if self.flush(state.as_ref()).await != Ok(true) => {
                 return Box::pin(self.look_at_store(Round::Confirming)).await;
@@ -819,7 +843,7 @@ impl Shared {
             && self.job().context().is_first_warning(if line.is_empty() { method } else { line })
         {
             tracing::warn!(target: quark_core::HANDLER, %actor_type, method, wait = %self.path, line,
-                "a job waits after a turn or a call outside of steps, which it repeats each time that it goes on; put that into a step");
+                "a job waits after a turn or a call outside of steps, which it repeats each time that it resumes; put that into a step");
         }
     }
 }

@@ -103,9 +103,12 @@ impl<'a, T> Step<'a, T> {
         self
     }
 
-    /// Has each attempt wait for a place of this limit. Such a step contains no other.
+    /// Has each attempt wait for a slot of this limit, and of those that the step has already. Such a step contains no other.
     pub fn limit(mut self, limit: Limit) -> Self {
-        self.plan.limit = Some(limit);
+        self.plan.limit = Some(match self.plan.limit.take() {
+            Some(first) => first.also(limit),
+            None => limit,
+        });
         self
     }
 
@@ -114,7 +117,9 @@ impl<'a, T> Step<'a, T> {
     where
         T: DeserializeOwned + 'static,
     {
-        self.plan.has_undo = true;
+        if std::mem::replace(&mut self.plan.has_undo, true) {
+            self.of_job = Err(Error::invalid("name", &self.plan.name, "has an undo already"));
+        }
         self.undo = Arc::new(move |step, value| {
             step.set_undo(letter(
                 decode(step, value).map_err(|error| error.with_retry_advice(RetryAdvice::Never))?,

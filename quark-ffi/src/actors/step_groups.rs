@@ -60,13 +60,20 @@ async fn drive(step: &Arc<OpenStep>, mut is_dropped: watch::Receiver<bool>) -> O
             _ = is_dropped.wait_for(|is_dropped| *is_dropped) => has_outcome || step.core().has_outcome(),
         };
         let next = if is_wanted { Some(next.await) } else { None };
+        let dropped = is_dropped.clone();
         report = match next {
             Some(Ok(Next::Done(value))) => return Some(Ok(value)),
             Some(Err(error)) => return Some(Err(error)),
-            Some(Ok(next)) if !*is_dropped.borrow() => match step.attempt_beside(next).await {
-                Ok(report) => report,
-                Err(error) => return Some(Err(error)),
-            },
+            Some(Ok(next)) if !*is_dropped.borrow() => {
+                match step.attempt_beside(next, move || !*dropped.borrow()).await {
+                    Ok(Report::Nothing) if *is_dropped.borrow() => {
+                        step.core().cancel();
+                        return None;
+                    }
+                    Ok(report) => report,
+                    Err(error) => return Some(Err(error)),
+                }
+            }
             _ => {
                 step.core().cancel();
                 return None;

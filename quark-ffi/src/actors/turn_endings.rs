@@ -354,8 +354,9 @@ unsafe fn end_with(
 ) -> quark_status_t {
     boundary::status(|| {
         // SAFETY: required of the caller.
-        let (turn, message) = unsafe { (consume(turn)?, pointer::text(message, "message")) };
-        match message.and_then(|message| failure(Error::new(ErrorKind::HandlerFailed, message))) {
+        let (turn, message) = unsafe { (consume(turn)?, pointer::lossy_text(message, "message")) };
+        match message.and_then(|message| failure(Error::new(ErrorKind::HandlerFailed, message.into_owned())))
+        {
             Ok(failure) => {
                 turn.fail(failure);
                 Ok(())

@@ -165,15 +165,19 @@ impl OpenStep {
         &self.step
     }
 
-    /// Makes an attempt on a thread for jobs, and waits for its end.
-    pub(super) async fn attempt_beside(self: &Arc<Self>, next: Next) -> Result<Report> {
+    /// Makes an attempt on a thread for jobs, and waits for its end. Reports nothing if it is no longer wanted when it has a thread.
+    pub(super) async fn attempt_beside(
+        self: &Arc<Self>,
+        next: Next,
+        is_wanted: impl FnOnce() -> bool + Send + 'static,
+    ) -> Result<Report> {
         if self.undo.is_none() && !matches!(self.action, Action::Function(..)) {
             return self.attempt(next).await;
         }
         let ((executor, token), (sender, begun)) = (self.job.host().for_jobs(), oneshot::channel());
         let this = self.clone();
         let attempt = Box::new(move || {
-            let report = this.attempt(next);
+            let report = if is_wanted() && this.step.may_begin() { this.attempt(next) } else { nothing() };
             // The job may end as soon as it has the report, and must then be the last to hold its task.
             drop(this);
             drop(sender.send(report));
@@ -266,7 +270,7 @@ async fn take_with_callback(step: OpenStep, completion: CallCompletion) {
         loop {
             match step.step.next(report).await? {
                 Next::Done(value) => return Ok(value),
-                next => report = step.attempt_beside(next).await?,
+                next => report = step.attempt_beside(next, || true).await?,
             }
         }
     };

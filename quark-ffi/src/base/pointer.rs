@@ -1,5 +1,6 @@
 //! Checks pointers received from C. NULL and invalid UTF-8 become errors that name the argument.
 
+use std::borrow::Cow;
 use std::ffi::{CStr, c_char};
 use std::ptr::NonNull;
 
@@ -81,6 +82,18 @@ pub(crate) unsafe fn optional_text<'a>(pointer: *const c_char, name: &str) -> Re
     // SAFETY: NUL-terminated, as required of the caller.
     let bytes = unsafe { CStr::from_ptr(pointer) };
     name_from_utf8(bytes.to_bytes()).map(Some).map_err(|_| Error::invalid(name, bytes, "is not valid UTF-8"))
+}
+
+/// Converts the text of an error, which may quote input in any encoding. What is not UTF-8 is replaced.
+///
+/// # Safety
+/// As [`text`].
+pub(crate) unsafe fn lossy_text<'a>(pointer: *const c_char, name: &str) -> Result<Cow<'a, str>> {
+    if pointer.is_null() {
+        return Err(null_error(name));
+    }
+    // SAFETY: NUL-terminated, as required of the caller.
+    Ok(unsafe { CStr::from_ptr(pointer) }.to_string_lossy())
 }
 
 /// Takes back ownership of an object from C; `None` for NULL.

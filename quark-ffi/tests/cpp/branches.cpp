@@ -108,6 +108,34 @@ static void caught_refusal(const Job &job) {
     group.sleep("nap", 50ms), group.wait_all();
 }
 
+/// Far more steps than threads, of which the first ends the group.
+static void wide(const Job &job, bool is_race) {
+    std::atomic<int> begun = 0;
+    steps::StepGroup group(job);
+    for (int n = 0; n < 300; ++n) {
+        group.step(std::to_string(n), [&] {
+            if (begun++ > 0) return std::this_thread::sleep_for(100ms);
+            if (!is_race) throw quark::Error::refusal("bad r\xe9sum\xe9");
+        });
+    }
+    CHECK(is_race ? group.try_wait_first("race").has_value() : fails(group.try_wait_all(), QUARK_HANDLER_FAILED, "bad r\ufffdsum\ufffd"));
+    CHECK(begun < 300);
+}
+
+static void options_given_twice(const Job &job) {
+    const quark::Letter letter = quark::letter<Video>("1", &Video::add, 1, 2);
+    CHECK(fails(steps::try_step(job, Step("pay").undo(letter).undo(letter), [] {}), QUARK_INVALID_ARGUMENT, "has an undo already"));
+    std::atomic<int> running = 0;
+    steps::StepGroup group(job);
+    for (const char *name : {"one", "other"}) {
+        group.step(Step(name).limit(steps::Limit("licence").at_once(1)).limit(steps::Limit("cores").at_once(8)), [&] {
+            CHECK(++running == 1);
+            std::this_thread::sleep_for(100ms), --running;
+        });
+    }
+    group.wait_all();
+}
+
 static void between_steps(const Job &job) {
     auto branch = std::async(std::launch::async, [&] {
         steps::step(job, "fetch", [] {}), std::this_thread::sleep_for(200ms), steps::turn_step(job, "mark", &Video::mark);
@@ -138,6 +166,8 @@ void Video::run(Job job, std::string what) {
     if (what == "review") review(job);
     if (what == "caught") caught_refusal(job);
     if (what == "between") between_steps(job);
+    if (what == "wide" || what == "wide race") wide(job, what == "wide race");
+    if (what == "twice") options_given_twice(job);
     if (what == "refusal") refusal_beside_a_thread(job);
     if (what == "helpers") helpers(job);
     if (what == "for ever") steps::sleep(job, "long", 24h);
@@ -206,7 +236,7 @@ int main(int argc, char **) {
     }
 
     const std::string refused = begin("refusal");
-    for (const char *what : {"between", "helpers", "never waits"}) jobs.result(begin(what));
+    for (const char *what : {"between", "helpers", "never waits", "wide", "wide race", "twice"}) jobs.result(begin(what));
     CHECK(fails(jobs.try_result(begin("undo")), QUARK_HANDLER_FAILED, "does not list"));
 
     std::atomic<int> ended = 0;

@@ -234,6 +234,10 @@ impl OpenStep {
         self.0.set_undo(letter(message, inherited(current.as_ref()))?).or_raise(py)
     }
 
+    fn may_begin(&self) -> bool {
+        self.0.may_begin()
+    }
+
     fn begins(&self) {
         self.0.begins();
     }

@@ -45,6 +45,10 @@ class Unstorable(TypeError):
     """A result cannot be stored, so no further attempt would help."""
 
 
+class Withdrawn(Exception):
+    """While the attempt waited for a thread, its job has left or was cancelled."""
+
+
 class Results:
     """Converts the results of one annotation for the journals of an actor class."""
 
@@ -176,6 +180,8 @@ class Work:
             raise RuntimeError(f"{shortened(self._function)} runs on a thread, which has no event loop; make it `async def`") from error
 
     def _call_surrounded(self, step: _quark.OpenStep) -> Any:
+        if not step.may_begin():
+            raise Withdrawn
         with self._around(step):
             return self._call_on_thread(step)
 
@@ -230,9 +236,10 @@ class TurnWork(Work):
 
     async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
         level = running_step.get()
-        level.began = None  # Its timeout does not count the wait for other turns.
+        if self._method is None:
+            level.began = None  # The timeout of an atomic function does not count the wait for the others.
         async with Turn(self._level.actor, method=self._method, is_atomic=self._method is None):
-            level.began = time.monotonic()
+            level.began = level.began or time.monotonic()
             turn = self._level.actor._quark_turn
             turn.store_step(step, b"")
             result = await super().run(step, results)

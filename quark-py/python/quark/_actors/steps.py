@@ -23,7 +23,7 @@ from .refusals import failure, first_verdict, is_own
 from .retries import Retry, RetryLater, final, is_final, sole_member
 from .step_levels import CurrentStep, Level, current_level, effect_so_far, running_task
 from .step_options import Limit, Undo
-from .step_work import Unstorable, Work, results_of, returned_by, work_of
+from .step_work import Unstorable, Withdrawn, Work, results_of, returned_by, work_of
 
 if TYPE_CHECKING:
     import asyncio
@@ -356,6 +356,8 @@ class Step(_Entry[_Result]):
                 await level.finish(has_succeeded)
             level.check_awaited(is_over=True)
             return result
+        except Withdrawn:
+            return False
         except Exception as error:
             return self._failed(level, error)
         finally:
