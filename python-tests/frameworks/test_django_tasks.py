@@ -73,6 +73,11 @@ async def remind(level: int) -> None:
 def note_directly() -> None:
     note("within")
 
+def exporter(name: str):
+    return quark.task(name=f"export {name}")(lambda: name)
+
+export_rows = exporter("rows")
+
 barriers = {}
 
 def meet(together: int) -> None:
@@ -131,6 +136,27 @@ def test_what_is_started_after_the_migration_runs_when_the_first_worker_comes(ap
         )
     assert texts == "outside lazy committed hook 4"
     assert ("PostgreSQL" in worker.text) == is_sqlite, worker.text
+
+
+KEYS = """
+import quark
+from shop.tasks import export_rows, note
+
+keyed = note.using(id=7, idempotency_key="one")
+print(keyed.start("tea").id == keyed.start("tea").id, export_rows.start().result(20))
+try:
+    keyed.start("jam")
+except quark.InvalidArgumentError as error:
+    print(error)
+"""
+
+
+@both_databases
+def test_a_key_refuses_other_arguments_and_a_task_of_a_factory_runs(app, is_sqlite):
+    app.migrate()
+    with app.silo():
+        printed = app.view(KEYS)
+    assert printed.startswith("True rows") and "with other arguments" in printed
 
 
 def test_a_store_in_the_file_of_django_is_refused(app):

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quark_core::host::CallKey;
-use quark_core::{Caller, Delivered, ErrorKind, Result, TransportConfig, View};
+use quark_core::{Caller, Delivered, Error, ErrorKind, Result, TransportConfig, View};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep};
 
@@ -121,13 +121,24 @@ impl StoreClient {
         }
         letter.body.is_tracked = true;
         let job = StoredJob::new(id.clone(), Queue::OUTSIDE, link.now().await?.shown, *letter.body);
-        while job_reads::load(link, &id).await?.is_none() {
+        loop {
+            if let Some(first) = job_reads::load(link, &id).await? {
+                // A later start may have replaced the arguments.
+                let differs = first.body().arguments != job.body().arguments
+                    && first.body().if_exists() != IfExists::Replace;
+                return match key.filter(|_| differs) {
+                    Some(key) => {
+                        let problem = format!("was used for {} with other arguments", job.body().method);
+                        Err(Error::invalid("idempotency_key", key.text(), &problem))
+                    }
+                    None => Ok(()),
+                };
+            }
             let (rows, _) = starts::plan(link, &job, true, wake).await?;
             if starts::commit(link, id.actor(), rows, None, wake).await? {
-                break;
+                return Ok(());
             }
         }
-        Ok(())
     }
 
     /// Returns the arguments of a job, and its priority.

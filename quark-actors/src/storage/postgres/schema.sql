@@ -1393,7 +1393,7 @@ BEGIN
             SELECT body INTO STRICT known FROM quark.answer WHERE cluster = cl AND type = a_type AND id = a_id AND key = quark.key_1(its_name);
             IF substr(known, 17) <> digest THEN
                 RAISE invalid_parameter_value USING MESSAGE = format(
-                    'key=%L: was used for %s with other arguments, or with the other one of enqueue and start', its_key, method);
+                    'key=%L: was used for %s with other arguments, or once for enqueue and once for start', its_key, method);
             END IF;
             its_id := substr(known, 1, 16);
             RETURN;

@@ -50,7 +50,8 @@ def work() -> dict[str, list[Any]]:
     modules = [module for name in _modules("tasks") for module in _with_tasks(name)]
     for module in modules:
         check_crons(module)
-    tasks = all_tasks()
+    made = (value._quark_plain for module in modules for value in vars(module).values() if type(value) is Task)
+    tasks = list({task._definition: task for task in (*all_tasks(), *made)}.values())  # `all_tasks` lacks those of a factory.
     if django.VERSION >= (6,) and getattr(conf.settings, "TASKS", None):
         from ._backend import tasks_of
 
