@@ -260,3 +260,11 @@ async def test_in_a_browser_failed_orders_are_understood_and_on_their_way_again(
             await sees(tab, "It is resumed")
             await click(tab, "nav a", "Schedules")
             await sees(tab, "Limits in use")
+
+
+def test_a_schedule_that_no_silo_runs_is_named_as_overdue(storage):
+    actor = {"type": "Billing", "id": "cron", "encoding": "json"}
+    reminder = {"reminder": "settle", "method": "settle", "arguments": [], "due_ms": 1, "every_ms": 86_400_000}
+    lines = [json.dumps({**actor, **line}) for line in ({"schema": 1, "state": None}, reminder)]
+    printed("state", "import", "--storage", storage, input="\n".join(lines))
+    assert "is overdue" in printed("schedules", "--storage", storage)

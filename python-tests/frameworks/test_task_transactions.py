@@ -55,6 +55,36 @@ async def test_a_task_starts_if_the_transaction_commits_and_has_its_terms(db, sq
         assert await silo.job(late).result(LIMIT) == "late"
 
 
+async def test_the_handle_of_a_replacement_cancels_the_job_that_would_run(db):
+    @quark.task
+    def reindex(version: int) -> None: ...
+
+    async with db.silo(tasks=[reindex]):
+        for number in range(10):
+            first = await reindex.using(id=number, delay=3600, if_exists="replace").astart(1)
+            terms = "id => %s, delay => '1 h', if_exists => 'replace', cluster => %s"
+            start = f"SELECT quark.start_task('reindex', '[2]', {terms})"
+            [(second,)] = db.rows(start, str(number), db.cluster)
+            await reindex.ajob(second).cancel()
+            with pytest.raises(quark.JobCancelled):
+                await first.result(LIMIT)
+
+
+async def test_a_start_in_another_encoding_replaces_no_arguments(db):
+    class Index(quark.Actor[None]):
+        encoding = "msgpack"
+
+        @quark.job
+        async def build(self, version: str) -> str:
+            return version
+
+    async with db.silo(Index) as silo:
+        first = await quark.start(silo.actor(Index, "1", delay=1, if_exists="replace").build, "own")
+        terms = "delay => '2 s', if_exists => 'replace', cluster => %s"
+        db.rows(f"""SELECT quark.start_job('Index', '1', 'build', '["sql"]', {terms})""", db.cluster)
+        assert await first.result(LIMIT) == "own"
+
+
 async def test_sql_starts_a_task_by_its_name(db):
     @quark.task
     def add(one: int, other: int) -> int:

@@ -157,7 +157,10 @@ impl<'a> Batch<'a> {
             }
             Action::RunAgain => match self.undos.obstacle(job, self.is_forced).await? {
                 Some(obstacle) => obstacle,
-                None => return Ok(Ok(job.run_again(now, kept_until))),
+                None => {
+                    let entries = job_reads::entries(self.link, job.id()).await?;
+                    return Ok(Ok(job.run_again(&entries, now, kept_until)));
+                }
             },
         };
         Ok(Err(reason.to_owned()))

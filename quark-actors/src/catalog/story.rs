@@ -28,6 +28,8 @@ pub struct Story {
     pub is_too_old: bool,
     /// It has failed or left an undo in doubt, and is not dismissed.
     pub is_problem: bool,
+    /// It is the undo of another job.
+    pub is_undo: bool,
     /// From -100 to 100.
     pub priority: i16,
     /// The time at which it joins the order of its id, while it is delayed.
@@ -46,6 +48,7 @@ impl Story {
                 .is_err_and(|error| error.kind() == ErrorKind::InvalidArgument);
         Ok(Self {
             is_problem: job.row().state.is_problem,
+            is_undo: job.row().start.sender.has_undos(),
             priority: job.row().start.priority,
             delayed_until: job
                 .row()

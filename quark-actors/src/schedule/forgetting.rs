@@ -15,13 +15,15 @@ use crate::persist::{Pages, StoreLink};
 use crate::rows::Rows;
 use crate::storage::commit::{RowChange, StateChange};
 use crate::storage::items::{ItemWrite, MAX_ITEM_KEY, Span};
-use crate::storage::jobs::Stage;
+use crate::storage::jobs::{JobRow, Stage};
 use crate::storage::queues::Queue;
 use crate::storage::{ActorKey, Tag};
 use crate::type_context::TypeContext;
 
 /// The number of messages or items that one commit removes.
 const PAGE: usize = 1_000;
+const IS_OWED: &str =
+    "is the undo of another job, and has not succeeded; let it run, or retry or dismiss it if it has failed";
 
 /// What an erasure concerns.
 #[derive(Default, Serialize)]
@@ -59,6 +61,9 @@ pub(crate) async fn actor(link: &StoreLink, actor: &ActorKey, only_looks: bool) 
             ));
         }
         rows.extend(job_reads::rows_of(link, actor, Stage::Ended).await?);
+        if let Some(undo) = rows.iter().find(|row| !is_stored && is_owed_undo(row)) {
+            return Err(Error::invalid("actor", name(), &format!("its job {} {IS_OWED}", undo.id)));
+        }
         let before = erasure.jobs.len();
         add_families(link, rows.into_iter().map(|row| row.id).collect(), &mut known, &mut erasure.jobs)
             .await?;
@@ -107,12 +112,19 @@ pub(crate) async fn job(link: &StoreLink, id: &JobId, only_looks: bool) -> Resul
     if !job.status().has_ended() && job.history().has_undos {
         return refused("has steps that it may have to undo; cancel it, or let it end");
     }
+    if is_owed_undo(job.row()) {
+        return refused(IS_OWED);
+    }
     add_families(link, vec![id.clone()], &mut HashSet::new(), &mut erasure.jobs).await?;
     if !only_looks {
         link.commit_rows(id.actor().clone(), verdicts::dismissed(id, Dismissal::Erased).into()).await?;
         controls::announce(link).await?;
     }
     Ok(erasure)
+}
+
+fn is_owed_undo(row: &JobRow) -> bool {
+    row.start.sender.has_undos() && (!row.state.status.has_ended() || row.state.is_problem)
 }
 
 /// Erases those of these jobs that need no silo for it. Returns the others.

@@ -6,14 +6,15 @@ use quark_core::{Error, ErrorKind, Result};
 
 pub(crate) use super::job_signals::Signal;
 use super::wakeup::Wake;
-use super::{job_reads, job_retries, job_signals};
+use super::{job_reads, job_retries, job_signals, starts};
 use crate::operation::QueuedMessage;
-use crate::operation::job::{JobId, JobRecord, JobStatus, StoredJob};
+use crate::operation::job::{JobId, JobRecord, JobStatus, OpenJobs, StoredJob};
 use crate::operation::journal::Entry;
 use crate::persist::{JobPages, StoreLink};
 use crate::storage::jobs::{JobClass, JobCursor, JobQuery, Stage};
 use crate::storage::queues::Queue;
 use crate::storage::{ActorKey, from_millis, to_millis};
+use crate::terms::IfExists;
 
 /// The method of a [`Question`].
 pub(crate) const ASK: &str = "quark.job";
@@ -149,7 +150,7 @@ pub(crate) async fn answer(
         Topic::List => return list(link, actor, question).await,
         _ => JobId::new(actor.clone(), question.subject.parse()?),
     };
-    let job = match topic {
+    let mut job = match topic {
         Topic::Outcome if question.is_known => return Ok(one(job_reads::load_known(link, &id).await?)),
         _ => match find(link, &id).await? {
             Found::Message(_) if matches!(topic, Topic::Cancel | Topic::Signal) => {
@@ -171,6 +172,14 @@ pub(crate) async fn answer(
             return Ok(Answer { has_signal, ..one(job) });
         }
         Topic::Cancel if !job.status().has_ended() => {
+            // An arrival may turn out to lead to another job.
+            while OpenJobs::is_arrival(job.row())
+                && job.row().verdict.is_none()
+                && job.body().if_exists() != IfExists::Queue
+            {
+                starts::catch_up(link, actor, wake).await?;
+                job = find(link, job.id()).await?.into_job();
+            }
             link.commit_rows(actor.clone(), vec![job.cancelled("was cancelled")].into()).await?;
         }
         Topic::Retry => retry(link, &job, question.is_forced).await?,

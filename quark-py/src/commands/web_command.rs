@@ -123,6 +123,7 @@ impl Catalog {
         fields.set_item("obstacle", story.obstacle)?;
         fields.set_item("is_too_old", story.is_too_old)?;
         fields.set_item("is_problem", story.is_problem)?;
+        fields.set_item("is_undo", story.is_undo)?;
         fields.set_item("priority", story.priority)?;
         fields.set_item("delayed_until", story.delayed_until.map(|time| millis(time) as f64 / 1e3))?;
         Ok((story.job.to_json(), fields))

@@ -238,7 +238,14 @@ impl JobEnd<'_> {
             &body.encoding,
             retries,
         );
-        Some(JournalRows::of(&parent.job.parse().ok()?).news(&entry.with_end(record.ended)))
+        // Without steps it cannot undo itself, so it counts as the same function would as a step.
+        let is_in_doubt = matches!(ended.status(), JobStatus::Failed | JobStatus::Cancelled)
+            && self.history.began.is_some()
+            && !ended.history().has_steps;
+        Some(
+            JournalRows::of(&parent.job.parse().ok()?)
+                .news(&entry.with_end(record.ended).in_doubt(is_in_doubt)),
+        )
     }
 
     /// It would start an actor again that was deleted.

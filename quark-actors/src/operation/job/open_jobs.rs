@@ -1,8 +1,8 @@
 //! The jobs of one actor that have not ended, and what a further one and the passing of time do to them. No I/O or clocks.
 //!
 //! 1. **Delayed jobs join the order by their times**, and then as they have come.
-//! 2. **`skip` and `replace` lead to a job of the same method** that has no verdict. `replace` takes only one that was never claimed and is
-//!    no child, and renews its version, so that no claim gets the old arguments.
+//! 2. **`skip` and `replace` lead to a job of the same method** that has no verdict. `replace` takes only one that was never claimed, is
+//!    neither a child nor an undo, and has the same encoding. It renews its version, so that no claim gets the old arguments.
 //! 3. **A start that has found no such job requires that none has come since.**
 //! 4. **A start whose id is known already leaves a row that leads to the job which runs.**
 //! 5. **An *arrival* is a delayed row that is due at once.** A transaction has added it, and could not look at the others. Its terms are
@@ -19,11 +19,17 @@ use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{EntryKey, JobChange, JobCondition, JobId, JobRow, JobStatus};
 use crate::storage::{NEVER, to_millis};
 use crate::terms::IfExists;
+use crate::typed_calls::JSON;
 
 /// Replacements put a job off by at most this many delays.
 const MAX_DELAYS: u32 = 10;
 /// How long a row leads to the job that runs in its place.
 const LEADS_FOR: Duration = Duration::from_secs(72 * 3600);
+
+/// A caller without the class names no encoding.
+fn or_json(encoding: &str) -> &str {
+    if encoding.is_empty() { JSON } else { encoding }
+}
 
 pub(crate) struct OpenJobs {
     /// By their numbers, as the changes so far leave them.
@@ -106,7 +112,10 @@ impl OpenJobs {
         let other = match job.body().if_exists() {
             IfExists::Queue => return None,
             IfExists::Skip => alike.next_back(),
-            IfExists::Replace => alike.rfind(|row| !row.state.was_claimed && row.start.parent.is_empty()),
+            IfExists::Replace => alike.rfind(|JobRow { state, start, .. }| {
+                let is_owed = !start.parent.is_empty() || start.sender.has_undos();
+                !state.was_claimed && !is_owed && or_json(&start.encoding) == or_json(&job.body().encoding)
+            }),
         };
         let Some((id, first_start)) = other.map(|row| (row.id.clone(), row.start.sent)) else {
             self.rows.require(Condition::Job(JobCondition::NoneAfter(self.last_number)));

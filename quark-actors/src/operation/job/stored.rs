@@ -21,7 +21,7 @@ use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{
     JobChange, JobCondition, JobId, JobRow, JobStart, JobState, JobStatus, NewJob, WholeJob,
 };
-use crate::storage::queues::{MessageId, Queue, StoredKey};
+use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
 use crate::terms::IfExists;
 
@@ -409,18 +409,21 @@ impl StoredJob {
         self.replaced(&self.progress.dismissed(until))
     }
 
-    /// Returns the rows that dismiss it, and start a new job with its arguments.
-    pub(crate) fn run_again(&self, now: SystemTime, until: SystemTime) -> Rows {
+    /// Returns the rows that dismiss it, and start a new job with its arguments and signals. The new id follows from the old one, so that
+    /// the steps have the same ids if this is repeated in a store that was restored.
+    pub(crate) fn run_again(&self, entries: &Entries, now: SystemTime, until: SystemTime) -> Rows {
         let run_again_of = self.id().to_string();
         let mut body = Body { key: None, is_tracked: true, run_again_of, ..self.body().clone() };
         if let Some(terms) = &mut body.terms {
             terms.set_delay(Duration::ZERO);
             terms.set_if_exists(IfExists::Queue);
         }
-        let new = Self::new(JobId::new(self.actor().clone(), MessageId::random()), Queue::OUTSIDE, now, body);
+        let id = self.journal().id_of("again", &StepPath::default());
+        let new = Self::new(JobId::new(self.actor().clone(), id), Queue::OUTSIDE, now, body);
         let mut rows = self
             .replaced(&JobProgress { run_again_as: new.id().to_string(), ..self.progress.dismissed(until) });
         rows.extend(new.started());
+        rows.extend(entries.signals().map(|signal| new.journal().news(signal)));
         rows
     }
 

@@ -88,7 +88,7 @@ pub(crate) enum EntryKind {
     /// A step with an undo is about to run, or the child `other` was started.
     Begun = 5,
     /// The outcome of that child, in the encoding `other`, with twice its retries as the number. With an odd number, the child was
-    /// retried, and its outcome is yet to come.
+    /// retried, and its outcome is yet to come. With a `count` of 1, a child that has failed may have taken effect.
     Delivered = 6,
     /// The step has asked the limit `other` for the place with this number.
     Asked = 7,
@@ -272,6 +272,11 @@ impl Entry {
             other: encoding.to_owned(),
             ..Self::with_outcome(path, EntryKind::Delivered, outcome)
         }
+    }
+
+    /// Says of a child's failure whether the child may have taken effect nevertheless.
+    pub(crate) fn in_doubt(self, is_in_doubt: bool) -> Self {
+        Self { count: is_in_doubt.into(), ..self }
     }
 
     pub(crate) fn of_attempt(path: &StepPath, history: History, next: SystemTime) -> Self {
@@ -510,6 +515,10 @@ impl Entries {
         self.signals.get(name)
     }
 
+    pub(crate) fn signals(&self) -> impl Iterator<Item = &Entry> {
+        self.signals.values()
+    }
+
     /// Returns true for a step whose child was started, and has not ended. It keeps its place of a limit beyond its run.
     pub(crate) fn has_open_child(&self, path: &StepPath) -> bool {
         self.get(path, EntryKind::Begun).is_some_and(|begun| !begun.other.is_empty())
@@ -693,9 +702,9 @@ impl Entries {
     /// without an outcome is none, because nothing would be undone.
     pub(crate) fn doubts(&self, has_succeeded: bool) -> Vec<String> {
         let is_in_doubt = |begun: &&Entry| {
-            // A child that has not succeeded has undone itself.
+            // A child that has not succeeded has undone itself, unless it says otherwise.
             begun.has_undo
-                && !matches!(self.delivered(&begun.path()).map(Entry::outcome), Some(Err(_)))
+                && !self.delivered(&begun.path()).is_some_and(|end| end.error.is_some() && end.count == 0)
                 && self
                     .get(&begun.path(), EntryKind::Outcome)
                     .map(Entry::outcome)

@@ -76,7 +76,7 @@ impl<'a> JournalRows<'a> {
         (Entry::of_place(&asked.path(), EntryKind::Freed, asked.number(), ""), self.told(asked, kind, limit))
     }
 
-    fn id_of(self, what: &str, path: &StepPath) -> MessageId {
+    pub(crate) fn id_of(self, what: &str, path: &StepPath) -> MessageId {
         MessageId(digest(format!("{}\n{what}\n{}", self.0.message(), path.as_str()).as_bytes()))
     }
 }

@@ -140,7 +140,7 @@ def _act(options: Options, store: _quark.Store, admin: Admin, words: list[str]) 
     elif options.action == "dismiss":
         _quark.Catalog(store).dismiss(words[0])
     else:
-        cancel(options, job)
+        cancel(options, store, words[0], options.force)
     announce(admin._native)
     print(job_filters.DONE[options.action])
     return 0
@@ -159,11 +159,14 @@ def _signal(options: Options, store: _quark.Store, job: str, name: str, value: s
         output.warn(f"the job now waits for {names}, not for {name!r}; the signal is kept for a later wait")
 
 
-def cancel(options: Options, job: _quark.JobHandle) -> None:
-    """Cancels a job, and refuses one that has ended."""
+def cancel(options: Options, store: _quark.Store, id: str, is_forced: bool) -> None:
+    """Cancels a job. Refuses one that has ended, and an undo unless it `is_forced`."""
+    job = store.jobs().job(id)
     info = job_info(job.info(None))
     if info.ended is not None:
         raise options.refused(f"the job has ended already, as {info.status}")
+    if not is_forced and _quark.Catalog(store).story(id)[1]["is_undo"]:
+        raise options.refused("the job is the undo of another job; `quark jobs cancel --force` cancels it anyway")
     job.cancel(None)
 
 

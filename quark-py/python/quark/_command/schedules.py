@@ -1,10 +1,14 @@
 """The command ``quark schedules``."""
 
 import argparse
+from datetime import datetime, timedelta, timezone
 
 from ..admin import Schedule
 from . import output, stores
 from .options import Options, add_cluster
+
+#: A silo that runs the type is never this late.
+_OVERDUE = timedelta(minutes=1)
 
 HELP = "show crons with their last and next runs, and run one now"
 DESCRIPTION = """\
@@ -49,4 +53,6 @@ def run(options: Options) -> int:
 
 def _row(one: Schedule) -> tuple[str, ...]:
     skips = f"has skipped {output.some(one.skipped, 'time')}: {one.open_job} has not ended" if one.skipped else ""
-    return *one[:4], output.time_text(one.last), output.time_text(one.next), one.error or skips
+    is_overdue = one.next is not None and one.next < datetime.now(timezone.utc) - _OVERDUE
+    overdue = "is overdue; does a silo run it?" if is_overdue else ""
+    return *one[:4], output.time_text(one.last), output.time_text(one.next), one.error or skips or overdue
