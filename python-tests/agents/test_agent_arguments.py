@@ -13,9 +13,11 @@ if sys.version_info < (3, 11):
 from pydantic import AfterValidator, BaseModel, Field
 from pydantic_ai import (
     Agent,
+    ApprovalRequired,
     DeferredToolRequests,
     FunctionToolset,
     ModelResponse,
+    RunContext,
     TextPart,
     Tool,
     ToolCallPart,
@@ -122,3 +124,36 @@ async def test_values_that_each_validation_makes_anew_do_not_prevent_a_call(shop
 
     outcome, [shown] = await approve_after_a_deploy(shop, refund, refund)
     assert outcome == uuid.UUID(shown["receipt"]["id"]).hex
+
+
+@pytest.mark.parametrize("repeats", [True, False])
+async def test_a_step_that_an_approved_call_repeats_is_logged(shop, caplog, repeats):
+    name, prices = f"order_{uuid.uuid4().hex}", [9000, 1000]  # Each tool is logged once.
+
+    async def quote() -> int:
+        return prices.pop()
+
+    async def order(context: RunContext) -> int:
+        is_known = context.tool_call_approved and not repeats
+        price = context.tool_call_metadata["price"] if is_known else await quark.step("quote", quote)
+        if not context.tool_call_approved:
+            raise ApprovalRequired({"price": price})
+        return price
+
+    async def respond(messages, _):
+        return ModelResponse([TextPart(told(messages)[0]) if told(messages) else ToolCallPart(name, {}, "small")])
+
+    async def handle(context, requests):
+        return requests.build_results(approvals={"small": await ask(context.deps, "small")}, metadata=requests.metadata)
+
+    capabilities = [QuarkDurability(), HandleDeferredToolCalls(handle)]
+    agent = Agent(FunctionModel(respond), name="a", tools=[Tool(order, name=name)], capabilities=capabilities)
+
+    async def work(desk):
+        return (await agent.run("go", deps=desk)).output
+
+    await shop.deploy(work)
+    await shop.deploy(work)
+    await shop.decide("small", "yes")
+    assert await shop.finish() == ("9000" if repeats else "1000")
+    assert ("repeats its step 'quote' after the approval" in caplog.text) == repeats

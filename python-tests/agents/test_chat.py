@@ -373,3 +373,130 @@ async def test_mistakes_are_named(shop):
         await shop.chat.say("")
     assert not await shop.chat.decide("no such approval", True)
     await shop.chat.stop()
+
+
+async def dismiss_failure(shop, text):
+    with pytest.raises(quark.HandlerFailedError, match=text):
+        await shop.cluster.settle()
+    await asyncio.to_thread(Admin(shop.cluster.url).jobs(status="problem").dismiss)
+
+
+@pytest.mark.parametrize("repeats", [True, False])
+async def test_an_approved_call_cannot_repeat_a_step_from_before_its_approval(shop, repeats):
+    prices = [9000, 1000]
+
+    async def quote() -> int:
+        return prices.pop()
+
+    @shop.kind.agent.tool
+    async def book(context: RunContext) -> None:
+        is_known = context.tool_call_approved and not repeats
+        price = context.tool_call_metadata["price"] if is_known else await quark.step("quote", quote)
+        if not context.tool_call_approved:
+            raise ApprovalRequired({"price": price})
+        await quark.step("order", shop.ran.append, price)
+
+    turn = await shop.chat.say("book")
+    await shop.chat.decide((await shop.events(turn, Approval))[-1].id, True)
+    end = await shop.end_of(turn)
+    assert (end.status, shop.ran, prices) == (("failed", [], [9000]) if repeats else ("done", [1000], [9000]))
+    if repeats:
+        await dismiss_failure(shop, "'book' repeats its step 'quote' after the approval.*tool_call_metadata")
+
+
+@pytest.mark.parametrize("failures", [1, 100])
+async def test_an_error_between_calls_is_retried_by_the_policy(shop, failures):
+    turn = await shop.chat.say("pay refund")
+    approval, failed = (await shop.events(turn, Approval))[-1], []
+    await shop.cluster.settle()
+
+    @shop.kind.agent.instructions
+    async def greeting() -> str:
+        if len(failed) < failures:
+            failed.append(True)
+            raise ConnectionError("the directory restarts")
+        return "Greet Ann."
+
+    await shop.chat.decide(approval.id, True)
+    await shop.cluster.advance(minutes=5)
+    end = await shop.end_of(turn)
+    if failures == 1:
+        assert (end.status, shop.ran) == ("done", ["pay", "refund"])
+    else:
+        assert (end.status, end.error, len(failed)) == ("failed", "ConnectionError", 5)
+        await dismiss_failure(shop, "ConnectionError")
+
+
+@quark.task
+async def give_back() -> None:
+    pass
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+async def test_a_step_with_an_undo_is_refused_before_it_runs(shop, is_nested):
+    async def order() -> None:
+        await quark.step("order", shop.ran.append, "order").undo(give_back)
+
+    @shop.kind.agent.tool_plain
+    async def buy() -> None:
+        await (quark.step("outer", order) if is_nested else order())
+
+    assert ((await shop.end_of(await shop.chat.say("buy"))).status, shop.ran) == ("failed", [])
+    await dismiss_failure(shop, "the step 'order' has an undo.*into a task")
+
+
+async def test_a_stop_without_a_timeout_cancels_a_child_job_which_undoes_its_steps(monkeypatch):
+    monkeypatch.setenv("PYDANTIC_AI_NO_BANNER", "1")
+    async with Cluster() as cluster:
+        shop = Shop(cluster)
+        shop.deploy(stop_timeout=0)
+
+        @quark.task(name="cancel order")
+        async def cancel() -> None:
+            shop.ran.append("cancel")
+
+        @quark.task(name="purchase")
+        async def purchase() -> None:
+            await quark.step("order", shop.ran.append, "order").undo(cancel)
+            await quark.until("delivered")
+
+        @shop.kind.agent.tool_plain
+        async def buy() -> None:
+            await quark.step("purchase", purchase)
+
+        async with cluster.silo("a", actors=[shop.kind], tasks=[purchase, cancel]) as silo:
+            shop.chat = silo.actor(shop.kind, "ann")
+            turn = await shop.chat.say("buy")
+            await cluster.settle()
+            await shop.chat.stop()
+            await cluster.advance(seconds=1)
+            await cluster.settle()
+            assert shop.ran == ["order", "cancel"] and (await shop.end_of(turn)).status == "stopped"
+
+
+async def test_a_tool_that_only_waits_causes_no_warning(shop, caplog):
+    @shop.kind.agent.tool_plain
+    async def nap() -> None:
+        await quark.sleep("nap", 3600)
+
+    turn = await shop.chat.say("nap")
+    await shop.cluster.advance(hours=2)
+    assert (await shop.end_of(turn)).status == "done"
+    assert "outside of steps" not in caplog.text
+
+
+async def test_a_tool_changes_its_chat_in_a_step(shop):
+    class Notes(shop.kind):
+        notes = quark.Log[str]()
+
+        async def note(self, text: str) -> int:
+            self.notes.append(text)
+            return self.notes.end
+
+    @Notes.agent.tool
+    async def remember(context: RunContext) -> None:
+        shop.ran.append(await quark.step("note", context.deps.note, "tea"))
+
+    async with shop.cluster.silo("b", actors=[Notes]) as silo:
+        shop.chat = silo.actor(Notes, "ann")
+        assert (await shop.end_of(await shop.chat.say("remember"))).status == "done" and shop.ran[-1] == 1

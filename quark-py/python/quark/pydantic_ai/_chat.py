@@ -37,6 +37,7 @@ from ._chunks import ChatTurn, Stopped, chat_turn
 from ._durability import QuarkDurability
 from ._events import Approval, End, Event, Question, Status, Verdict
 from ._exchanges import Call, Digests, Exchange, from_pieces, in_pieces
+from ._inner_steps import refuse_undos, steps_before_approval
 from ._names import current_names
 from ._recorder import Change, Recorder
 from ._stops import plain
@@ -198,7 +199,9 @@ class Chat(Actor[_Turns]):
         if (exchange := await self._exchanges.get(turn)) and exchange.pauses == pauses:
             await self._end(turn, "failed", error=exchange.error)
 
-    async def _pause(self, turn: int, requests: DeferredToolRequests, usage: RunUsage) -> None:
+    async def _pause(
+        self, turn: int, requests: DeferredToolRequests, usage: RunUsage, steps: dict[str, list[str]]
+    ) -> None:
         exchange = await self._exchange(turn)
         if exchange.is_stopped or turn not in self.state.working:
             return await self._end(turn, "stopped")
@@ -210,7 +213,7 @@ class Chat(Actor[_Turns]):
             arguments = plain(requests.validated_args.get(call.tool_call_id, call.args_as_dict()))
             metadata = plain(requests.metadata.get(call.tool_call_id) or {})
             approval = Approval(str(turn), f"{turn}.{exchange.pauses}.{place}", call.tool_name, arguments, metadata)
-            exchange.calls[call.tool_call_id] = Call(approval)
+            exchange.calls[call.tool_call_id] = Call(approval, steps=steps.get(call.tool_call_id, []))
             self.events.append(approval)
         self.state.working.remove(turn)
         self.state.paused.append(turn)
@@ -233,13 +236,16 @@ class Chat(Actor[_Turns]):
         beginning = await step("begin", self._begin, turn, pauses).undo(self._abandon, turn, pauses)
         if beginning is None:
             return
+        refuse_undos()
         current_names().keep_name(self._agent_name(), beginning.agent)
         history = []
         for earlier in beginning.remembered:
             history += (await self._exchange(earlier)).as_history(await self._pieces_of(earlier))
         given = from_pieces(beginning.given, await self._pieces_of(turn))
         recorder = Recorder(given if pauses else [], functools.partial(self._store, turn))
+        steps = steps_before_approval(self._agent_name())
         for call_id, call in beginning.calls.items():
+            steps[call_id] = call.steps
             asked_of(self._agent_name())[call_id] = Asked(call.approval.tool, call.approval.arguments)
         is_stopped = functools.partial(self._is_stopped, turn)
         token = chat_turn.set(ChatTurn(str(turn), lambda: turn in self.state.working, is_stopped))
@@ -252,7 +258,7 @@ class Chat(Actor[_Turns]):
             chat_turn.reset(token)
         async with self.turn(last=True):
             if isinstance(output := result.output, DeferredToolRequests):
-                await self._pause(turn, output, result.usage)
+                await self._pause(turn, output, result.usage, steps)
             else:
                 await self._end(turn, "done", to_jsonable_python(output, bytes_mode="base64", inf_nan_mode="null"))
 
@@ -269,8 +275,8 @@ class Chat(Actor[_Turns]):
         return {**arguments, "deferred_tool_results": verdicts, "message_history": [*history, *given]}
 
     async def _is_stopped(self, turn: int) -> bool:
-        async with self.turn():
-            return (await self._exchange(turn)).is_stopped
+        """Takes no turn, for which Quark would blame a tool that then waits."""
+        return (await self._exchange(turn)).is_stopped
 
     async def _pieces_of(self, turn: int) -> dict[str, str]:
         return {digest: piece for (_, digest), piece in await self._pieces.items(start=(turn,), stop=(turn + 1,))}

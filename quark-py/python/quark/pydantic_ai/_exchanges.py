@@ -48,6 +48,8 @@ class Call:
     #: None while it is open.
     is_approved: Optional[bool] = None
     reason: Optional[str] = None
+    #: The steps that its tool has begun before it asked for the approval.
+    steps: list[str] = dataclasses.field(default_factory=list)
 
 
 @dataclasses.dataclass
@@ -68,7 +70,7 @@ class Exchange:
     results: Digests = dataclasses.field(default_factory=list)
     #: Whether the calls of the last response have begun.
     may_have_run: bool = False
-    #: The class of the error with which its job is about to fail.
+    #: The class of the error with which its job has last failed.
     error: Optional[str] = None
     #: The `RunUsage` up to its last pause, as plain data.
     usage: dict[str, Any] = dataclasses.field(default_factory=dict)

@@ -50,7 +50,7 @@ class Gate:
         self, code: Callable[[], Awaitable[_Result]], stops: tuple[type[Exception], ...] = ()
     ) -> Union[_Result, Exception, None]:
         """Returns what the code returns, or which of `stops` it raises; None if the gate has ended it."""
-        self._level.before_step = _before_step
+        self._level.before_step = self._level.before_step or admit_step
         token = _current.set(self)
         try:
             result = await code()
@@ -87,7 +87,8 @@ class Gate:
 _current: "ContextVar[Optional[Gate]]" = ContextVar("gate", default=None)
 
 
-def _before_step(name: str) -> None:
+def admit_step(name: str) -> None:
+    """Must be, or be part of, the `before_step` of a level."""
     if (gate := _current.get()) is not None:
         gate._admit(name)
 

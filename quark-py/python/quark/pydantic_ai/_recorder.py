@@ -20,8 +20,9 @@ from pydantic_ai import (
     capture_run_messages,
 )
 from pydantic_ai.capabilities import AbstractCapability, ReinjectSystemPrompt
+from pydantic_ai.durable_exec import is_non_retryable
 
-from .._actors.refusals import StepFailed
+from .._actors.refusals import ActorError, StepFailed, first_verdict
 from .._actors.retries import RetryLater, final, sole_member
 from .._actors.steps import step
 from .._runtime.errors import QuarkError
@@ -61,7 +62,7 @@ class Recorder(AbstractCapability[Any]):
                     tool = result.output.calls[0].tool_name
                     raise UserError(f"the tool {tool!r} is deferred, but a chat waits only for approvals")
             except Exception as raised:
-                await self._fail(sole_member(raised), messages)
+                await self._fail(sole_member(first_verdict(raised)), messages)
                 raise
         is_stopped = await self._record("end", result.all_messages(), _before_model)
         if is_stopped and isinstance(result.output, DeferredToolRequests):
@@ -69,10 +70,14 @@ class Recorder(AbstractCapability[Any]):
         return result
 
     async def _fail(self, error: BaseException, messages: list[ModelMessage]) -> None:
-        """Makes the error the end of the job, unless it may pass."""
+        """Makes the error the end of the job, unless it may pass. Then the chat's policy repeats the job."""
         if isinstance(error, (Stopped, RetryLater)) or isinstance(error, QuarkError) and error.retryable:
             return
         name = error.exception_type if isinstance(error, StepFailed) else type(error).__name__
+        if not (isinstance(error, (StepFailed, ActorError)) or is_non_retryable(error)):
+            # It is no step, because the next attempt may succeed, or fail with another error.
+            await self._store([], lambda exchange, _: setattr(exchange, "error", name))
+            return
 
         def change(exchange: Exchange, digests: Digests) -> None:
             # After a deploy, the run may fail before it has come as far as an earlier one.
@@ -123,4 +128,4 @@ def _after_tool(exchange: Exchange, result: Digests) -> None:
 
 def _before_model(exchange: Exchange, messages: Digests) -> None:
     exchange.messages, exchange.results, exchange.calls = messages, [], {}
-    exchange.phase, exchange.may_have_run = "model", False
+    exchange.phase, exchange.may_have_run, exchange.error = "model", False, None

@@ -29,6 +29,7 @@ from ._chunks import ModelCall, Stopped, is_stopped, model_call
 from ._exchanges import INTERRUPTED
 from ._failures import Failures, for_agent, hide_body
 from ._gates import current_gate
+from ._inner_steps import steps_before_approval, watch_repeats
 from ._names import context_of, current_names, purpose_of
 from ._rounds import current_rounds
 
@@ -36,6 +37,8 @@ from ._rounds import current_rounds
 TOOL_KEY = "quark"
 #: In the note of a response: the log lacks some of it, so a further step writes it there.
 _UNLOGGED = "unlogged"
+#: In the note of a call that has asked for an approval: the steps that its tool has begun.
+_BEGUN = "begun"
 #: Is stored for a call that the stop of a chat has prevented or ended. It is no failure, so nothing is logged or repeated.
 _STOPPED = {NOTE: "stopped"}
 
@@ -73,6 +76,10 @@ def _is_stop(error: BaseException) -> bool:
     if members := members_of(error):
         return all(map(_is_stop, members))
     return isinstance(error, Stopped) or isinstance(error, StepFailed) and error.exception_type == Stopped.__name__
+
+
+def _asks_for_approval(stored: Any) -> bool:
+    return isinstance(stored, dict) and stored.get("kind") == "approval_required"
 
 
 class Backend(DurableOperationBackend[Options]):
@@ -135,6 +142,7 @@ class _AsStep(_Bound):
                 params = dataclasses.replace(params, ctx=dataclasses.replace(params.ctx, tool_call_approved=False))
         name = current_names().next(self._agent, purpose_of(self.operation.operation_id, params))
         if self._is_request:
+            steps_before_approval(self._agent).clear()  # A model may use an id again.
             await changes_of(self._agent).before_request(context_of(params))
         present = current_rounds().begin(self._agent, name) if self._is_request else current_rounds().of(self._agent)
         call = None
@@ -150,6 +158,8 @@ class _AsStep(_Bound):
         if stored == _STOPPED and (self._is_request or self._is_tool):
             # Any other exception would cancel the tools that run beside this one.
             raise ToolFailed(INTERRUPTED) if self._is_tool else final(Stopped())
+        if self._is_tool and _asks_for_approval(stored):
+            steps_before_approval(self._agent)[context_of(params).tool_call_id or ""] = stored.pop(NOTE, {}).get(_BEGUN, [])
         note = stored.pop(NOTE, None) if self._is_request else None
         result = self.operation.result_codec.load(stored)
         if self._is_request:
@@ -169,6 +179,8 @@ class _AsStep(_Bound):
         runner = actor._quark_runner
         failures, has_run = Failures(options.retry or runner.retry_policy, runner.actor_type), False
         known = current_rounds().of(self._agent)
+        is_approved = self._is_tool and context_of(params).tool_call_approved
+        earlier = steps_before_approval(self._agent).get(context_of(params).tool_call_id or "", []) if is_approved else []
 
         async def attempt() -> Any:
             nonlocal has_run
@@ -177,6 +189,8 @@ class _AsStep(_Bound):
             # A tool with inner steps is under way, and may finish.
             if (self._is_request or self._is_tool) and await is_stopped() and not known.has_inner(name):
                 return _STOPPED
+            if earlier:
+                watch_repeats(params.name, earlier)
             try:
                 if call is not None:
                     call.check_log()
@@ -189,6 +203,8 @@ class _AsStep(_Bound):
                 failures.heed_provider(error)
                 hide_body(error)
                 raise
+            if self._is_tool and _asks_for_approval(stored) and (begun := current_level("QuarkDurability").begun.union(earlier)):
+                return {**stored, NOTE: {_BEGUN: sorted(begun)}}
             if not self._is_request:
                 return stored
             unlogged = {_UNLOGGED: True} if call is not None and call.is_behind else {}
