@@ -250,3 +250,36 @@ def test_a_wrong_lifespan_is_named(folder: Path, given: str, code: int, problem:
     (folder / "shop.py").write_text(POOLED.replace("GIVEN", given))
     ended = run("run", "shop:lifespan")
     assert ended.returncode == code and re.search(problem, ended.stderr), ended
+
+
+def test_ending_a_forked_child_does_not_end_the_worker(folder: Path) -> None:
+    (folder / "forks.py").write_text(
+        "import multiprocessing, time, warnings, quark\n"
+        "warnings.simplefilter('ignore')\n"
+        "forks = multiprocessing.get_context('fork')\n"
+        "def rest(has_begun): has_begun.set(); time.sleep(600)\n"
+        "@quark.task\n"
+        "def convert() -> int:\n"
+        "    child = forks.Process(target=rest, args=[has_begun := forks.Event()])\n"
+        "    child.start(); has_begun.wait(); child.terminate(); child.join(10); child.kill()\n"
+        "    return child.exitcode\n"
+    )
+    with running("forks") as service:
+        service.wait_for("^running convert")
+        assert [printed("call", "convert") for _ in range(2)] == [f"-{signal.SIGTERM.value}\n"] * 2
+
+
+def test_a_thread_of_the_event_loop_does_not_outlast_the_stop(folder: Path) -> None:
+    (folder / "exports.py").write_text(
+        "import asyncio, atexit, time, quark\n"
+        "atexit.register(print, 'cleaned up')\n"
+        "def work(): print('working', flush=True); time.sleep(600)\n"
+        "@quark.task\n"
+        "async def export() -> None: await asyncio.to_thread(work)\n"
+    )
+    with running("exports", "--drain", "0.1") as service:
+        service.wait_for("^running export")
+        printed("call", "export", "--enqueue")
+        service.wait_for("^working")
+        assert service.end(signal.SIGTERM) == 0
+        assert "still run after the drain time" in service.text and "cleaned up" in service.text

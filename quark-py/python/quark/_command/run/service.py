@@ -1,6 +1,7 @@
 """One silo with a program's actors, from its import to its stop. Its settings are environment variables."""
 
 import asyncio
+import atexit
 import contextlib
 import logging
 import os
@@ -27,6 +28,8 @@ STARTED, STOPPING = "READY=1", "STOPPING=1"
 DRAIN = "DRAIN="
 #: Seconds between two looks whether the silo is ready.
 _POLL = 0.02
+#: The least time that the threads of the event loop get after the stop, in seconds.
+_LAST_WAIT = 1.0
 
 log = logging.getLogger("quark.run")
 
@@ -67,7 +70,11 @@ class Service(NamedTuple):
 
     async def _live(self, program: discovery.Program, tell: Callable[[str], object], supervisor: Optional[socket.socket], greets: bool) -> int:
         async with contextlib.AsyncExitStack() as lifespans:
-            return await _Life(self, await program.options(lifespans, self.queues), tell, greets).run(supervisor)
+            life = _Life(self, await program.options(lifespans, self.queues), tell, greets)
+            await life.run(supervisor)
+            await lifespans.aclose()
+            await life.outwait_threads()
+            return 0
         return 1  # A lifespan has caught the silo's error.
 
 
@@ -80,6 +87,7 @@ class _Life:
         self._storage = options.get("storage", variable("QUARK_STORAGE")) or "memory://"
         self._tasks = [task.name for task in options["tasks"]]
         self._signalled_at: Optional[float] = None
+        self._drained_at = 0.0
         given = {name: value for name, value in {"max_tasks": service.max_tasks, "drain": service.drain}.items() if value is not None}
         try:
             self._silo = Silo.from_env(**{"start_timeout": service.start_timeout, **self._joining(), **options, **given})
@@ -98,8 +106,9 @@ class _Life:
         has_local_id = str(variable("QUARK_SILO_ID")).startswith(name)
         return {"membership": variable("QUARK_STORAGE"), **({"silo_id": new_silo_id()} if has_local_id else {})}
 
-    async def run(self, supervisor: Optional[socket.socket]) -> int:
+    async def run(self, supervisor: Optional[socket.socket]) -> None:
         loop, leave = asyncio.get_running_loop(), asyncio.Event()
+        os.register_at_fork(after_in_child=_give_child_its_signals)
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, leave.set)
             signal.signal(number, self._signalled)  # Runs even while a method blocks the loop.
@@ -118,8 +127,18 @@ class _Life:
                 loop.remove_reader(supervisor)
             starting.cancel()
             leaving.cancel()
+            self._drained_at = time.monotonic() + self._silo._drain
             await self._silo.stop()
-        return 0
+
+    async def outwait_threads(self) -> None:
+        """Ends the process if a function of ``asyncio.to_thread`` outlasts the drain time, because its job may run elsewhere by now."""
+        ending = asyncio.ensure_future(asyncio.get_running_loop().shutdown_default_executor())
+        await asyncio.wait([ending], timeout=max(self._drained_at - time.monotonic(), _LAST_WAIT))
+        if not ending.done():
+            log.warning("threads of the event loop still run after the drain time, and end with the process")
+            atexit._run_exitfuncs()
+            output.finish()
+            os._exit(0)
 
     def _hear(self, supervisor: socket.socket, leave: asyncio.Event) -> None:
         said = b""
@@ -160,6 +179,13 @@ class _Life:
             self._signalled_at = time.monotonic()
         elif time.monotonic() - self._signalled_at > SIGNAL_DEBOUNCE:
             os._exit(128 + number)
+
+
+def _give_child_its_signals() -> None:
+    """Otherwise a forked child would ignore its SIGTERM, and pass it on to the event loop of the worker."""
+    signal.set_wakeup_fd(-1)
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def _print_program_error(error: discovery.ProgramError) -> None:
