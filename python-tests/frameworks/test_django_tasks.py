@@ -140,7 +140,7 @@ def test_what_is_started_after_the_migration_runs_when_the_first_worker_comes(ap
 
 KEYS = """
 import quark
-from shop.tasks import export_rows, note
+from shop.tasks import connection, export_rows, note, transaction
 
 keyed = note.using(id=7, idempotency_key="one")
 print(keyed.start("tea").id == keyed.start("tea").id, export_rows.start().result(20))
@@ -148,7 +148,21 @@ try:
     keyed.start("jam")
 except quark.InvalidArgumentError as error:
     print(error)
+if connection.vendor == "sqlite":
+    with transaction.atomic():
+        keyed.start("jam")
+        later = export_rows.start()
+    later.result(20)
 """
+
+
+def test_the_migration_asks_no_router(app):
+    app.write(
+        {"routers.py": "class Own:\n    def allow_migrate(self, db, app_label, **_): return app_label == 'shop'\n"}
+    )
+    app.configure(more="DATABASE_ROUTERS = ['routers.Own']")
+    app.migrate()
+    assert app.view("from shop.tasks import count; print(count.start().status())") == "queued"
 
 
 @both_databases

@@ -18,6 +18,8 @@ from .._runtime import logging
 
 #: The seconds after which a turn fails, and a job says that it waits.
 _PATIENCE = 30.0
+#: The seconds of waiting after which a job says, once, that connections are scarce.
+_NOTICEABLE = 1.0
 
 
 class Budget:
@@ -51,6 +53,12 @@ class Budget:
             finally:
                 del self._line[connection]
                 self._changed.notify_all()
+        if is_patient and time.monotonic() > began + _NOTICEABLE:
+            text = (
+                "jobs wait for one of their %d connections to %r, whatever their priority and while their timeout runs"
+            )
+            text += "; lower --max-tasks, or raise QUARK['connections'] and the max_size of Django's pool"
+            logging.warn_once(f"connections to {self._alias}", text, self._for_jobs, self._alias)
 
     def _is_next(self, connection: Any) -> bool:
         has_room_for_jobs = sum(self._busy.values()) < self._for_jobs

@@ -11,6 +11,7 @@ from django.utils.functional import Promise
 
 from .._actors.step_levels import is_in_atomic_task
 from .._runtime.errors import InvalidArgumentError, QuarkError
+from .._runtime.logging import logger
 from .._silo import local_cluster
 from .._sql import stand_in, turns
 from .._sql.outbox import Message
@@ -126,12 +127,20 @@ def _send(message: Message) -> Optional[str]:
     if stand_in.current() is not None or _settings.has_one_transaction():
         sent: Optional[str] = in_sql(functools.partial(transaction.on_commit, using=alias))
         return sent
-    transaction.on_commit(functools.partial(_store, message), using=alias)
+    transaction.on_commit(functools.partial(_store_after_commit if _has_transaction(connection) else _store, message), using=alias)
     return message.id
 
 
 def _has_schema(connection: Any) -> bool:
     return _settings.has_one_transaction() and bool(_execute(connection.alias, Statement("SELECT to_regclass('quark.message')")))
+
+
+def _store_after_commit(message: Message) -> None:
+    """An exception would make Django drop the transaction's later hooks, and with them its other starts."""
+    try:
+        _store(message)
+    except InvalidArgumentError as error:
+        logger("quark.storage").error("a start is refused after its transaction has committed: %s", error.message)
 
 
 def _store(message: Message) -> None:

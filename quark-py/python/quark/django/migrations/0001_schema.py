@@ -11,7 +11,7 @@ from quark._runtime.logging import logger
 from quark.django import _settings
 
 
-def _create(apps: object, editor: Any) -> None:
+def _create(editor: Any) -> None:
     connection = editor.connection
     if connection.alias != _settings.database() or not _settings.is_own_database_the_store():
         return
@@ -37,8 +37,23 @@ def _warn(problem: str) -> None:
     logger("quark.storage").warning(text, problem)
 
 
+class _CreateSchema(Operation):
+    """Unlike ``RunPython``, it asks no router, because one that lists its own apps would leave the schema out."""
+
+    reduces_to_sql = False
+
+    def state_forwards(self, app_label: str, state: object) -> None:
+        pass
+
+    def database_forwards(self, app_label: str, schema_editor: Any, from_state: object, to_state: object) -> None:
+        _create(schema_editor)
+
+    def database_backwards(self, app_label: str, schema_editor: Any, from_state: object, to_state: object) -> None:
+        pass
+
+
 class Migration(migrations.Migration):
     """Undoing it keeps the schema, with the work in it."""
 
     atomic = False  # The script has transactions of its own.
-    operations: Sequence[Operation] = [migrations.RunPython(_create, migrations.RunPython.noop)]
+    operations: Sequence[Operation] = [_CreateSchema()]
