@@ -17,6 +17,8 @@ use crate::storage::ActorKey;
 const JOB_CHECK: Duration = Duration::from_secs(15);
 /// The same once its actor has moved, because wake-ups then go to the new owner; and for a task, whose handles send none.
 const SHORT_JOB_CHECK: Duration = Duration::from_secs(1);
+/// The time after which the code of a cancelled job is reported if it still runs.
+const SLOW_END: Duration = Duration::from_secs(5);
 /// How long a job that was running in crashes keeps other suspects from running.
 const PROBATION: Duration = Duration::from_secs(60);
 /// A run that has only waited for this long is suspended.
@@ -84,8 +86,16 @@ impl Attendant<'_> {
             () = &mut watch => {}
         }
         let patience = job.context().options().turn_timeout;
-        if timeout(patience, job.until(|run| *run.state() != State::Stopping)).await.is_err() {
-            let (ActorKey { actor_type, actor_id }, method) = (job.work().actor(), job.work().method());
+        let (ActorKey { actor_type, actor_id }, method) = (job.work().actor(), job.work().method());
+        let ended = async {
+            let ended = || job.until(|run| *run.state() != State::Stopping);
+            if self.journal().verdict().is_some() && timeout(SLOW_END, ended()).await.is_err() {
+                tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method,
+                    "a job was cancelled or has timed out, but its code still runs and keeps its slot; a thread cannot be interrupted");
+            }
+            ended().await;
+        };
+        if timeout(patience, ended).await.is_err() {
             tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, turn_timeout = ?patience,
                 "a cancelled job has not ended, and is given up; the next run may overlap it");
             job.report(Event::Abandoned);

@@ -71,7 +71,7 @@ pub unsafe extern "C" fn quark_turn_is_cancelled(turn: *const quark_turn_t) -> b
     unsafe {
         read(turn, false, |turn| {
             let is_cancelled = turn.job.cancellation().is_some_and(|it| it.is_requested());
-            Some(is_cancelled || turn.attempt().is_some_and(Attempt::is_late))
+            Some(is_cancelled || turn.attempt().is_some_and(Attempt::tell_if_late))
         })
     }
 }

@@ -4,6 +4,7 @@
 use std::ffi::{c_char, c_void};
 use std::ptr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -34,6 +35,8 @@ pub(crate) struct Attempt {
     pub(crate) operation: Operation,
     name: Arc<LazyCString>,
     deadline: Option<Instant>,
+    /// Its function has learned that it is late, and may have left its work half done.
+    was_told: Arc<AtomicBool>,
     undo: Option<Undo>,
 }
 
@@ -47,7 +50,14 @@ impl Attempt {
         letter.map_or(Ok(()), |letter| self.step.set_undo(letter?))
     }
 
-    pub(crate) fn is_late(&self) -> bool {
+    /// Answers its function whether it is late.
+    pub(crate) fn tell_if_late(&self) -> bool {
+        let is_late = self.is_late();
+        self.was_told.fetch_or(is_late, Ordering::Relaxed);
+        is_late
+    }
+
+    fn is_late(&self) -> bool {
         self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
     }
 }
@@ -203,6 +213,7 @@ impl OpenStep {
             operation: self.step.operation(),
             name: Arc::default(),
             deadline: timeout.and_then(|limit| Instant::now().checked_add(limit)),
+            was_told: Arc::default(),
             undo: self.undo.clone(),
         };
         if let Next::Convert(_, result) = next {
@@ -280,6 +291,7 @@ async fn take_with_callback(step: OpenStep, completion: CallCompletion) {
 fn report(attempt: &Attempt, outcome: Result<Bytes>) -> Result<Report> {
     let is_condition = matches!(attempt.kind, StepKind::Until(_));
     Ok(match outcome {
+        _ if attempt.was_told.load(Ordering::Relaxed) => Report::TimedOut,
         // A late result of a step with an undo is taken, because its effect could not be undone otherwise.
         _ if attempt.is_late() && !(outcome.is_ok() && attempt.undo.is_some()) => Report::TimedOut,
         Ok(value) if is_condition && value.is_empty() => Report::Nothing,

@@ -122,6 +122,11 @@ static void wide(const Job &job, bool is_race) {
     CHECK(begun < 300);
 }
 
+static void obeys_its_timeout(const Job &job) {
+    const Step flash = Step("flash").timeout(50ms).retry(quick).undo(quark::letter<Video>("1", &Video::add, 1, 2));
+    CHECK(fails(steps::try_step(job, flash, [&] { wait_until([&] { return job.is_cancelled(); }); }), QUARK_HANDLER_FAILED, "TimeoutError"));
+}
+
 static void options_given_twice(const Job &job) {
     const quark::Letter letter = quark::letter<Video>("1", &Video::add, 1, 2);
     CHECK(fails(steps::try_step(job, Step("pay").undo(letter).undo(letter), [] {}), QUARK_INVALID_ARGUMENT, "has an undo already"));
@@ -168,6 +173,7 @@ void Video::run(Job job, std::string what) {
     if (what == "between") between_steps(job);
     if (what == "wide" || what == "wide race") wide(job, what == "wide race");
     if (what == "twice") options_given_twice(job);
+    if (what == "obeys") obeys_its_timeout(job);
     if (what == "refusal") refusal_beside_a_thread(job);
     if (what == "helpers") helpers(job);
     if (what == "for ever") steps::sleep(job, "long", 24h);
@@ -236,7 +242,7 @@ int main(int argc, char **) {
     }
 
     const std::string refused = begin("refusal");
-    for (const char *what : {"between", "helpers", "never waits", "wide", "wide race", "twice"}) jobs.result(begin(what));
+    for (const char *what : {"between", "helpers", "never waits", "wide", "wide race", "twice", "obeys"}) jobs.result(begin(what));
     CHECK(fails(jobs.try_result(begin("undo")), QUARK_HANDLER_FAILED, "does not list"));
 
     std::atomic<int> ended = 0;

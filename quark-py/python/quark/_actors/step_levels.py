@@ -51,6 +51,8 @@ class Level:
         #: When the attempt has begun; None while it waits for a thread.
         self.began: Optional[float] = time.monotonic()
         self.timeout: Optional[float] = None
+        #: The function has learned of its timeout, and may have left its work half done.
+        self.knows_it_is_late: bool = False
         self._is_finishing = False
         #: Its code has ended with an error, or was interrupted.
         self.has_failed: bool = False

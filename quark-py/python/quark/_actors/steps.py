@@ -282,7 +282,7 @@ class Step(_Entry[_Result]):
                 return self._work.encoded(step, given, self._results)
             result = self._work.run_blocking(step, self._results, self._plan.timeout)
             level.check_awaited(is_over=True)
-            return result
+            return level.knows_it_is_late or result
         except Exception as error:
             return self._failed(level, error)
         finally:
@@ -319,7 +319,7 @@ class Step(_Entry[_Result]):
                     if level.job.is_cancelled and not attempt.done():
                         raise
             report = None if attempt.cancelled() else attempt.result()
-            if isinstance(report, bytes) or report and report[2]:
+            if isinstance(report, bytes) or isinstance(report, tuple) and report[2]:
                 with contextlib.suppress(HandlerFailedError):
                     await step.next(bridge(), report)
             elif report and self._plan.has_undo and not level.job.is_cancelled:
@@ -355,7 +355,7 @@ class Step(_Entry[_Result]):
             finally:
                 await level.finish(has_succeeded)
             level.check_awaited(is_over=True)
-            return result
+            return level.knows_it_is_late or result
         except Withdrawn:
             return False
         except Exception as error:

@@ -12,4 +12,7 @@ running_step: "contextvars.ContextVar[Any]" = contextvars.ContextVar("quark_step
 def is_step_late() -> bool:
     """Returns whether the running code belongs to an attempt of a step whose timeout has passed."""
     attempt = running_step.get()
-    return attempt is not None and bool(attempt.time_left() == 0)
+    if attempt is None or attempt.time_left() != 0:
+        return False
+    attempt.knows_it_is_late = True
+    return True
