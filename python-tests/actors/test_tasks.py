@@ -648,3 +648,56 @@ async def test_steps_that_wait_for_a_thread_do_not_begin_during_a_stop(quark_clu
     async with quark_cluster.silo("b", tasks=[wide]) as silo:
         await silo.job(job.id).result(LIMIT)
     assert sorted(begun) == list(range(100))
+
+
+async def test_a_job_that_is_rescheduled_shortly_before_its_time_does_not_run_early(quark_cluster):
+    runs = []
+
+    @quark.task
+    async def remind(day: int) -> None:
+        runs.append(day)
+
+    async with quark_cluster.silo("a", tasks=[remind]):
+        await remind.using(id=7, delay=timedelta(days=60), if_exists="replace").astart(60)
+        await quark_cluster.advance(days=58)
+        await remind.using(id=7, delay=timedelta(days=3), if_exists="replace").astart(61)
+        await quark_cluster.advance(days=2.5)
+        assert not runs
+        await quark_cluster.advance(days=1)
+        await until("it runs", lambda: runs == [61])
+
+
+async def test_a_thread_that_outlasts_the_timeout_of_its_task_is_reported(quark_cluster, caplog):
+    is_open = threading.Event()
+
+    @quark.task(timeout=0.1)
+    def stuck() -> None:
+        is_open.wait(2 * LIMIT)
+
+    async with quark_cluster.silo("a", tasks=[stuck]):
+        await stuck.astart()
+        await until("it is reported", lambda: "but its code still runs" in caplog.text)
+        is_open.set()
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_a_step_with_an_undo_that_obeys_its_timeout_has_not_succeeded(quark_cluster, is_async):
+    def flash() -> None:
+        while not quark.current_request().is_abandoned:
+            threading.Event().wait(0.01)
+
+    def step():
+        return quark.step("flash", flash).timeout(0.1).retry(quark.Retry(attempts=1)).undo(double_of, 1)
+
+    async def awaited() -> None:
+        await step()
+
+    def blocked() -> None:
+        step().blocking()
+
+    update = quark.task(awaited if is_async else blocked)
+    async with quark_cluster.silo("a", tasks=[update]):
+        job = await update.astart()
+        with pytest.raises(quark.JobFailed, match="TimeoutError"):
+            await job.result(LIMIT)
+        assert list((await job.info()).doubts) == ["flash"]

@@ -8,6 +8,7 @@ import quark
 from boxes import each_store, fresh, runs  # noqa: F401
 from command_for_tests import printed, wrong
 from quark.admin import Admin
+from quark.testing import Cluster
 from support import LIMIT, run_child, until
 
 ONCE = quark.Retry(attempts=1)
@@ -18,10 +19,12 @@ class Declined(quark.ActorError): ...
 
 @quark.task(retry=ONCE)
 async def charge(how: str) -> None:
+    if how == "waits, and fails":
+        await quark.sleep("moment", 0)
     if how == "declines":
         raise Declined()
     runs.append("charged")
-    if how == "fails":
+    if how.endswith("fails"):
         raise ConnectionError("no answer")
     if how == "hangs":
         await asyncio.Event().wait()
@@ -29,7 +32,9 @@ async def charge(how: str) -> None:
 
 @quark.task(retry=ONCE)
 async def refund(what: str) -> None:
-    runs.append(what)
+    runs.append(what if what != "noted" else f"refund {quark.operation_id()}")
+    if what == "refused" and runs.count(what) == 1:
+        raise Declined()
     if what == "broken":
         raise ConnectionError("no answer")
 
@@ -61,8 +66,8 @@ async def queued_refund(store):
     return job
 
 
-@pytest.mark.parametrize(("how", "doubts"), [("fails", ["charge"]), ("hangs", ["charge"]), ("declines", [])])
-async def test_a_child_without_steps_leaves_its_undo_in_doubt_as_a_step_would(quark_cluster, how, doubts):
+@pytest.mark.parametrize("how", ["fails", "waits, and fails", "hangs", "declines"])
+async def test_a_child_without_undos_leaves_its_own_in_doubt_as_a_step_would(quark_cluster, how):
     async with quark_cluster.silo("a", tasks=[charge, refund, pay]):
         job = await pay.astart(how)
         if how == "hangs":
@@ -70,7 +75,7 @@ async def test_a_child_without_steps_leaves_its_undo_in_doubt_as_a_step_would(qu
             await job.cancel()
         with pytest.raises(quark.QuarkError):
             await job.result(LIMIT)
-        assert list((await job.info()).doubts) == doubts
+        assert list((await job.info()).doubts) == ([] if how == "declines" else ["charge"])
 
 
 async def test_a_child_that_has_never_begun_leaves_no_doubt(quark_cluster):
@@ -124,19 +129,111 @@ async def test_a_job_that_is_run_again_keeps_its_signals(quark_cluster, each_sto
             await order.ajob((await first.info()).run_again_as).result(LIMIT)
 
 
-async def test_a_job_that_is_run_again_from_a_backup_has_the_same_operation_ids(quark_cluster, tmp_path):
-    live = f"sqlite:{tmp_path}/live"
-    async with quark_cluster.silo("a", tasks=[order, refund], storage=live, cluster="quark"):
-        first = await declined_order("refunded")
-        await quark_cluster.settle()
+def back_up(tmp_path):
+    """Returns the URLs of a store and of its copy."""
     copy = "import sqlite3, sys; sqlite3.connect(sys.argv[1]).backup(sqlite3.connect(sys.argv[2]))"
     run_child(copy, args=[f"{tmp_path}/live", f"{tmp_path}/restored"])
-    charges = [runs[0]]
-    for file in ("live", "restored"):
+    return [f"sqlite:{tmp_path}/{file}" for file in ("live", "restored")]
+
+
+async def test_a_job_that_is_run_again_from_a_backup_has_the_same_operation_ids_also_in_undos(quark_cluster, tmp_path):
+    async def ids(storage, begin):
         runs.clear()
-        storage = f"sqlite:{tmp_path}/{file}"
         async with quark_cluster.silo("a", tasks=[order, refund], storage=storage, cluster="quark"):
-            await asyncio.to_thread(Admin(storage).jobs("order", status="refused").run_again)
-            await until(f"{first.id} has run again", lambda: "refunded" in runs)
-        charges.append(runs[0])
-    assert charges[0] != charges[1] == charges[2]
+            await begin(storage)
+            await until("it is undone", lambda: len(runs) == 3)
+            await quark_cluster.settle()
+        return {runs[0], runs[2]}
+
+    def run_again(storage):
+        return asyncio.to_thread(Admin(storage).jobs("order", status="refused").run_again)
+
+    first = await ids(f"sqlite:{tmp_path}/live", lambda _: declined_order("noted"))
+    live, restored = [await ids(storage, run_again) for storage in back_up(tmp_path)]
+    assert live == restored and live.isdisjoint(first)
+
+
+async def test_a_time_of_a_cron_has_the_same_operation_id_in_a_backup(tmp_path):
+    @quark.cron("0 3 1 1 *")
+    @quark.task
+    async def bill() -> None:
+        runs.append(quark.operation_id())
+
+    async def run_for(storage, days):
+        async with Cluster() as cluster, cluster.silo("a", tasks=[bill], storage=storage, cluster="quark"):
+            await cluster.settle()
+            await cluster.advance(days=days)
+            await cluster.settle()
+
+    await run_for(f"sqlite:{tmp_path}/live", 0)
+    ids = []
+    for storage in back_up(tmp_path):
+        runs.clear()
+        await run_for(storage, 366)
+        ids.append(runs[0])
+    assert ids[0] == ids[1]
+
+
+async def test_a_refused_undo_is_a_problem_until_it_is_run_again(quark_cluster, each_store):
+    async with quark_cluster.silo("a", tasks=[order, refund], **each_store):
+        await declined_order("refused")
+        with pytest.raises(quark.QuarkError, match="Declined"):
+            await quark_cluster.settle()
+        admin = Admin(each_store["storage"], each_store["cluster"])
+        problems, orders = admin.jobs(status="problem"), admin.jobs("order", status="refused")
+        [undo] = await asyncio.to_thread(list, problems)
+        with pytest.raises(quark.InvalidArgumentError, match="is the undo of another job"):
+            await asyncio.to_thread(admin.forget, undo.id)
+        assert (await asyncio.to_thread(orders.run_again)).done == 0
+        assert (await asyncio.to_thread(problems.run_again)).done == 1
+        await refund.ajob((await refund.ajob(undo.id).info()).run_again_as).result(LIMIT)
+        assert (await asyncio.to_thread(orders.run_again)).done == 1
+
+
+async def test_an_undo_that_is_a_dead_letter_is_not_erased(quark_cluster, cluster_name):
+    class Bank(quark.Actor):
+        async def refund(self) -> None:
+            raise Declined()
+
+        @quark.job
+        async def buy(self) -> None:
+            await quark.step("charge", int).undo(self.refund)
+            raise Declined()
+
+    async with quark_cluster.silo("a", actors=[Bank], cluster=cluster_name) as silo:
+        await quark.start(silo.actor(Bank, "main").buy)
+        with pytest.raises(quark.QuarkError, match="set aside"):
+            await quark_cluster.settle()
+        with pytest.raises(quark.InvalidArgumentError, match="an undo still waits"):
+            await asyncio.to_thread(Admin(quark_cluster.url, cluster_name).forget, "Bank", "main")
+
+
+async def test_an_undo_joins_no_other_job(quark_cluster):
+    @quark.task
+    async def buy() -> None:
+        await quark.step("charge", int).undo(refund.using(id="ann", if_exists="skip"), "refunded")
+        raise Declined()
+
+    async with quark_cluster.silo("a", tasks=[buy, refund]):
+        await refund.using(id="ann", delay=3600).astart("another")
+        await buy.astart()
+        await quark_cluster.settle()
+    assert runs == ["refunded"]
+
+
+async def test_the_parent_of_a_child_that_has_sent_undos_is_run_again_without_force(quark_cluster, cluster_name):
+    @quark.task(retry=ONCE)
+    async def renew() -> None:
+        await quark.step("charge", int).undo(refund, "refunded")
+        raise ConnectionError("no answer")
+
+    @quark.task
+    async def parent() -> None:
+        await quark.step("renew", renew)
+
+    async with quark_cluster.silo("a", tasks=[parent, renew, refund], cluster=cluster_name):
+        await parent.astart()
+        with pytest.raises(quark.QuarkError, match="no answer"):
+            await quark_cluster.settle()
+        failed = Admin(quark_cluster.url, cluster_name).jobs("parent")
+        assert [(await asyncio.to_thread(act)).done for act in (failed.retry, failed.run_again)] == [0, 1]

@@ -55,6 +55,25 @@ async def test_a_task_starts_if_the_transaction_commits_and_has_its_terms(db, sq
         assert await silo.job(late).result(LIMIT) == "late"
 
 
+@pytest.mark.parametrize(("if_exists", "version"), [("skip", 1), ("replace", 2)])
+async def test_a_start_from_a_transaction_meets_a_job_that_waits_for_its_worker(db, if_exists, version):
+    runs = []
+
+    @quark.task
+    def reindex(version: int) -> None:
+        runs.append(version)
+
+    start = "SELECT quark.start_task('reindex', '[2]', id => %s, if_exists => %s, cluster => %s)"
+    async with db.silo(type("Bystander", (quark.Actor,), {"ping": lambda self: None})):
+        for number in range(10):
+            await reindex.using(id=number).astart(1)
+    jobs = [db.rows(start, str(number), if_exists, db.cluster)[0][0] for number in range(10)]
+    async with db.silo(tasks=[reindex]):
+        for job in jobs:
+            await reindex.ajob(job).result(LIMIT)
+    assert runs == [version] * 10
+
+
 async def test_the_handle_of_a_replacement_cancels_the_job_that_would_run(db):
     @quark.task
     def reindex(version: int) -> None: ...

@@ -173,9 +173,18 @@ impl Rows {
     /// # Errors
     /// `PAYLOAD_TOO_LARGE` if one commit cannot hold it too.
     pub(crate) fn enqueue(&mut self, letter: &OutgoingMessage, sender: Queue) -> Result<MessageId> {
-        let message = StoredMessage::new(sender.clone(), letter.body.encode_to_vec().into());
+        self.enqueue_as(MessageId::random(), letter, sender)
+    }
+
+    /// The same with a given id.
+    pub(crate) fn enqueue_as(
+        &mut self,
+        id: MessageId,
+        letter: &OutgoingMessage,
+        sender: Queue,
+    ) -> Result<MessageId> {
+        let message = StoredMessage::with_id(id, sender.clone(), letter.body.encode_to_vec().into());
         self.make_room(1, message.body.len())?;
-        let id = message.id;
         self.push(RowChange::Append { to: letter.to(), queue: sender, message });
         Ok(id)
     }

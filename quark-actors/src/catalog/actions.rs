@@ -152,7 +152,11 @@ impl<'a> Batch<'a> {
                 };
             }
             Action::RunAgain if job.may_lack_arguments() => "has no stored arguments",
-            Action::RunAgain if !self.is_forced && record.check_retry(false).is_ok() => {
+            Action::RunAgain
+                if !self.is_forced
+                    && record.check_retry(false).is_ok()
+                    && !job_retries::has_undone_child(self.link, job).await? =>
+            {
                 "can be retried, which repeats no step; --force runs it again anyway"
             }
             Action::RunAgain => match self.undos.obstacle(job, self.is_forced).await? {

@@ -41,7 +41,10 @@ impl Story {
         let steps = Jobs::through(link.clone()).job(id.clone()).steps().await?;
         let job = job_book::find(link, &id).await?.into_job();
         let (record, body) = (job.record(), job.body());
-        let obstacle = record.check_retry(false).err().map(|error| error.message().to_owned());
+        let mut obstacle = record.check_retry(false).err().map(|error| error.message().to_owned());
+        if obstacle.is_none() && job_retries::has_undone_child(link, &job).await? {
+            obstacle = Some("has a child that has sent undos, so it can only be run again".to_owned());
+        }
         let needs_force = obstacle.is_none()
             && job_retries::check(link, &job, false)
                 .await

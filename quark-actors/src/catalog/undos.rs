@@ -82,7 +82,10 @@ impl<'a> UndoChecks<'a> {
     async fn unhandled(&self, receiver: &ActorKey) -> Result<HashSet<Queue>> {
         let mut jobs = job_reads::open_rows(self.link, receiver).await?;
         jobs.extend(job_reads::rows_of(self.link, receiver, Stage::Ended).await?);
-        jobs.retain(|row| row.state.status != JobStatus::Done);
+        jobs.retain(|row| {
+            row.state.status != JobStatus::Done
+                && StoredJob::listed(row.clone()).record().run_again_as.is_empty()
+        });
         let mut senders: HashSet<_> = jobs.into_iter().map(|row| row.start.sender).collect();
         let mut pages = Pages::of(self.link, receiver, Queue::ASIDE);
         while let Some(page) = pages.next(PAGE).await? {

@@ -53,7 +53,9 @@ pub(crate) async fn actor(link: &StoreLink, actor: &ActorKey, only_looks: bool) 
                 format!("its job {} has steps that it may have to undo; cancel that, or let it end", open.id);
             return Err(Error::invalid("actor", name(), &problem));
         }
-        if !is_stored && queues.iter().any(|listed| listed.queue.has_undos()) {
+        if !is_stored
+            && (queues.iter().any(|listed| listed.queue.has_undos()) || has_dead_undo(link, actor).await?)
+        {
             return Err(Error::invalid(
                 "actor",
                 name(),
@@ -121,6 +123,16 @@ pub(crate) async fn job(link: &StoreLink, id: &JobId, only_looks: bool) -> Resul
         controls::announce(link).await?;
     }
     Ok(erasure)
+}
+
+async fn has_dead_undo(link: &StoreLink, actor: &ActorKey) -> Result<bool> {
+    let mut pages = Pages::of(link, actor, Queue::ASIDE);
+    while let Some(page) = pages.next(PAGE).await? {
+        if page.iter().any(|message| message.sender.has_undos()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn is_owed_undo(row: &JobRow) -> bool {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::controls::{self, Orders};
 use super::intake::{MESSAGES, partition_id};
 use super::{declared_crons, job_pauses, reminder_jobs};
-use crate::operation::job::{JobId, JobStatus, StoredJob};
+use crate::operation::job::{JobId, StoredJob, has_failed};
 use crate::persist::StoreLink;
 use crate::storage::ActorKey;
 use crate::storage::jobs::{JobClass, JobCount, JobQuery, Stage};
@@ -149,7 +149,8 @@ async fn problems(link: &StoreLink, actor_type: &Text, count: u64) -> Result<(u6
     let doubt = doubtful
         .first()
         .map(|job| trouble(job.id(), in_doubt, JobCause::Doubt { steps: job.record().doubts }));
-    let failed: Vec<_> = known.iter().filter(|job| job.status() == JobStatus::Failed).collect();
+    let failed: Vec<_> =
+        known.iter().filter(|job| has_failed(job.status(), &job.row().start.sender)).collect();
     let (causes, mut counts) =
         (failed.iter().map(|job| job.cause()).collect::<Vec<_>>(), BTreeMap::<_, u64>::new());
     causes.iter().for_each(|cause| *counts.entry(cause).or_default() += 1);

@@ -54,13 +54,34 @@ pub(crate) async fn check(link: &StoreLink, job: &StoredJob, is_forced: bool) ->
                 return Err(Error::new(ErrorKind::Overloaded, message));
             }
             if row.record().has_sent_undos {
-                unless_forced(&format!("would fail again, because its child {child} has sent undos"))?;
+                unless_forced(&format!(
+                    "would fail again, because its child {child} has sent undos, so run it again"
+                ))?;
             } else if row.record().check_retry(true).is_ok() {
                 to_retry.push(row);
             }
         }
     }
     Ok(())
+}
+
+/// Returns true if a retry would fail again, because a child that it concerns has sent undos.
+pub(crate) async fn has_undone_child(link: &StoreLink, job: &StoredJob) -> Result<bool> {
+    let mut to_retry = vec![job.clone()];
+    while let Some(job) = to_retry.pop() {
+        let Some(cause) = job.record().cause() else { continue };
+        let entries = job_reads::entries(link, job.id()).await?;
+        let rows: Vec<_> = children(link, &Retrial::new(&entries, &cause))
+            .await?
+            .into_iter()
+            .filter_map(|child| child.row)
+            .collect();
+        if rows.iter().any(|row| row.record().has_sent_undos) {
+            return Ok(true);
+        }
+        to_retry.extend(rows);
+    }
+    Ok(false)
 }
 
 /// Returns the rows that carry out a retry. `cause` is the error with which the job had ended.

@@ -14,7 +14,7 @@ use quark_core::{Result, Text};
 use super::{declared_crons, job_order, job_reads};
 use crate::cron::Cron;
 use crate::letter::{Letter, StoredDueCall};
-use crate::operation::{QueuedMessage, StoredWork};
+use crate::operation::{Operation, QueuedMessage, StoredWork};
 use crate::persist::{Pages, StoreLink};
 use crate::reminder::DueCall;
 use crate::rows::Rows;
@@ -111,7 +111,12 @@ fn new_job(
     let mut letter = letter.seal(Some(actor), context.caller().ok_or_else(silo_ended)?)?;
     letter.body.due_call = Some(Box::new(StoredDueCall::from(call)));
     let mut rows = Rows::default();
-    rows.enqueue(&letter, Queue::of(actor))?;
+    // A store that was restored repeats a time of a cron under the same id. Other reminders may be set for one time twice.
+    let id = match Cron::split(&reminder.method) {
+        Ok((Some(_), _)) => Operation::reminder(actor, &reminder.name, call.due, 0).id.parse()?,
+        _ => MessageId::random(),
+    };
+    rows.enqueue_as(id, &letter, Queue::of(actor))?;
     Ok(rows)
 }
 

@@ -26,6 +26,7 @@ use crate::operation::journal::{Journal, Places};
 use crate::operation::{Ending, QueuedMessage};
 use crate::storage::jobs::{FoundTask, JobRow};
 use crate::storage::queues::{DueMessages, PageSize, Queue, StoredMessage};
+use crate::terms::is_made_id;
 
 /// The most that a round reads. It leaves half of the mailbox to calls.
 const PAGE: PageSize = PageSize { queues: 64, each: 32, bytes: 256 << 10 };
@@ -335,6 +336,10 @@ impl Round<'_> {
             // The scanner finds it when its type is resumed.
             return Ok(Next::Nothing);
         } else if !gives_way {
+            if link.has_transactions() && !job.row().state.was_claimed && !is_made_id(&actor.actor_id) {
+                // A transaction may have started a job that is to be skipped for this one, or replaces it. Then the claim fails.
+                Box::pin(starts::catch_up(link, actor, &|to, wakeup| self.courier.wake(to, wakeup))).await?;
+            }
             return self.run_due_job(job, &Arrival::InTime, slot, work).await;
         }
         Ok(Next::Again)

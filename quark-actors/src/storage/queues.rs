@@ -184,13 +184,11 @@ pub struct StoredMessage {
 impl StoredMessage {
     /// Creates a message whose time is set when its commit is sent.
     pub(crate) fn new(sender: Queue, body: Bytes) -> Self {
-        Self {
-            id: MessageId::random(),
-            sender,
-            sent: SystemTime::UNIX_EPOCH,
-            body,
-            progress: Progress::default(),
-        }
+        Self::with_id(MessageId::random(), sender, body)
+    }
+
+    pub(crate) fn with_id(id: MessageId, sender: Queue, body: Bytes) -> Self {
+        Self { id, sender, sent: SystemTime::UNIX_EPOCH, body, progress: Progress::default() }
     }
 }
 

@@ -7,7 +7,7 @@ use prost::Message as _;
 use quark_core::{ErrorKind, Result, host};
 
 use super::progress::{JobProgress, new_version};
-use super::record::JobRecord;
+use super::record::{JobRecord, has_failed};
 use super::stored::StoredJob;
 use super::verdicts::{self, children_cancelled};
 use crate::letter::{Body, StoredError};
@@ -19,7 +19,7 @@ use crate::rows::Rows;
 use crate::step_failed::{JobError, StepFailed};
 use crate::storage::commit::RowChange;
 use crate::storage::jobs::{JobChange, JobStatus};
-use crate::storage::queues::{Queue, StoredMessage};
+use crate::storage::queues::{MessageId, Queue, StoredMessage};
 use crate::storage::{ActorKey, NEVER, to_millis};
 use crate::type_context::TypeContext;
 
@@ -89,8 +89,11 @@ impl JobEnd<'_> {
         let (commits, before) = sent.map_or((0, 0), |sent| (sent.number(), sent.count() as usize));
         let all = if self.outcome.is_ok() { Vec::new() } else { self.entries.undos() };
         let (mut changes, mut bytes) = (Vec::new(), 0);
-        for undo in all.iter().skip(before).filter_map(|entry| entry.undo()).take(UNDOS.0) {
-            changes.push(self.message(undo.to(), &undo.body));
+        for (step, undo) in
+            all.iter().skip(before).filter_map(|entry| Some((entry.path(), entry.undo()?))).take(UNDOS.0)
+        {
+            // The id is its operation id, which must be the same if the job ends again in a store that was restored.
+            changes.push(self.message(undo.to(), self.job.journal().id_of("undo", &step), &undo.body));
             bytes += undo.body.arguments.len();
             if bytes > UNDOS.1 {
                 break;
@@ -192,15 +195,16 @@ impl JobEnd<'_> {
         // Every task has a handle, and few of those are used.
         let has_listener = if body.is_task() { body.parent.is_some() } else { body.is_tracked };
         let doubts = self.entries.doubts(self.outcome.is_ok());
+        let has_failed = has_failed(status, &self.job.row().start.sender);
         // A task that has failed stays until it is retried or dismissed.
-        let kept_until = Some(kept_until).filter(|_| !body.is_task() || status != JobStatus::Failed);
+        let kept_until = Some(kept_until).filter(|_| !body.is_task() || !has_failed);
         let progress = JobProgress {
             wakes: kept_until
                 .map(|until| to_millis(if may_be_retried { until + RETRY_GRACE } else { until })),
             kept_until: kept_until.map(to_millis),
             ended: Some(to_millis(now)),
             error: self.outcome.as_ref().err().map(StoredError::from),
-            is_problem: status == JobStatus::Failed || !doubts.is_empty(),
+            is_problem: has_failed || !doubts.is_empty(),
             doubts,
             has_sent_undos: self.outcome.is_err() && !self.entries.undos().is_empty(),
             is_told: has_listener || body.on_error.is_some() || has_hook(self.context),
@@ -238,10 +242,10 @@ impl JobEnd<'_> {
             &body.encoding,
             retries,
         );
-        // Without steps it cannot undo itself, so it counts as the same function would as a step.
+        // Without undos of its own it has not undone itself, so it counts as the same function would as a step.
         let is_in_doubt = matches!(ended.status(), JobStatus::Failed | JobStatus::Cancelled)
             && self.history.began.is_some()
-            && !ended.history().has_steps;
+            && self.entries.undos().is_empty();
         Some(
             JournalRows::of(&parent.job.parse().ok()?)
                 .news(&entry.with_end(record.ended).in_doubt(is_in_doubt)),
@@ -266,15 +270,15 @@ impl JobEnd<'_> {
             cause: ended.record().outcome().err().as_ref().map(StoredError::from),
             ..self.job.body().in_same_trace()
         };
-        Some(self.message(self.job.actor().clone(), &body))
+        Some(self.message(self.job.actor().clone(), MessageId::random(), &body))
     }
 
     /// The messages of an ending have a queue of their own, so that they keep their order, and outlive a deletion.
-    fn message(&self, to: ActorKey, body: &Body) -> RowChange {
+    fn message(&self, to: ActorKey, id: MessageId, body: &Body) -> RowChange {
         let queue = Queue::undos(self.job.id().message());
         RowChange::Append {
             to,
-            message: StoredMessage::new(queue.clone(), body.encode_to_vec().into()),
+            message: StoredMessage::with_id(id, queue.clone(), body.encode_to_vec().into()),
             queue,
         }
     }

@@ -25,6 +25,6 @@ pub(crate) use self::open_jobs::OpenJobs;
 pub(crate) use self::place_event::{PlaceEvent, PlaceEventKind};
 pub(crate) use self::portable::PortableJob;
 pub(crate) use self::progress::JobProgress;
-pub(crate) use self::record::JobRecord;
+pub(crate) use self::record::{JobRecord, has_failed};
 pub(crate) use self::stored::StoredJob;
 pub use crate::storage::jobs::{JobId, JobStatus};

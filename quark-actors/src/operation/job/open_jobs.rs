@@ -111,19 +111,25 @@ impl OpenJobs {
         let mut alike = rows.filter(|row| row.start.method == job.method() && !Self::is_arrival(row));
         let other = match job.body().if_exists() {
             IfExists::Queue => return None,
+            // Only its own row tells whether an undo has succeeded.
+            _ if job.row().start.sender.has_undos() => return None,
             IfExists::Skip => alike.next_back(),
             IfExists::Replace => alike.rfind(|JobRow { state, start, .. }| {
                 let is_owed = !start.parent.is_empty() || start.sender.has_undos();
                 !state.was_claimed && !is_owed && or_json(&start.encoding) == or_json(&job.body().encoding)
             }),
         };
-        let Some((id, first_start)) = other.map(|row| (row.id.clone(), row.start.sent)) else {
+        let Some((id, first_start, wakes)) =
+            other.map(|row| (row.id.clone(), row.start.sent, row.state.wakes))
+        else {
             self.rows.require(Condition::Job(JobCondition::NoneAfter(self.last_number)));
             return None;
         };
         if job.body().if_exists() == IfExists::Replace {
             let delay = job.body().delay();
-            let time = (job.row().start.sent + delay).min(first_start + MAX_DELAYS * delay).min(*NEVER);
+            // A job that is due after that bound was not put off by such delays. It is being rescheduled, and must not run early.
+            let bound = Some(first_start + MAX_DELAYS * delay).filter(|bound| wakes <= Some(*bound));
+            let time = (job.row().start.sent + delay).min(bound.unwrap_or(*NEVER)).min(*NEVER);
             let is_later = time > self.now;
             self.rows.require(Condition::Job(JobCondition::NoEntry(id.message(), EntryKey::VERDICT, 0)));
             self.rows.push(RowChange::job(&id, JobChange::Replace(job.body().arguments.clone())));

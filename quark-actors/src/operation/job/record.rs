@@ -10,6 +10,7 @@ use crate::operation::history::History;
 use crate::operation::journal::Rest;
 use crate::step_failed::JobError;
 use crate::storage::jobs::{JobRow, JobStatus};
+use crate::storage::queues::Queue;
 use crate::storage::to_millis;
 
 #[derive(Clone, PartialEq, Message)]
@@ -132,6 +133,11 @@ impl JobRecord {
     }
 
     pub(crate) fn is_problem(&self) -> bool {
-        self.status() == JobStatus::Failed || !self.doubts.is_empty()
+        has_failed(self.status(), &Queue::named(self.sender.as_str())) || !self.doubts.is_empty()
     }
+}
+
+/// Returns true if an operator must see to a job from this sender. An undo is still owed when it is refused or cancelled.
+pub(crate) fn has_failed(status: JobStatus, sender: &Queue) -> bool {
+    status == JobStatus::Failed || sender.has_undos() && status.has_ended() && status != JobStatus::Done
 }

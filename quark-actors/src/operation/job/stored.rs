@@ -419,7 +419,8 @@ impl StoredJob {
             terms.set_if_exists(IfExists::Queue);
         }
         let id = self.journal().id_of("again", &StepPath::default());
-        let new = Self::new(JobId::new(self.actor().clone(), id), Queue::OUTSIDE, now, body);
+        let sender = Some(self.row.start.sender.clone()).filter(Queue::has_undos).unwrap_or(Queue::OUTSIDE);
+        let new = Self::new(JobId::new(self.actor().clone(), id), sender, now, body);
         let mut rows = self
             .replaced(&JobProgress { run_again_as: new.id().to_string(), ..self.progress.dismissed(until) });
         rows.extend(new.started());

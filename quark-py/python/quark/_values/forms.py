@@ -286,7 +286,7 @@ class Float(Scalar):
 
     def take_apart(self, value: Any, writing: Writing) -> Any:
         if self.codec.is_json and not math.isfinite(value):
-            raise Unfit(f"JSON has no float {value}; use None instead, or encoding='msgpack'")
+            raise Unfit(f"JSON has no float {value}; use None instead, or in an actor encoding='msgpack'")
         return value
 
 
