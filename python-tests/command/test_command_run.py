@@ -283,3 +283,20 @@ def test_a_thread_of_the_event_loop_does_not_outlast_the_stop(folder: Path) -> N
         service.wait_for("^working")
         assert service.end(signal.SIGTERM) == 0
         assert "still run after the drain time" in service.text and "cleaned up" in service.text
+
+
+def test_an_asyncio_task_of_the_program_can_use_a_thread_while_it_is_cancelled(folder: Path) -> None:
+    (folder / "buffers.py").write_text(
+        "import asyncio, quark\n"
+        "kept = []\n"
+        "async def flusher():\n"
+        "    try: await asyncio.Event().wait()\n"
+        "    finally: await asyncio.to_thread(print, 'flushed'.upper())\n"
+        "class Buffer(quark.Actor):\n"
+        "    async def open(self) -> None: kept.append(asyncio.create_task(flusher()))\n"
+    )
+    with running("buffers") as service:
+        service.wait_for("^running Buffer")
+        printed("call", "Buffer", "one", "open")
+        assert service.end(signal.SIGTERM) == 0
+        assert "FLUSHED" in service.text

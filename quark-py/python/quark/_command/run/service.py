@@ -8,6 +8,7 @@ import os
 import signal
 import socket
 import sys
+import threading
 import time
 import traceback
 from types import FrameType
@@ -28,8 +29,8 @@ STARTED, STOPPING = "READY=1", "STOPPING=1"
 DRAIN = "DRAIN="
 #: Seconds between two looks whether the silo is ready.
 _POLL = 0.02
-#: The least time that the threads of the event loop get after the stop, in seconds.
-_LAST_WAIT = 1.0
+#: The least time that the tasks and threads of the event loop get after the stop, in seconds.
+_LAST_WAIT = 2.0
 
 log = logging.getLogger("quark.run")
 
@@ -63,17 +64,18 @@ class Service(NamedTuple):
             finally:
                 if not logging.root.handlers:
                     logging.root.addHandler(handler)
-            return asyncio.run(self._live(program, tell, supervisor, greets))
+            with contextlib.ExitStack() as after_loop:
+                return asyncio.run(self._live(program, tell, supervisor, greets, after_loop))
         except discovery.ProgramError as error:
             _print_program_error(error)
             return 1
 
-    async def _live(self, program: discovery.Program, tell: Callable[[str], object], supervisor: Optional[socket.socket], greets: bool) -> int:
+    async def _live(self, program: discovery.Program, tell: Callable[[str], object], supervisor: Optional[socket.socket], greets: bool, after_loop: contextlib.ExitStack) -> int:
         async with contextlib.AsyncExitStack() as lifespans:
             life = _Life(self, await program.options(lifespans, self.queues), tell, greets)
             await life.run(supervisor)
             await lifespans.aclose()
-            await life.outwait_threads()
+            after_loop.callback(life.limit_end_of_loop().cancel)
             return 0
         return 1  # A lifespan has caught the silo's error.
 
@@ -130,15 +132,12 @@ class _Life:
             self._drained_at = time.monotonic() + self._silo._drain
             await self._silo.stop()
 
-    async def outwait_threads(self) -> None:
-        """Ends the process if a function of ``asyncio.to_thread`` outlasts the drain time, because its job may run elsewhere by now."""
-        ending = asyncio.ensure_future(asyncio.get_running_loop().shutdown_default_executor())
-        await asyncio.wait([ending], timeout=max(self._drained_at - time.monotonic(), _LAST_WAIT))
-        if not ending.done():
-            log.warning("threads of the event loop still run after the drain time, and end with the process")
-            atexit._run_exitfuncs()
-            output.finish()
-            os._exit(0)
+    def limit_end_of_loop(self) -> threading.Timer:
+        """A function of ``asyncio.to_thread`` must not outlast the drain time, because its job may run elsewhere by then."""
+        timer = threading.Timer(max(self._drained_at - time.monotonic(), _LAST_WAIT), _end_process)
+        timer.daemon = True
+        timer.start()
+        return timer
 
     def _hear(self, supervisor: socket.socket, leave: asyncio.Event) -> None:
         said = b""
@@ -179,6 +178,13 @@ class _Life:
             self._signalled_at = time.monotonic()
         elif time.monotonic() - self._signalled_at > SIGNAL_DEBOUNCE:
             os._exit(128 + number)
+
+
+def _end_process() -> None:
+    log.warning("tasks or threads of the event loop still run after the drain time, and end with the process")
+    atexit._run_exitfuncs()
+    output.finish()
+    os._exit(0)
 
 
 def _give_child_its_signals() -> None:
