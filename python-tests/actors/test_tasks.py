@@ -666,6 +666,13 @@ async def test_a_job_that_is_rescheduled_shortly_before_its_time_does_not_run_ea
         await quark_cluster.advance(days=1)
         await until("it runs", lambda: runs == [61])
 
+        await remind.using(id=8, delay=timedelta(days=60), if_exists="replace").astart(0)
+        await quark_cluster.advance(days=20)
+        for day in range(15):
+            await remind.using(id=8, delay=timedelta(days=1), if_exists="replace").astart(day)
+            await quark_cluster.advance(days=0.9)
+        await until("ten delays after it was rescheduled, it has run", lambda: len(runs) == 2)
+
 
 async def test_a_thread_that_outlasts_the_timeout_of_its_task_is_reported(quark_cluster, caplog):
     is_open = threading.Event()

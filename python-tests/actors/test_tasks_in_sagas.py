@@ -31,7 +31,7 @@ async def charge(how: str) -> None:
 
 
 @quark.task(retry=ONCE)
-async def refund(what: str) -> None:
+async def repay(what: str) -> None:
     runs.append(what if what != "noted" else f"refund {quark.operation_id()}")
     if what == "refused" and runs.count(what) == 1:
         raise Declined()
@@ -41,12 +41,12 @@ async def refund(what: str) -> None:
 
 @quark.task
 async def pay(how: str) -> None:
-    await quark.step("charge", charge, how).undo(refund, "refunded")
+    await quark.step("charge", charge, how).undo(repay, "refunded")
 
 
 @quark.task
 async def order(undo: str) -> None:
-    await quark.step("charge", lambda: runs.append(quark.operation_id())).undo(refund.using(id="ann"), undo)
+    await quark.step("charge", lambda: runs.append(quark.operation_id())).undo(repay.using(id="ann"), undo)
     runs.append(await quark.until("approved"))
     raise Declined()
 
@@ -61,14 +61,14 @@ async def declined_order(undo):
 
 async def queued_refund(store):
     """An undo travels as a message. A signal for its id gives it its row, although no silo runs it."""
-    assert await refund.using(id="ann").asignal("arrived")
-    [job] = await asyncio.to_thread(list, Admin(store["storage"], store["cluster"]).jobs("refund"))
+    assert await repay.using(id="ann").asignal("arrived")
+    [job] = await asyncio.to_thread(list, Admin(store["storage"], store["cluster"]).jobs("repay"))
     return job
 
 
 @pytest.mark.parametrize("how", ["fails", "waits, and fails", "hangs", "declines"])
 async def test_a_child_without_undos_leaves_its_own_in_doubt_as_a_step_would(quark_cluster, how):
-    async with quark_cluster.silo("a", tasks=[charge, refund, pay]):
+    async with quark_cluster.silo("a", tasks=[charge, repay, pay]):
         job = await pay.astart(how)
         if how == "hangs":
             await until("it has charged", lambda: runs)
@@ -94,8 +94,8 @@ async def test_a_start_does_not_replace_an_undo(quark_cluster, each_store):
     async with quark_cluster.silo("a", tasks=[order], **each_store):
         await declined_order("refunded")
         await queued_refund(each_store)
-        later = await refund.using(id="ann", if_exists="replace").astart("later")
-        async with quark_cluster.silo("b", tasks=[refund], **each_store):
+        later = await repay.using(id="ann", if_exists="replace").astart("later")
+        async with quark_cluster.silo("b", tasks=[repay], **each_store):
             await later.result(LIMIT)
             await quark_cluster.settle()
     assert sorted(runs[-2:]) == ["later", "refunded"]
@@ -110,17 +110,17 @@ async def test_an_undo_that_has_not_succeeded_is_not_erased_or_cancelled_in_pass
         assert "--force" in await asyncio.to_thread(wrong, "jobs", "cancel", undo.id, *options, code=2)
         with pytest.raises(quark.InvalidArgumentError, match="is the undo of another job"):
             await asyncio.to_thread(admin.forget, undo.id)
-        async with quark_cluster.silo("b", tasks=[refund], **store):
+        async with quark_cluster.silo("b", tasks=[repay], **store):
             with pytest.raises(quark.JobFailed):
-                await refund.ajob(undo.id).result(LIMIT)
+                await repay.ajob(undo.id).result(LIMIT)
         with pytest.raises(quark.InvalidArgumentError, match="is the undo of another job"):
-            await asyncio.to_thread(admin.forget, "refund", "ann")
+            await asyncio.to_thread(admin.forget, "repay", "ann")
         await asyncio.to_thread(printed, "jobs", "dismiss", undo.id, *options)
         await asyncio.to_thread(admin.forget, undo.id)
 
 
 async def test_a_job_that_is_run_again_keeps_its_signals(quark_cluster, each_store):
-    async with quark_cluster.silo("a", tasks=[order, refund], **each_store):
+    async with quark_cluster.silo("a", tasks=[order, repay], **each_store):
         first = await declined_order("refunded")
         await quark_cluster.settle()
         selection = Admin(each_store["storage"], each_store["cluster"]).jobs("order", status="refused")
@@ -139,7 +139,7 @@ def back_up(tmp_path):
 async def test_a_job_that_is_run_again_from_a_backup_has_the_same_operation_ids_also_in_undos(quark_cluster, tmp_path):
     async def ids(storage, begin):
         runs.clear()
-        async with quark_cluster.silo("a", tasks=[order, refund], storage=storage, cluster="quark"):
+        async with quark_cluster.silo("a", tasks=[order, repay], storage=storage, cluster="quark"):
             await begin(storage)
             await until("it is undone", lambda: len(runs) == 3)
             await quark_cluster.settle()
@@ -175,7 +175,7 @@ async def test_a_time_of_a_cron_has_the_same_operation_id_in_a_backup(tmp_path):
 
 
 async def test_a_refused_undo_is_a_problem_until_it_is_run_again(quark_cluster, each_store):
-    async with quark_cluster.silo("a", tasks=[order, refund], **each_store):
+    async with quark_cluster.silo("a", tasks=[order, repay], **each_store):
         await declined_order("refused")
         with pytest.raises(quark.QuarkError, match="Declined"):
             await quark_cluster.settle()
@@ -186,18 +186,18 @@ async def test_a_refused_undo_is_a_problem_until_it_is_run_again(quark_cluster, 
             await asyncio.to_thread(admin.forget, undo.id)
         assert (await asyncio.to_thread(orders.run_again)).done == 0
         assert (await asyncio.to_thread(problems.run_again)).done == 1
-        await refund.ajob((await refund.ajob(undo.id).info()).run_again_as).result(LIMIT)
+        await repay.ajob((await repay.ajob(undo.id).info()).run_again_as).result(LIMIT)
         assert (await asyncio.to_thread(orders.run_again)).done == 1
 
 
 async def test_an_undo_that_is_a_dead_letter_is_not_erased(quark_cluster, cluster_name):
     class Bank(quark.Actor):
-        async def refund(self) -> None:
+        async def repay(self) -> None:
             raise Declined()
 
         @quark.job
         async def buy(self) -> None:
-            await quark.step("charge", int).undo(self.refund)
+            await quark.step("charge", int).undo(self.repay)
             raise Declined()
 
     async with quark_cluster.silo("a", actors=[Bank], cluster=cluster_name) as silo:
@@ -211,29 +211,74 @@ async def test_an_undo_that_is_a_dead_letter_is_not_erased(quark_cluster, cluste
 async def test_an_undo_joins_no_other_job(quark_cluster):
     @quark.task
     async def buy() -> None:
-        await quark.step("charge", int).undo(refund.using(id="ann", if_exists="skip"), "refunded")
+        await quark.step("charge", int).undo(repay.using(id="ann", if_exists="skip"), "refunded")
         raise Declined()
 
-    async with quark_cluster.silo("a", tasks=[buy, refund]):
-        await refund.using(id="ann", delay=3600).astart("another")
+    async with quark_cluster.silo("a", tasks=[buy, repay]):
+        await repay.using(id="ann", delay=3600).astart("another")
         await buy.astart()
         await quark_cluster.settle()
     assert runs == ["refunded"]
 
 
-async def test_the_parent_of_a_child_that_has_sent_undos_is_run_again_without_force(quark_cluster, cluster_name):
+@pytest.mark.parametrize("has_sibling", [False, True])
+async def test_the_parent_of_an_undone_child_is_run_again_unless_another_has_succeeded(
+    quark_cluster, cluster_name, has_sibling
+):
     @quark.task(retry=ONCE)
     async def renew() -> None:
-        await quark.step("charge", int).undo(refund, "refunded")
+        await quark.step("charge", int).undo(repay, "refunded")
         raise ConnectionError("no answer")
 
     @quark.task
     async def parent() -> None:
+        if has_sibling:
+            await quark.step("other", charge, "works")
         await quark.step("renew", renew)
 
-    async with quark_cluster.silo("a", tasks=[parent, renew, refund], cluster=cluster_name):
+    async with quark_cluster.silo("a", tasks=[parent, renew, repay, charge], cluster=cluster_name):
         await parent.astart()
         with pytest.raises(quark.QuarkError, match="no answer"):
             await quark_cluster.settle()
         failed = Admin(quark_cluster.url, cluster_name).jobs("parent")
-        assert [(await asyncio.to_thread(act)).done for act in (failed.retry, failed.run_again)] == [0, 1]
+        assert [(await asyncio.to_thread(act)).done for act in (failed.retry, failed.run_again)] == [0, not has_sibling]
+
+
+async def test_a_hook_that_is_a_dead_letter_keeps_no_actor_from_being_erased(quark_cluster, cluster_name):
+    class Report(quark.Actor):
+        @quark.job
+        async def write(self) -> None: ...
+
+        async def on_job_end(self, status: str) -> None:
+            raise Declined()
+
+    async with quark_cluster.silo("a", actors=[Report], cluster=cluster_name) as silo:
+        await silo.actor(Report, "7").write()
+        with pytest.raises(quark.QuarkError, match="set aside"):
+            await quark_cluster.settle()
+        await asyncio.to_thread(Admin(quark_cluster.url, cluster_name).forget, "Report", "7")
+        await quark_cluster.settle()
+
+
+async def test_orders_are_not_run_again_beside_their_undos_that_are(quark_cluster, tmp_path):
+    storage = f"sqlite:{tmp_path}/quark.db"
+
+    @quark.task
+    async def never_refund() -> None:
+        raise Declined()
+
+    @quark.task(retry=ONCE)
+    async def buy(number: int) -> None:
+        await quark.step("charge", runs.append, number).undo(never_refund.using(id=number % 3))
+        raise ConnectionError("no answer")
+
+    async def have_failed(problems):
+        while await asyncio.to_thread(problems.count) < 120:
+            await asyncio.sleep(0.01)
+
+    async with quark_cluster.silo("a", tasks=[buy, never_refund], storage=storage, cluster="quark"):
+        await asyncio.gather(*map(buy.astart, range(60)))
+        problems = Admin(storage).jobs(status="problem")
+        for _ in range(4):
+            await asyncio.wait_for(have_failed(problems), LIMIT)
+            assert (await asyncio.to_thread(problems.run_again)).done == 60

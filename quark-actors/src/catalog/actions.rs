@@ -15,6 +15,7 @@ use crate::operation::job::{StoredJob, cause_of};
 use crate::operation::journal::{Entry, EntryKind};
 use crate::persist::StoreLink;
 use crate::rows::Rows;
+use crate::schedule::job_retries::Family;
 use crate::schedule::{StoreClient, job_reads, job_retries};
 use crate::settings::OperationOptions;
 
@@ -120,6 +121,19 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
+    async fn obstacle_to_new_job(&self, job: &StoredJob) -> Result<Option<&'static str>> {
+        if !self.is_forced && job.record().check_retry(false).is_ok() {
+            let Family { has_undone_child, has_done_child } = job_retries::family(self.link, job).await?;
+            if !has_undone_child {
+                return Ok(Some("can be retried, which repeats no step; --force runs it again anyway"));
+            }
+            if has_done_child {
+                return Ok(Some("has children that have succeeded; --force runs those again too"));
+            }
+        }
+        self.undos.obstacle(job, self.is_forced).await
+    }
+
     async fn plan(&self, job: &StoredJob) -> Result<std::result::Result<Rows, Skipped>> {
         let (record, status, now) = (job.record(), job.status(), self.link.now().await?.shown);
         let kept_until = now + OperationOptions::default().keep_jobs;
@@ -152,14 +166,7 @@ impl<'a> Batch<'a> {
                 };
             }
             Action::RunAgain if job.may_lack_arguments() => "has no stored arguments",
-            Action::RunAgain
-                if !self.is_forced
-                    && record.check_retry(false).is_ok()
-                    && !job_retries::has_undone_child(self.link, job).await? =>
-            {
-                "can be retried, which repeats no step; --force runs it again anyway"
-            }
-            Action::RunAgain => match self.undos.obstacle(job, self.is_forced).await? {
+            Action::RunAgain => match self.obstacle_to_new_job(job).await? {
                 Some(obstacle) => obstacle,
                 None => {
                     let entries = job_reads::entries(self.link, job.id()).await?;

@@ -42,7 +42,7 @@ impl Story {
         let job = job_book::find(link, &id).await?.into_job();
         let (record, body) = (job.record(), job.body());
         let mut obstacle = record.check_retry(false).err().map(|error| error.message().to_owned());
-        if obstacle.is_none() && job_retries::has_undone_child(link, &job).await? {
+        if obstacle.is_none() && job_retries::family(link, &job).await?.has_undone_child {
             obstacle = Some("has a child that has sent undos, so it can only be run again".to_owned());
         }
         let needs_force = obstacle.is_none()

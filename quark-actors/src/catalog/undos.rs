@@ -82,9 +82,11 @@ impl<'a> UndoChecks<'a> {
     async fn unhandled(&self, receiver: &ActorKey) -> Result<HashSet<Queue>> {
         let mut jobs = job_reads::open_rows(self.link, receiver).await?;
         jobs.extend(job_reads::rows_of(self.link, receiver, Stage::Ended).await?);
+        // The successor of an undo that was run again may have come between the two reads.
+        let read: HashSet<_> = jobs.iter().map(|row| row.id.to_string()).collect();
         jobs.retain(|row| {
             row.state.status != JobStatus::Done
-                && StoredJob::listed(row.clone()).record().run_again_as.is_empty()
+                && !read.contains(&StoredJob::listed(row.clone()).record().run_again_as)
         });
         let mut senders: HashSet<_> = jobs.into_iter().map(|row| row.start.sender).collect();
         let mut pages = Pages::of(self.link, receiver, Queue::ASIDE);

@@ -9,7 +9,8 @@ use serde::Serialize;
 use super::controls::{self, Orders};
 use super::dropped_jobs::Dropped;
 use super::{cancelled_jobs, erasures, job_reads};
-use crate::operation::job::{JobId, verdicts};
+use crate::operation::QueuedMessage;
+use crate::operation::job::{JobId, ON_JOB_END, verdicts};
 use crate::operation::journal::{Dismissal, Entry, EntryKind};
 use crate::persist::{Pages, StoreLink};
 use crate::rows::Rows;
@@ -128,7 +129,12 @@ pub(crate) async fn job(link: &StoreLink, id: &JobId, only_looks: bool) -> Resul
 async fn has_dead_undo(link: &StoreLink, actor: &ActorKey) -> Result<bool> {
     let mut pages = Pages::of(link, actor, Queue::ASIDE);
     while let Some(page) = pages.next(PAGE).await? {
-        if page.iter().any(|message| message.sender.has_undos()) {
+        // The hook of a job's end has the same sender.
+        let undos = page.into_iter().filter(|message| message.sender.has_undos());
+        if undos
+            .map(|undo| QueuedMessage::new(actor.clone(), Queue::ASIDE, undo))
+            .any(|undo| undo.method() != ON_JOB_END)
+        {
             return Ok(true);
         }
     }

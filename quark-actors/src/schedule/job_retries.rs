@@ -54,9 +54,7 @@ pub(crate) async fn check(link: &StoreLink, job: &StoredJob, is_forced: bool) ->
                 return Err(Error::new(ErrorKind::Overloaded, message));
             }
             if row.record().has_sent_undos {
-                unless_forced(&format!(
-                    "would fail again, because its child {child} has sent undos, so run it again"
-                ))?;
+                unless_forced(&format!("would fail again, because its child {child} has sent undos"))?;
             } else if row.record().check_retry(true).is_ok() {
                 to_retry.push(row);
             }
@@ -65,23 +63,34 @@ pub(crate) async fn check(link: &StoreLink, job: &StoredJob, is_forced: bool) ->
     Ok(())
 }
 
-/// Returns true if a retry would fail again, because a child that it concerns has sent undos.
-pub(crate) async fn has_undone_child(link: &StoreLink, job: &StoredJob) -> Result<bool> {
-    let mut to_retry = vec![job.clone()];
+/// What a retry would find among the children that it concerns, and beside them.
+#[derive(Default)]
+pub(crate) struct Family {
+    /// The retry would fail again, because one has sent undos.
+    pub(crate) has_undone_child: bool,
+    /// One has succeeded, and a new job would repeat it.
+    pub(crate) has_done_child: bool,
+}
+
+pub(crate) async fn family(link: &StoreLink, job: &StoredJob) -> Result<Family> {
+    let (mut family, mut to_retry) = (Family::default(), vec![job.clone()]);
     while let Some(job) = to_retry.pop() {
         let Some(cause) = job.record().cause() else { continue };
         let entries = job_reads::entries(link, job.id()).await?;
-        let rows: Vec<_> = children(link, &Retrial::new(&entries, &cause))
-            .await?
-            .into_iter()
-            .filter_map(|child| child.row)
-            .collect();
-        if rows.iter().any(|row| row.record().has_sent_undos) {
-            return Ok(true);
+        family.has_done_child |= entries
+            .of_kind(EntryKind::Begun)
+            .any(|begun| entries.delivered(&begun.path()).is_some_and(|end| end.outcome().is_ok()));
+        for row in
+            children(link, &Retrial::new(&entries, &cause)).await?.into_iter().filter_map(|child| child.row)
+        {
+            if row.record().has_sent_undos {
+                family.has_undone_child = true;
+            } else {
+                to_retry.push(row);
+            }
         }
-        to_retry.extend(rows);
     }
-    Ok(false)
+    Ok(family)
 }
 
 /// Returns the rows that carry out a retry. `cause` is the error with which the job had ended.

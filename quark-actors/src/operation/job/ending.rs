@@ -24,7 +24,7 @@ use crate::storage::{ActorKey, NEVER, to_millis};
 use crate::type_context::TypeContext;
 
 /// The method that is told of the end, if the actor has it.
-const ON_JOB_END: &str = "on_job_end";
+pub(crate) const ON_JOB_END: &str = "on_job_end";
 /// The most undos in one commit, and the size after which it takes no further one.
 const UNDOS: (usize, usize) = (1_000, 2 << 20);
 /// A child that can be retried keeps its row for this much longer than it is known, so that a retry which has just found it arrives.

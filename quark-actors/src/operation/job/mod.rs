@@ -19,7 +19,7 @@ mod stored;
 pub(crate) mod verdicts;
 
 pub(crate) use self::cause::cause_of;
-pub(crate) use self::ending::{JobEnd, is_remembered, places_freed};
+pub(crate) use self::ending::{JobEnd, ON_JOB_END, is_remembered, places_freed};
 pub(crate) use self::old_queues::{Move, OldQueues};
 pub(crate) use self::open_jobs::OpenJobs;
 pub(crate) use self::place_event::{PlaceEvent, PlaceEventKind};

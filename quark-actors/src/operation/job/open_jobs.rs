@@ -17,7 +17,7 @@ use super::stored::StoredJob;
 use crate::rows::Rows;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{EntryKey, JobChange, JobCondition, JobId, JobRow, JobStatus};
-use crate::storage::{NEVER, to_millis};
+use crate::storage::{NEVER, from_millis, to_millis};
 use crate::terms::IfExists;
 use crate::typed_calls::JSON;
 
@@ -119,21 +119,25 @@ impl OpenJobs {
                 !state.was_claimed && !is_owed && or_json(&start.encoding) == or_json(&job.body().encoding)
             }),
         };
-        let Some((id, first_start, wakes)) =
-            other.map(|row| (row.id.clone(), row.start.sent, row.state.wakes))
-        else {
+        let Some(other) = other.cloned().map(StoredJob::listed) else {
             self.rows.require(Condition::Job(JobCondition::NoneAfter(self.last_number)));
             return None;
         };
+        let id = other.id().clone();
         if job.body().if_exists() == IfExists::Replace {
-            let delay = job.body().delay();
-            // A job that is due after that bound was not put off by such delays. It is being rescheduled, and must not run early.
-            let bound = Some(first_start + MAX_DELAYS * delay).filter(|bound| wakes <= Some(*bound));
-            let time = (job.row().start.sent + delay).min(bound.unwrap_or(*NEVER)).min(*NEVER);
+            let (sent, delay) = (job.row().start.sent, job.body().delay());
+            let since = other.progress().rescheduled.map_or(other.row().start.sent, from_millis);
+            // A job that is due after the bound was not put off by such delays. It is being rescheduled, and must not run early.
+            let is_rescheduled = other.row().state.wakes > Some(since + MAX_DELAYS * delay);
+            let since = if is_rescheduled { sent } else { since };
+            let time = (sent + delay).min(since + MAX_DELAYS * delay).min(*NEVER);
             let is_later = time > self.now;
             self.rows.require(Condition::Job(JobCondition::NoEntry(id.message(), EntryKey::VERDICT, 0)));
             self.rows.push(RowChange::job(&id, JobChange::Replace(job.body().arguments.clone())));
             self.change(&id, |progress| {
+                if is_rescheduled {
+                    progress.rescheduled = Some(to_millis(sent));
+                }
                 if is_later || progress.is_delayed {
                     (progress.is_delayed, progress.wakes) = (true, Some(to_millis(time)));
                 }

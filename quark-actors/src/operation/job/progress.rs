@@ -81,6 +81,9 @@ pub(crate) struct JobProgress {
     /// It has ended in Quark 0.2.0, which has not kept them.
     #[prost(bool, tag = "26")]
     pub(super) may_lack_arguments: bool,
+    /// When a start has last replaced a far later time. Further replacements count their delays from then.
+    #[prost(int64, optional, tag = "27")]
+    pub(super) rescheduled: Option<i64>,
 }
 
 /// The time between a failure and the next attempt.
