@@ -115,7 +115,7 @@ def _send(message: Message) -> Optional[str]:
     for other in () if _has_transaction(connection) else filter(_has_transaction, connections.all(initialized_only=True)):
         raise InvalidArgumentError(
             f"the transaction is on the database {other.alias!r}, but Quark is in {alias!r}, so this would be sent even "
-            f"after a rollback; add `with transaction.atomic(using={alias!r})`, or send it in transaction.on_commit"
+            f"after a rollback; send it in transaction.on_commit(…, using={other.alias!r})"
         )
     in_sql = functools.partial(message.send, functools.partial(_execute, alias), _settings.cluster())
     if _test_cases.is_in_charge():
