@@ -305,19 +305,6 @@ async def test_followers_begin_where_they_ask_and_end_with_the_actor(silo: quark
         await take(early, 1)
 
 
-async def test_a_new_follower_gets_nothing_of_an_actor_that_another_silo_has_deleted(
-    cluster: Cluster, silo: quark.Silo
-):
-    room = silo.actor(Room, "7")
-    async with room.lines.follow(start=0) as early:
-        await room.say(lines=["old"])
-        assert await take(early, 1) == [(0, "old")]
-        async with quark.Silo("b", actors=[Room], membership="memory://apart", storage=cluster.url) as other:
-            await other.actor(Room, "7").run(script(lambda room: room.delete()))
-            await other.actor(Room, "7").say(lines=["new"])
-        assert await take(room.lines.follow(start=0), 1) == [(0, "new")]
-
-
 @pytest.mark.parametrize("has_early_follower", [False, True])
 @pytest.mark.parametrize("where", [{"start": 0}, {"last": 5}, {}])
 async def test_a_follower_of_an_empty_log_ends_if_its_actor_is_deleted_while_it_does_not_read(

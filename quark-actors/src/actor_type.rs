@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::actor::{Description, Entry};
-use crate::directory::{Directory, Runner as _};
+use crate::directory::{Directory, Mailboxes, Runner as _};
 use crate::host::{Host, Hosted};
 use crate::inspect::{Details, LoopWatch, Reports, TypeMetrics, watchdog};
 use crate::interleave::wire;
@@ -173,7 +173,14 @@ impl<H: Host> ActorType<H> {
         let of_type = (context.options().encoding.clone(), context.operations().logs.as_deref());
         let Some(runtime) = context.runtime() else { return request.refuse(silo_ended()) };
         let _entered = runtime.enter();
-        runtime.spawn(self.0.runner().feeds().take(request, store, of_type, context.max_payload()));
+        let has_arrived = Mailboxes::has_right(&*self.0, &request.envelope().actor_id);
+        runtime.spawn(self.0.runner().feeds().take(
+            request,
+            store,
+            of_type,
+            context.max_payload(),
+            has_arrived,
+        ));
     }
 }
 

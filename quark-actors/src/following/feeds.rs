@@ -49,6 +49,8 @@ struct Tail {
     /// The actor belongs to another silo now.
     is_closed: bool,
     is_polled: bool,
+    /// It was polled during the hand-over to this silo, when the last owner could still write.
+    was_early: bool,
 }
 
 impl Feeds {
@@ -56,18 +58,22 @@ impl Feeds {
         self.0.lock().expect("no panic while locked")
     }
 
-    /// Takes a poll. The future answers it. `logs` are those of the type, if it lists them.
+    /// Takes a poll. The future answers it. `logs` are those of the type, if it lists them. `has_arrived` once the hand-over of the actor
+    /// has ended.
     pub(crate) fn take(
         self: &Arc<Self>,
         mut request: Request,
         store: Committer,
         (encoding, logs): (Text, Option<&[Text]>),
         max_payload: usize,
+        has_arrived: bool,
     ) -> impl Future<Output = ()> + use<> {
         let poll = super::decode::<Poll>(request.payload().clone());
         let found = poll.and_then(|poll| {
             check_followed(&poll.log, request.actor_type(), logs)?;
-            Ok((self.feed(&request.envelope().actor_id, &poll.log), poll))
+            let feed = self.feed(&request.envelope().actor_id, &poll.log);
+            feed.note_poll(&poll, has_arrived);
+            Ok((feed, poll))
         });
         async move {
             let actor = ActorKey::new(request.actor_type(), request.actor_id());
@@ -105,6 +111,7 @@ impl Feeds {
             is_deleted: false,
             is_closed: false,
             is_polled: true,
+            was_early: false,
         };
         let feed = Arc::new(Feed {
             log: log.into(),
@@ -203,6 +210,15 @@ impl Feed {
         });
     }
 
+    /// A new follower must not begin with what was read during a hand-over, because the last owner may have deleted the actor since.
+    fn note_poll(&self, poll: &Poll, has_arrived: bool) {
+        let was_early = self.tail.borrow().was_early || !has_arrived;
+        self.change_quietly(|tail| tail.was_early = !has_arrived || was_early && poll.waits);
+        if was_early && !poll.waits {
+            self.outdate();
+        }
+    }
+
     fn outdate(&self) {
         self.tail.send_modify(|tail| (tail.trusted_until, tail.next_check) = (Instant::now(), FIRST_CHECK));
     }
@@ -283,8 +299,7 @@ impl Tail {
         }
         // A follower that has not seen this generation may have come after its end.
         let is_of_this_generation = has_waited || poll.generation != 0;
-        // A follower begins with what the store has, because another silo may have deleted the actor, as in a hand-over.
-        if !poll.waits || self.is_deleted && !is_of_this_generation {
+        if poll.position.is_none() || self.is_deleted && !is_of_this_generation {
             return None;
         }
         let batch = self.window.answer(poll, bytes).ok()?.filter(|batch| !batch.is_over)?;
