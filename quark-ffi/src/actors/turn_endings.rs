@@ -354,12 +354,15 @@ unsafe fn end_with(
 ) -> quark_status_t {
     boundary::status(|| {
         // SAFETY: required of the caller.
-        let (turn, message) = unsafe { (consume(turn)?, pointer::lossy_text(message, "message")) };
+        let (turn, checked, message) = unsafe {
+            (consume(turn)?, pointer::text(message, "message"), pointer::lossy_text(message, "message"))
+        };
         match message.and_then(|message| failure(Error::new(ErrorKind::HandlerFailed, message.into_owned())))
         {
+            // A refusal stays one, although its message is reported as invalid.
             Ok(failure) => {
                 turn.fail(failure);
-                Ok(())
+                checked.map(drop)
             }
             Err(error) => {
                 turn.fail(Failure::new(Error::new(ErrorKind::HandlerFailed, error.message()), true));
