@@ -93,7 +93,13 @@ pub(super) fn no_lost_update(model: &Model, event: &Event) -> Option<String> {
             false if matches!(turn.cause, Cause::Deactivation(_)) => false,
             false => is_own && offer.kind == OfferKind::Success && offer.verdict != Verdict::Denied,
         };
-        is_promised && !state.extends(&offer.state) && !may_be_lost(model, offer)
+        // CONCEPTS.md: a commit can "reach the store after its successor has started". That start fails, and its last hook has what
+        // it has read. The start itself was checked against what was stored by then.
+        let has_overtaken_start = matches!(cause, Some(Cause::Deactivation(EndReason::Failed)))
+            && !model.turn(object).has_answered
+            && offer.is_deferred
+            && !is_own;
+        is_promised && !state.extends(&offer.state) && !may_be_lost(model, offer) && !has_overtaken_start
     });
     missing.next().map(|offer| format!("it lacks offer {}: {:?}", offer.id, offer.state))
 }
