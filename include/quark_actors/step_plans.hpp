@@ -81,10 +81,10 @@ public:
         Step copy = *this;
         return copy.limit_ = limit_ ? limit_->also(limit) : std::move(limit), copy;
     }
-    /// Stores a message with the result, which the job sends if it ends without success. A step has at most one.
+    /// Stores a message with the result, which the job sends if it ends without success. It replaces an earlier one.
     Step undo(Letter letter) const {
         Step copy = *this;
-        return copy.undo_ = std::move(letter), ++copy.undos_, copy;
+        return copy.undo_ = std::move(letter), copy.undo_with_ = nullptr, copy;
     }
     /// The same for a callable `Letter(T)` that gets the result. It may run on any thread. `Encoding` is that of the job's results.
     template <class T, class Encoding = Json, class F>
@@ -95,7 +95,7 @@ public:
             const Result<void> read = Encoding::decode(stored, result);
             return read ? Result<Letter>(write(std::move(result))) : read.error();
         };
-        return ++copy.undos_, copy;
+        return copy.undo_.reset(), copy;
     }
 
 private:
@@ -109,7 +109,6 @@ private:
     std::optional<Limit> limit_;
     std::optional<Letter> undo_;
     std::function<Result<Letter>(BytesView)> undo_with_;
-    int undos_ = 0;
 };
 
 /// A step has failed until its policy gave it up. Like a refusal, this ends the outer step or the job that passes it on.
@@ -289,7 +288,6 @@ struct Journal {
         Arguments given;
         const std::string name = given.text("name", step.name_);
         if (given.problem()) return *given.problem();
-        if (step.undos_ > 1) return Error(QUARK_INVALID_ARGUMENT, "undo: the step \"" + name + "\" has an undo already");
         auto plan = std::make_unique<StepPlan>();
         plan->step.reset(make(name.c_str(), *plan));
         quark_step_t *const made = plan->step.get();

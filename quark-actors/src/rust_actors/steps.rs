@@ -112,14 +112,13 @@ impl<'a, T> Step<'a, T> {
         self
     }
 
-    /// Stores a message with the result, which the job sends if it ends without success. Such a step contains no other.
+    /// Stores a message with the result, which the job sends if it ends without success. It replaces an earlier one. Such a step
+    /// contains no other.
     pub fn undo(mut self, letter: impl Fn(T) -> Letter + Send + Sync + 'static) -> Self
     where
         T: DeserializeOwned + 'static,
     {
-        if std::mem::replace(&mut self.plan.has_undo, true) {
-            self.of_job = Err(Error::invalid("name", &self.plan.name, "has an undo already"));
-        }
+        self.plan.has_undo = true;
         self.undo = Arc::new(move |step, value| {
             step.set_undo(letter(
                 decode(step, value).map_err(|error| error.with_retry_advice(RetryAdvice::Never))?,

@@ -129,7 +129,7 @@ static void obeys_its_timeout(const Job &job) {
 
 static void options_given_twice(const Job &job) {
     const quark::Letter letter = quark::letter<Video>("1", &Video::add, 1, 2);
-    CHECK(fails(steps::try_step(job, Step("pay").undo(letter).undo(letter), [] {}), QUARK_INVALID_ARGUMENT, "has an undo already"));
+    CHECK(steps::try_step(job, Step("pay").undo(letter).undo(letter), [] {}));
     std::atomic<int> running = 0;
     steps::StepGroup group(job);
     for (const char *name : {"one", "other"}) {
