@@ -67,7 +67,11 @@ class Chat(quark.Actor):
     @quark.job
     async def answer(self) -> str:
         await agent.run(self.id, deps=self)
-        return "".join(chunk.text for chunk in await self.chunks.last(100))
+        texts = {}
+        for chunk in await self.chunks.last(100):
+            # An answer whose last chunk is late, as on a busy machine, is written again as a whole.
+            texts[chunk.call] = chunk.text if chunk.is_first else texts[chunk.call] + chunk.text
+        return "".join(texts.values())
 
 
 async def serve():

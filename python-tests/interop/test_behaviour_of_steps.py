@@ -167,7 +167,9 @@ async def a_job_whose_result_cannot_be_stored_fails_at_once(stage):
 
 @scenario()
 async def more_jobs_sleep_at_once_than_there_are_threads(stage):
-    jobs = [await quark.start(stage.client.actor("Probe", who).work, "@sleep=a=2000") for who in range(300)]
+    # A type has 100. A further job costs the silos of all languages time on the same cores.
+    probes = [stage.client.actor("Probe", who) for who in range(110)]
+    jobs = await asyncio.gather(*(quark.start(probe.work, "@sleep=a=2000") for probe in probes))
     for job in jobs:
         await job.result(timeout=LIMIT)
-    assert {(await job.info()).attempts for job in jobs} == {0}
+    assert {info.attempts for info in await asyncio.gather(*(job.info() for job in jobs))} == {0}
