@@ -1,31 +1,32 @@
 //! One step or wait of a job. Every host drives it with the same loop: it asks for the [`Next`] thing to do, does that, and
 //! [reports](Report) how it went. All rules are here, and in the [journal](crate::operation::journal).
 
+mod attempts;
 mod others;
+mod waits;
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use futures_util::future::OptionFuture;
-use quark_core::host::{self, ActorWork, RetryAdvice};
-use quark_core::{BoxFuture, Caller, Delivered, Error, ErrorKind, Result, Span};
+use quark_core::host::{self, RetryAdvice};
+use quark_core::{BoxFuture, Error, ErrorKind, Result, Span};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::step_plan::{StepKind, StepPlan};
 use super::steps::Steps;
-use crate::clock::{Clock, OneTime};
+use crate::clock::Clock;
 use crate::haste;
 use crate::letter::{Letter, OutgoingMessage};
 use crate::operation::journal::{
-    Activity, CATCHING_UP, Cancellation, Entries, Entry, EntryKind, Journal, Mark, StepPath, Wait,
+    Activity, CATCHING_UP, Cancellation, Entries, Entry, EntryKind, Journal, Mark, StepPath,
 };
-use crate::operation::{Delivery, Ending, Event, History, Operation, Run, RunContext, digest, run_context};
+use crate::operation::{Delivery, History, Operation, Run, digest};
 use crate::persist::StoredState;
 use crate::step_failed::StepFailed;
 use crate::storage::commit::RowChange;
-use crate::storage::{ActorKey, NEVER, to_millis};
+use crate::storage::to_millis;
 use crate::turn_changes::TurnChanges;
 
 /// The most steps and waits of one job.
@@ -92,8 +93,8 @@ enum Round {
     /// The attempt has waited for a thread, and has not begun.
     Withdrawn,
     Looking(Option<StoredState>),
-    /// The condition was true, and is tested again on what the store has.
-    Confirming,
+    /// The condition was true in this state, and is tested again on what the store has.
+    Confirming(Option<StoredState>),
     /// The time is over, and the condition is tested on what the store has.
     TimingOut,
     Converting,
@@ -339,7 +340,7 @@ impl Shared {
             }
             // The job must not go on from a state that a crash would lose.
             (Round::Looking(state), Report::Value(_)) if self.flush(state.as_ref()).await != Ok(true) => {
-                return Box::pin(self.look_at_store(Round::Confirming)).await;
+                return Box::pin(self.look_at_store(Round::Confirming(state))).await;
             }
             (_, Report::Value(value)) => {
                 let outcome = self.check_size(&value).map(|()| value).map_err(|error| self.failed(&error));
@@ -347,12 +348,13 @@ impl Shared {
             }
             (_, Report::Failed(error)) => self.end_with(Err(self.failed(&error))).await?,
             // What this run has seen is lost, or out of date.
-            (Round::Confirming, _) => {
+            (Round::Confirming(state), _) if self.steps.actor().state() == state => {
                 self.job().leave();
                 self.go_on().await?;
             }
             (Round::TimingOut, _) => self.end_with(Ok(Bytes::new())).await?,
-            (Round::Converting, _) => {}
+            // A condition is tested again if a later turn has changed the state.
+            (Round::Confirming(_) | Round::Converting, _) => {}
             (Round::Looking(state), _) => seen = Some(state),
         }
         loop {
@@ -520,330 +522,6 @@ impl Shared {
                 self.job().check_way();
             }
             self.job().leave();
-        }
-    }
-
-    // ---- Attempts ------------------------------------------------------------------------------------------------
-
-    /// Returns `None` if the step has ended without one.
-    async fn begin_attempt(&self) -> Result<Option<Next>> {
-        if let Some(due) = self.entry(EntryKind::Attempt).and_then(|entry| entry.due()) {
-            Box::pin(self.wait(Some(due), None)).await?;
-        }
-        self.check_may_run().await?;
-        if let Some(limit) = &self.plan.limit {
-            Box::pin(self.wait_for_place(limit)).await?;
-        }
-        self.outwait_errors().await;
-        self.go_on().await?;
-        self.check_may_run().await?;
-        if self.plan.kind == StepKind::Call && self.entry(EntryKind::Call).is_none() {
-            let key_ends = self.now() + self.job().context().operations().keep_keys;
-            self.store(Entry::new(&self.path, EntryKind::Call, Some(key_ends)), Vec::new()).await?;
-        }
-        if let Some(obstacle) = Run::of_step(self.history(), self.now()).obstacle(self.now(), &self.rules()) {
-            self.end_with(Err(self.failed(&obstacle))).await?;
-            return Ok(None);
-        }
-        if self.plan.has_undo && self.entry(EntryKind::Begun).is_none() {
-            self.store(Entry::of_beginning(&self.path, true, String::new()), Vec::new()).await?;
-        }
-        if self.job().read(|run| run.history().crashes < run.history().crashes_before_wait) {
-            Box::pin(self.steps.store().commit(self.job().held_after(Event::AttemptBegins))).await?;
-        }
-        // Another silo may have taken the job over, and would run this step too.
-        if self.job().context().caller().is_some_and(host::is_absent) {
-            self.job().leave();
-            self.go_on().await?;
-        }
-        self.journal().start_stopwatch(self.number, self.path.to_string());
-        *self.round.lock().expect("no panic while locked") = Round::Running(Instant::now(), self.now());
-        Ok(Some(Next::Run))
-    }
-
-    async fn attempt_ended(&self, report: Report, took: Duration, began: SystemTime) -> Result<()> {
-        let has_succeeded = matches!(report, Report::Value(_));
-        self.journal().stop_stopwatch(self.number, self.job().stored_job().method(), has_succeeded);
-        self.journal().end_attempt(self.number, &self.path, has_succeeded);
-        self.free_place();
-        if self.entry(EntryKind::Outcome).is_some() {
-            // Its turn has stored it.
-            self.report_recovery();
-            self.restart_in_rehearsal().await;
-            return Ok(());
-        }
-        let (StepPlan { kind, timeout, holds_thread, .. }, limit) =
-            (&self.plan, self.plan.timeout.unwrap_or_default());
-        // A late result of a step with an undo is taken, because its effect could not be undone otherwise.
-        let is_late = *holds_thread
-            && *kind == StepKind::Function
-            && timeout.is_some()
-            && took > limit
-            && !self.plan.has_undo;
-        let error = match if is_late { Report::TimedOut } else { report } {
-            Report::Value(_) if *kind == StepKind::Turn => {
-                "the turn of the step has not stored its result".into()
-            }
-            Report::Value(value) => match self.check_size(&value) {
-                Ok(()) => return self.end_with(Ok(value)).await,
-                Err(error) => error,
-            },
-            Report::Refused(error) => return self.end_with(Err(error.uncaught())).await,
-            Report::Failed(error) => self.rules().retry.judge(error),
-            Report::TimedOut => {
-                let message =
-                    format!("TimeoutError: the attempt took longer than timeout={}", limit.as_secs_f64());
-                Error::new(ErrorKind::Timeout, message)
-            }
-            Report::Nothing => "the attempt has reported nothing".into(),
-        };
-        // A turn that has met a move or a conflict has not failed, and neither has what a stop has cut off.
-        let is_own = error.kind() == ErrorKind::HandlerFailed && error.delivered() != Delivered::Unknown;
-        let has_met_move = *kind == StepKind::Turn && !is_own && self.journal().is_leaving();
-        if has_met_move || self.job().may_be_due_to_stop(&error) {
-            self.job().leave();
-            return self.go_on().await;
-        }
-        Box::pin(self.attempt_failed(error, began)).await
-    }
-
-    async fn attempt_failed(&self, error: Error, began: SystemTime) -> Result<()> {
-        // To a run, the codes of a conflict and of a stop would mean that it has met one itself.
-        let is_misleading = matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotRunning);
-        let mut run = Run::of_step(self.history(), began);
-        let attempt = run.history().attempts + 1;
-        run.on(Event::Failed(if is_misleading { error.uncaught() } else { error }), &self.rules());
-        if let Some(error) = run.failure() {
-            self.report(|caller, work| host::report_failure(caller, work, error, Some(attempt), run.pause()));
-        }
-        match run.ending() {
-            Some(Ending::Repeat(due)) => {
-                for inner in self.journal().entries(|entries| entries.after_failure(&self.path)) {
-                    let path = inner.path();
-                    self.steps.store().add(inner, Vec::new());
-                    self.journal().decided(&path).await;
-                }
-                self.store(Entry::of_attempt(&self.path, run.history().clone(), *due), Vec::new()).await
-            }
-            Some(Ending::GivenUp(error)) => {
-                self.end_with(Err(self.failed(error))).await?;
-                self.report(host::report_recovery);
-                Ok(())
-            }
-            _ => Err(Error::new(ErrorKind::Internal, "a failed attempt has no ending")),
-        }
-    }
-
-    async fn end_with(&self, outcome: Result<Bytes>) -> Result<()> {
-        self.report_recovery();
-        let undo = self.undo.lock().expect("no panic while locked").take().filter(|_| outcome.is_ok());
-        let number = self.journal().entries(|entries| entries.number(&self.path, EntryKind::Wait));
-        let entry = Entry::with_outcome(&self.path, EntryKind::Outcome, outcome).with_number(number);
-        self.store(
-            undo.into_iter().fold(entry, |entry, undo| entry.with_undo(undo, self.journal().next_undo())),
-            Vec::new(),
-        )
-        .await
-    }
-
-    /// The job has ended in a turn of this step, so there is no journal any more.
-    fn outcome_after_last_turn(&self, report: Report) -> Result<Bytes> {
-        match (self.entry(EntryKind::Outcome), report) {
-            (Some(entry), _) => entry.outcome(),
-            (None, Report::Value(value)) => Ok(value),
-            (None, Report::Refused(error)) => Err(error),
-            (None, Report::Failed(error)) => Err(self.failed(&error)),
-            (None, _) => Err(self.failed(&"the attempt has not ended".into())),
-        }
-    }
-
-    fn rules(&self) -> RunContext<'_> {
-        run_context(self.job().context(), self.journal().has_used_key(Some(self.number)))
-            .with_retry(self.plan.retry.as_ref())
-    }
-
-    fn failed(&self, cause: &Error) -> Error {
-        StepFailed::error(self.path.to_string(), cause)
-    }
-
-    fn check_size(&self, value: &Bytes) -> Result<()> {
-        let limit = self.job().context().policy().max_state;
-        if value.len() <= limit {
-            return Ok(());
-        }
-        let message = format!(
-            "the result of \"{}\" has {} bytes, the limit is max_state={limit}",
-            self.path,
-            value.len()
-        );
-        Err(Error::new(ErrorKind::PayloadTooLarge, message).with_retry_advice(RetryAdvice::Never))
-    }
-
-    /// Tells operators about this step.
-    fn report(&self, report: impl FnOnce(&Caller, &ActorWork<'_>)) {
-        let (message, step) = (self.job().stored_job(), &self.path.to_string());
-        let (ActorKey { actor_type, actor_id }, job) = (message.actor(), &message.id().to_string());
-        if let Some(caller) = self.job().context().caller() {
-            let activity = host::Activity::Job;
-            report(
-                caller,
-                &ActorWork { activity, actor_type, actor_id, method: message.method(), job, step },
-            );
-        }
-    }
-
-    fn report_recovery(&self) {
-        if self.history().attempts > 0 {
-            self.report(host::report_recovery);
-        }
-    }
-
-    // ---- Waits ---------------------------------------------------------------------------------------------------
-
-    /// Returns the stored end of the wait. The first run stores `end`.
-    async fn end_of_wait(&self, end: Option<SystemTime>) -> Result<Option<SystemTime>> {
-        if self.journal().entries(|entries| entries.wait(&self.path).is_none()) {
-            self.check_may_run().await?;
-            let number = self.entry(EntryKind::Wait).map_or(0, |earlier| earlier.number() + 1);
-            // Rounded up, so that it never ends early.
-            let end = end.map(|end| end.min(*NEVER) + Duration::from_micros(999));
-            self.store(Entry::new(&self.path, EntryKind::Wait, end).with_number(number), Vec::new()).await?;
-        }
-        Ok(self.entry(EntryKind::Wait).and_then(|entry| entry.due()))
-    }
-
-    async fn sleep(&self, end: SystemTime) -> Result<Option<Next>> {
-        let end = self.end_of_wait(Some(end)).await?;
-        self.warn_of_effects(end);
-        self.wait(end.or(Some(SystemTime::UNIX_EPOCH)), None).await?;
-        self.go_on().await?;
-        Ok(Some(Next::Done(Bytes::new())))
-    }
-
-    /// Waits for another state than the one in which the condition was false, or for the end of the time.
-    async fn watch(
-        &self,
-        seen: Option<Option<StoredState>>,
-        timeout: Option<Duration>,
-    ) -> Result<Option<Next>> {
-        if let Some(seen) = seen {
-            let end = self.end_of_wait(timeout.map(|time| self.now() + time.min(Clock::MAX_ADVANCE))).await?;
-            self.warn_of_effects(end);
-            self.wait(end, Some(&seen)).await?;
-            let has_timed_out =
-                || self.steps.actor().state() == seen && end.is_some_and(|end| end <= self.now());
-            if let Some(end) = end.filter(|_| has_timed_out()) {
-                self.steps
-                    .store()
-                    .outwait_messages(end, || !has_timed_out(), |time| self.rest(time, &seen))
-                    .await?;
-            }
-            if has_timed_out() && !self.journal().is_leaving() {
-                // Or the store would show a state from before the one that was seen.
-                if self.flush(seen.as_ref()).await.is_err() {
-                    self.job().leave();
-                    self.go_on().await?;
-                }
-                // This silo does not know a change whose commit is in doubt.
-                return self.look_at_store(Round::TimingOut).await.map(Some);
-            }
-        }
-        // The actor may be elsewhere by now, and this silo's state an old one.
-        if self.journal().is_leaving() {
-            self.go_on().await?;
-        }
-        let state = self.steps.actor().state();
-        *self.round.lock().expect("no panic while locked") = Round::Looking(state.clone());
-        Ok(Some(Next::Look(state)))
-    }
-
-    /// Waits for real time, without a place of `max_jobs`.
-    async fn rest(&self, time: Duration, seen: &Option<StoredState>) {
-        let wait = Wait { seen: Some(seen.clone()), ..self.plan.wait(Some(self.now() + time)) };
-        self.journal().set_activity(self.number, Activity::Waits(wait));
-        tokio::time::sleep(time).await;
-        self.journal().set_activity(self.number, Activity::Works);
-    }
-
-    /// Stores what `save_every` has put off. Returns false unless the actor has an object with the state that was seen.
-    async fn flush(&self, seen: Option<&StoredState>) -> Result<bool> {
-        Ok(self.job().context().policy().save_every.is_none()
-            || self.steps.actor().flush(seen.cloned()).await?)
-    }
-
-    async fn look_at_store(&self, round: Round) -> Result<Next> {
-        let state = self.steps.store().stored_state().await?;
-        *self.round.lock().expect("no panic while locked") = round;
-        Ok(Next::Look(state))
-    }
-
-    /// Waits until a time, or until the state is another than `seen`. In a run that leaves, it waits for the end of that.
-    async fn wait(&self, until: Option<SystemTime>, seen: Option<&Option<StoredState>>) -> Result<()> {
-        let journal = self.journal();
-        loop {
-            let changed = journal.state_changed();
-            let left = until.map(|until| until.duration_since(self.now()).unwrap_or_default());
-            let has_changed = seen.is_some_and(|seen| self.steps.actor().state() != *seen);
-            if journal.is_leaving() {
-                drop(self.go_on().await);
-                return std::future::pending().await;
-            }
-            if has_changed || left == Some(Duration::ZERO) {
-                return Ok(());
-            }
-            self.check_is_needed().await?;
-            let timer = left.map(|left| self.clock().timer(left));
-            let failure = self.entry(EntryKind::Attempt).map(|attempt| attempt.failures().problem);
-            let wait = Wait { seen: seen.cloned(), failure, ..self.plan.wait(until) };
-            journal.set_activity(self.number, Activity::Waits(wait));
-            tokio::select! {
-                biased;
-                Some(()) = OptionFuture::from(timer.as_ref().map(OneTime::ring)) => {}
-                () = changed, if seen.is_some() => {}
-                () = journal.new_entry(self.number) => {}
-            }
-            journal.set_activity(self.number, Activity::Works);
-        }
-    }
-
-    /// Returns true if the code around the step has [ended](Steps::finish).
-    fn is_outlived(&self) -> bool {
-        let is_wait = matches!(
-            self.plan.kind,
-            StepKind::Sleep(_) | StepKind::SleepUntil(_) | StepKind::Until(_) | StepKind::Signal(_)
-        );
-        self.journal().is_outlived(self.number, is_wait)
-    }
-
-    /// Keeps such a step from waiting, unless it has an undo and has begun.
-    async fn check_is_needed(&self) -> Result<()> {
-        self.mark_if_lost().await?;
-        if self.is_outlived() && !self.journal().entries(|entries| entries.is_unsettled(&self.path)) {
-            let message = format!("the job or the step around \"{}\" has ended", self.path);
-            return Err(Error::new(ErrorKind::Cancelled, message));
-        }
-        Ok(())
-    }
-
-    /// An outer step that waits for a step with an undo may run again. The steps that have lost its race must not win then.
-    async fn mark_if_lost(&self) -> Result<()> {
-        let is_due =
-            |all: &Entries| !all.is_settled() && !all.mark(&self.path).is_some_and(Mark::is_cancellation);
-        if self.journal().entries(is_due) && self.journal().is_outlived(self.number, false) {
-            Box::pin(self.store_mark(self.cancellation())).await?;
-        }
-        Ok(())
-    }
-
-    fn warn_of_effects(&self, end: Option<SystemTime>) {
-        let (message, line) = (self.job().stored_job(), &self.plan.place);
-        let (actor_type, method) = (&message.actor().actor_type, message.method());
-        if end.is_none_or(|end| end > self.now())
-            && self.journal().has_effects_around(self.number)
-            && self.job().context().is_first_warning(if line.is_empty() { method } else { line })
-        {
-            tracing::warn!(target: quark_core::HANDLER, %actor_type, method, wait = %self.path, line,
-                "a job waits after a turn or a call outside of steps, which it repeats each time that it resumes; put that into a step");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Steps and waits, as Rust jobs use them. The simulation puts them under faults.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Barrier, Mutex};
 use std::time::Duration;
 
 use quark_actors::host::Options;
@@ -13,6 +13,8 @@ use quark_actors::storage::{MemoryStore, PARTITIONS, Store};
 use quark_actors::{Beside, Clock, LoopbackNetwork, Result, Silo, Turn, WithActors as _, actor};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
+/// Holds the condition of `glimpse` while its test changes the state.
+static STATE_HAS_CHANGED: Barrier = Barrier::new(2);
 
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
 struct Facts {
@@ -56,7 +58,7 @@ impl Order {
         let note =
             |what: &'static str| move |result: u32| Order::to("stock").approve(format!("{what} {result}"));
         let one = Limit::new("one").at_once(1);
-        step(&job, "pay", || self.work(0)).limit(one).undo(note("refunded")).await?;
+        step(&job, "pay", || self.work(0)).limit(one).undo(note("replaced")).undo(note("refunded")).await?;
         let taken =
             child_step(&job, "reserve", Order::to("stock").reserve(count)).undo(note("returned")).await?;
         until(&job, "approved", |facts| facts.approver.clone(), None).await.map(|_| taken)
@@ -91,6 +93,22 @@ impl Order {
             approver = until(&job, "approved", |facts| facts.approver.clone(), None) => approver?.is_some(),
         };
         sleep(&job, "cooling off", 14 * DAY).await.map(|()| is_approved)
+    }
+
+    #[job]
+    async fn glimpse(&self, job: Beside<Facts>) -> Result<Option<u32>> {
+        let is_odd = |facts: &Facts| {
+            self.0.lock().unwrap().push(format!("sees {}", facts.taken));
+            if facts.taken == 1 {
+                tokio::task::block_in_place(|| STATE_HAS_CHANGED.wait());
+            }
+            (facts.taken % 2 == 1).then_some(facts.taken)
+        };
+        let outer = || async {
+            self.work(0).await?;
+            until(&job, "odd", is_odd, None).await
+        };
+        step(&job, "outer", outer).await
     }
 
     #[job]
@@ -132,12 +150,20 @@ struct World {
     network: LoopbackNetwork,
     order: Order,
     name: u64,
+    save_every: Option<Duration>,
 }
 
 impl World {
     fn new(clock: Clock) -> Self {
         let (store, order) = Default::default();
-        Self { store, clock, network: LoopbackNetwork::new(), order, name: fastrand::u64(..) }
+        Self {
+            store,
+            clock,
+            network: LoopbackNetwork::new(),
+            order,
+            name: fastrand::u64(..),
+            save_every: None,
+        }
     }
 
     async fn silo(&self, id: &str) -> Silo {
@@ -146,7 +172,8 @@ impl World {
 
     async fn silo_at(&self, id: &str, membership: &str) -> Silo {
         let (store, order) = (Some(Arc::new(self.store.clone()) as Arc<dyn Store>), self.order.clone());
-        let options = Options { store, clock: self.clock.clone(), ..Options::default() };
+        let options =
+            Options { store, clock: self.clock.clone(), save_every: self.save_every, ..Options::default() };
         let builder = Silo::builder(id).membership(membership.parse().unwrap());
         builder.network(&self.network).actor_with(options, move |_| order.clone()).start().await.unwrap()
     }
@@ -187,6 +214,26 @@ async fn a_job_goes_on_where_it_was_through_waits_and_a_deploy() {
         world.pass(&second, 4 * DAY).await;
         assert_eq!(world.queues().await, 0, "the job is forgotten");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_condition_that_is_false_again_before_its_state_is_saved_does_not_restart_the_job() {
+    let world = World { save_every: Some(Duration::from_millis(20)), ..World::new(Clock::default()) };
+    let silo = world.silo("a").await;
+    let times = |line: &str| world.order.0.lock().unwrap().iter().filter(|other| *other == line).count();
+    let change_after = async |line: &str| {
+        while times(line) == 0 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        Order::at(&silo, "7").take(1).await.unwrap();
+    };
+    Order::at(&silo, "7").take(1).await.unwrap();
+    let job = jobs::start(&silo, Order::to("7").glimpse()).await.unwrap();
+    change_after("sees 1").await;
+    STATE_HAS_CHANGED.wait();
+    change_after("sees 2").await;
+    assert_eq!(job.result::<u32>(Some(Duration::from_secs(30))).await.unwrap(), 3);
+    assert_eq!(times("outer 1"), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,195 @@
+//! The attempts of a function, a turn or a call, and the outcome that follows from them.
+
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use quark_core::host::{self, ActorWork, RetryAdvice};
+use quark_core::{Caller, Delivered, Error, ErrorKind, Result};
+use tokio::time::Instant;
+
+use super::{Next, Report, Round, Shared};
+use crate::host::step_plan::{StepKind, StepPlan};
+use crate::operation::journal::{Entry, EntryKind};
+use crate::operation::{Ending, Event, Run, RunContext, run_context};
+use crate::step_failed::StepFailed;
+use crate::storage::ActorKey;
+
+impl Shared {
+    /// Returns `None` if the step has ended without one.
+    pub(super) async fn begin_attempt(&self) -> Result<Option<Next>> {
+        if let Some(due) = self.entry(EntryKind::Attempt).and_then(|entry| entry.due()) {
+            Box::pin(self.wait(Some(due), None)).await?;
+        }
+        self.check_may_run().await?;
+        if let Some(limit) = &self.plan.limit {
+            Box::pin(self.wait_for_place(limit)).await?;
+        }
+        self.outwait_errors().await;
+        self.go_on().await?;
+        self.check_may_run().await?;
+        if self.plan.kind == StepKind::Call && self.entry(EntryKind::Call).is_none() {
+            let key_ends = self.now() + self.job().context().operations().keep_keys;
+            self.store(Entry::new(&self.path, EntryKind::Call, Some(key_ends)), Vec::new()).await?;
+        }
+        if let Some(obstacle) = Run::of_step(self.history(), self.now()).obstacle(self.now(), &self.rules()) {
+            self.end_with(Err(self.failed(&obstacle))).await?;
+            return Ok(None);
+        }
+        if self.plan.has_undo && self.entry(EntryKind::Begun).is_none() {
+            self.store(Entry::of_beginning(&self.path, true, String::new()), Vec::new()).await?;
+        }
+        if self.job().read(|run| run.history().crashes < run.history().crashes_before_wait) {
+            Box::pin(self.steps.store().commit(self.job().held_after(Event::AttemptBegins))).await?;
+        }
+        // Another silo may have taken the job over, and would run this step too.
+        if self.job().context().caller().is_some_and(host::is_absent) {
+            self.job().leave();
+            self.go_on().await?;
+        }
+        self.journal().start_stopwatch(self.number, self.path.to_string());
+        *self.round.lock().expect("no panic while locked") = Round::Running(Instant::now(), self.now());
+        Ok(Some(Next::Run))
+    }
+
+    pub(super) async fn attempt_ended(
+        &self,
+        report: Report,
+        took: Duration,
+        began: SystemTime,
+    ) -> Result<()> {
+        let has_succeeded = matches!(report, Report::Value(_));
+        self.journal().stop_stopwatch(self.number, self.job().stored_job().method(), has_succeeded);
+        self.journal().end_attempt(self.number, &self.path, has_succeeded);
+        self.free_place();
+        if self.entry(EntryKind::Outcome).is_some() {
+            // Its turn has stored it.
+            self.report_recovery();
+            self.restart_in_rehearsal().await;
+            return Ok(());
+        }
+        let (StepPlan { kind, timeout, holds_thread, .. }, limit) =
+            (&self.plan, self.plan.timeout.unwrap_or_default());
+        // A late result of a step with an undo is taken, because its effect could not be undone otherwise.
+        let is_late = *holds_thread
+            && *kind == StepKind::Function
+            && timeout.is_some()
+            && took > limit
+            && !self.plan.has_undo;
+        let error = match if is_late { Report::TimedOut } else { report } {
+            Report::Value(_) if *kind == StepKind::Turn => {
+                "the turn of the step has not stored its result".into()
+            }
+            Report::Value(value) => match self.check_size(&value) {
+                Ok(()) => return self.end_with(Ok(value)).await,
+                Err(error) => error,
+            },
+            Report::Refused(error) => return self.end_with(Err(error.uncaught())).await,
+            Report::Failed(error) => self.rules().retry.judge(error),
+            Report::TimedOut => {
+                let message =
+                    format!("TimeoutError: the attempt took longer than timeout={}", limit.as_secs_f64());
+                Error::new(ErrorKind::Timeout, message)
+            }
+            Report::Nothing => "the attempt has reported nothing".into(),
+        };
+        // A turn that has met a move or a conflict has not failed, and neither has what a stop has cut off.
+        let is_own = error.kind() == ErrorKind::HandlerFailed && error.delivered() != Delivered::Unknown;
+        let has_met_move = *kind == StepKind::Turn && !is_own && self.journal().is_leaving();
+        if has_met_move || self.job().may_be_due_to_stop(&error) {
+            self.job().leave();
+            return self.go_on().await;
+        }
+        Box::pin(self.attempt_failed(error, began)).await
+    }
+
+    async fn attempt_failed(&self, error: Error, began: SystemTime) -> Result<()> {
+        // To a run, the codes of a conflict and of a stop would mean that it has met one itself.
+        let is_misleading = matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotRunning);
+        let mut run = Run::of_step(self.history(), began);
+        let attempt = run.history().attempts + 1;
+        run.on(Event::Failed(if is_misleading { error.uncaught() } else { error }), &self.rules());
+        if let Some(error) = run.failure() {
+            self.report(|caller, work| host::report_failure(caller, work, error, Some(attempt), run.pause()));
+        }
+        match run.ending() {
+            Some(Ending::Repeat(due)) => {
+                for inner in self.journal().entries(|entries| entries.after_failure(&self.path)) {
+                    let path = inner.path();
+                    self.steps.store().add(inner, Vec::new());
+                    self.journal().decided(&path).await;
+                }
+                self.store(Entry::of_attempt(&self.path, run.history().clone(), *due), Vec::new()).await
+            }
+            Some(Ending::GivenUp(error)) => {
+                self.end_with(Err(self.failed(error))).await?;
+                self.report(host::report_recovery);
+                Ok(())
+            }
+            _ => Err(Error::new(ErrorKind::Internal, "a failed attempt has no ending")),
+        }
+    }
+
+    pub(super) async fn end_with(&self, outcome: Result<Bytes>) -> Result<()> {
+        self.report_recovery();
+        let undo = self.undo.lock().expect("no panic while locked").take().filter(|_| outcome.is_ok());
+        let number = self.journal().entries(|entries| entries.number(&self.path, EntryKind::Wait));
+        let entry = Entry::with_outcome(&self.path, EntryKind::Outcome, outcome).with_number(number);
+        self.store(
+            undo.into_iter().fold(entry, |entry, undo| entry.with_undo(undo, self.journal().next_undo())),
+            Vec::new(),
+        )
+        .await
+    }
+
+    /// The job has ended in a turn of this step, so there is no journal any more.
+    pub(super) fn outcome_after_last_turn(&self, report: Report) -> Result<Bytes> {
+        match (self.entry(EntryKind::Outcome), report) {
+            (Some(entry), _) => entry.outcome(),
+            (None, Report::Value(value)) => Ok(value),
+            (None, Report::Refused(error)) => Err(error),
+            (None, Report::Failed(error)) => Err(self.failed(&error)),
+            (None, _) => Err(self.failed(&"the attempt has not ended".into())),
+        }
+    }
+
+    fn rules(&self) -> RunContext<'_> {
+        run_context(self.job().context(), self.journal().has_used_key(Some(self.number)))
+            .with_retry(self.plan.retry.as_ref())
+    }
+
+    pub(super) fn failed(&self, cause: &Error) -> Error {
+        StepFailed::error(self.path.to_string(), cause)
+    }
+
+    pub(super) fn check_size(&self, value: &Bytes) -> Result<()> {
+        let limit = self.job().context().policy().max_state;
+        if value.len() <= limit {
+            return Ok(());
+        }
+        let message = format!(
+            "the result of \"{}\" has {} bytes, the limit is max_state={limit}",
+            self.path,
+            value.len()
+        );
+        Err(Error::new(ErrorKind::PayloadTooLarge, message).with_retry_advice(RetryAdvice::Never))
+    }
+
+    /// Tells operators about this step.
+    fn report(&self, report: impl FnOnce(&Caller, &ActorWork<'_>)) {
+        let (message, step) = (self.job().stored_job(), &self.path.to_string());
+        let (ActorKey { actor_type, actor_id }, job) = (message.actor(), &message.id().to_string());
+        if let Some(caller) = self.job().context().caller() {
+            let activity = host::Activity::Job;
+            report(
+                caller,
+                &ActorWork { activity, actor_type, actor_id, method: message.method(), job, step },
+            );
+        }
+    }
+
+    fn report_recovery(&self) {
+        if self.history().attempts > 0 {
+            self.report(host::report_recovery);
+        }
+    }
+}

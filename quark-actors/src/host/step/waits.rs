@@ -1,0 +1,167 @@
+//! How a step waits for a time, or for a state of its actor.
+
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use futures_util::future::OptionFuture;
+use quark_core::{Error, ErrorKind, Result};
+
+use super::{Next, Round, Shared};
+use crate::clock::{Clock, OneTime};
+use crate::host::step_plan::StepKind;
+use crate::operation::journal::{Activity, Entries, Entry, EntryKind, Mark, Wait};
+use crate::persist::StoredState;
+use crate::storage::NEVER;
+
+impl Shared {
+    /// Returns the stored end of the wait. The first run stores `end`.
+    pub(super) async fn end_of_wait(&self, end: Option<SystemTime>) -> Result<Option<SystemTime>> {
+        if self.journal().entries(|entries| entries.wait(&self.path).is_none()) {
+            self.check_may_run().await?;
+            let number = self.entry(EntryKind::Wait).map_or(0, |earlier| earlier.number() + 1);
+            // Rounded up, so that it never ends early.
+            let end = end.map(|end| end.min(*NEVER) + Duration::from_micros(999));
+            self.store(Entry::new(&self.path, EntryKind::Wait, end).with_number(number), Vec::new()).await?;
+        }
+        Ok(self.entry(EntryKind::Wait).and_then(|entry| entry.due()))
+    }
+
+    pub(super) async fn sleep(&self, end: SystemTime) -> Result<Option<Next>> {
+        let end = self.end_of_wait(Some(end)).await?;
+        self.warn_of_effects(end);
+        self.wait(end.or(Some(SystemTime::UNIX_EPOCH)), None).await?;
+        self.go_on().await?;
+        Ok(Some(Next::Done(Bytes::new())))
+    }
+
+    /// Waits for another state than the one in which the condition was false, or for the end of the time.
+    pub(super) async fn watch(
+        &self,
+        seen: Option<Option<StoredState>>,
+        timeout: Option<Duration>,
+    ) -> Result<Option<Next>> {
+        if let Some(seen) = seen {
+            let end = self.end_of_wait(timeout.map(|time| self.now() + time.min(Clock::MAX_ADVANCE))).await?;
+            self.warn_of_effects(end);
+            self.wait(end, Some(&seen)).await?;
+            let has_timed_out =
+                || self.steps.actor().state() == seen && end.is_some_and(|end| end <= self.now());
+            if let Some(end) = end.filter(|_| has_timed_out()) {
+                self.steps
+                    .store()
+                    .outwait_messages(end, || !has_timed_out(), |time| self.rest(time, &seen))
+                    .await?;
+            }
+            if has_timed_out() && !self.journal().is_leaving() {
+                // Or the store would show a state from before the one that was seen.
+                if self.flush(seen.as_ref()).await.is_err() {
+                    self.job().leave();
+                    self.go_on().await?;
+                }
+                // This silo does not know a change whose commit is in doubt.
+                return self.look_at_store(Round::TimingOut).await.map(Some);
+            }
+        }
+        // The actor may be elsewhere by now, and this silo's state an old one.
+        if self.journal().is_leaving() {
+            self.go_on().await?;
+        }
+        let state = self.steps.actor().state();
+        *self.round.lock().expect("no panic while locked") = Round::Looking(state.clone());
+        Ok(Some(Next::Look(state)))
+    }
+
+    /// Waits for real time, without a place of `max_jobs`.
+    async fn rest(&self, time: Duration, seen: &Option<StoredState>) {
+        let wait = Wait { seen: Some(seen.clone()), ..self.plan.wait(Some(self.now() + time)) };
+        self.journal().set_activity(self.number, Activity::Waits(wait));
+        tokio::time::sleep(time).await;
+        self.journal().set_activity(self.number, Activity::Works);
+    }
+
+    /// Stores what `save_every` has put off. Returns false unless the actor has an object with the state that was seen.
+    pub(super) async fn flush(&self, seen: Option<&StoredState>) -> Result<bool> {
+        Ok(self.job().context().policy().save_every.is_none()
+            || self.steps.actor().flush(seen.cloned()).await?)
+    }
+
+    pub(super) async fn look_at_store(&self, round: Round) -> Result<Next> {
+        let state = self.steps.store().stored_state().await?;
+        *self.round.lock().expect("no panic while locked") = round;
+        Ok(Next::Look(state))
+    }
+
+    /// Waits until a time, or until the state is another than `seen`. In a run that leaves, it waits for the end of that.
+    pub(super) async fn wait(
+        &self,
+        until: Option<SystemTime>,
+        seen: Option<&Option<StoredState>>,
+    ) -> Result<()> {
+        let journal = self.journal();
+        loop {
+            let changed = journal.state_changed();
+            let left = until.map(|until| until.duration_since(self.now()).unwrap_or_default());
+            let has_changed = seen.is_some_and(|seen| self.steps.actor().state() != *seen);
+            if journal.is_leaving() {
+                drop(self.go_on().await);
+                return std::future::pending().await;
+            }
+            if has_changed || left == Some(Duration::ZERO) {
+                return Ok(());
+            }
+            self.check_is_needed().await?;
+            let timer = left.map(|left| self.clock().timer(left));
+            let failure = self.entry(EntryKind::Attempt).map(|attempt| attempt.failures().problem);
+            let wait = Wait { seen: seen.cloned(), failure, ..self.plan.wait(until) };
+            journal.set_activity(self.number, Activity::Waits(wait));
+            tokio::select! {
+                biased;
+                Some(()) = OptionFuture::from(timer.as_ref().map(OneTime::ring)) => {}
+                () = changed, if seen.is_some() => {}
+                () = journal.new_entry(self.number) => {}
+            }
+            journal.set_activity(self.number, Activity::Works);
+        }
+    }
+
+    /// Returns true if the code around the step has [ended](Steps::finish).
+    pub(super) fn is_outlived(&self) -> bool {
+        let is_wait = matches!(
+            self.plan.kind,
+            StepKind::Sleep(_) | StepKind::SleepUntil(_) | StepKind::Until(_) | StepKind::Signal(_)
+        );
+        self.journal().is_outlived(self.number, is_wait)
+    }
+
+    /// Keeps such a step from waiting, unless it has an undo and has begun.
+    pub(super) async fn check_is_needed(&self) -> Result<()> {
+        self.mark_if_lost().await?;
+        if self.is_outlived() && !self.journal().entries(|entries| entries.is_unsettled(&self.path)) {
+            let message = format!("the job or the step around \"{}\" has ended", self.path);
+            return Err(Error::new(ErrorKind::Cancelled, message));
+        }
+        Ok(())
+    }
+
+    /// An outer step that waits for a step with an undo may run again. The steps that have lost its race must not win then.
+    pub(super) async fn mark_if_lost(&self) -> Result<()> {
+        let is_due =
+            |all: &Entries| !all.is_settled() && !all.mark(&self.path).is_some_and(Mark::is_cancellation);
+        if self.journal().entries(is_due) && self.journal().is_outlived(self.number, false) {
+            Box::pin(self.store_mark(self.cancellation())).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn warn_of_effects(&self, end: Option<SystemTime>) {
+        let (message, line) = (self.job().stored_job(), &self.plan.place);
+        let (actor_type, method) = (&message.actor().actor_type, message.method());
+        if end.is_none_or(|end| end > self.now())
+            && self.journal().has_effects_around(self.number)
+            && self.job().context().is_first_warning(if line.is_empty() { method } else { line })
+        {
+            tracing::warn!(target: quark_core::HANDLER, %actor_type, method, wait = %self.path, line,
+                "a job waits after a turn or a call outside of steps, which it repeats each time that it resumes; put that into a step");
+        }
+    }
+}
