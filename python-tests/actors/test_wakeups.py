@@ -96,6 +96,39 @@ async def test_a_job_is_not_suspended_while_a_busy_event_loop_has_yet_to_take_an
     assert results == [None]
 
 
+@pytest.mark.parametrize("slow", ["job", "branch", "between"])
+async def test_a_test_clock_waits_for_code_that_computes_before_a_step(quark_cluster, silo, slow):
+    async def branch(self):
+        time.sleep(0.4 * (slow == "branch"))
+        await quark.step("first", work, "first")
+        time.sleep(0.4 * (slow == "between"))
+        await quark.step("second", work, "second")
+
+    async def script(self):
+        await asyncio.sleep(0.05)  # Lets the test come to its advance.
+        time.sleep(0.4 * (slow == "job"))
+        await asyncio.gather(quark.sleep("long", 2 * DAY), branch(self))
+
+    await start(silo, script)
+    await quark_cluster.advance(days=1)
+    assert runs == ["first", "second"]
+
+
+async def test_a_task_is_not_suspended_while_one_of_its_branches_computes(quark_cluster):
+    async def ask() -> None:
+        await quark.step("draft", work, "draft")
+        time.sleep(1.5)
+        await quark.step("ask", work, "ask")
+
+    @quark.task
+    async def review() -> None:
+        await asyncio.gather(quark.until("approved"), ask())
+
+    async with quark_cluster.silo("a", tasks=[review]):
+        await review.astart()
+        await until("it has asked", lambda: "ask" in runs)
+
+
 async def test_a_step_that_ends_its_silo_after_each_wait_for_a_slot_is_given_up(quark_cluster):
     slow, is_up, killed = quark.Limit("slow", rate=1, per=60), asyncio.Event(), asyncio.Event()
 

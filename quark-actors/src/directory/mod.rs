@@ -11,6 +11,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quark_core::{Caller, HashRanges, Request, SiloId, Text, hash_actor, host};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use self::concessions::Concessions;
@@ -48,6 +49,8 @@ pub(crate) trait Mailboxes: Send + Sync {
     fn has_right(&self, id: &Text) -> bool;
     /// Returns true if the host can run nothing any more.
     fn has_lost_its_loop(&self) -> bool;
+    /// Has the host's event loop drop `ping`, after the work that it has now. A host without one drops it at once.
+    fn ping(&self, ping: oneshot::Sender<()>);
     /// Returns for how long an actor has had its object.
     fn age_of(&self, id: &str) -> Option<Duration>;
     /// Returns the silo that has handed an actor over while interleaved methods or a job of it still ran; only once.
@@ -228,6 +231,10 @@ impl<R: Runner> Mailboxes for Directory<R> {
 
     fn has_lost_its_loop(&self) -> bool {
         self.runner.has_lost_its_loop()
+    }
+
+    fn ping(&self, ping: oneshot::Sender<()>) {
+        self.runner.ping(ping);
     }
 
     fn age_of(&self, id: &str) -> Option<Duration> {

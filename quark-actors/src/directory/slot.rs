@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use quark_core::host::{self, Turn};
 use quark_core::{Error, Text};
+use tokio::sync::oneshot;
 
 use super::Directory;
 use super::deadlines::Deadline;
@@ -42,6 +43,8 @@ pub(crate) trait Runner: Sized + Send + Sync + 'static {
     fn has_stored_work(&self) -> bool;
     fn has_interleaved(&self) -> bool;
     fn has_lost_its_loop(&self) -> bool;
+    /// See [`Mailboxes::ping`](super::Mailboxes::ping).
+    fn ping(&self, ping: oneshot::Sender<()>);
     /// Stops waiting for jobs, because the time for the stop is over.
     fn cut_off(&self);
 }

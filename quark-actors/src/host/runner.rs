@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use quark_core::host::{self, CallKey};
 use quark_core::{Error, Request, Text};
+use tokio::sync::oneshot;
 
 use super::task::{Host, HostTask};
 use super::{lending, preludes};
@@ -204,6 +205,12 @@ impl<H: Host> Runner for Hosted<H> {
 
     fn has_lost_its_loop(&self) -> bool {
         self.host.has_lost_its_loop()
+    }
+
+    fn ping(&self, ping: oneshot::Sender<()>) {
+        if let Some(insight) = self.host.insight() {
+            insight.ping(ping);
+        }
     }
 
     fn has_interleaved(&self) -> bool {

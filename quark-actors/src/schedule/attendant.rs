@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::job_reads;
 use super::journal_store::JournalStore;
+use crate::directory::Mailboxes;
 use crate::haste;
 use crate::operation::journal::{CATCHING_UP, Journal, Thread};
 use crate::operation::{Delivery, Event, State};
@@ -30,10 +31,15 @@ const GRACE: Duration = Duration::from_millis(20);
 /// The real time for which a test clock waits for the first step of a job, and after which a first step that is not stored yet is noted
 /// in the row.
 const FIRST_STEP: Duration = Duration::from_millis(250);
+/// The further time for which it waits if the event loop is blocked.
+const BLOCKED_LOOP: Duration = Duration::from_secs(5);
+/// The iterations of an event loop that a branch may need to come from one step to the next, as through a `gather`.
+const ITERATIONS: usize = 4;
 
 pub(super) struct Attendant<'a> {
     pub(super) store: &'a JournalStore,
     pub(super) link: &'a StoreLink,
+    pub(super) mailboxes: &'a dyn Mailboxes,
     /// Lets the round of another job begin.
     pub(super) make_room: &'a (dyn Fn() + Sync),
 }
@@ -57,6 +63,9 @@ impl Attendant<'_> {
         };
         let first_step = async {
             sleep(FIRST_STEP).await;
+            if !self.journal().is_used() && job.context().options().clock.is_test_clock() {
+                let _ = timeout(BLOCKED_LOOP, self.let_loop_run()).await;
+            }
             if !self.journal().is_used() {
                 self.journal().free_clock();
                 self.journal().first_step().await;
@@ -102,6 +111,15 @@ impl Attendant<'_> {
         }
         // What the method has left running gets no turn, and makes no call.
         job.cancel();
+    }
+
+    /// Waits until the job's event loop has had the chance to run its code. A host without one is not waited for.
+    async fn let_loop_run(&self) {
+        for _ in 0..ITERATIONS {
+            let (ping, answered) = oneshot::channel();
+            self.mailboxes.ping(ping);
+            let _ = answered.await;
+        }
     }
 
     async fn keep_timeout(&self) {
@@ -152,6 +170,10 @@ impl Attendant<'_> {
     async fn suspend_after(&self, rest: u64, acquitted: &Notify, may_catch_up: &mut bool) {
         let (job, context) = (self.job(), self.job().context());
         sleep(haste::wait(GRACE)).await;
+        if self.journal().rest().thread == Thread::None {
+            // A branch may be computing between two steps. Nothing would wake the job for it.
+            self.let_loop_run().await;
+        }
         acquitted.notify_one();
         // A branch on its way to a stored wait would not wake the job.
         if *may_catch_up && self.journal().ahead(|_| true).is_some() {

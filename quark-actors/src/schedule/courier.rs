@@ -223,7 +223,9 @@ impl Courier<'_> {
     pub(super) async fn attend_job(&self, begun: &mut Begun, make_room: &(dyn Fn() + Sync)) {
         if let Some(store) = &JournalStore::of(&begun.delivery) {
             store.journal().start_stopwatch(JOB, String::new());
-            Attendant { store, link: self.link, make_room }.attend(begun.permit.take()).await;
+            Attendant { store, link: self.link, mailboxes: self.mailboxes, make_room }
+                .attend(begun.permit.take())
+                .await;
             let is_done = begun.delivery.read(|run| run.ending() == Some(&Ending::Done));
             store.journal().stop_stopwatch(JOB, begun.delivery.work().method(), is_done);
             if self.context.is_task() {
