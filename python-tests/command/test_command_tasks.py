@@ -127,6 +127,10 @@ def test_spaces_around_an_id_a_type_or_a_filter_are_dropped_or_named():
     assert "--argument '5 ' begins or ends with a space" in run("jobs", "list", "--argument", "5 ").stderr
 
 
+def test_a_filter_that_is_given_twice_is_refused():
+    assert "--id: takes one value, but got '7' and '8'" in wrong("jobs", "cancel", "--id", "7", "--id", "8", code=2)
+
+
 @pytest.mark.parametrize("server", ["postgres_url", "redis_url"])
 def test_one_variable_joins_the_workers_of_different_folders(request, server, cluster_name, folder):
     variables = {"QUARK_STORAGE": request.getfixturevalue(server), "QUARK_CLUSTER": cluster_name}

@@ -1,11 +1,12 @@
 """The options of ``quark jobs`` that select jobs, and the actions on all that they find."""
 
 import argparse
+import functools
 import re
 import sys
 import time
 from datetime import datetime, timedelta
-from typing import Optional, Union
+from typing import Any, Optional, Union
 
 from .._runtime.errors import InvalidArgumentError
 from ..admin import Admin, JobSelection, Progress
@@ -21,18 +22,26 @@ _UNITS = {"s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400}
 _REPORTS = 2.0
 
 
+class _Once(argparse.Action):
+    """Refuses a second value, which would otherwise replace the first."""
+
+    def __call__(self, parser: argparse.ArgumentParser, given: argparse.Namespace, value: Any, _: Optional[str] = None) -> None:
+        if (first := getattr(given, self.dest)) not in (None, value):
+            raise argparse.ArgumentError(self, f"takes one value, but got {str(first)!r} and {str(value)!r}; run one command for each")
+        setattr(given, self.dest, value)
+
+
 def add_options(sub: argparse.ArgumentParser) -> None:
     group = sub.add_argument_group("filters")
-    group.add_argument("--id", metavar="ID", help="the id of an actor or a task")
-    group.add_argument("--method", metavar="NAME", type=trimmed, help="the job's method")
+    add_filter = functools.partial(group.add_argument, action=_Once)
+    add_filter("--id", metavar="ID", help="the id of an actor or a task")
+    add_filter("--method", metavar="NAME", type=trimmed, help="the job's method")
     group.add_argument("--status", metavar="STATUS", type=trimmed, choices=STATUSES, help=", ".join(STATUSES))
-    group.add_argument(
-        "--since", metavar="TIME", type=_time, help="ended, or else started, since 2h or 2026-03-01T14:00Z"
-    )
-    group.add_argument("--until", metavar="TIME", type=_time, help="the same for the other end")
-    group.add_argument("--error", metavar="TEXT", help="a part of the error")
-    group.add_argument("--cause", metavar="TEXT", help="a whole cause, as `causes` prints it")
-    group.add_argument("--argument", metavar="VALUE", help="a string or a number among the arguments")
+    add_filter("--since", metavar="TIME", type=_time, help="ended, or else started, since 2h or 2026-03-01T14:00Z")
+    add_filter("--until", metavar="TIME", type=_time, help="the same for the other end")
+    add_filter("--error", metavar="TEXT", help="a part of the error")
+    add_filter("--cause", metavar="TEXT", help="a whole cause, as `causes` prints it")
+    add_filter("--argument", metavar="VALUE", help="a string or a number among the arguments")
     group.add_argument("--all", action="store_true", help="act on all jobs, without a type or a filter")
     sub.add_argument("--rate", metavar="N", type=_rate, help="act on at most this many jobs a second")
     sub.add_argument("--yes", action="store_true", help="do not ask before acting on what a filter finds")
