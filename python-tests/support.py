@@ -109,6 +109,17 @@ async def until(what: str, holds: Callable[[], bool]) -> None:
         await asyncio.sleep(0.002)
 
 
+async def eventually(check):
+    """Returns the first true result of a coroutine function. Fails after LIMIT seconds."""
+
+    async def poll():
+        while not (result := await check()):
+            await asyncio.sleep(0.05)
+        return result
+
+    return await asyncio.wait_for(poll(), LIMIT)
+
+
 def run_child(
     code: str,
     timeout: float = 30.0,

@@ -14,7 +14,7 @@ from boxes import each_store, fresh, gate, runs, time_for_a_mistake  # noqa: F40
 from flows import work
 from quark.admin import Admin
 from shops import Order, Stock, scripts, started, story
-from support import LIMIT, until
+from support import LIMIT, eventually, until
 
 ONCE = quark.Retry(attempts=1)
 HOURLY = quark.Limit("hourly", at_once=1, rate=1, per=3600)
@@ -118,15 +118,6 @@ async def failed(silo, script, names, error="status 503"):
 
 def reasons(progress):
     return {one.reason: one.jobs for one in progress.skipped}
-
-
-async def eventually(check):
-    async def poll():
-        while not (result := await check()):
-            await asyncio.sleep(0.05)
-        return result
-
-    return await asyncio.wait_for(poll(), LIMIT)
 
 
 async def is_paused(job):

@@ -13,7 +13,7 @@ from boxes import each_store, fresh  # noqa: F401
 from flows import stored_work, work
 from shops import Order, scripts, started
 from shops import shop  # noqa: F401
-from support import LIMIT, until
+from support import LIMIT, eventually, until
 
 TWO = quark.Limit("two", at_once=2)
 
@@ -250,8 +250,8 @@ async def test_an_attempt_that_ends_does_not_bring_back_its_numbers(quark_cluste
         await started(silo, ask, "old")
         await until("it runs", lambda: runs)
         jobs = [await started(silo, ask, f"new-{number}") for number in range(3)]
-        while not all([await job.steps() for job in jobs]):
-            await asyncio.sleep(0.01)
+        for job in jobs:
+            await eventually(job.steps)
         gate("slow old").set()
         await until("the next runs", lambda: len(runs) > 1)
         await time_for_a_mistake()

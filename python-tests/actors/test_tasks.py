@@ -627,11 +627,11 @@ def test_a_silo_without_its_event_loop_leaves_its_tasks_to_others(tmp_path):
 
 
 async def test_steps_that_wait_for_a_thread_do_not_begin_during_a_stop(quark_cluster):
-    begun, is_open = [], threading.Event()
+    begun, may_end = [], threading.Semaphore(0)
 
     def work(number: int) -> None:
         begun.append(number)
-        is_open.wait(LIMIT)
+        may_end.acquire(timeout=LIMIT)
 
     @quark.task
     async def wide() -> None:
@@ -641,10 +641,12 @@ async def test_steps_that_wait_for_a_thread_do_not_begin_during_a_stop(quark_clu
         job = await wide.astart()
         await until("a step runs", lambda: begun)
         stop = asyncio.ensure_future(silo.stop(LIMIT))
-        await asyncio.sleep(0.5)
-        is_open.set()
+        # One at a time, so that most still wait whenever the stop begins.
+        while not (await asyncio.wait([stop], timeout=0.1))[0]:
+            may_end.release()
         await stop
     assert len(begun) < 100
+    may_end.release(100)
     async with quark_cluster.silo("b", tasks=[wide]) as silo:
         await silo.job(job.id).result(LIMIT)
     assert sorted(begun) == list(range(100))

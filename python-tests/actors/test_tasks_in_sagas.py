@@ -9,7 +9,7 @@ from boxes import each_store, fresh, runs  # noqa: F401
 from command_for_tests import printed, wrong
 from quark.admin import Admin
 from quark.testing import Cluster
-from support import LIMIT, run_child, until
+from support import LIMIT, eventually, run_child, until
 
 ONCE = quark.Retry(attempts=1)
 
@@ -81,8 +81,7 @@ async def test_a_child_without_undos_leaves_its_own_in_doubt_as_a_step_would(qua
 async def test_a_child_that_has_never_begun_leaves_no_doubt(quark_cluster):
     async with quark_cluster.silo("a", tasks=[pay]):
         job = await pay.astart("fails")
-        while not await job.steps():
-            await asyncio.sleep(0.01)
+        await eventually(job.steps)
         await job.cancel()
         async with quark_cluster.silo("b", tasks=[charge]):
             with pytest.raises(quark.JobCancelled):

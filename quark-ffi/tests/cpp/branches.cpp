@@ -13,7 +13,7 @@ namespace steps = quark::steps;
 using quark::jobs::Jobs;
 using steps::Step;
 
-static std::atomic<int> arrived, fresh_lines, winners;
+static std::atomic<int> arrived, fresh_lines, winners, refunded;
 static std::mutex encoder;
 
 struct Video;
@@ -21,10 +21,11 @@ using Job = quark::Beside<Video>;
 
 struct Video : quark::Actor<bool, quark::Json> {
     static constexpr const char *type_name = "Video";
-    static auto methods() { return quark::methods(quark::job("run", &Video::run), quark::job("twice", &Video::twice), quark::method("add", &Video::add)); }
+    static auto methods() { return quark::methods(quark::job("run", &Video::run), quark::job("twice", &Video::twice), quark::method("add", &Video::add), quark::method("refund", &Video::refund)); }
 
     void mark() { state() = true; }
     void unlisted(int) {}
+    void refund(int amount) { refunded += amount; }
     int add(int one, std::optional<int> other) { return one + other.value_or(10); }
     static int twice(Job, int number) { return 2 * number; }
     static void run(Job job, std::string what);
@@ -127,9 +128,7 @@ static void obeys_its_timeout(const Job &job) {
     CHECK(fails(steps::try_step(job, flash, [&] { wait_until([&] { return job.is_cancelled(); }); }), QUARK_HANDLER_FAILED, "TimeoutError"));
 }
 
-static void options_given_twice(const Job &job) {
-    const quark::Letter letter = quark::letter<Video>("1", &Video::add, 1, 2);
-    CHECK(steps::try_step(job, Step("pay").undo(letter).undo(letter), [] {}));
+static void limits_add_up(const Job &job) {
     std::atomic<int> running = 0;
     steps::StepGroup group(job);
     for (const char *name : {"one", "other"}) {
@@ -139,6 +138,12 @@ static void options_given_twice(const Job &job) {
         });
     }
     group.wait_all();
+}
+
+static void a_second_undo_replaces_the_first(const Job &job) {
+    const auto undo = [](int amount) { return quark::letter<Video>("1", &Video::refund, amount); };
+    steps::step(job, Step("pay").undo_with<int>(undo).undo(undo(20)), [] { return 1; });
+    steps::step(job, "ship", [] { throw quark::Error::refusal("sold out"); });
 }
 
 static void between_steps(const Job &job) {
@@ -172,7 +177,8 @@ void Video::run(Job job, std::string what) {
     if (what == "caught") caught_refusal(job);
     if (what == "between") between_steps(job);
     if (what == "wide" || what == "wide race") wide(job, what == "wide race");
-    if (what == "twice") options_given_twice(job);
+    if (what == "twice") limits_add_up(job);
+    if (what == "two undos") a_second_undo_replaces_the_first(job);
     if (what == "obeys") obeys_its_timeout(job);
     if (what == "refusal") refusal_beside_a_thread(job);
     if (what == "helpers") helpers(job);
@@ -244,6 +250,9 @@ int main(int argc, char **) {
     const std::string refused = begin("refusal");
     for (const char *what : {"between", "helpers", "never waits", "wide", "wide race", "twice", "obeys"}) jobs.result(begin(what));
     CHECK(fails(jobs.try_result(begin("undo")), QUARK_HANDLER_FAILED, "does not list"));
+    CHECK(fails(jobs.try_result(begin("two undos")), QUARK_HANDLER_FAILED, "sold out"));
+    wait_until([] { return refunded > 0; });
+    CHECK(refunded == 20);
 
     std::atomic<int> ended = 0;
     for (int n = 0; n < 24; ++n) jobs.result_then(begin(n % 2 ? "threads" : "lock"), [&](quark::Result<void> result) { ended += result.has_value(); });
