@@ -25,10 +25,17 @@ _REPORTS = 2.0
 class _Once(argparse.Action):
     """Refuses a second value, which would otherwise replace the first."""
 
-    def __call__(self, parser: argparse.ArgumentParser, given: argparse.Namespace, value: Any, _: Optional[str] = None) -> None:
-        if (first := getattr(given, self.dest)) not in (None, value):
-            raise argparse.ArgumentError(self, f"takes one value, but got {str(first)!r} and {str(value)!r}; run one command for each")
-        setattr(given, self.dest, value)
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        namespace: argparse.Namespace,
+        values: Any,
+        option_string: Optional[str] = None,
+    ) -> None:
+        if (first := getattr(namespace, self.dest)) not in (None, values):
+            problem = f"takes one value, but got {str(first)!r} and {str(values)!r}; run one command for each"
+            raise argparse.ArgumentError(self, problem)
+        setattr(namespace, self.dest, values)
 
 
 def add_options(sub: argparse.ArgumentParser) -> None:
@@ -36,6 +43,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     add_filter = functools.partial(group.add_argument, action=_Once)
     add_filter("--id", metavar="ID", help="the id of an actor or a task")
     add_filter("--method", metavar="NAME", type=trimmed, help="the job's method")
+    # Released programs may rely on its last value.
     group.add_argument("--status", metavar="STATUS", type=trimmed, choices=STATUSES, help=", ".join(STATUSES))
     add_filter("--since", metavar="TIME", type=_time, help="ended, or else started, since 2h or 2026-03-01T14:00Z")
     add_filter("--until", metavar="TIME", type=_time, help="the same for the other end")
