@@ -114,9 +114,13 @@ async def test_a_test_clock_waits_for_code_that_computes_before_a_step(quark_clu
     assert runs == ["first", "second"]
 
 
-async def test_a_task_is_not_suspended_while_one_of_its_branches_computes(quark_cluster):
+@pytest.mark.parametrize("iterations", [0, 10])
+async def test_a_task_is_not_suspended_while_one_of_its_branches_computes(quark_cluster, iterations):
     async def ask() -> None:
         await quark.step("draft", work, "draft")
+        for _ in range(iterations):  # As on the way out of nested groups, on a busy loop.
+            time.sleep(0.03)
+            await asyncio.sleep(0)
         time.sleep(1.5)
         await quark.step("ask", work, "ask")
 

@@ -209,6 +209,10 @@ impl Attendant<'_> {
             () = timer.ring() => {}
             () = thread_is_wanted, if waits.thread != Thread::None => {}
         }
+        if waits.thread == Thread::None {
+            // On a busy loop, a branch may have begun to compute only now.
+            self.let_loop_run().await;
+        }
         match self.journal().suspend(rest) {
             // Its code comes to no step that it has begun.
             Some(None) if self.journal().verdict().is_some() => job.revoke(),
