@@ -258,3 +258,29 @@ async def test_a_timeout_does_not_bring_back_a_state_whose_change_is_yet_to_be_s
         await start(silo, script, kind=kind)
         await quark_cluster.advance(3)
         assert results == [None]
+
+
+async def test_a_wait_times_out_although_its_actor_never_rests(quark_cluster):
+    class Counter(quark.Actor[int]):
+        save_every = 1
+
+        async def add(self) -> None:
+            self.state += 1
+
+        @quark.job
+        async def watch(self) -> None:
+            results.append(await quark.until("never", lambda: self.state < 0, timeout=0.5))
+
+    async def keep_adding(counter):
+        while not is_over:
+            await counter.add()
+
+    async with quark_cluster.silo("a", actors=[Counter]) as silo:
+        counter, is_over = silo.actor(Counter, "a"), False
+        callers = asyncio.gather(*(keep_adding(counter) for _ in range(64)))
+        try:
+            await quark.enqueue(counter.watch)
+            await until("the wait has timed out", lambda: results == [None])
+        finally:
+            is_over = True
+            await callers

@@ -5,6 +5,7 @@ mod attempts;
 mod others;
 mod waits;
 
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
@@ -80,6 +81,8 @@ struct Shared {
     child: Option<OutgoingMessage>,
     undo: Mutex<Option<OutgoingMessage>>,
     round: Mutex<Round>,
+    /// How often its condition was false after its time.
+    late_looks: AtomicU32,
     began: Instant,
     is_over: watch::Sender<bool>,
 }
@@ -107,9 +110,21 @@ impl Step {
     /// `INVALID_ARGUMENT` for a name that is taken or cannot be used, within a turn, and after the job's last turn; `REENTRANT` for a child that would wait for this job; `CANCELLED`
     /// once the run was cancelled or suspended.
     pub fn begin(steps: &Steps, mut plan: StepPlan) -> Result<Self> {
-        let ((number, path, child), (undo, round, is_over)) = (steps.enter(&mut plan)?, Default::default());
+        let ((number, path, child), (undo, round, late_looks, is_over)) =
+            (steps.enter(&mut plan)?, Default::default());
         let (steps, began) = (steps.clone(), Instant::now());
-        Ok(Self(Arc::new(Shared { steps, number, path, plan, child, undo, round, began, is_over })))
+        Ok(Self(Arc::new(Shared {
+            steps,
+            number,
+            path,
+            plan,
+            child,
+            undo,
+            round,
+            late_looks,
+            began,
+            is_over,
+        })))
     }
 
     /// Takes the report, stores what follows from it, and waits until the host has something to do. Run it on the silo's runtime.

@@ -1,5 +1,6 @@
 //! How a step waits for a time, or for a state of its actor.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -12,6 +13,9 @@ use crate::host::step_plan::StepKind;
 use crate::operation::journal::{Activity, Entries, Entry, EntryKind, Mark, Wait};
 use crate::persist::StoredState;
 use crate::storage::NEVER;
+
+/// After its time, a condition is tested on at most so many new states. A busy actor would otherwise keep it from timing out.
+const MAX_LATE_LOOKS: u32 = 100;
 
 impl Shared {
     /// Returns the stored end of the wait. The first run stores `end`.
@@ -44,8 +48,9 @@ impl Shared {
             let end = self.end_of_wait(timeout.map(|time| self.now() + time.min(Clock::MAX_ADVANCE))).await?;
             self.warn_of_effects(end);
             self.wait(end, Some(&seen)).await?;
-            let has_timed_out =
-                || self.steps.actor().state() == seen && end.is_some_and(|end| end <= self.now());
+            let is_late = || end.is_some_and(|end| end <= self.now());
+            let is_restless = is_late() && self.late_looks.fetch_add(1, Ordering::Relaxed) >= MAX_LATE_LOOKS;
+            let has_timed_out = || is_restless || self.steps.actor().state() == seen && is_late();
             if let Some(end) = end.filter(|_| has_timed_out()) {
                 self.steps
                     .store()
