@@ -183,3 +183,30 @@ async def main():
 asyncio.run(main())
 """
     )
+
+
+def test_an_idle_silo_gives_back_the_memory_of_a_burst():
+    ends_well(
+        COMMON
+        + """
+async def main():
+    arrived, all_there = [], asyncio.Event()
+
+    async def hold(request):
+        arrived.append(size())
+        if len(arrived) == 24:
+            all_there.set()
+        await all_there.wait()
+
+    async with quark.Silo("a", membership=url, handler=hold) as silo:
+        # Quark copies a payload that can change.
+        payload, before = bytearray(b"x" * (2 << 20)), size()
+        await asyncio.gather(*(silo.call("T", str(number), "", payload) for number in range(24)))
+        assert arrived[-1] > before + (40 << 20), (before, arrived)
+        while size() > before + (20 << 20):
+            await asyncio.sleep(0.05)
+
+asyncio.run(main())
+""",
+        timeout=55,
+    )

@@ -7,7 +7,6 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use quark_core::host::{self, RetryAdvice};
 use quark_core::{Delivered, Error, ErrorKind, Request, Result};
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::job::verdicts::{children_cancelled, timed_out};
@@ -16,6 +15,7 @@ use super::journal::{Dismissal, Entries, Entry, EntryKind, Journal, Rest, StepPa
 use super::message::report_given_up;
 use super::run::{Context, Ending, Event, Run, State};
 use super::stored_work::StoredWork;
+use super::watched::Watched;
 use super::{Operation, OperationKind};
 use crate::persist::StoredState;
 use crate::rehearsal::{Course, Rehearsal};
@@ -75,7 +75,7 @@ pub(crate) struct Delivery {
     /// What the step of its parent has given in place of the policy of its type.
     retry: Option<Box<Retry>>,
     reading: Reading,
-    run: watch::Sender<Run>,
+    run: Watched<Run>,
     key_watch: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     /// Only a job has one.
     journal: Option<Arc<Journal>>,
@@ -104,7 +104,7 @@ impl Delivery {
     ) -> Arc<Self> {
         let operation = work.operation(run.history().attempts);
         let (run, (key_watch, rest, result, stop_calls, is_interrupted, can_be_interrupted, interrupt)) =
-            (watch::Sender::new(run), Default::default());
+            (Watched::new(run), Default::default());
         Arc::new(Self {
             context,
             due_call: work.due_call().map(Box::new),
@@ -196,7 +196,7 @@ impl Delivery {
         let cx = self.rules(self.has_used_key());
         // Nobody waits for a change of the history.
         let is_awaited = !matches!(event, Event::StepsBegin | Event::Progressed);
-        self.run.send_if_modified(|run| {
+        self.run.change(|run| {
             // The next message of the queue may be in the mailbox already.
             if *run.state() == (State::Committing { has_succeeded: true })
                 && !matches!(event, Event::Committed(_) | Event::Cancelled | Event::Rejected(_))
@@ -233,11 +233,11 @@ impl Delivery {
     }
 
     pub(crate) fn read<R>(&self, query: impl FnOnce(&Run) -> R) -> R {
-        query(&self.run.borrow())
+        self.run.read(query)
     }
 
     pub(crate) async fn until(&self, condition: impl Fn(&Run) -> bool) {
-        let _ = self.run.subscribe().wait_for(condition).await;
+        self.run.until(condition).await;
     }
 
     /// Returns the rows that store an ending of this run.
@@ -397,8 +397,8 @@ impl Delivery {
         let _ = self.key_watch.set(Box::new(host::key_watch(request)));
         if let Some(journal) = &self.journal {
             let stopper = || -> Box<dyn FnOnce() + Send> {
-                let (stop, error) = (host::call_stopper(request), self.cancelled_error());
-                Box::new(move || stop(error.with_delivered(Delivered::No)))
+                let (stop, method) = (host::call_stopper(request), request.envelope().method_name.clone());
+                Box::new(move || stop(cancelled_error(&method).with_delivered(Delivered::No)))
             };
             // For a host that cannot interrupt the method.
             self.on_cancel(stopper());
@@ -781,8 +781,13 @@ impl Delivery {
     }
 
     pub(crate) fn cancelled_error(&self) -> Error {
-        let message =
-            format!("the job {} was cancelled, or begins again on another silo", self.work.method());
-        Error::new(ErrorKind::Cancelled, message)
+        cancelled_error(self.work.method())
     }
+}
+
+fn cancelled_error(method: &str) -> Error {
+    Error::new(
+        ErrorKind::Cancelled,
+        format!("the job {method} was cancelled, or begins again on another silo"),
+    )
 }

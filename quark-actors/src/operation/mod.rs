@@ -12,6 +12,7 @@ mod purpose;
 mod run;
 mod spelling;
 mod stored_work;
+mod watched;
 
 use std::time::SystemTime;
 

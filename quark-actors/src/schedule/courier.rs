@@ -354,7 +354,7 @@ impl Courier<'_> {
             // Its owner need not call itself.
             if self.caller.owns(actor_type, actor_id) == Ok(true) {
                 receivers.remove(&self.actor, &Wakeup::Ended(job));
-                host::report_job_end(self.caller, actor_id, &JobId::new(self.actor.clone(), job).to_string());
+                host::report_job_end(self.caller, actor_id, JobId::new(self.actor.clone(), job));
             }
         };
         self.commit_and(rows, if_stored).await

@@ -140,7 +140,7 @@ impl Dispatcher {
             Wakeup::Limit | Wakeup::Line => return,
             Wakeup::Ended(job) => {
                 if let Some(caller) = self.context.caller() {
-                    host::report_job_end(caller, &id, &JobId::new(self.context.key(&id), job).to_string());
+                    host::report_job_end(caller, &id, JobId::new(self.context.key(&id), job));
                 }
                 return self.waiters.ended(id, job, None);
             }

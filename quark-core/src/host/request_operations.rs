@@ -103,8 +103,8 @@ pub fn report_recovery(caller: &crate::Caller, work: &super::ActorWork<'_>) {
 
 /// Ends what [`report_failure`] has recorded of a job, which has ended.
 #[doc(hidden)]
-pub fn report_job_end(caller: &crate::Caller, actor_id: &str, job: &str) {
-    caller.0.engine().metrics().failures.job_ended(actor_id, job);
+pub fn report_job_end(caller: &crate::Caller, actor_id: &str, job: impl std::fmt::Display) {
+    caller.0.engine().metrics().failures.job_ended(actor_id, &job);
 }
 
 /// Begins the span of an attempt of a step, below the current one, if the program has set a tracer.

@@ -350,7 +350,9 @@ impl Router {
         mut envelope: Envelope,
         on_error: Box<dyn Fn(Error) + Send + Sync>,
     ) -> Result<Request> {
-        envelope.message_id = uuid::Uuid::new_v4().simple().to_string().into();
+        // It is no secret, so it is not worth a system call.
+        let id = uuid::Builder::from_random_bytes(fastrand::u128(..).to_le_bytes()).into_uuid();
+        envelope.message_id = id.simple().to_string().into();
         if envelope.correlation_id.is_empty() {
             envelope.correlation_id.clone_from(&envelope.message_id);
         }

@@ -230,9 +230,9 @@ impl RecentFailures {
         }
     }
 
-    pub(crate) fn job_ended(&self, actor_id: &str, job: &str) {
+    pub(crate) fn job_ended(&self, actor_id: &str, job: &impl std::fmt::Display) {
         lock(&self.work).retain(|_, actors| {
-            if actors.get(actor_id).is_some_and(|streak| streak.job == job) {
+            if actors.get(actor_id).is_some_and(|streak| streak.job == job.to_string()) {
                 actors.remove(actor_id);
             }
             !actors.is_empty()
@@ -334,7 +334,7 @@ mod tests {
         failures.work_recovered(&work("mail"));
         advance(Duration::from_secs(600)).await;
         assert_eq!([named(true), named(false)], [Some("pay".to_owned()), None]);
-        failures.job_ended("7", "J");
+        failures.job_ended("7", &"J");
         assert_eq!(named(true), None);
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use quark_core::{Error, Result};
-use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit, watch};
+use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
 use super::entries::{Entries, Entry, EntryKind, Mark, StepPath};
@@ -15,6 +15,7 @@ use super::pace::{Slow, Stopwatches};
 use super::places::Places;
 use super::way::{Cancellation, Way};
 use crate::clock::WorkGuard;
+use crate::operation::watched::Watched;
 
 /// The most steps that one run marks as skipped.
 const MAX_SKIPPED: usize = 1_000;
@@ -29,8 +30,8 @@ pub(crate) struct Journal {
     /// Set once this run has begun its first step.
     opened: OnceCell<()>,
     /// While the run only waits: a number that is new each time it begins to.
-    rest: watch::Sender<Option<u64>>,
-    stage: watch::Sender<Stage>,
+    rest: Watched<Option<u64>>,
+    stage: Watched<Stage>,
     state_changed: Notify,
     decided: Notify,
     changed: Notify,
@@ -156,8 +157,8 @@ impl Journal {
             places,
             calls: OnceLock::new(),
             opened: OnceCell::new(),
-            rest: watch::Sender::default(),
-            stage: watch::Sender::new(Stage::Running),
+            rest: Watched::new(None),
+            stage: Watched::new(Stage::Running),
             state_changed: Notify::new(),
             decided: Notify::new(),
             changed: Notify::new(),
@@ -189,15 +190,16 @@ impl Journal {
     fn change<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> T {
         let mut inner = self.lock();
         let result = change(&mut inner);
-        let stage = *self.stage.borrow();
+        let stage = self.stage.get();
         if stage == Stage::Leaving && !inner.is_working() {
             self.reach(Stage::Left);
         }
         let only_waits = inner.open.len() > 0 && !inner.is_working() && inner.way.cancelled().is_empty();
         let rests = stage == Stage::Running && only_waits;
-        if rests != self.rest.borrow().is_some() {
+        if rests != self.rest.get().is_some() {
             inner.rests += 1;
-            self.rest.send_replace(rests.then_some(inner.rests));
+            let new = rests.then_some(inner.rests);
+            self.rest.change(|rest| std::mem::replace(rest, new) != new);
         }
         if rests {
             if inner.place.is_some() && !inner.open.blocks_thread() {
@@ -214,7 +216,7 @@ impl Journal {
     }
 
     fn reach(&self, stage: Stage) {
-        self.stage.send_if_modified(|own| std::mem::replace(own, stage.max(*own)) < stage);
+        self.stage.change(|own| std::mem::replace(own, stage.max(*own)) < stage);
     }
 
     // ---- Entries -------------------------------------------------------------------------------------------------
@@ -272,7 +274,7 @@ impl Journal {
     /// The same for entries that no step of this run has made. Returns false, and takes none, once the run is suspended or has left.
     pub(crate) fn offer_while_running(&self, entries: &[Entry]) -> bool {
         self.change(|inner| {
-            let is_running = *self.stage.borrow() < Stage::Left;
+            let is_running = self.stage.get() < Stage::Left;
             entries.iter().filter(|_| is_running).for_each(|entry| inner.offer(entry));
             is_running
         })
@@ -366,7 +368,7 @@ impl Journal {
     /// Takes what others have told the job. With `read`, that is all up to there.
     pub(crate) fn take_news(&self, entries: Vec<Entry>, read: Option<News>) {
         self.change(|inner| {
-            let is_running = *self.stage.borrow() < Stage::Left;
+            let is_running = self.stage.get() < Stage::Left;
             for entry in entries.into_iter().filter(|entry| is_running || entry.path().depth() == 0) {
                 let path = entry.path();
                 if entry.kind() == EntryKind::Signal {
@@ -736,16 +738,16 @@ impl Journal {
     }
 
     pub(crate) fn is_resting(&self) -> bool {
-        self.rest.borrow().is_some()
+        self.rest.get().is_some()
     }
 
     /// Waits until the run only waits. Returns the number of that rest.
     pub(crate) async fn rest_begins(&self) -> u64 {
-        self.rest.subscribe().wait_for(Option::is_some).await.ok().and_then(|rest| *rest).unwrap_or_default()
+        self.rest.first(|rest| *rest).await
     }
 
     pub(crate) async fn rest_ends(&self, number: u64) {
-        let _ = self.rest.subscribe().wait_for(|rest| *rest != Some(number)).await;
+        self.rest.until(|rest| *rest != Some(number)).await;
     }
 
     pub(crate) fn rest(&self) -> Rest {
@@ -755,7 +757,7 @@ impl Journal {
     /// Lets a test clock go on, unless a step has begun, or the run has come out of its rest.
     pub(crate) fn free_clock(&self) {
         let mut inner = self.lock();
-        if !inner.is_used || self.rest.borrow().is_some() {
+        if !inner.is_used || self.rest.get().is_some() {
             self.let_clock_go(&mut inner);
         }
     }
@@ -770,7 +772,7 @@ impl Journal {
     /// Halts the run if it is still in this rest, and returns what it waits for. With a verdict, that may be nothing.
     pub(crate) fn suspend(&self, number: u64) -> Option<Option<Rest>> {
         self.change(|inner| {
-            (*self.rest.borrow() == Some(number)).then(|| {
+            (self.rest.get() == Some(number)).then(|| {
                 self.reach(Stage::Left);
                 inner.rest()
             })
@@ -797,16 +799,16 @@ impl Journal {
     }
 
     pub(crate) fn is_leaving(&self) -> bool {
-        *self.stage.borrow() >= Stage::Leaving
+        self.stage.get() >= Stage::Leaving
     }
 
     pub(crate) async fn leaving(&self) {
-        let _ = self.stage.subscribe().wait_for(|stage| *stage >= Stage::Leaving).await;
+        self.stage.until(|stage| *stage >= Stage::Leaving).await;
     }
 
     /// Waits until a run that leaves has no step that works.
     pub(crate) async fn left(&self) {
-        let _ = self.stage.subscribe().wait_for(|stage| *stage >= Stage::Left).await;
+        self.stage.until(|stage| *stage >= Stage::Left).await;
     }
 
     /// Makes a test clock wait until the guard is dropped.
@@ -816,7 +818,7 @@ impl Journal {
 
     /// Has the run look at its row. A test clock waits for that if it `may_have_news`.
     pub(crate) fn doubt(&self, may_have_news: bool) {
-        if may_have_news && *self.stage.borrow() < Stage::Closed {
+        if may_have_news && self.stage.get() < Stage::Closed {
             self.lock().look = Some(self.work());
         }
         self.doubt.notify_one();
@@ -836,7 +838,7 @@ impl Journal {
     }
 
     pub(crate) async fn closed(&self) {
-        let _ = self.stage.subscribe().wait_for(|stage| *stage == Stage::Closed).await;
+        self.stage.until(|stage| *stage == Stage::Closed).await;
     }
 
     /// Gives back what the run has held. Its host may keep the journal for longer.
