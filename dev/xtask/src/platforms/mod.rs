@@ -87,10 +87,8 @@ pub(crate) fn check(is_deep: bool) -> Result<()> {
         check.args(
             ["quark-py", "quark-ffi", "quark-demo", "xtask"].iter().flat_map(|name| ["--package", name]),
         );
-        // A check needs no C code, so the build scripts get a compiler and an archiver that do nothing.
-        check.envs(
-            [format!("CC_{triple}"), format!("AR_{triple}")].map(|name| (name.replace('-', "_"), "true")),
-        );
+        // A check needs no C code, so the build scripts get compilers and an archiver that do nothing.
+        check.envs(["CC", "CXX", "AR"].map(|tool| (format!("{tool}_{}", triple.replace('-', "_")), "true")));
         check.env("PYO3_PYTHON", Venv::ready(Needs::Nothing)?.python());
         step(&format!("types for {triple}"), || process::run(&mut check))?;
     }
