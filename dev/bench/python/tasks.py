@@ -20,8 +20,9 @@ import task_queues
 from meter import Figures, Load, check
 from task_queues import Queue
 
-#: The shortest and the longest pause between the starts for an idle worker, in seconds.
-PAUSES = (0.02, 0.05)
+#: The shortest and the longest pause between the starts for an idle worker, in seconds. After shorter ones, Quark's
+#: worker would still poll faster than when it is idle.
+PAUSES = (0.25, 0.35)
 
 
 def queue_of(peer: str | None, url: str, run: Callable[[int], None]) -> Queue:

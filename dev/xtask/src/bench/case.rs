@@ -64,7 +64,8 @@ impl Case {
         match self.work {
             "backlog" => 10.0,
             "task-backlog" => 2.5,
-            "task-start" | "task-wait" => 1.8,
+            "task-start" => 1.8,
+            "task-wait" => 6.0,
             "job" if self.needs_temporal() => 3.0,
             "job" if self.callers > 1 => 1.8,
             work if work.starts_with("transfer") || self.size > 1_000 => 1.8,
