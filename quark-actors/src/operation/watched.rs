@@ -49,3 +49,41 @@ impl<T> Watched<T> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    fn set(watched: &Watched<u32>, new: u32) {
+        watched.change(|value| std::mem::replace(value, new) != new);
+    }
+
+    #[test]
+    fn each_waiter_ends_with_the_first_change_that_answers_it() {
+        let watched = Watched::new(0);
+        let mut waiters =
+            [1, 1, 2].map(|least| Box::pin(watched.first(move |&value| (value >= least).then_some(value))));
+        assert_eq!(waiters.each_mut().map(|waiter| waiter.now_or_never()), [None; 3]);
+        set(&watched, 1);
+        assert_eq!(waiters.each_mut().map(|waiter| waiter.now_or_never()), [Some(1), Some(1), None]);
+        set(&watched, 5);
+        assert_eq!(waiters[2].as_mut().now_or_never(), Some(5));
+    }
+
+    #[test]
+    fn a_change_between_a_look_and_the_wait_is_not_missed() {
+        let (watched, looks) = (Watched::new(0), std::cell::Cell::new(0));
+        let waiter = pin!(watched.until(|_| {
+            // A change on another thread cannot write during the look, but it can notify before the wait begins.
+            if looks.get() == 0 {
+                watched.changed.notify_waiters();
+            }
+            looks.replace(looks.get() + 1) > 0
+        }));
+        assert_eq!(waiter.now_or_never(), Some(()));
+    }
+}
