@@ -72,7 +72,7 @@ async def main(url: str) -> None:
             before = transactions(url)
             await asyncio.sleep(IDLE)
             idle = (transactions(url) - before) / IDLE / len(SILOS)
-        print(f"{title}: a call {busy:.1f} ms, after a pause {rested:.1f} ms, an idle silo {idle:.1f} statements/s")
+        print(f"{title}: a call {busy:.1f} ms, after a pause {rested:.1f} ms, an idle silo {idle:.1f} transactions/s")
 
 
 if __name__ == "__main__":
