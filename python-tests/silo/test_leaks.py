@@ -185,26 +185,23 @@ asyncio.run(main())
     )
 
 
-def test_an_idle_silo_gives_back_the_memory_of_a_burst():
+def test_the_threads_of_many_slots_take_little_memory():
     ends_well(
         COMMON
         + """
+sizes = []
+all_there = threading.Barrier(100, lambda: sizes.append(size()))
+
+@quark.task
+def meet() -> None:
+    all_there.wait(30)
+
 async def main():
-    arrived, all_there = [], asyncio.Event()
-
-    async def hold(request):
-        arrived.append(size())
-        if len(arrived) == 24:
-            all_there.set()
-        await all_there.wait()
-
-    async with quark.Silo("a", membership=url, handler=hold) as silo:
-        # Quark copies a payload that can change.
-        payload, before = bytearray(b"x" * (2 << 20)), size()
-        await asyncio.gather(*(silo.call("T", str(number), "", payload) for number in range(24)))
-        assert arrived[-1] > before + (40 << 20), (before, arrived)
-        while size() > before + (20 << 20):
-            await asyncio.sleep(0.05)
+    async with quark.Silo("a", membership=url, storage=url, tasks=[meet], max_tasks=100):
+        before = size()
+        for job in [await meet.astart() for _ in range(100)]:
+            await job.result(40)
+        assert sizes[0] < before + (50 << 20), (before, sizes)
 
 asyncio.run(main())
 """,

@@ -1,4 +1,4 @@
-//! What all other modules need: arguments, errors, buffers, logging, memory, threads and the state of the interpreter.
+//! What all other modules need: arguments, errors, buffers, logging, threads and the state of the interpreter.
 
 pub(crate) mod args;
 pub(crate) mod buffer;
@@ -6,6 +6,5 @@ pub(crate) mod errors;
 pub(crate) mod helper_thread;
 pub(crate) mod interpreter_state;
 pub(crate) mod log;
-pub(crate) mod memory;
 pub(crate) mod shared_callable;
 pub(crate) mod thread_setup;

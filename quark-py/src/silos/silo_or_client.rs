@@ -22,7 +22,6 @@ use crate::actors::jobs::Jobs;
 use crate::base::args;
 use crate::base::errors::{OrRaise as _, raise};
 use crate::base::interpreter_state;
-use crate::base::memory;
 use crate::base::shared_callable::SharedCallable;
 use crate::base::thread_setup;
 use crate::bridge::async_or_blocking::{ReturnValue, run};
@@ -271,9 +270,7 @@ impl SiloOrClient {
                 RunningNode::Silo(silo, _) => Some(silo.opener()),
                 RunningNode::Client(_) => None,
             };
-            let started = Arc::new(started);
-            tokio::spawn(memory::give_back_unused(Arc::downgrade(&started)));
-            *running.lock().expect("no panic while locked") = Some(started);
+            *running.lock().expect("no panic while locked") = Some(Arc::new(started));
             // Requests are accepted only now, because handlers may use their silo.
             if let Some(open) = open {
                 open();
