@@ -272,6 +272,12 @@ def jobs_and_steps(storage):
     return {job["id"]: (job, [step[:2] for step in step_infos(jobs.job(job["id"]).steps(None))]) for job in listed}
 
 
+def job_rows(storage):
+    with contextlib.closing(sqlite3.connect(storage.replace("sqlite:", "file:") + "?mode=ro", uri=True)) as file:
+        has_table = file.execute("SELECT 1 FROM sqlite_master WHERE name = 'job'").fetchone()
+        return file.execute("SELECT count(*) FROM job").fetchone()[0] if has_table else 0
+
+
 async def test_a_conversion_that_is_killed_after_any_commit_is_finished_by_the_next_silo(
     quark_cluster, sqlite, tmp_path
 ):
@@ -279,7 +285,9 @@ async def test_a_conversion_that_is_killed_after_any_commit_is_finished_by_the_n
         # This process must not close these files, or it would lose their locks.
         database, log = (subprocess.check_output(["cat", tmp_path / name]) for name in ("jobs.db", "jobs.db-wal"))
     whole, stores = await asyncio.to_thread(jobs_and_steps, sqlite), list(at_each_commit(database, log, tmp_path))
-    assert len(whole) == len(STORED) and len(stores) > 3
+    assert len(whole) == len(STORED)
+    # How many actors share a commit varies, but the two jobs of one actor never do.
+    assert any(0 < job_rows(storage) < len(STORED) for storage in stores), "a kill comes halfway"
     for storage in stores:
         await convert(quark_cluster, storage)
         assert await asyncio.to_thread(jobs_and_steps, storage) == whole, storage

@@ -181,7 +181,8 @@ async def main():
     assert after[3] - half[3] < 3 << 20, ("memory", before, half, after)
 
 asyncio.run(main())
-"""
+""",
+        timeout=55,
     )
 
 

@@ -45,22 +45,29 @@ async fn no_entry_arrives_after_the_next_claim_has_read_the_entries() {
     assert_eq!(server.sql("SELECT count(*) FROM quark.entry").unwrap(), stored.to_string());
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_job_that_starts_while_the_only_other_one_ends_is_first() {
     let server = Postgres::start("").unwrap();
     let ([runner, sender], actor) = ([(); 2].map(|()| store(&server.url())), ActorKey::new("Order", "7"));
     let [old, new] = &[(); 2].map(|()| job_of(&actor));
     commit(&*runner, vec![changes(old, [start()])]).await;
-    let slow = "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1); RETURN NEW; END';
-        CREATE TRIGGER slow AFTER INSERT ON quark.job FOR EACH ROW EXECUTE FUNCTION slow()";
-    server.sql(slow).unwrap();
-    let end = async {
-        let sleeping = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
-        eventually("the start is halfway", || async { (server.sql(sleeping).unwrap() == "1").then_some(()) })
-            .await;
-        commit(&*runner, vec![claiming(0, old, update(ended(JobStatus::Done, 1)))]).await
-    };
-    tokio::join!(commit(&*sender, vec![changes(new, [start()])]), end);
+    // The start stays halfway until the ending waits for it, or has passed it.
+    let hold = "CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted) AND NOT EXISTS (SELECT FROM quark.job WHERE status = 'done') LOOP
+                PERFORM pg_sleep(0.05);
+            END LOOP;
+            RETURN NEW;
+        END $$;
+        CREATE TRIGGER hold AFTER INSERT ON quark.job FOR EACH ROW EXECUTE FUNCTION hold()";
+    server.sql(hold).unwrap();
+    // In a task of its own, because `sql` blocks this thread.
+    let starting = vec![changes(new, [start()])];
+    let started = tokio::spawn(async move { commit(&*sender, starting).await });
+    let sleeping = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    eventually("the start is halfway", || async { (server.sql(sleeping).unwrap() == "1").then_some(()) })
+        .await;
+    let end = commit(&*runner, vec![claiming(0, old, update(ended(JobStatus::Done, 1)))]).await;
+    assert!(end.into_iter().chain(started.await.unwrap()).all(|outcome| outcome.unwrap().is_stored()));
     let first = runner.commits().unwrap().jobs().unwrap().load_job(actor, Some(new.message())).await.unwrap();
     assert!(first.unwrap().row.is_first);
 }
