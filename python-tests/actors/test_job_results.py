@@ -189,6 +189,18 @@ async def test_forgetting_removes_outcomes_and_keys(quark_cluster, each_store):
         assert (await keyed.note("other"), await neighbour.note("one"), await neighbour.notes()) == (1, 1, ["one"])
 
 
+async def test_a_job_that_could_be_retried_is_gone_when_its_actor_has_forgotten(quark_cluster, each_store):
+    async with quark_cluster.silo("a", actors=[Order], **each_store) as silo:
+        failed, cancelled = await started(silo, broken, "failed"), await started(silo, approval, "cancelled")
+        await cancelled.cancel()
+        for name, job in ("failed", failed), ("cancelled", cancelled):
+            with pytest.raises((quark.JobFailed, quark.JobCancelled)):
+                await job.result()
+            await silo.actor(Order, name).remove(forget=True)
+            with pytest.raises(quark.InvalidArgumentError, match="no such job is known"):
+                await job.status()
+
+
 async def test_a_result_that_cannot_be_stored_fails_only_a_job_that_is_remembered(quark_cluster, shop):
     job = await started(shop, lambda self: work("lock", threading.Lock()))
     with pytest.raises(quark.JobFailed, match="cannot be encoded"):

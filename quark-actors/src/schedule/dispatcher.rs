@@ -24,7 +24,7 @@ use super::round::Round;
 use super::rounds::{Kind, Next, Rounds, Source};
 use super::waiters::Waiters;
 use super::wakeup::{NewestRead, Receivers, Wakeup};
-use super::{due_queues, job_order, job_reads, scanner};
+use super::{due_queues, erasures, job_order, job_reads, scanner};
 use crate::clock::{Alarm, WorkGuard};
 use crate::directory::Mailboxes;
 use crate::operation::Run;
@@ -293,7 +293,8 @@ impl Dispatcher {
         let actor = context.key(id);
         draft.reminders().iter().filter_map(ReminderOp::cron).for_each(|cron| context.check_meaning(cron));
         let (has_jobs, changes_state) = (!context.operations().jobs.is_empty(), draft.changes_state());
-        let drops_jobs = draft.rows().cancels_jobs() || draft.rows().forgets() || deletes && has_jobs;
+        let forgets = draft.rows().forgets();
+        let drops_jobs = draft.rows().cancels_jobs() || forgets || deletes && has_jobs;
         let mut dropped = Dropped::default();
         if drops_jobs {
             self.active.set_cancelling(id, true);
@@ -342,6 +343,12 @@ impl Dispatcher {
         let has_news = decision.as_ref().is_ok_and(|decision| decision.outcome == Outcome::StoredWithNews);
         if has_news {
             self.active.journal(id).inspect(|journal| journal.doubt(true));
+        }
+        if forgets && decision.as_ref().is_ok_and(|decision| decision.outcome.is_stored()) {
+            // Jobs that could be retried need a commit of their own, and must be gone before the turn answers. If that fails, the
+            // wake-ups below repeat it.
+            let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, self.work());
+            let _ = Box::pin(erasures::carry_out(link, &context.key(id), &wake)).await;
         }
         tell(decision.and_then(|decision| dropped.check(decision.outcome)));
         if may_be_stored {
