@@ -130,8 +130,7 @@ impl Clock {
         loop {
             let mut progress = std::pin::pin!(test_clock.progress.notified());
             progress.as_mut().enable();
-            let now = self.instant();
-            if test_clock.alarms().iter().all(|alarm| alarm.is_settled(now)) {
+            if test_clock.is_settled(self.instant()) {
                 return;
             }
             progress.await;
@@ -144,6 +143,13 @@ impl TestClock {
         let mut alarms = locked(&self.alarms);
         alarms.retain(|alarm| alarm.strong_count() > 0);
         alarms.iter().filter_map(Weak::upgrade).collect()
+    }
+
+    fn is_settled(&self, now: Instant) -> bool {
+        let alarms = self.alarms();
+        // All at one instant, because work may pass to an alarm that was looked at before.
+        let states: Vec<_> = alarms.iter().map(|alarm| locked(&alarm.state)).collect();
+        states.iter().all(|state| state.is_settled(now))
     }
 }
 
@@ -172,6 +178,13 @@ struct AlarmState {
     /// The number of [`WorkGuard`] objects.
     running: usize,
     is_over: bool,
+}
+
+impl AlarmState {
+    fn is_settled(&self, now: Instant) -> bool {
+        let is_idle = !self.is_awake && self.running == 0 && self.due.is_none_or(|due| due > now);
+        is_idle || self.is_over
+    }
 }
 
 impl Alarm {
@@ -253,12 +266,6 @@ impl Alarm {
         state.due.filter(|_| !state.is_over)
     }
 
-    fn is_settled(&self, now: Instant) -> bool {
-        let state = locked(&self.state);
-        let is_idle = !state.is_awake && state.running == 0 && state.due.is_none_or(|due| due > now);
-        is_idle || state.is_over
-    }
-
     fn report(&self) {
         if let Some(test_clock) = &self.clock.0 {
             test_clock.progress.notify_waiters();
@@ -296,6 +303,8 @@ impl Drop for WorkGuard {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -332,5 +341,22 @@ mod tests {
         assert_eq!(*locked(&days), [86400]);
         assert!(clock.now().duration_since(before).unwrap() >= 25 * 3600 * SECOND);
         assert!(locked(&elsewhere).len() < 3600, "another clock was moved");
+    }
+
+    #[test]
+    fn an_advance_waits_for_work_that_passes_from_one_alarm_to_another() {
+        let (clock, is_done) = (Clock::for_tests(), Arc::new(AtomicBool::new(false)));
+        let alarms: Vec<_> = (0..10).map(|_| Alarm::new(clock.clone())).collect();
+        let (mut work, has_ended) = (alarms[0].work(), is_done.clone());
+        let worker = std::thread::spawn(move || {
+            for alarm in alarms.iter().rev().cycle().take(500_000) {
+                work = alarm.work();
+            }
+            has_ended.store(true, Ordering::Release);
+            drop(work);
+        });
+        while clock.advance(Duration::ZERO).now_or_never().is_none() {}
+        assert!(is_done.load(Ordering::Acquire));
+        worker.join().unwrap();
     }
 }
