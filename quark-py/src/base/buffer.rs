@@ -114,6 +114,11 @@ pub(crate) fn bytes_of(value: &Bound<'_, PyAny>) -> PyResult<Bytes> {
     })
 }
 
+/// Returns bytes that share no memory with a Python object.
+pub(crate) fn unshared(bytes: Bytes) -> Bytes {
+    if bytes.len() < MIN_SHARED_SIZE { bytes } else { Bytes::copy_from_slice(&bytes) }
+}
+
 /// Returns a read-only memoryview of the bytes, which keeps them alive without a copy.
 pub(crate) fn memoryview_of(py: Python<'_>, bytes: Bytes) -> PyResult<Bound<'_, PyMemoryView>> {
     let kind = exporter(py)?;

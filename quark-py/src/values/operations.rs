@@ -6,8 +6,8 @@ use quark_actors::messages::{Letter, MessageId};
 use quark_core::host::{self, RequestScope};
 use quark_core::{Call, Caller, Envelope, Error};
 
-use crate::base::args;
 use crate::base::errors::OrRaise as _;
+use crate::base::{args, buffer};
 use crate::values::call_envelopes::{self, CallArguments};
 
 /// Names a message among the changes of its turn.
@@ -85,6 +85,8 @@ pub(crate) fn letter(
         }
     };
     let Envelope { actor_type, actor_id, method_name, payload, encoding, .. } = envelope;
+    // A program that starts tasks may fork. A thread that releases a Python object then holds a lock that the child needs.
+    let payload = buffer::unshared(payload);
     let letter = match &terms {
         Some(Terms { is_task: true, .. }) if actor_id.is_empty() => Letter::encoded_task(actor_type, payload),
         Some(Terms { is_task: true, .. }) => Letter::encoded_task(actor_type, payload).id(actor_id),
