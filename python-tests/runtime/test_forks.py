@@ -352,3 +352,38 @@ assert ended(child) == 3
 """,
         flags=FORKS,
     )
+
+
+def test_a_child_starts_a_task_although_another_thread_was_in_its_first_start_at_the_fork(tmp_path):
+    ends_well(
+        START
+        + """
+import threading
+
+os.environ["QUARK_STORAGE"] = "sqlite:" + sys.argv[1]
+is_halfway, has_forked = threading.Event(), threading.Event()
+
+def number():
+    is_halfway.set()
+    has_forked.wait()
+    return int
+
+@quark.task(name="slow")
+def slow(value: "number()") -> None: ...
+
+@quark.task(name="other")
+def other(value: int) -> None: ...
+
+starter = threading.Thread(target=slow.start, args=(1,))
+starter.start()
+is_halfway.wait()
+child = os.fork()
+if child == 0:
+    os._exit(3 if other.start(1).status() == "queued" else 1)
+assert ended(child) == 3
+has_forked.set()
+starter.join()
+""",
+        flags=FORKS,
+        args=[str(tmp_path / "jobs.db")],
+    )

@@ -5,12 +5,12 @@ import functools
 import inspect
 import re
 import typing
-from functools import cached_property
 from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Sequence, Tuple, cast
 
 import msgspec
 
 from .._runtime.errors import InvalidArgumentError, ProtocolError
+from .._runtime.properties import cached_property
 from .._values import secrets
 from .._values.annotations import resolved, substituted, type_arguments
 from .._values.codecs import CODECS as CODECS

@@ -9,6 +9,7 @@ from .._actors import messages
 from .._actors.jobs import check_is_job
 from .._actors.proxies import Terms, Unconnected, target_of
 from .._runtime.errors import InvalidArgumentError
+from .._runtime.properties import cached_property
 from .._runtime.requests import running_cluster
 from . import stand_in
 from .statements import Execute, Statement, explained
@@ -95,7 +96,7 @@ class Message:
     def _actor_id(self) -> str:
         return self.letter.actor_id or f"~{self._number.hex[:16]}"
 
-    @functools.cached_property
+    @cached_property
     def _number(self) -> uuid.UUID:
         return uuid.uuid4() if self._key is None else uuid.uuid5(uuid.NAMESPACE_OID, repr((self.letter.method, self._key)))
 

@@ -12,6 +12,7 @@ from .._actors.interleaving import Turn, job
 from .._actors.retries import Retry, final
 from .._runtime.errors import CallCancelledError, InvalidArgumentError
 from .._runtime.owner import running
+from .._runtime.properties import cached_property
 from .._runtime.types import Seconds
 from .._values.messages import shortened
 
@@ -56,7 +57,7 @@ class Definition:
             raise InvalidArgumentError(f'name={self.name!r}: {problem}; give one @quark.task(name="…")')
         defined[self.name] = self
 
-    @functools.cached_property
+    @cached_property
     def kind(self) -> type[Actor[Any]]:
         """The class is made on first use, because annotations may name what the module defines later."""
         is_atomic = hasattr(self.function, "_quark_is_atomic")
@@ -72,7 +73,7 @@ class Definition:
         }
         return type(self.name, (Actor,), members)
 
-    @functools.cached_property
+    @cached_property
     def method(self) -> Method:
         """Its arguments and its result, checked."""
         method: Method = own_method(self.kind, METHOD)

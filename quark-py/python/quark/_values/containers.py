@@ -2,11 +2,11 @@
 
 import datetime
 from collections import Counter, defaultdict, deque
-from functools import cached_property
 from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional, Sequence, Tuple
 
 import msgspec
 
+from .._runtime.properties import cached_property
 from .forms import Code, Converted, Form, Place, Time, Writing, Zones, indented, require, unwrapped
 from .messages import Unfit, shortened, within
 from .records import Record

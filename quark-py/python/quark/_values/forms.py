@@ -2,9 +2,9 @@
 
 import datetime
 import math
-from functools import cached_property
 from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional, Tuple
 
+from .._runtime.properties import cached_property
 from .codecs import Decode
 from .messages import Unfit, name_of
 

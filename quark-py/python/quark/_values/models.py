@@ -1,9 +1,9 @@
 """The forms of pydantic's models and types. pydantic is imported only by programs that use it."""
 
 import typing
-from functools import cached_property
 from typing import TYPE_CHECKING, Any, Dict, Iterable, List, Tuple
 
+from .._runtime.properties import cached_property
 from .codecs import validated
 from .forms import Code, Converted, Form, Place, Writing, Zones, require
 from .messages import Unfit

@@ -2,11 +2,11 @@
 
 import dataclasses
 import typing
-from functools import cached_property
 from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, NamedTuple, Optional, Set, Tuple
 
 import msgspec
 
+from .._runtime.properties import cached_property
 from .annotations import field_hints
 from .comparison import differences, other_slots
 from .forms import NOTE, Choice, Code, Form, Place, Writing, Zones, indented, require, unsupported, unwrapped

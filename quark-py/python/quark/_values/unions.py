@@ -1,8 +1,8 @@
 """The form of unions."""
 
-from functools import cached_property
 from typing import TYPE_CHECKING, Any, Dict, Iterable, List, Optional, Tuple
 
+from .._runtime.properties import cached_property
 from .forms import NOTE, Code, Form, Place, Unsupported, Writing, Zones, indented, require, unwrapped
 from .messages import Unfit, name_of, problem
 from .records import Record
