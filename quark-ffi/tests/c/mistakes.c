@@ -1,19 +1,36 @@
 /* Violations of the header's rules, to check that the sanitizers detect them. */
 #include "check.h"
 #include <limits.h>
+#include <sched.h>
+#include <stdatomic.h>
 
 /* Written by a callback and by main without synchronization. */
 static int raced, written;
 
-static void write_it(void *user_data, quark_request_t *request) {
+/* The sanitizer can miss two writes of the same instant. A relaxed flag keeps them apart, and is no synchronization. */
+static atomic_int has_main_written;
+
+static void write_first(void) {
     ++raced;
+    atomic_store_explicit(&has_main_written, 1, memory_order_relaxed);
+}
+
+static void write_second(void) {
+    while (!atomic_load_explicit(&has_main_written, memory_order_relaxed)) {
+        sched_yield();
+    }
+    ++raced;
+}
+
+static void write_it(void *user_data, quark_request_t *request) {
+    write_second();
     echo(user_data, request);
     count(&written);
 }
 
 /* Increments `raced` on a thread unrelated to Quark. */
 static void *write_it_too(void *nothing) {
-    ++raced;
+    write_second();
     return nothing;
 }
 
@@ -49,13 +66,13 @@ int main(int given, char **arguments) {
         OK(quark_silo_start(config, &silo, &error));
         quark_config_free(config);
         OK(quark_silo_notify(silo, "T", "1", "", QUARK_BYTES(""), 20000, &error));
-        ++raced;
+        write_first();
         wait_for(&written, 1);
         quark_silo_free(silo);
     } else if (strcmp(mistake, "race of two threads") == 0) {
         pthread_t thread;
         CHECK(pthread_create(&thread, NULL, write_it_too, NULL) == 0);
-        ++raced;
+        write_first();
         CHECK(pthread_join(thread, NULL) == 0);
     } else {
         volatile int most = INT_MAX;
