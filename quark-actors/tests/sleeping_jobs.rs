@@ -66,11 +66,16 @@ impl Sleeper {
 }
 
 /// A store that counts the rows which are read, and whose clock may be ahead. A test clock would have the silo read all future times.
+///
+/// The operator's orders and the count of jobs are read at a pace of their own, so any number of those reads can fall between two
+/// looks. The one row that each of them needs is left out.
 #[derive(Clone)]
 struct Watched {
     store: Arc<dyn Store>,
     ahead: Duration,
     rows: Arc<AtomicUsize>,
+    /// The counts of jobs that have begun.
+    counts: Arc<AtomicUsize>,
     /// The rows and the heap at the beginning of each look.
     looks: Arc<Mutex<Vec<(usize, isize)>>>,
 }
@@ -129,7 +134,10 @@ impl Store for Watched {
 }
 
 impl CommitStore for Watched {
-    pass_on! { commits: read(actor: ActorKey) -> Found, |_| 1; }
+    fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>> {
+        self.rows.fetch_add(usize::from(&*actor.actor_type != "quark.control"), Relaxed);
+        commits!(self.store).read(actor)
+    }
 
     fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {
         commits!(self.store).commit(batch, expires)
@@ -165,7 +173,12 @@ impl JobStore for Watched {
         load_job(actor: ActorKey, id: Option<MessageId>) -> Option<WholeJob>, |_| 1;
         find_jobs(query: JobQuery, after: Option<JobCursor>, most: usize) -> Vec<JobRow>, Vec::len;
         read_entries(job: JobId, after: u64, most: usize) -> Vec<(u64, StoredEntry)>, Vec::len;
-        count_jobs(with_ended: bool) -> Vec<JobCount>, Vec::len;
+    }
+
+    fn count_jobs(&self, with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {
+        self.counts.fetch_add(1, Relaxed);
+        let (rows, counted) = (self.rows.clone(), jobs!(self.store).count_jobs(with_ended));
+        counted.inspect_ok(move |read| _ = rows.fetch_add(read.len().saturating_sub(1), Relaxed)).boxed()
     }
 }
 
@@ -191,8 +204,8 @@ struct World {
 
 impl World {
     async fn silo(&self, id: &str, clock: Clock, ahead: Duration) -> (Silo, Watched) {
-        let watched =
-            Watched { store: self.store.clone(), ahead, rows: Arc::default(), looks: Arc::default() };
+        let (rows, counts, looks) = Default::default();
+        let watched = Watched { store: self.store.clone(), ahead, rows, counts, looks };
         let options = Options { store: Some(Arc::new(watched.clone())), clock, ..Options::default() };
         let builder =
             Silo::builder(id).membership("memory://sleepers".parse().unwrap()).network(&self.network);
@@ -240,11 +253,23 @@ impl World {
         drop(other);
         tokio::time::sleep(AUDIT_PAUSE).await;
         let first = watched.looks.lock().unwrap().len() + 1;
+        let look = async || {
+            let before = watched.looks.lock().unwrap().len();
+            while watched.looks.lock().unwrap().len() == before {
+                // A notice that names no partition begins a look, which would otherwise come after 10 s.
+                silo.call(("quark.reminders", "all"), "quark.soon", Vec::new()).await.unwrap();
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
         while watched.looks.lock().unwrap().len() <= first + LOOKS {
-            // A notice that names no partition begins a look, which would otherwise come after 10 s.
-            silo.call(("quark.reminders", "all"), "quark.soon", Vec::new()).await.unwrap();
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            look().await;
         }
+        // The measured looks include a whole count, which has ended when the next begins.
+        let counts = watched.counts.load(Relaxed);
+        while watched.counts.load(Relaxed) < counts + 2 {
+            look().await;
+        }
+        look().await;
         let looks = watched.looks.lock().unwrap().split_off(first);
         silo.stop(Duration::from_secs(30)).await;
         let rows = looks.windows(2).map(|pair| pair[1].0 - pair[0].0).max().unwrap();
