@@ -40,7 +40,8 @@ class Cart(quark.Actor[int]):
     def add(self, item: str) -> None:
         self.state += 1
         if self.silo.silo_id == "slow":
-            time.sleep(0.2)
+            # The alert needs three times the others' time, which can exceed 0.1 s on a busy machine.
+            time.sleep(0.6)
 
 
 class Room(quark.Actor):
