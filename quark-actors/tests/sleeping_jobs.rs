@@ -253,9 +253,11 @@ impl World {
         drop(other);
         tokio::time::sleep(AUDIT_PAUSE).await;
         let first = watched.looks.lock().unwrap().len() + 1;
+        let began = Instant::now();
         let look = async || {
             let before = watched.looks.lock().unwrap().len();
             while watched.looks.lock().unwrap().len() == before {
+                quark_testbed::keep_waiting(began, Duration::from_secs(120), "the silo looks and counts");
                 // A notice that names no partition begins a look, which would otherwise come after 10 s.
                 silo.call(("quark.reminders", "all"), "quark.soon", Vec::new()).await.unwrap();
                 tokio::time::sleep(Duration::from_millis(50)).await;
