@@ -14,7 +14,8 @@ use crate::storage::items::{Generation, ItemWrite};
 use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, ReminderChange, Tag, to_millis};
 
-const COMMIT_WITH_JOBS: &str = "quark.commit_with_jobs_10($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)";
+const COMMIT_WITH_JOBS: &str =
+    "quark.commit_with_jobs_10($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16)";
 const COMMIT: &str = "quark.commit_10($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)";
 
 /// What of an actor a commit compares or changes.
@@ -200,11 +201,11 @@ impl<'a> Batch<'a> {
         cluster: &'b &str,
         expires: &'b i64,
     ) -> (&'static str, Vec<&'b dyn Parameter>) {
-        let (function, more): (_, [&dyn Parameter; 3]) = match self.jobs.is_empty() {
-            true => (COMMIT, [&self.to_look_up, &self.new_keys, &self.before]),
-            false => (COMMIT_WITH_JOBS, self.jobs.values()),
+        let (function, more): (_, &[&dyn Parameter]) = match self.jobs.is_empty() {
+            true => (COMMIT, &[&self.to_look_up, &self.new_keys, &self.before]),
+            false => (COMMIT_WITH_JOBS, &self.jobs.values()),
         };
-        (function, [&self.common_values(cluster, expires)[..], &more].concat())
+        (function, [&self.common_values(cluster, expires)[..], more].concat())
     }
 
     /// Returns the columns of `quark.turn` after the first.

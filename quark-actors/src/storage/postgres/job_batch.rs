@@ -68,8 +68,7 @@ impl<'a> JobPart<'a> {
 pub(super) struct JobBatch {
     conditions: Records,
     changes: Records,
-    /// The commits that take a [shorter way](Shortened).
-    shortened: Records,
+    shortened: ShortenedSets,
     /// For each condition, the place of its commit, and its own place there.
     origin_of_conditions: Vec<(usize, usize)>,
     /// For each change, the place of its commit.
@@ -89,15 +88,15 @@ impl JobBatch {
             *of_actor.entry(id.actor()).or_default() += 1;
         }
         // Shortened commits are stored after all else. So they must not have an order with other changes of the batch.
-        let is_alone = |short: &Shortened<'_>| match short.change {
-            JobChange::Add { .. } => of_job[short.id] == 1,
+        let is_alone = |short: &Shortened<'_>| match short.way {
+            Way::Step(_) => of_job[short.id] == 1,
             _ => of_actor[short.id.actor()] == 1,
         };
         let mut batch = Self::default();
         for (at, commit) in commits.iter().enumerate() {
             if let Some(short) = Shortened::of(commit).filter(|short| may_shorten && is_alone(short)) {
                 batch.commit_of_shortened.push(at);
-                short.fields().add_to(&mut batch.shortened, short.id);
+                batch.shortened.add(batch.commit_of_shortened.len(), &short);
                 continue;
             }
             for (place, condition) in conditions(commit) {
@@ -133,8 +132,9 @@ impl JobBatch {
             && self.commit_of_shortened.is_empty()
     }
 
-    pub(super) fn values(&self) -> [&dyn Parameter; 3] {
-        [&self.conditions, &self.changes, &self.shortened]
+    pub(super) fn values(&self) -> [&dyn Parameter; 7] {
+        let ShortenedSets { stepping, steps, updated, states, forgotten } = &self.shortened;
+        [&self.conditions, &self.changes, stepping, steps, updated, states, forgotten]
     }
 
     /// Returns true if the commit at this place takes a shorter way.
@@ -158,10 +158,18 @@ impl JobBatch {
 /// A commit with one change of a job that has a version. The server stores many of these in one statement, without locking their actors.
 struct Shortened<'a> {
     id: &'a JobId,
-    change: &'a JobChange,
+    way: Way<'a>,
     version: u64,
-    /// What an update requires beside the version: a count of news, or that an entry with this key has a lower number.
+    /// For a step, the news that its run has read. For an update, what it requires beside the version: a count of news, or that an entry
+    /// with this key has a lower number.
     further: Option<(u64, Option<&'a EntryKey>)>,
+}
+
+enum Way<'a> {
+    Step(&'a StoredEntry),
+    /// With the new result, if any.
+    Update(&'a JobState, Option<&'a Bytes>),
+    Forget,
 }
 
 impl<'a> Shortened<'a> {
@@ -171,26 +179,60 @@ impl<'a> Shortened<'a> {
         else {
             return None;
         };
-        let further = match (&**change, rest) {
-            (JobChange::Add { entry, .. }, []) if entry.key != EntryKey::VERDICT => None,
-            (JobChange::Update { .. } | JobChange::Forget, []) => None,
-            (JobChange::Update { .. }, [Condition::Job(condition)]) => match condition {
-                JobCondition::News(of, news) if of == job => Some((*news, None)),
-                JobCondition::NoEntry(of, key, number) if of == job => Some(((*number).into(), Some(key))),
-                _ => return None,
-            },
+        let further = match rest {
+            [] => None,
+            [Condition::Job(JobCondition::News(of, news))] if of == job => Some((*news, None)),
+            [Condition::Job(JobCondition::NoEntry(of, key, number))] if of == job => {
+                Some(((*number).into(), Some(key)))
+            }
+            _ => return None,
+        };
+        let (way, further) = match (&**change, further) {
+            (JobChange::Add { entry, news_read }, None) if entry.key != EntryKey::VERDICT => {
+                (Way::Step(entry), Some((*news_read, None)))
+            }
+            (JobChange::Update { state, result }, _) => (Way::Update(state, result.as_ref()), further),
+            (JobChange::Forget, None) => (Way::Forget, None),
             _ => return None,
         };
         let is_own = id.message() == *job && *id.actor() == commit.actor;
-        is_own.then_some(Self { id, change, version: *version, further })
+        is_own.then_some(Self { id, way, version: *version, further })
     }
+}
 
-    fn fields(&self) -> Fields {
-        let mut fields = Fields { version: Some(self.version), ..Fields::of(self.id, self.change) };
-        if let Some((number, key)) = self.further {
-            (fields.number, fields.key) = (Some(number), key.map(|key| key.joined().into()));
-        }
-        fields
+/// The [`Shortened`] commits of a batch. Jobs and their values are in arrays side by side, which the server reads faster than nested ones.
+#[derive(Default)]
+struct ShortenedSets {
+    stepping: Records,
+    steps: Records,
+    updated: Records,
+    states: Records,
+    forgotten: Records,
+}
+
+impl ShortenedSets {
+    fn add(&mut self, nth: usize, short: &Shortened<'_>) {
+        let jobs = match short.way {
+            Way::Step(entry) => {
+                add_entry(&mut self.steps, entry);
+                &mut self.stepping
+            }
+            Way::Update(state, result) => {
+                add_state(&mut self.states, state, result);
+                &mut self.updated
+            }
+            Way::Forget => &mut self.forgotten,
+        };
+        let (actor, (number, key)) = (short.id.actor(), short.further.unzip());
+        jobs.push(&[
+            &(nth as i32),
+            &actor.actor_type.as_str(),
+            &actor.actor_id.as_str(),
+            &&short.id.message().0.to_be_bytes()[..],
+            &short.version.cast_signed(),
+            &number.map(u64::cast_signed),
+            &key.flatten().map(EntryKey::joined).as_deref().map(str::as_bytes),
+        ]);
     }
 }
 

@@ -72,9 +72,10 @@ CREATE INDEX message_intake ON quark.message (queue, sender, place) WHERE queue 
 -- What is empty is null. An actor's jobs at the `stage` 'ordered' run one after another, by `number`; the others are 'delayed' or
 -- 'ended'. `version` is the claim of the silo `holder`. `news` counts what others have told the job, and `verdict` is its value when
 -- the job was told to end. Without news that it has not read, the job is `due` when it `wakes`; one that has ended is forgotten then.
--- A task that nobody runs is found by the workers, in `job_ready`.
+-- A task that nobody runs is found by the workers, in `job_ready`. No job waits behind one that `is_first`, unless that `was_followed`.
 --
--- Each claim and each end adds to all indexes. That costs least if their columns come first, and if they do not look for duplicates.
+-- Each claim and each end adds to all indexes. That costs least if their columns come first, if they begin with one that differs from row
+-- to row, and if they do not look for duplicates.
 CREATE TABLE quark.job (
     number int8 NOT NULL, sent int8 NOT NULL, part int4 NOT NULL, priority int4 NOT NULL,
     is_task bool NOT NULL, is_problem bool NOT NULL DEFAULT false,
@@ -91,7 +92,8 @@ CREATE TABLE quark.job (
     ended int8, verdict int8, journal int8 NOT NULL, version int8 NOT NULL DEFAULT 0,
     news int8 NOT NULL DEFAULT 0, news_read int8 NOT NULL DEFAULT 0, wakes int8, retry_at int8, began int8,
     attempts int8 NOT NULL DEFAULT 0, retries int8 NOT NULL DEFAULT 0,
-    is_first bool NOT NULL, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false, has_undos bool NOT NULL DEFAULT false,
+    is_first bool NOT NULL, was_followed bool NOT NULL DEFAULT false, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false,
+    has_undos bool NOT NULL DEFAULT false,
     method text NOT NULL, encoding text NOT NULL, sender text NOT NULL, parent text, holder text, waits_for text, replaced_by text,
     error text, watched bytea, note bytea, body bytea NOT NULL, arguments bytea NOT NULL, result bytea,
     PRIMARY KEY (job, cluster, type, id) WITH (deduplicate_items = off)
@@ -100,7 +102,7 @@ CREATE TABLE quark.job (
 CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WITH (deduplicate_items = off) WHERE number > 0;
 CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off) WHERE status <> '';
 CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), number) WHERE is_problem;
-CREATE INDEX job_due ON quark.job (cluster, part, due, number) WITH (deduplicate_items = off)
+CREATE INDEX job_due ON quark.job (part, cluster, due, number) WITH (deduplicate_items = off)
     WHERE due IS NOT NULL AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL);
 CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WITH (deduplicate_items = off)
     WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting');
@@ -176,12 +178,13 @@ CREATE TYPE quark.job_entry_10 AS (key bytea, kind text, name text, number int8,
 --   'remove'                      the `key` of the entry
 --   'replace'                     the new arguments as `key`
 --   'wake', 'forget'
---
--- A change that takes a shorter way also has its conditions. The job must have the `version`. For an 'update', it must have no entry
--- with the `key` and at least the `number` or, without a key, that `number` of news.
 CREATE TYPE quark.job_change_10 AS (
     type text, id text, job bytea, action text, number int8, version int8, key bytea,
     starts quark.job_start_10[], states quark.job_state_10[], entries quark.job_entry_10[]);
+
+-- The job of the `nth` commit that takes a shorter way. It must have `its_version`. For a step, `its_number` is the news that the run has
+-- read. For an update, the job must have no entry with `its_key` and at least `its_number` or, without a key, that number of news.
+CREATE TYPE quark.job_hold_10 AS (nth int4, type text, id text, job bytea, its_version int8, its_number int8, its_key bytea);
 
 -- The commits of atomic methods. A row lasts only as long as its transaction. One without a `store` keeps the method from committing
 -- by itself. The others have the arguments of a commit, and the id of the store that they are meant for.
@@ -975,26 +978,30 @@ END $$;
 --
 --   job_conditions   They are counted after `conditions`.
 --   job_changes      They are applied in their order.
---   shortened        Commits that only add an entry to a job with a version, update it, or forget it.
+--   stepping, steps  Commits that only add an entry to a job with a version, and these entries.
+--   updated, states  Those that only update such a job, and its new states.
+--   forgotten        Those that only forget it. All three are *shortened*.
 --
 -- It returns what `commit_10` does. With 'stored', there may be more verdicts:
 --
---   'left'          The `nth` of the `shortened` is not stored. The caller sends it again among the `job_changes`, which tells why.
+--   'left'          The `nth` shortened commit is not stored. The caller sends it again among the `job_changes`, which tells why.
 --   'job behind'    The `nth` of the `job_changes` is a start that has not made its job first.
 --   'job news'      It adds an entry to a job with news that the run has not read.
---   'entry news'    The same for the `nth` of the `shortened`.
+--   'entry news'    The same for the `nth` shortened commit.
 --
 -- Jobs are locked only under the lock of their actor, or without waiting. So their order cannot cause a deadlock.
 CREATE OR REPLACE FUNCTION quark.commit_with_jobs_10(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
     conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
-    queues quark.queue_change_4[], job_conditions quark.job_condition_10[], job_changes quark.job_change_10[], shortened quark.job_change_10[])
+    queues quark.queue_change_4[], job_conditions quark.job_condition_10[], job_changes quark.job_change_10[],
+    stepping quark.job_hold_10[], steps quark.job_entry_10[], updated quark.job_hold_10[], states quark.job_state_10[],
+    forgotten quark.job_hold_10[])
 RETURNS text[] LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 SET lock_timeout = '4s'
 AS $$
 DECLARE
     a quark.actor_change_4; changed quark.actor_change_4[] := '{}'; has_blanks bool := false; mismatched int4[] := '{}';
-    unmet int4[] := '{}'; verdicts text[] := '{stored}'; n int4; one quark.job_change_10; actions text[];
+    unmet int4[] := '{}'; verdicts text[] := '{stored}'; n int4;
 BEGIN
     PERFORM quark.prepare_transaction_4();
     IF quark.now_1() > expires THEN
@@ -1032,10 +1039,9 @@ BEGIN
         END LOOP;
     END IF;
     -- Last, because no lock may be waited for after theirs.
-    FOREACH one IN ARRAY shortened LOOP actions := actions || one.action; END LOOP;
-    IF 'add' = ANY (actions) THEN verdicts := verdicts || quark.add_entries_10(cl, shortened); END IF;
-    IF 'update' = ANY (actions) THEN verdicts := verdicts || quark.update_jobs_10(cl, shortened); END IF;
-    IF 'forget' = ANY (actions) THEN verdicts := verdicts || quark.forget_jobs_10(cl, shortened); END IF;
+    IF cardinality(stepping) > 0 THEN verdicts := verdicts || quark.add_entries_10(cl, stepping, steps); END IF;
+    IF cardinality(updated) > 0 THEN verdicts := verdicts || quark.update_jobs_10(cl, updated, states); END IF;
+    IF cardinality(forgotten) > 0 THEN verdicts := verdicts || quark.forget_jobs_10(cl, forgotten); END IF;
     RETURN verdicts;
 END $$;
 
@@ -1067,11 +1073,17 @@ BEGIN
     RETURN unmet;
 END $$;
 
--- Returns the id of the job with the lowest number in an actor's order. It locks the job, so that `update_jobs_10` does not end it
--- while another joins behind it.
-CREATE OR REPLACE FUNCTION quark.front_job_10(cl text, a_type text, a_id text) RETURNS bytea LANGUAGE plpgsql AS $$ BEGIN
-    RETURN (SELECT job FROM quark.job WHERE cluster = cl AND type = a_type AND id = a_id AND stage = 'ordered' AND number > 0
-        ORDER BY number LIMIT 1 FOR NO KEY UPDATE);
+-- Prepares an actor's order for a job that joins it, or has left its front: the job with the lowest number is first, and may be followed.
+-- Returns false if there is none. It locks that job, so that `update_jobs_10` does not end it while another joins behind it.
+CREATE OR REPLACE FUNCTION quark.hold_front_10(cl text, a_type text, a_id text) RETURNS bool LANGUAGE plpgsql AS $$
+DECLARE front record;
+BEGIN
+    SELECT job, is_first AND was_followed AS is_marked INTO front FROM quark.job
+    WHERE cluster = cl AND type = a_type AND id = a_id AND stage = 'ordered' AND number > 0 ORDER BY number LIMIT 1 FOR NO KEY UPDATE;
+    IF NOT front.is_marked THEN
+        UPDATE quark.job SET is_first = true, was_followed = true WHERE job = front.job AND cluster = cl AND type = a_type AND id = a_id;
+    END IF;
+    RETURN front.job IS NOT NULL;
 END $$;
 
 -- Adds the new jobs that have a state and come first, in one statement. Returns for each change whether it is done.
@@ -1110,7 +1122,7 @@ END $$;
 CREATE OR REPLACE FUNCTION quark.write_jobs_10(cl text, changes quark.job_change_10[]) RETURNS text[] LANGUAGE plpgsql AS $$
 DECLARE
     c quark.job_change_10; b quark.job_start_10; s quark.job_state_10; e quark.job_entry_10; j record;
-    n int4 := 0; is_front bool; joins bool; next_job bytea; verdicts text[] := '{}'; is_started bool[];
+    n int4 := 0; is_front bool; joins bool; verdicts text[] := '{}'; is_started bool[];
 BEGIN
     FOREACH c IN ARRAY changes LOOP
         n := n + 1;
@@ -1118,7 +1130,7 @@ BEGIN
             IF is_started IS NULL AND cardinality(c.states) > 0 THEN is_started := quark.start_jobs_10(cl, changes); END IF;
             CONTINUE WHEN is_started[n];
             b := c.starts[1];
-            is_front := b.delayed_until IS NULL AND quark.front_job_10(cl, c.type, c.id) IS NULL;
+            is_front := b.delayed_until IS NULL AND NOT quark.hold_front_10(cl, c.type, c.id);
             INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, parent, priority, is_task,
                 arguments, body, is_first, is_delayed, stage, wakes)
             VALUES (nextval('quark.numbers'), nextval('quark.numbers'), c.job, cl, c.type, c.id, b.part, b.sender, b.sent, b.method, b.encoding,
@@ -1136,7 +1148,7 @@ BEGIN
         CASE c.action
         WHEN 'update', 'update if first' THEN
             joins := s.stage = 'ordered' AND j.stage <> 'ordered';
-            is_front := CASE WHEN joins THEN quark.front_job_10(cl, c.type, c.id) IS NULL ELSE j.is_first AND s.stage = 'ordered' END;
+            is_front := CASE WHEN joins THEN NOT quark.hold_front_10(cl, c.type, c.id) ELSE j.is_first AND s.stage = 'ordered' END;
             UPDATE quark.job SET is_first = is_front, number = CASE WHEN joins THEN nextval('quark.numbers') ELSE number END,
                 version = s.version, stage = s.stage, status = s.status, holder = s.holder, was_claimed = s.was_claimed,
                 is_delayed = s.is_delayed, has_undos = s.has_undos, is_problem = s.is_problem, news_read = s.news_read, wakes = s.wakes,
@@ -1160,7 +1172,7 @@ BEGIN
         WHEN 'retry' THEN
             CONTINUE WHEN j.stage <> 'ended' OR c.number <> j.retries;
             DELETE FROM quark.entry WHERE key = 'verdict ' AND journal = j.journal;
-            is_front := quark.front_job_10(cl, c.type, c.id) IS NULL;
+            is_front := NOT quark.hold_front_10(cl, c.type, c.id);
             UPDATE quark.job SET is_first = is_front, number = nextval('quark.numbers'), version = c.version, stage = 'ordered',
                 status = 'queued', is_delayed = false, is_problem = false, verdict = NULL, wakes = 0, retry_at = NULL, ended = NULL,
                 retries = retries + 1
@@ -1175,31 +1187,28 @@ BEGIN
         END CASE;
 
         IF j.is_first AND (c.action = 'forget' OR s.stage <> 'ordered') THEN
-            next_job := quark.front_job_10(cl, c.type, c.id);
-            CONTINUE WHEN next_job IS NULL;
-            UPDATE quark.job SET is_first = true WHERE job = next_job AND cluster = cl AND type = c.type AND id = c.id;
+            PERFORM quark.hold_front_10(cl, c.type, c.id);
         END IF;
     END LOOP;
     RETURN verdicts;
 END $$;
 
--- The shorter ways follow. Each takes the changes with one action, and needs no lock of their actors, which may have no rows: whatever
--- depends on the entries or the version of a job locks that job. A change whose job is locked, or is not as expected, gets the verdict 'left'.
+-- The shorter ways follow. They need no lock of the jobs' actors, which may have no rows: whatever depends on the entries or the version
+-- of a job locks that job. A commit whose job is locked, or is not as expected, gets the verdict 'left'.
 
 -- The commits of steps.
-CREATE OR REPLACE FUNCTION quark.add_entries_10(cl text, changes quark.job_change_10[]) RETURNS text[] LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.add_entries_10(cl text, jobs quark.job_hold_10[], entries quark.job_entry_10[]) RETURNS text[]
+LANGUAGE plpgsql AS $$
 DECLARE verdicts text[];
 BEGIN
     WITH held AS MATERIALIZED (
-        SELECT c.ordinality AS nth, c.entries[1] AS e, j.journal, j.news > c.number AS has_news
-        FROM unnest(changes) WITH ORDINALITY c LEFT JOIN LATERAL (
-            SELECT journal, news FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.version
+        SELECT c.*, j.journal, j.news > c.its_number AS has_news
+        FROM unnest(jobs, entries) c LEFT JOIN LATERAL (
+            SELECT journal, news FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.its_version
             FOR NO KEY UPDATE SKIP LOCKED) j ON true
-        WHERE c.action = 'add'
     ), added AS (
         INSERT INTO quark.entry AS old
-        SELECT journal, nextval('quark.numbers'), (e).number, (e).sent, (e).due, quark.key_1((e).key), (e).kind, (e).name, (e).error, (e).note,
-            (e).value
+        SELECT journal, nextval('quark.numbers'), number, sent, due, quark.key_1(key), kind, name, error, note, value
         FROM held WHERE journal IS NOT NULL
         ON CONFLICT (key, journal) DO UPDATE SET (position, number, sent, due, error, note, value) =
             (excluded.position, excluded.number, excluded.sent, excluded.due, excluded.error, excluded.note, excluded.value)
@@ -1211,42 +1220,44 @@ END $$;
 
 -- Claims, suspensions and ends. The job must be first, and must leave its place only if no other waits for that. Its `has_undos` must
 -- stay, because the condition 'no undos' locks only the actor.
-CREATE OR REPLACE FUNCTION quark.update_jobs_10(cl text, changes quark.job_change_10[]) RETURNS text[] LANGUAGE plpgsql AS $$
-DECLARE held tid[]; verdicts text[];
+CREATE OR REPLACE FUNCTION quark.update_jobs_10(cl text, jobs quark.job_hold_10[], states quark.job_state_10[]) RETURNS text[]
+LANGUAGE plpgsql AS $$
+DECLARE held tid[]; done int4[];
 BEGIN
-    held := ARRAY(SELECT CASE WHEN c.action = 'update' THEN (
-        SELECT ctid FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.version
-        FOR NO KEY UPDATE SKIP LOCKED) END FROM unnest(changes) c);
+    held := ARRAY(SELECT (
+        SELECT ctid FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.its_version
+        FOR NO KEY UPDATE SKIP LOCKED) FROM unnest(jobs) c);
     -- A statement of its own, which sees the entries and the jobs that were added before the locks.
     WITH updated AS (
-        UPDATE quark.job j SET is_first = (s.stage = 'ordered'), version = s.version, stage = s.stage, status = s.status, holder = s.holder,
-            was_claimed = s.was_claimed, is_delayed = s.is_delayed, is_problem = s.is_problem, news_read = s.news_read, wakes = s.wakes,
-            retry_at = s.retry_at, watched = s.watched, began = s.began, ended = s.ended, attempts = s.attempts, retries = s.retries,
-            waits_for = s.waits_for, error = s.error, replaced_by = s.replaced_by, note = s.note, result = coalesce(s.result, j.result)
-        FROM unnest(changes) WITH ORDINALITY c, unnest(c.states) s
-        WHERE j.ctid = held[c.ordinality] AND j.is_first AND j.has_undos = s.has_undos
-            AND CASE WHEN c.key IS NULL THEN coalesce(j.news = c.number, true)
-                ELSE (SELECT number >= c.number FROM quark.entry WHERE key = quark.key_1(c.key) AND journal = j.journal) IS NOT TRUE END
-            AND (s.stage = 'ordered' OR (
+        UPDATE quark.job j SET is_first = (c.stage = 'ordered'), version = c.version, stage = c.stage, status = c.status, holder = c.holder,
+            was_claimed = c.was_claimed, is_delayed = c.is_delayed, is_problem = c.is_problem, news_read = c.news_read, wakes = c.wakes,
+            retry_at = c.retry_at, watched = c.watched, began = c.began, ended = c.ended, attempts = c.attempts, retries = c.retries,
+            waits_for = c.waits_for, error = c.error, replaced_by = c.replaced_by, note = c.note, result = coalesce(c.result, j.result)
+        FROM unnest(held, jobs, states) c (its_row)
+        WHERE j.ctid = c.its_row AND j.is_first AND j.has_undos = c.has_undos
+            AND CASE WHEN c.its_key IS NULL THEN coalesce(j.news = c.its_number, true)
+                ELSE (SELECT number >= c.its_number FROM quark.entry WHERE key = quark.key_1(c.its_key) AND journal = j.journal) IS NOT TRUE END
+            AND (c.stage = 'ordered' OR NOT j.was_followed OR (
                 SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage = 'ordered' AND number > 0
                     AND number > j.number ORDER BY number LIMIT 1) IS NULL)
-        RETURNING c.ordinality AS nth)
-    SELECT ARRAY(SELECT concat('left,', ordinality) FROM unnest(changes) WITH ORDINALITY
-        WHERE action = 'update' AND ordinality NOT IN (SELECT nth FROM updated)) INTO verdicts;
-    RETURN verdicts;
+        RETURNING c.nth)
+    SELECT ARRAY(SELECT nth FROM updated) INTO done;
+    IF cardinality(done) = cardinality(jobs) THEN
+        RETURN '{}';
+    END IF;
+    RETURN ARRAY(SELECT concat('left,', nth) FROM unnest(jobs) WHERE nth <> ALL (done));
 END $$;
 
 -- Jobs that have ended, and whose time is over.
-CREATE OR REPLACE FUNCTION quark.forget_jobs_10(cl text, changes quark.job_change_10[]) RETURNS text[] LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.forget_jobs_10(cl text, jobs quark.job_hold_10[]) RETURNS text[] LANGUAGE plpgsql AS $$
 DECLARE held tid[]; journals int8[]; verdicts text[];
 BEGIN
-    SELECT array_agg(j.ctid), array_agg(j.journal), array_agg(concat('left,', c.ordinality)) FILTER (WHERE j.ctid IS NULL)
+    SELECT array_agg(j.ctid), array_agg(j.journal), array_agg(concat('left,', c.nth)) FILTER (WHERE j.ctid IS NULL)
     INTO held, journals, verdicts
-    FROM unnest(changes) WITH ORDINALITY c LEFT JOIN LATERAL (
+    FROM unnest(jobs) c LEFT JOIN LATERAL (
         SELECT ctid, journal FROM quark.job
-        WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.version AND stage = 'ended'
-        FOR UPDATE SKIP LOCKED) j ON true
-    WHERE c.action = 'forget';
+        WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id AND version = c.its_version AND stage = 'ended'
+        FOR UPDATE SKIP LOCKED) j ON true;
     DELETE FROM quark.job WHERE ctid = ANY (held);
     DELETE FROM quark.entry WHERE ctid = ANY (ARRAY(SELECT e.ctid FROM unnest(journals) its_journal, LATERAL (
         SELECT ctid FROM quark.entry WHERE journal = its_journal AND position > 0 ORDER BY position OFFSET 0) e));
@@ -1571,7 +1582,7 @@ BEGIN
         END IF;
     ELSIF cardinality(NEW.job_conditions) + cardinality(NEW.job_changes) > 0 THEN
         is_stored := 'stored' = ANY (quark.commit_with_jobs_10(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
-            NEW.keys, NEW.reminders, NEW.items, NEW.queues, NEW.job_conditions, NEW.job_changes, '{}'));
+            NEW.keys, NEW.reminders, NEW.items, NEW.queues, NEW.job_conditions, NEW.job_changes, '{}', '{}', '{}', '{}', '{}'));
     ELSE
         is_stored := EXISTS (SELECT FROM quark.commit_joined_10(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
             NEW.keys, NEW.reminders, NEW.items, NEW.queues) WHERE verdict = 'stored');

@@ -24,7 +24,8 @@ CREATE TABLE quark.job (
     ended int8, verdict int8, journal int8 NOT NULL, version int8 NOT NULL DEFAULT 0,
     news int8 NOT NULL DEFAULT 0, news_read int8 NOT NULL DEFAULT 0, wakes int8, retry_at int8, began int8,
     attempts int8 NOT NULL DEFAULT 0, retries int8 NOT NULL DEFAULT 0,
-    is_first bool NOT NULL, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false, has_undos bool NOT NULL DEFAULT false,
+    is_first bool NOT NULL, was_followed bool NOT NULL DEFAULT false, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false,
+    has_undos bool NOT NULL DEFAULT false,
     method text NOT NULL, encoding text NOT NULL, sender text NOT NULL, parent text, holder text, waits_for text, replaced_by text,
     error text, watched bytea, note bytea, body bytea NOT NULL, arguments bytea NOT NULL, result bytea,
     PRIMARY KEY (job, cluster, type, id) WITH (deduplicate_items = off)
@@ -32,7 +33,7 @@ CREATE TABLE quark.job (
 CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WITH (deduplicate_items = off) WHERE number > 0;
 CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off) WHERE status <> '';
 CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), number) WHERE is_problem;
-CREATE INDEX job_due ON quark.job (cluster, part, due, number) WITH (deduplicate_items = off)
+CREATE INDEX job_due ON quark.job (part, cluster, due, number) WITH (deduplicate_items = off)
     WHERE due IS NOT NULL AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL);
 CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WITH (deduplicate_items = off)
     WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting');
@@ -61,6 +62,8 @@ CREATE TYPE quark.job_entry_10 AS (key bytea, kind text, name text, number int8,
 CREATE TYPE quark.job_change_10 AS (
     type text, id text, job bytea, action text, number int8, version int8, key bytea,
     starts quark.job_start_10[], states quark.job_state_10[], entries quark.job_entry_10[]);
+
+CREATE TYPE quark.job_hold_10 AS (nth int4, type text, id text, job bytea, its_version int8, its_number int8, its_key bytea);
 
 -- A role may do with jobs what it may do with messages, so no grant has to be repeated.
 FOR granted IN
