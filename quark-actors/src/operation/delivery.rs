@@ -313,7 +313,11 @@ impl Delivery {
     }
 
     fn with_skipped(&self, journal: &Journal, end: Rows) -> Rows {
-        let mut rows = Rows::from(self.added(&[journal.skipped(), journal.causes()].concat()));
+        let entries = [journal.skipped(), journal.causes()].concat();
+        if entries.is_empty() {
+            return end;
+        }
+        let mut rows = Rows::from(self.added(&entries));
         rows.append(end);
         rows
     }

@@ -17,13 +17,13 @@ use crate::storage::queues::MessageId;
 
 #[derive(Clone)]
 pub(crate) enum StoredWork {
-    Message(QueuedMessage),
+    Message(Box<QueuedMessage>),
     Job(StoredJob),
 }
 
 impl From<QueuedMessage> for StoredWork {
     fn from(message: QueuedMessage) -> Self {
-        Self::Message(message)
+        Self::Message(Box::new(message))
     }
 }
 

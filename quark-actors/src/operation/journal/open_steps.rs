@@ -112,7 +112,8 @@ impl Step {
 }
 
 pub(super) struct OpenSteps {
-    steps: BTreeMap<u64, Step>,
+    /// Boxed, because a node of the map has room for eleven, and most runs have one or two.
+    steps: BTreeMap<u64, Box<Step>>,
     /// The innermost steps that work.
     working: BTreeSet<u64>,
     last_number: u64,
@@ -121,7 +122,7 @@ pub(super) struct OpenSteps {
 
 impl Default for OpenSteps {
     fn default() -> Self {
-        let steps = [(JOB, Step::new(JOB, StepPath::default(), None))].into();
+        let steps = [(JOB, Step::new(JOB, StepPath::default(), None).into())].into();
         Self { steps, working: BTreeSet::new(), last_number: JOB, numbers: HashMap::new() }
     }
 }
@@ -157,7 +158,7 @@ impl OpenSteps {
         }
         self.last_number += 1;
         outer.inner.insert(self.last_number);
-        self.steps.insert(self.last_number, Step::new(level.step, path.clone(), takes_none));
+        self.steps.insert(self.last_number, Step::new(level.step, path.clone(), takes_none).into());
         self.numbers.insert(path.clone(), self.last_number);
         self.working.remove(&level.step);
         self.working.insert(self.last_number);
@@ -231,7 +232,7 @@ impl OpenSteps {
 
     fn update(&mut self, number: u64) {
         let works = |step: &Step| step.inner.is_empty() && matches!(step.activity, Activity::Works);
-        if number != JOB && self.steps.get(&number).is_some_and(works) {
+        if number != JOB && self.steps.get(&number).is_some_and(|step| works(step)) {
             self.working.insert(number);
         } else {
             self.working.remove(&number);
@@ -293,7 +294,7 @@ impl OpenSteps {
     pub(super) fn blocks_thread(&self) -> bool {
         let blocks =
             |step: &Step| matches!(&step.activity, Activity::Waits(wait) if wait.thread != Thread::None);
-        self.steps.values().any(blocks)
+        self.steps.values().any(|step| blocks(step))
     }
 
     pub(super) fn is_working(&self) -> bool {
