@@ -118,6 +118,26 @@ async def test_sql_starts_a_task_by_its_name(db):
     assert db.rows("SELECT is_task, status FROM quark.jobs WHERE cluster = %s", db.cluster) == [(True, "done")]
 
 
+async def test_urgent_tasks_pass_all_that_a_worker_has_read_ahead(db):
+    runs, bulk, urgent = [], range(300), range(1000, 1100)
+
+    def start(numbers, priority):
+        call = "quark.start_task('note', jsonb_build_array(number), priority => %s, cluster => %s)"
+        return db.rows(f"SELECT {call} FROM unnest(%s::int[]) number", priority, db.cluster, list(numbers))
+
+    @quark.task
+    async def note(number: int) -> None:
+        runs.append(number)
+        if number == 60:
+            await asyncio.to_thread(start, urgent, 5)
+
+    *_, (last,) = start(bulk, 0)
+    async with db.silo(tasks=[note], max_tasks=1):
+        await note.ajob(last).result(3 * LIMIT)
+    noticed = runs.index(urgent[0])
+    assert runs == [*bulk[:noticed], *urgent, *bulk[noticed:]]
+
+
 async def test_the_rows_of_an_atomic_function_are_stored_with_its_outcome(db, sql):
     mails = []
 

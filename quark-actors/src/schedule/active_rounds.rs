@@ -1,9 +1,10 @@
 //! The rounds of one type that are under way, for what must reach them from outside: a move, a stop, a commit that drops their work.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use foldhash::HashSet;
 use quark_core::Text;
 use tokio::sync::watch;
 

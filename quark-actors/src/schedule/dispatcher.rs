@@ -1,11 +1,11 @@
 //! Brings the stored messages and jobs of one type to its actors on this silo, in [rounds](super::round).
 
-use std::collections::HashSet;
 use std::sync::atomic::{AtomicI16, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Once, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use foldhash::HashSet;
 use futures_util::FutureExt as _;
 use prost::Message as _;
 use quark_core::metrics::{JobCause, JobTrouble};

@@ -7,10 +7,11 @@
 //! 4. **It needs no wake-up**, because a program that has only the store sends none.
 
 use std::cmp::Reverse;
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use foldhash::HashSet;
 use quark_core::{Caller, Result, Text, host};
 use tokio::time::{Instant, sleep};
 
@@ -118,8 +119,7 @@ impl Worker {
         {
             return Ok(false);
         }
-        // A test must see each task in its order, and at its time.
-        let is_exact = self.context.options().clock.is_test_clock();
+        let is_exact = self.is_exact();
         let has_begun = !is_exact && self.age() < FRESH && self.begin_tasks();
         if is_exact || self.slots.free() > 0 || self.age() >= LONG_PAUSE || has_begun && self.runs_low() {
             self.read().await?;
@@ -146,20 +146,34 @@ impl Worker {
         let dispatchers = dispatchers.unwrap_or_default();
         let (link, workers) =
             (self.context.link()?.clone(), self.caller.view().ring(self.context.name()).len());
-        let (now, most) = (link.now().await?.shown, self.window() * workers.clamp(1, RIVALS));
+        let (now, window) = (link.now().await?.shown, self.window() * workers.clamp(1, RIVALS));
         let orders = KnownOrders::of(&self.caller);
         orders.let_run(&self.context).await;
         let names = dispatchers.iter().filter(|it| it.can_run()).map(|it| it.context().name());
-        let names = names.filter(|name| orders.is_paused(name) == Some(false)).cloned().collect();
+        let names: Vec<_> = names.filter(|name| orders.is_paused(name) == Some(false)).cloned().collect();
+        // Rivals would take some of what is kept, and a claim that fails costs more than a read.
+        let may_keep = workers == 1 && names.len() == self.lines.len() && !self.is_exact();
+        let (mut kept, most) =
+            if may_keep { self.tasks_to_keep(window) } else { (HashSet::default(), window) };
         let query = JobQuery::Ready { names, now, changed: self.slots.take_changed() };
         for (line, dispatcher) in self.lines.iter_mut().zip(&dispatchers) {
             line.busy = dispatcher.ids_with_job_rounds();
             line.taken.retain(|(id, _)| line.busy.contains(id));
         }
-        let taken = self.lines.iter().flat_map(|line| &line.taken).map(|(_, number)| *number).collect();
+        let taken = self.lines.iter().flat_map(|line| &line.taken).map(|(_, number)| number);
+        let taken = taken.chain(&kept).copied().collect();
         let found = self.keep_slots_filled(link.find_tasks(query, most, taken)).await?;
+        for task in &found {
+            kept.remove(&task.row().number);
+        }
+        let is_kept = |task: &FoundTask| kept.contains(&task.row().number);
+        let left = self.lines.iter_mut().flat_map(|line| line.ready.drain(..)).filter(is_kept);
         let (mut due, later): (Vec<_>, Vec<_>) =
-            found.into_iter().partition(|task| task.row().due() <= Some(now));
+            left.chain(found).partition(|task| task.row().due() <= Some(now));
+        if !kept.is_empty() {
+            // An old task that has just been woken goes before those that were kept.
+            due.sort_by_key(|task| task.row().number);
+        }
         self.read_at = Some(Instant::now());
         if let Some(next) = later.iter().filter_map(|task| task.row().due()).min() {
             let alarm = self.slots.alarm();
@@ -178,9 +192,11 @@ impl Worker {
             let Some(dispatcher) = line.dispatcher.upgrade() else { continue };
             let is_own =
                 |task: &mut FoundTask| task.row().id.actor().actor_type == dispatcher.context().name();
-            let tasks: Vec<_> = due.extract_if(.., is_own).collect();
-            line.ready.clear();
-            line.more = tasks.last().filter(|_| tasks.len() >= most).map(|task| task.row().start.priority);
+            let mut tasks: Vec<_> = due.extract_if(.., is_own).collect();
+            let has_more = tasks.iter().filter(|task| !is_kept(task)).count() >= most;
+            // What the read has left out may be more urgent than those that were kept.
+            while has_more && tasks.pop_if(|task| is_kept(task)).is_some() {}
+            line.more = tasks.last().filter(|_| has_more).map(|task| task.row().start.priority);
             line.begun = 0;
             for task in tasks {
                 let (row, id) = (task.row(), &task.row().id.actor().actor_id);
@@ -195,10 +211,28 @@ impl Worker {
         Ok(())
     }
 
+    /// Returns the numbers of the tasks that the next read need not bring again, and what that leaves of its window. If such a task
+    /// changes meanwhile, its claim fails.
+    fn tasks_to_keep(&self, window: usize) -> (HashSet<u64>, usize) {
+        let (mut kept, mut most) = (HashSet::default(), window);
+        let is_draining = |line: &&Line| line.more.is_some() && line.begun > 0 && self.age() < 2 * FRESH;
+        for line in self.lines.iter().filter(is_draining) {
+            let whole = line.ready.iter().take_while(|task| matches!(task, FoundTask::Whole(_)));
+            let numbers: Vec<_> = whole.take(2 * window).map(|task| task.row().number).collect();
+            most = most.min(window.saturating_sub(numbers.len()));
+            kept.extend(numbers);
+        }
+        (kept, most.max(window / 4))
+    }
+
+    /// A test must see each task in its order, and at its time.
+    fn is_exact(&self) -> bool {
+        self.context.options().clock.is_test_clock()
+    }
+
     /// Waits for a read, and meanwhile begins what is left of the last one.
     async fn keep_slots_filled<T>(&mut self, read: impl Future<Output = T>) -> T {
         let (mut read, alarm, mut was_woken) = (std::pin::pin!(read), self.slots.alarm().clone(), false);
-        let is_exact = self.context.options().clock.is_test_clock();
         loop {
             tokio::select! {
                 biased;
@@ -209,7 +243,7 @@ impl Worker {
                     }
                     return found;
                 }
-                true = alarm.wait(), if !is_exact && self.next_line().is_some() => {
+                true = alarm.wait(), if !self.is_exact() && self.next_line().is_some() => {
                     was_woken = true;
                     if self.age() < FRESH {
                         self.begin_tasks();

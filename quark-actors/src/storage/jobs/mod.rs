@@ -54,7 +54,7 @@ pub trait JobStore: Send + Sync {
     ) -> BoxFuture<'static, Result<Vec<JobRow>>>;
 
     /// Answers [`JobQuery::Ready`] as [`find_jobs`](Self::find_jobs) does. A store may return small tasks whole, which spares their
-    /// worker a read of each. `taken` has the numbers of those that it is claiming. They may be left out, and otherwise add to `most`.
+    /// worker a read of each. `taken` has the numbers of those that it has already. They may be left out, and otherwise add to `most`.
     fn find_tasks(
         &self,
         query: JobQuery,
