@@ -13,6 +13,7 @@ use redis::AsyncCommands as _;
 
 use quark_testbed::Redis;
 
+use crate::links::proxy::Proxy;
 use crate::support::{
     Cluster, Kind, LIMIT, eventually, ids, info, listener, raw, redis_url, sees, unique, until,
 };
@@ -499,6 +500,24 @@ async fn a_silo_that_learns_of_its_eviction_stops_serving_and_rejoins_as_a_new_i
     assert!(views.has_changed().unwrap(), "its own view has the new incarnation");
     assert_eq!(b.view().silo("b").unwrap().incarnation, later);
     eventually("b is healthy", || async { (b.health().as_str() == "healthy").then_some(()) }).await;
+}
+
+#[tokio::test]
+async fn a_silo_whose_heartbeats_outlast_their_interval_still_rejoins_and_stops() {
+    let server = Redis::start(&[]).unwrap();
+    let proxy = Proxy::before(&server.address().parse().unwrap()).await;
+    let mut cluster = Cluster::in_redis(&format!("redis://{}", proxy.endpoint));
+    (cluster.config.heartbeat, cluster.config.ttl) = (Duration::from_millis(10), LIMIT);
+    let a = cluster.member("a").await;
+    proxy.there.slow(10_000);
+    let mut redis = raw(&server.url()).await;
+    redis.set::<_, _, ()>(key(&cluster, "incarnation:a"), a.incarnation + 1).await.unwrap();
+    eventually("a serves again", || async {
+        (a.may_serve() && a.incarnation() > a.incarnation).then_some(())
+    })
+    .await;
+    a.stop().await.unwrap();
+    assert!(!redis.exists::<_, bool>(key(&cluster, "silo:a")).await.unwrap(), "it has left");
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 //! and cancellations are noticed. Numbered rows, as in `row_3_…`, are those of the table in dev/FAULTS.md.
 
 mod hosts;
-mod proxy;
+pub(crate) mod proxy;
 
 mod faults;
 mod giving_up;

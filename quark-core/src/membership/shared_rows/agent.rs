@@ -151,8 +151,11 @@ impl<V: StoreBackend> Agent<V> {
             let done = tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(next_heartbeat) => {
-                    next_heartbeat = Instant::now() + self.heartbeat_delay();
-                    self.send_heartbeat().await
+                    let due = Instant::now() + self.heartbeat_delay();
+                    let sent = self.send_heartbeat().await;
+                    // If heartbeats outlast their interval, the next one must not be due at once, or no other event would have its turn.
+                    next_heartbeat = due.max(Instant::now() + self.config.heartbeat / 10);
+                    sent
                 }
                 _ = scans.tick() => self.start_scan(),
                 () = lease.expired() => self.recover_lease().await,
