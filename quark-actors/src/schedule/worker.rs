@@ -80,6 +80,41 @@ struct Line {
     taken: Vec<(Text, u64)>,
 }
 
+impl Line {
+    /// Precedes a read.
+    fn note_rounds(&mut self, dispatcher: &Dispatcher) {
+        self.busy = dispatcher.ids_with_job_rounds();
+        self.taken.retain(|(id, _)| self.busy.contains(id));
+    }
+
+    /// Takes its tasks out of `due`, in their order. Apart from the kept ones, a read has brought at `most` so many of each name.
+    fn fill(
+        &mut self,
+        due: &mut Vec<FoundTask>,
+        most: usize,
+        is_kept: impl Fn(&FoundTask) -> bool,
+        is_foreign: impl Fn(&JobRow) -> bool,
+    ) {
+        let Some(dispatcher) = self.dispatcher.upgrade() else { return };
+        let is_own = |task: &mut FoundTask| task.row().id.actor().actor_type == dispatcher.context().name();
+        let mut tasks: Vec<_> = due.extract_if(.., is_own).collect();
+        let has_more = tasks.iter().filter(|task| !is_kept(task)).count() >= most;
+        // What the read has left out may be more urgent than those that were kept.
+        while has_more && tasks.pop_if(|task| is_kept(task)).is_some() {}
+        self.more = tasks.last().filter(|_| has_more).map(|task| task.row().start.priority);
+        self.begun = 0;
+        for task in tasks {
+            let (row, id) = (task.row(), &task.row().id.actor().actor_id);
+            if row.state.is_delayed && row.verdict.is_none() {
+                dispatcher.wake(id.clone(), Wakeup::Delays);
+            } else if !self.busy.contains(id) {
+                // Its owner is likely to be faster, and a read finds that out at less cost than a claim.
+                self.ready.push_back(if is_foreign(row) { FoundTask::Listed(row.clone()) } else { task });
+            }
+        }
+    }
+}
+
 impl Worker {
     async fn run(mut self) {
         let (context, alarm) = (self.context.clone(), self.slots.alarm().clone());
@@ -157,8 +192,7 @@ impl Worker {
             if may_keep { self.tasks_to_keep(window) } else { (HashSet::default(), window) };
         let query = JobQuery::Ready { names, now, changed: self.slots.take_changed() };
         for (line, dispatcher) in self.lines.iter_mut().zip(&dispatchers) {
-            line.busy = dispatcher.ids_with_job_rounds();
-            line.taken.retain(|(id, _)| line.busy.contains(id));
+            line.note_rounds(dispatcher);
         }
         let taken = self.lines.iter().flat_map(|line| &line.taken).map(|(_, number)| number);
         let taken = taken.chain(&kept).copied().collect();
@@ -189,24 +223,7 @@ impl Worker {
         });
         // The lines have taken turns meanwhile.
         for line in &mut self.lines {
-            let Some(dispatcher) = line.dispatcher.upgrade() else { continue };
-            let is_own =
-                |task: &mut FoundTask| task.row().id.actor().actor_type == dispatcher.context().name();
-            let mut tasks: Vec<_> = due.extract_if(.., is_own).collect();
-            let has_more = tasks.iter().filter(|task| !is_kept(task)).count() >= most;
-            // What the read has left out may be more urgent than those that were kept.
-            while has_more && tasks.pop_if(|task| is_kept(task)).is_some() {}
-            line.more = tasks.last().filter(|_| has_more).map(|task| task.row().start.priority);
-            line.begun = 0;
-            for task in tasks {
-                let (row, id) = (task.row(), &task.row().id.actor().actor_id);
-                if row.state.is_delayed && row.verdict.is_none() {
-                    dispatcher.wake(id.clone(), Wakeup::Delays);
-                } else if !line.busy.contains(id) {
-                    // Its owner is likely to be faster, and a read finds that out at less cost than a claim.
-                    line.ready.push_back(if is_foreign(row) { FoundTask::Listed(row.clone()) } else { task });
-                }
-            }
+            line.fill(&mut due, most, is_kept, is_foreign);
         }
         Ok(())
     }
