@@ -105,8 +105,9 @@ fn measure(
     let cases: Vec<Case> = plan.iter().map(|(case, _)| *case).collect();
     let (programs, stores) = (Programs::build(build, &cases)?, Stores::start(&cases)?);
     let conditions =
-        format!("{}; {}; {}; {}.", machine(), programs.describe()?, stores.describe()?, background_load());
+        format!("{}; {}; {}; {}", machine(), programs.describe()?, stores.describe()?, background_load());
     let (mut results, mut failed, began) = (Results::new(conditions), 0, Instant::now());
+    let times_before = machine::ProcessorTimes::now();
     let most = if quick { 1 } else { plan.iter().map(|(_, rounds)| *rounds).max().unwrap_or(1) };
     // Round by round, so that a slow minute affects all cases alike.
     for round in 0..most {
@@ -125,6 +126,8 @@ fn measure(
             }
         }
     }
+    results.end_conditions(&machine::steal_time(&times_before));
+    results.save(file)?;
     Ok((results, failed))
 }
 

@@ -39,6 +39,11 @@ impl Results {
         written.map_err(|error| Failure::new(format!("{}: {error}", path.display())))
     }
 
+    /// Adds the last of the conditions, which is known only after the run.
+    pub(super) fn end_conditions(&mut self, last: &str) {
+        self.conditions = format!("{}; {last}.", self.conditions);
+    }
+
     pub(super) fn conditions(&self) -> &str {
         &self.conditions
     }
