@@ -217,7 +217,7 @@ class Method:
         def arguments(payload: bytes) -> Arguments:
             if not payload and allows_none:
                 return _NO_ARGUMENTS
-            if payload and payload[0] in starts and NOTE_BYTES not in payload:
+            if payload and payload[0] in starts and payload.find(NOTE_BYTES) < 0:
                 try:
                     return values(decode(payload)), _NO_NAMES
                 except Exception:
@@ -388,7 +388,7 @@ def checked(full_name: str, converter: Converter) -> Callable[[bytes], Any]:
 
     def result(reply: bytes) -> Any:
         try:
-            return native(reply) if native and NOTE_BYTES not in reply else decode(reply)
+            return native(reply) if native and reply.find(NOTE_BYTES) < 0 else decode(reply)
         except Exception as error:
             shown = "…" if converter.has_secrets else shortened(reply)
             raise ProtocolError(f"{full_name}: the result {shown} does not fit: {problem(error)}", delivered="yes") from error

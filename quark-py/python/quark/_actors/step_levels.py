@@ -76,7 +76,7 @@ class Level:
         return self._chain[-1] if self._chain else self
 
     def check_awaited(self, is_over: bool) -> None:
-        name = next(iter(self.unawaited.values()), self.dropped) if is_over else self.dropped
+        name = next(iter(self.unawaited.values())) if is_over and self.unawaited else self.dropped
         if name is not None:
             raise TypeError(f"the step {name!r} was never awaited, so it has not run; in a `def` function, end it with .blocking()")
 

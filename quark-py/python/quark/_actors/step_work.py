@@ -102,9 +102,10 @@ def returned_by(function: Any) -> Any:
     plain = function.__func__ if type(function) is types.MethodType else function
     if type(plain) is not types.FunctionType:
         return _annotated_result(function)
-    if plain not in _returned:
-        _returned[plain] = _annotated_result(plain)
-    return _returned[plain]
+    annotation = _returned.get(plain, EMPTY)
+    if annotation is EMPTY:
+        annotation = _returned[plain] = _annotated_result(plain)
+    return annotation
 
 
 def _annotated_result(function: Any) -> Any:

@@ -347,7 +347,7 @@ class Step(_Entry[_Result]):
 
     async def _attempt(self, step: _quark.OpenStep, level: Level) -> _Report:
         has_succeeded = False
-        token = running_step.set(level)
+        running_step.set(level)  # The context is that of the attempt's own task.
         try:
             try:
                 result = await self._work.run(step, self._results)
@@ -360,9 +360,6 @@ class Step(_Entry[_Result]):
             return False
         except Exception as error:
             return self._failed(level, error)
-        finally:
-            with contextlib.suppress(ValueError):  # A coroutine that is dropped ends in another context.
-                running_step.reset(token)
 
     def _failed(self, level: Level, raised: BaseException) -> _Report:
         error, runner = sole_member(first_verdict(raised)), level.actor._quark_runner

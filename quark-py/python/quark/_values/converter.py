@@ -91,7 +91,8 @@ class Converter:
         native, load = self.native, self._form.load
         if native is None:
             return load
-        return lambda data: load(data) if NOTE_BYTES in data else native(data)
+        # `in` would take several times as long: it first tries the note as a number, and raises an error within.
+        return lambda data: native(data) if data.find(NOTE_BYTES) < 0 else load(data)
 
     def write(self, value: Any, before: Optional[bytes] = None, reports: bool = True) -> bytes:
         """Encodes a value. `before` is an earlier result. Without `reports`, differences are accepted in silence."""
