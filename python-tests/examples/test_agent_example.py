@@ -32,8 +32,8 @@ class Shop:
         self.url, self.output = f"http://127.0.0.1:{self._port}", ""
 
     @contextlib.asynccontextmanager
-    async def until_killed(self):
-        async with Service("service:app", self._port, 1, "agent", self._folder, self._variables) as service:
+    async def until_killed(self, **variables):
+        async with Service("service:app", self._port, 1, "agent", self._folder, {**self._variables, **variables}) as service:
             await service.ready()
             yield service
         self.output += service.output
@@ -87,7 +87,7 @@ async def test_an_answer_goes_on_through_a_kill_and_is_approved_after_a_restart_
     async with shop.until_killed():
         asked = await tab.read_to(is_an("approval"))
     assert asked["arguments"] == {"order": 7} and "refunding" not in shop.output
-    async with shop.until_killed() as service:
+    async with shop.until_killed():
         for is_approved in (True, False):  # The first verdict counts.
             await tab.post("decide", approval=asked["id"], is_approved=is_approved)
         assert (await tab.read_to(is_an("end")))["status"] == "done"
@@ -96,6 +96,7 @@ async def test_an_answer_goes_on_through_a_kill_and_is_approved_after_a_restart_
 
         await tab.post("ask", text="Please refund order 8")
         await tab.read_to(is_an("approval"))
+    async with shop.until_killed(AGENT_PACE="600") as service:  # The model cannot be faster than the cancellation.
         await tab.post("ask", text="And order 9")
         await tab.post("cancel")
         assert (await tab.read_to(is_an("end")))["status"] == "stopped"
