@@ -5,19 +5,15 @@ Each job has an actor whose id names its state. Waits are decades long, so that 
 """
 
 import asyncio
-import contextlib
-import re
-import sqlite3
-import subprocess
-import sys
 import tempfile
-from pathlib import Path
 
 import quark
+from kept_stores import CLUSTER, TESTDATA, command, dump_export, dump_postgres, dump_redis, dump_sqlite, run_sql
 from quark.testing import Cluster
+from support import OwnRedis, own_postgres
 
-KEPT = Path(__file__).parents[2] / "quark-actors/testdata/0.2.0"
-CLUSTER = "kept"
+KEPT = TESTDATA / "0.2.0"
+STEM = KEPT / "jobs"
 YEAR = 365 * 86400
 LONG, FOR_EVER = 50 * YEAR, 99 * YEAR
 ONE = quark.Limit("one", at_once=1)
@@ -197,15 +193,6 @@ STARTED = {
 }
 
 
-def output(*command):
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
-
-
-async def command(store, *arguments):
-    options = ("--storage", store, "--cluster", CLUSTER)
-    return await asyncio.to_thread(output, sys.executable, "-m", "quark", *arguments, *options)
-
-
 async def reaches(job, status):
     while await job.status() != status:
         await asyncio.sleep(0.1)
@@ -245,52 +232,23 @@ async def fill(store):
 
 async def write_sqlite():
     with tempfile.TemporaryDirectory() as folder:
-        await fill(f"sqlite:{folder}/jobs.db")
-        (KEPT / "jobs.jsonl").write_text(await command(f"sqlite:{folder}/jobs.db", "state", "export"))
-        with contextlib.closing(sqlite3.connect(f"{folder}/jobs.db")) as database:
-            database.execute("VACUUM INTO ?", [str(KEPT / "jobs.db")])
+        store = f"sqlite:{folder}/jobs.db"
+        await fill(store)
+        await dump_export(store, STEM)
+        dump_sqlite(store, STEM)
 
 
 async def write_redis():
-    """The file has commands as `redis-cli` reads them."""
-    import redis
-
-    from support import OwnRedis
-
-    def quoted(word):
-        data = word if isinstance(word, bytes) else str(word).encode()
-        return '"' + re.sub(rb'[^ -~]|["\\]', lambda found: b"\\x%02x" % found[0][0], data).decode() + '"'
-
-    with OwnRedis() as server, redis.Redis.from_url(server.url) as client:
+    with OwnRedis() as server:
         await fill(server.url)
-        commands = []
-        for key in sorted(client.keys()):
-            kind = client.type(key).decode()
-            if kind == "hash":
-                commands += [("HSET", key, *pair) for pair in sorted(client.hgetall(key).items())]
-            elif kind == "zset":
-                members = client.zrange(key, 0, -1, withscores=True)
-                commands += [("ZADD", key, f"{score:.17g}", member) for member, score in members]
-            elif kind == "set":
-                commands += [("SADD", key, member) for member in sorted(client.smembers(key))]
-            else:
-                commands.append(("SET", key, client.get(key)))
-            if (left := client.pttl(key)) > 0:
-                commands.append(("PEXPIRE", key, left))
-    lines = (" ".join([name, *map(quoted, words)]) + "\n" for name, *words in commands)
-    (KEPT / "jobs.redis").write_text("".join(lines))
+        dump_redis(server.url, STEM)
 
 
 async def write_postgres():
-    from support import own_postgres, postgres_program
-
     with own_postgres() as url:
         await fill(url)
-        start = f"""SELECT quark.start('Order', 'in intake', 'simple', '["tea"]', cluster => '{CLUSTER}')"""
-        output(postgres_program("psql"), "--no-psqlrc", "-c", start, url)
-        dump = output(postgres_program("pg_dump"), "--schema=quark", "--no-owner", "--inserts", url)
-    lines = (line for line in dump.splitlines(keepends=True) if line.strip() and not line.startswith(("--", "\\")))
-    (KEPT / "jobs.postgres.sql").write_text("".join(lines))
+        run_sql(url, f"""SELECT quark.start('Order', 'in intake', 'simple', '["tea"]', cluster => '{CLUSTER}')""")
+        dump_postgres(url, STEM)
 
 
 if __name__ == "__main__":

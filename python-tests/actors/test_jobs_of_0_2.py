@@ -1,12 +1,9 @@
 """The jobs that Quark 0.2.0 has left in each store go on. `jobs_of_0_2.py` is their program."""
 
 import asyncio
-import codecs
 import contextlib
 import json
 import os
-import re
-import shutil
 import sqlite3
 import subprocess
 import sys
@@ -15,19 +12,19 @@ import time
 from datetime import datetime, timedelta
 
 import pytest
-import redis
 
 import jobs_of_0_2
 import quark
 import sagas_of_0_2
 from boxes import Bystander
 from command_for_tests import printed, wrong
-from jobs_of_0_2 import CLUSTER, KEPT, LONG, STARTED, Declined, Order, Part
+from jobs_of_0_2 import KEPT, LONG, STARTED, STEM, Declined, Order, Part
+from kept_stores import CLUSTER, LOADED, advance_to, run_sql
 from quark import _quark
 from quark._actors.jobs import step_infos
 from quark.testing import Cluster
 from sagas_of_0_2 import Saga
-from support import LIMIT, OwnRedis, own_postgres, postgres_program
+from support import LIMIT
 
 pytestmark = pytest.mark.one_python
 
@@ -128,34 +125,15 @@ RUNS_LATER = [
 
 
 @pytest.fixture
-def sqlite(tmp_path):
-    return f"sqlite:{shutil.copy(KEPT / 'jobs.db', tmp_path)}"
-
-
-@pytest.fixture
-def redis_dump():
-    with OwnRedis() as server, redis.Redis.from_url(server.url) as client:
-        commands = client.pipeline(transaction=False)
-        for line in (KEPT / "jobs.redis").read_bytes().splitlines():
-            words = [codecs.escape_decode(word)[0] for word in re.findall(rb'"([^"]*)"', line)]
-            commands.execute_command(line.split()[0].decode(), *words)
-        commands.execute()
-        yield server.url
-
-
-@pytest.fixture
-def postgres_dump():
-    with own_postgres() as url:
-        psql = [postgres_program("psql"), "--no-psqlrc", "-q1", "--set=ON_ERROR_STOP=1", url]
-        subprocess.run(psql, input=(KEPT / "jobs.postgres.sql").read_bytes(), stdout=subprocess.DEVNULL, check=True)
+def storage(kept, tmp_path):
+    with LOADED[kept](STEM, tmp_path) as url:
         yield url
 
 
 @pytest.fixture
-def export(tmp_path):
-    store = f"sqlite:{tmp_path}/imported.db"
-    printed("state", "import", "--storage", store, "--cluster", CLUSTER, input=(KEPT / "jobs.jsonl").read_text())
-    return store
+def sqlite(tmp_path):
+    with LOADED["sqlite"](STEM, tmp_path) as url:
+        yield url
 
 
 async def listed(silo):
@@ -192,14 +170,10 @@ async def convert(cluster, storage, name="converter"):
         pass
 
 
-async def advance_to(cluster, moment):
-    await cluster.advance(max(moment - quark.now(), timedelta()))
-
-
-@pytest.mark.parametrize("kept", ["sqlite", "redis_dump", "postgres_dump", "export"])
-async def test_jobs_in_every_state_are_as_they_were_left_and_go_on_without_repeating_a_step(request, kept):
-    storage, ended, runs = request.getfixturevalue(kept), dict(ENDED), list(RUNS_AT_ONCE)
-    if kept == "postgres_dump":
+@pytest.mark.parametrize("kept", LOADED)
+async def test_jobs_in_every_state_are_as_they_were_left_and_go_on_without_repeating_a_step(kept, storage):
+    ended, runs = dict(ENDED), list(RUNS_AT_ONCE)
+    if kept == "postgres":
         ended["in intake", "simple"] = SIMPLE
         runs.append(("in intake", "first"))
     jobs_of_0_2.runs.clear()
@@ -344,7 +318,7 @@ COPY = {
             sent_ms, due_ms, rank FROM queue, copy WHERE id = 'sleeping';
         INSERT INTO message SELECT 1000 * n + position, 1000 * n + queue, id, sender, sent_ms, version, due_ms,
             note, body FROM message, copy WHERE queue IN (SELECT number FROM queue WHERE id = 'sleeping')""",
-    "postgres_dump": """
+    "postgres": """
         INSERT INTO quark.queue SELECT number - 1000 * n, length, front, sent, due, rank, copy.part, cluster, type,
             n, quark.key_1(own), own
         FROM quark.queue, copy, LATERAL (SELECT CASE WHEN name = 'jobs' THEN name
@@ -359,17 +333,16 @@ COPY = {
 
 @pytest.mark.parametrize("kept", COPY)
 @pytest.mark.timeout(900)
-async def test_many_waiting_jobs_are_converted(request, kept):
+async def test_many_waiting_jobs_are_converted(kept, storage):
     """Prints how long that takes."""
-    storage, count = request.getfixturevalue(kept), 100_000 if os.environ.get("QUARK_TEST_DEEP") else 600
+    count = 100_000 if os.environ.get("QUARK_TEST_DEEP") else 600
     copies = ", ".join(f"({n}, {quark.hash(f'Order:{n}') >> 22})" for n in range(1, count + 1))
     script = f"CREATE TEMP TABLE copy (n int8, part int4); INSERT INTO copy VALUES {copies}; {COPY[kept]}"
     if kept == "sqlite":
         with contextlib.closing(sqlite3.connect(storage.removeprefix("sqlite:"))) as file:
             file.executescript(script)
     else:
-        psql = [postgres_program("psql"), "--no-psqlrc", "-q1", "--set=ON_ERROR_STOP=1", storage]
-        subprocess.run(psql, input=script, text=True, check=True)
+        run_sql(storage, script)
     began = time.monotonic()
     async with quark.Silo(membership="memory://many", storage=storage, cluster=CLUSTER, actors=[Bystander]) as silo:
         print(f"\n{count:,} jobs in {kept}: the silo has started after {time.monotonic() - began:.1f} s")
