@@ -1,6 +1,8 @@
 """The table of behaviour, in every language: keys, refusals and values in calls."""
 
+import asyncio
 import json
+import signal
 
 import pytest
 
@@ -108,3 +110,15 @@ async def a_type_that_contains_itself_can_be_passed_and_stored(stage):
     if stage.host.name != "c":  # It has only bytes.
         tree = {"branches": [{"branches": [{"branches": []}]}, {"branches": []}]}
         assert await stage.client.actor("Probe", "ann", timeout=LIMIT).keep(tree) == [tree]
+
+
+@scenario()
+async def calls_wait_in_order_for_a_silo_whose_process_has_stood_still(stage):
+    await stage.run("add")
+    stage.host.process.send_signal(signal.SIGSTOP)
+    try:
+        calls = asyncio.gather(*(stage.run("add") for _ in range(3)))
+        await asyncio.sleep(3.1)  # The lease under which a silo serves.
+    finally:
+        stage.host.process.send_signal(signal.SIGCONT)
+    assert [seen.count for seen in await calls] == [2, 3, 4]

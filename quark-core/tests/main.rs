@@ -22,6 +22,7 @@ mod simulation;
 mod slow_reader;
 mod slow_readers;
 mod spans;
+mod standstills;
 mod support;
 mod tls;
 mod transport_contract;

@@ -126,7 +126,7 @@ fn a_silo() {
                 ["actor", owner] => owned(owner).unwrap(),
                 ["call", owner] => call(owned(owner).unwrap(), ATTEMPT).await,
                 ["reach", owner] => call(owned(owner).unwrap(), LIMIT).await,
-                ["call-actor", actor] => call(actor.to_owned(), ATTEMPT).await,
+                ["call-actor", actor] => call(actor.to_owned(), LIMIT).await,
                 ["hang", owner] => {
                     let call = silo.call(("T", owned(owner).unwrap()), "hang", "").timeout(LIMIT);
                     hanging = Some(tokio::spawn(call.into_future()));

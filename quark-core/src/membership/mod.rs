@@ -281,6 +281,11 @@ impl Membership {
         self.views.lease.is_valid()
     }
 
+    /// Returns true if the local silo may not serve, and that is not only because it has yet to check its membership.
+    pub(crate) fn is_lease_revoked(&self) -> bool {
+        self.views.lease.is_revoked()
+    }
+
     /// Returns a receiver that is notified of each loss and each recovery of the lease.
     pub(crate) fn watch_lease(&self) -> watch::Receiver<serving_lease::LeaseState> {
         self.views.lease.watch()

@@ -1,7 +1,8 @@
 //! The lease under which a silo serves. It expires by itself if the process was suspended: peers may have evicted the
 //! silo meanwhile, so it must check before it serves again.
 //!
-//! The provider revokes the lease when the silo is isolated or evicted. Reading it never blocks.
+//! The provider then grants the lease again, or revokes it because the silo is isolated or evicted. A check that finds out
+//! neither counts as a revocation. Reading the lease never blocks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,6 +14,10 @@ use tokio::time::Instant;
 /// Shorter than the time needed to evict a suspended silo: two probes of two seconds each.
 const LEASE_DURATION: Duration = Duration::from_secs(3);
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
+/// The longest check of the membership: 10 s. It is counted in renewals, so that another suspension is no part of it.
+const LONGEST_CHECK: u32 = 20;
+/// The value of `expires_at` from a revocation to the next grant.
+const REVOKED: u64 = 0;
 /// The value of `expires_at` before the first grant or renewal. Clients, and providers that never evict silos, keep
 /// this value forever.
 const UNLIMITED: u64 = u64::MAX;
@@ -58,6 +63,10 @@ impl Lease {
         expires_at == UNLIMITED || self.now() < expires_at
     }
 
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.expires_at.load(Ordering::Acquire) == REVOKED
+    }
+
     /// Makes the lease valid for its full duration.
     pub(super) fn grant(&self) {
         if !self.is_valid() {
@@ -68,7 +77,7 @@ impl Lease {
     }
 
     pub(super) fn revoke(&self) {
-        self.expires_at.store(0, Ordering::Release);
+        self.expires_at.store(REVOKED, Ordering::Release);
         self.record_loss();
     }
 
@@ -99,23 +108,25 @@ impl Lease {
 
     /// Renews the lease as long as the process is not suspended.
     pub(super) async fn renew_periodically(self: Arc<Self>) {
+        let mut missed = 0;
         loop {
             tokio::time::sleep(RENEWAL_INTERVAL).await;
-            let expires_at = self.expires_at.load(Ordering::Acquire);
-            let renewed_until = self.now() + micros(LEASE_DURATION);
-            // Must not overwrite a concurrent revocation.
-            let renew = || {
-                self.expires_at.compare_exchange(
-                    expires_at,
-                    renewed_until,
-                    Ordering::AcqRel,
-                    Ordering::Acquire,
-                )
+            let (expires_at, now) = (self.expires_at.load(Ordering::Acquire), self.now());
+            // Must not overwrite a concurrent revocation or grant.
+            let replace = |new| {
+                self.expires_at.compare_exchange(expires_at, new, Ordering::AcqRel, Ordering::Acquire).is_ok()
             };
-            if self.now() >= expires_at || renew().is_err() {
-                self.record_loss();
-                self.expired.notify_one();
+            if now < expires_at && replace(now + micros(LEASE_DURATION)) {
+                missed = 0;
+                continue;
             }
+            if missed < LONGEST_CHECK {
+                missed += 1;
+            } else {
+                replace(REVOKED);
+            }
+            self.record_loss();
+            self.expired.notify_one();
         }
     }
 
@@ -174,6 +185,19 @@ mod tests {
         assert_eq!(lease.losses(), 3, "the loss is reported before the next grant");
         lease.grant();
         assert_eq!(lease.losses(), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_expired_lease_is_revoked_if_its_check_finds_out_nothing() {
+        let lease = Arc::new(Lease::default());
+        lease.grant();
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        tokio::spawn(lease.clone().renew_periodically());
+        tokio::time::sleep(Duration::from_secs(9)).await;
+        assert!(!lease.is_valid() && !lease.is_revoked());
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert!(lease.is_revoked());
+        assert_eq!(lease.losses(), 1);
     }
 
     #[tokio::test(start_paused = true)]

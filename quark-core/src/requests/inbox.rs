@@ -47,6 +47,11 @@ impl Inbox {
         }
     }
 
+    /// The limits of each handler.
+    pub(crate) fn capacity(&self) -> HandlerCapacity {
+        self.capacity
+    }
+
     pub(crate) fn start(&self, runtime: &Handle) {
         if let Some(handlers) = &*self.handlers.load() {
             handlers.all().for_each(|entry| entry.handler.start(runtime));

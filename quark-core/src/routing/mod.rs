@@ -4,6 +4,7 @@ pub(crate) mod callback_calls;
 pub(crate) mod explanation;
 pub(crate) mod exported_metrics;
 mod forwarding;
+mod held_requests;
 pub(crate) mod keyed_calls;
 pub(crate) mod ownership;
 mod peer_lookup;

@@ -2,6 +2,7 @@
 //!
 //! The program's requests go to the local inbox or to the link of the actor's owner. The router sets their deadlines;
 //! the pending table enforces them. Received requests are handled, forwarded to the owner, or returned to their caller.
+//! While the silo checks its membership, requests for its own actors are [held](super::held_requests).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 use super::callback_calls::{CallProgress, ResultCallback};
 use super::explanation::Explanation;
 use super::forwarding::{OneWayForwards, Owners, forward_call};
+use super::held_requests::HeldRequests;
 use super::keyed_calls::key_for_handler;
 use super::ownership::{OwnershipWatch, OwnershipWatches, ServingState, resolve_ring_type};
 use super::peer_lookup::Routes;
@@ -41,6 +43,8 @@ use crate::types::names::{INTERNAL_PREFIX, SiloId, check_actor};
 
 /// Maximum time that [`Router::change`] waits until routing reflects the change.
 const VIEW_UPDATE_LIMIT: Duration = Duration::from_secs(1);
+/// The lease and the view both decide when held requests may go on, and the wait is rare, so they are polled.
+const HELD_POLL: Duration = Duration::from_millis(5);
 
 /// The router of one silo or client.
 pub(crate) struct Router {
@@ -59,6 +63,7 @@ pub(crate) struct Router {
     actors: Box<[String]>,
     watches: OwnershipWatches,
     one_way_forwards: Arc<OneWayForwards>,
+    held: HeldRequests,
     /// What the handlers of this silo share, one value of each type.
     host_data: std::sync::Mutex<Vec<Arc<dyn std::any::Any + Send + Sync>>>,
 }
@@ -67,6 +72,15 @@ pub(crate) struct Router {
 enum Destination<'a> {
     Local,
     Remote(&'a Arc<Peer>),
+}
+
+/// Whether this silo may act as the owner of actors.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MayOwn {
+    Yes,
+    No,
+    /// It is checking its membership, or has not yet passed on the requests that have waited for that.
+    Later,
 }
 
 /// The state of a call after the first attempt to send it.
@@ -90,6 +104,7 @@ impl Router {
             this: this.clone(),
             host_data: std::sync::Mutex::default(),
             one_way_forwards: OneWayForwards::new(engine.clone(), this.clone()),
+            held: HeldRequests::new(inbox.capacity()),
             engine,
             membership,
             routes,
@@ -148,15 +163,65 @@ impl Router {
     pub(crate) fn abort(&self) {
         self.engine.abort();
         self.one_way_forwards.close();
+        self.held.close();
         self.membership.abort();
         self.inbox.close();
         self.update_ownership();
     }
 
     /// # Errors
-    /// `ISOLATED` while this silo is cut off or evicted, or cannot rule that out.
+    /// `ISOLATED` while this silo is cut off or evicted, or has failed to rule that out.
     fn check_may_own(&self) -> Result<()> {
-        if self.membership.may_serve() { Ok(()) } else { Err(self.isolated()) }
+        if self.membership.is_lease_revoked() { Err(self.isolated()) } else { Ok(()) }
+    }
+
+    fn may_own(&self) -> MayOwn {
+        match self.may_own_by_lease() {
+            MayOwn::Yes if self.held.is_holding() => MayOwn::Later,
+            by_lease => by_lease,
+        }
+    }
+
+    fn may_own_by_lease(&self) -> MayOwn {
+        match self.membership.may_serve() {
+            true => MayOwn::Yes,
+            false if self.membership.is_lease_revoked() => MayOwn::No,
+            false => MayOwn::Later,
+        }
+    }
+
+    /// Passes a request of this silo itself to its inbox, or holds it.
+    fn admit_local(&self, request: Request, now: Instant) -> Result<(), (Request, Error)> {
+        match if request.envelope().anywhere { MayOwn::Yes } else { self.may_own() } {
+            MayOwn::Yes => self.inbox.admit(request, now),
+            MayOwn::No => Err((request, self.isolated())),
+            MayOwn::Later => self.held.hold(request).map_err(|request| (request, self.isolated())),
+        }
+    }
+
+    /// Routes the held requests after each check of the membership.
+    pub(crate) async fn release_held_requests(self: Arc<Self>) {
+        loop {
+            self.held.until_holding_is(true).await;
+            let (may_own, routes) = (self.may_own_by_lease(), self.routes.load_full());
+            // The check may have found silos that own some of these actors now.
+            if may_own == MayOwn::Later || routes.view.version() < self.membership.view().version() {
+                tokio::time::sleep(HELD_POLL).await;
+                continue;
+            }
+            for mut request in self.held.take() {
+                let now = Instant::now();
+                if request.dequeue(now) {
+                    self.route_received(&routes, &self.inbox.handlers(), may_own, now, request);
+                }
+            }
+            // Callers on other threads may refill the queue each time.
+            tokio::task::consume_budget().await;
+        }
+    }
+
+    pub(crate) async fn until_no_request_is_held(&self) {
+        self.held.until_holding_is(false).await;
     }
 
     fn isolated(&self) -> Error {
@@ -326,7 +391,7 @@ impl Router {
     fn deliver_locally(&self, dispatch: Dispatch, now: Instant) -> Result<Option<Ticket>> {
         let one_way = dispatch.completion.is_none();
         let (ticket, request) = self.engine.local_request(dispatch)?;
-        let admitted = self.inbox.admit(request, now);
+        let admitted = self.admit_local(request, now);
         if let Err((request, error)) = &admitted {
             self.engine.count_refused(request, error);
         }
@@ -515,7 +580,7 @@ impl Router {
         &self,
         routes: &Routes,
         handlers: &Option<Arc<HandlerTable>>,
-        may_own: bool,
+        may_own: MayOwn,
         now: Instant,
         request: Request,
     ) {
@@ -537,8 +602,11 @@ impl Router {
         if anywhere && (is_internal || !routes.is_joining) {
             return self.admit_with(handlers, request, now);
         }
-        if !may_own {
-            return self.engine.refuse(request, self.isolated());
+        let refuse = |request| self.engine.refuse(request, self.isolated());
+        match may_own {
+            MayOwn::Yes => {}
+            MayOwn::No => return refuse(request),
+            MayOwn::Later => return self.held.hold(request).unwrap_or_else(refuse),
         }
         let view = &routes.view;
         let owner = view.owner(actor_type, actor_id);
@@ -760,14 +828,15 @@ impl Owners for Router {
     }
 
     fn admit(&self, request: Request) {
-        self.admit_with(&self.inbox.handlers(), request, Instant::now());
+        if let Err((request, error)) = self.admit_local(request, Instant::now()) {
+            self.engine.refuse(request, error);
+        }
     }
 }
 
 impl RequestReceiver for Router {
     fn receive(&self, requests: &mut Vec<Request>) {
-        let (routes, handlers, may_own) =
-            (self.routes.load(), self.inbox.handlers(), self.membership.may_serve());
+        let (routes, handlers, may_own) = (self.routes.load(), self.inbox.handlers(), self.may_own());
         let now = Instant::now();
         requests.drain(..).for_each(|request| self.route_received(&routes, &handlers, may_own, now, request));
     }

@@ -38,7 +38,9 @@ async fn leave(router: Arc<Router>, drain: Duration) {
     let deadline = Instant::now() + drain.min(crate::types::argument_checks::MAX_TIMEOUT);
     let id = engine.local();
     // A fifth of the time is left for the rest.
-    router.inbox().before_leaving(deadline - deadline.saturating_duration_since(Instant::now()) / 5).await;
+    let leave_at = deadline - deadline.saturating_duration_since(Instant::now()) / 5;
+    let _ = tokio::time::timeout_at(leave_at, router.until_no_request_is_held()).await;
+    router.inbox().before_leaving(leave_at).await;
     router.set_leaving();
     tracing::info!(target: SILO, silo = %id, "leaving");
     // Announced first, so that other silos send new requests to the new owners.

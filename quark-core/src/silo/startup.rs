@@ -186,6 +186,7 @@ pub(super) async fn join(router: &Arc<Router>, role: Role) -> Result<()> {
     engine.spawn(router.clone().follow_views());
     engine.spawn(router.clone().follow_health());
     engine.spawn(router.clone().follow_lease());
+    engine.spawn(router.clone().release_held_requests());
     if engine.is_running() {
         Ok(())
     } else {
