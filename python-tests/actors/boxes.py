@@ -1,6 +1,7 @@
 """The actor with which messages and jobs are tested, and its fixtures."""
 
 import asyncio
+import os
 import threading
 import time
 from pathlib import Path
@@ -148,7 +149,8 @@ async def silo(request: Any, quark_cluster: Cluster, tmp_path: Path) -> AsyncIte
 on_both_stores = pytest.mark.parametrize("silo", ["memory", "sqlite"], indirect=True)
 
 
-@pytest.fixture(params=["memory", "sqlite", "redis", "postgres"])
+# Most other tests run in memory, and the table of behaviour on Redis.
+@pytest.fixture(params=["memory", "sqlite", "redis", "postgres"] if os.environ.get("QUARK_TEST_DEEP") else ["sqlite", "postgres"])
 def each_store(request: Any, quark_cluster: Cluster, tmp_path: Path, cluster_name: str) -> Dict[str, Any]:
     """The options of a silo, for each kind of store."""
     local = {"memory": quark_cluster.url, "sqlite": f"sqlite:{tmp_path}/quark.db"}

@@ -26,8 +26,14 @@ def storage(tmp_path):
 
 @pytest.fixture
 async def shop(quark_cluster, storage):
-    async with quark_cluster.silo("a", actors=[Order, Stock, Invoices], storage=storage) as silo:
+    async with quark_cluster.silo("a", actors=[Order, BriefOrder, Stock, Invoices], storage=storage) as silo:
         yield silo
+
+
+class BriefOrder(Order):
+    """By default, a job whose own code raises is tried each minute for a day."""
+
+    retry_policy = quark.Retry(attempts=3)
 
 
 class Invoices(quark.Actor[int]):
@@ -73,8 +79,8 @@ async def test_a_failure_within_another_error_is_forgotten(quark_cluster, shop, 
         except quark.StepFailed as error:
             raise RuntimeError("the export is incomplete") from error
 
-    job = await started(shop, export)
-    await quark_cluster.advance(days=2)
+    job = await started(shop, export, kind=BriefOrder)
+    await quark_cluster.advance(hours=1)
     await has_failed(job)
     assert (await retried(quark_cluster, storage, job), runs) == (1, ["upload"] * 2)
 
@@ -95,8 +101,8 @@ async def test_a_failure_that_is_named_as_the_cause_is_forgotten(quark_cluster, 
             raise RuntimeError("the export is incomplete") from result
         return result
 
-    job = await started(shop, export)
-    await quark_cluster.advance(days=2)
+    job = await started(shop, export, kind=BriefOrder)
+    await quark_cluster.advance(hours=1)
     await has_failed(job)
     assert (await retried(quark_cluster, storage, job), runs) == (1, ["upload", "other", "upload"])
 

@@ -22,6 +22,7 @@ from jobs_of_0_2 import KEPT, LONG, STARTED, STEM, Declined, Order, Part
 from kept_stores import CLUSTER, LOADED, advance_to, run_sql
 from quark import _quark
 from quark._actors.jobs import step_infos
+from quark.admin import Admin
 from quark.testing import Cluster
 from sagas_of_0_2 import Saga
 from support import LIMIT
@@ -239,11 +240,8 @@ def at_each_commit(database, log, folder):
 
 def jobs_and_steps(storage):
     jobs = _quark.Store(storage, CLUSTER).jobs()
-    listed = [
-        json.loads(line)
-        for line in printed("jobs", "list", "--json", "--storage", storage, "--cluster", CLUSTER).splitlines()
-    ]
-    return {job["id"]: (job, [step[:2] for step in step_infos(jobs.job(job["id"]).steps(None))]) for job in listed}
+    listed = Admin(storage, CLUSTER).jobs()
+    return {job.id: (job, [step[:2] for step in step_infos(jobs.job(job.id).steps(None))]) for job in listed}
 
 
 def job_rows(storage):
