@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 import secrets
 import sys
@@ -17,8 +18,40 @@ from time_limits import is_out_of_time
 # So that a failed `assert` in this helper shows its values.
 pytest.register_assert_rewrite("behaviour")
 
+# As in pyproject.toml, for the runs of pytest that tests start.
+os.environ["PYTEST_ADDOPTS"] = f"{os.environ.get('PYTEST_ADDOPTS', '')} -p no:langsmith_plugin"
+
 #: How the shared Redis runs, once a test has used it.
 REDIS = pytest.StashKey[str]()
+
+
+#: The fixtures of the shared servers, and the parameters that stand for them.
+SERVERS = ("redis_url", "postgres_url", "redis", "postgres")
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--quick", action="store_true", help="leave out the tests that need a server or are marked slow")
+    parser.addoption("--share", default="1/1", metavar="I/N", help="run each Nth of the selected tests, from the Ith")
+
+
+def is_quick(item: pytest.Item) -> bool:
+    parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
+    words = [*item.fixturenames, *(value for value in parameters if isinstance(value, str))]
+    return not item.get_closest_marker("slow") and not any(word in SERVERS for word in words)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Runs after `-k` and `-m`, so that the shares divide the tests that those have selected."""
+    first, count = map(int, config.getoption("share").split("/"))
+    kept = [item for item in items if not config.getoption("quick") or is_quick(item)][first - 1 :: count]
+    config.hook.pytest_deselected(items=list(set(items) - set(kept)))
+    items[:] = kept
+
+
+def pytest_collection_finish() -> None:
+    """Spares each later collection of garbage the modules that have been imported."""
+    gc.freeze()
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:

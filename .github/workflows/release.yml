@@ -17,6 +17,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: mamba-org/setup-micromamba@v2
       - run: cargo xtask packages --deep --tag "$GITHUB_REF_NAME"
+      - run: cargo xtask ci-checks targets
       - run: cargo xtask supply
       - run: cargo xtask sbom
       - uses: actions/upload-artifact@v4
@@ -37,6 +38,7 @@ jobs:
       - run: cargo xtask test
       - run: cargo xtask dist
       - run: cargo xtask test --dist
+      - run: python3 -m venv from-source && from-source/bin/pip install dist/quark_cluster-*.tar.gz && from-source/bin/quark --version
       # Both runners make the source distribution.
       - if: runner.arch != 'X64'
         run: rm dist/quark_cluster-*.tar.gz

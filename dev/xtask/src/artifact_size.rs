@@ -4,14 +4,22 @@ use std::fs;
 use std::path::Path;
 
 use crate::process::{Failure, Result};
+use crate::python::Lto;
 
 /// A file larger than its recorded size by more than this factor fails the check. Typical causes are an
 /// accidental dependency and unstripped symbols.
 const MAX_GROWTH: f64 = 1.25;
 
-/// Prints the size of a file. Fails if it exceeds `before`, the recorded size in MiB, by more than a factor of
-/// [`MAX_GROWTH`].
-pub(crate) fn check(what: &str, file: &Path, before: f64) -> Result<()> {
+/// The recorded sizes of a file, in MiB.
+#[derive(Clone, Copy)]
+pub(crate) struct Recorded {
+    pub(crate) with_lto: f64,
+    pub(crate) without: f64,
+}
+
+/// Prints the size of a file. Fails if it exceeds the recorded one by more than a factor of [`MAX_GROWTH`].
+pub(crate) fn check(what: &str, file: &Path, recorded: Recorded, lto: Lto) -> Result<()> {
+    let before = if lto == Lto::Fat { recorded.with_lto } else { recorded.without };
     let size = mib(file)?;
     println!("   {what}: {size:.2} MiB, recorded {before:.2} MiB");
     if size <= before * MAX_GROWTH {

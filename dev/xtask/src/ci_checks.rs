@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::args::Args;
 use crate::process::{self, Failure, Result, WORKSPACE, cargo, step, target};
-use crate::python::{Needs, Venv, features_of_the_tests};
+use crate::python::{Needs, Venv};
 use crate::{generated_files, packages, platforms, readme, released, ruff, site, typing};
 
 /// A name and a function.
@@ -16,14 +16,14 @@ const CHECKS: [Check; 11] = [
     ("formatting", formatting),
     ("ruff", ruff::check),
     ("lints", lints),
-    ("features", || features(1)),
+    ("features", || features(false)),
     ("generated", || generated_files::write_or_check(true)),
     // It builds the documentation of the crates, where a warning is an error.
     ("released", released::check),
     ("site", site::check),
     ("typing", typing::check),
     ("packages", || packages::check(false)),
-    ("targets", || platforms::check(false)),
+    ("targets", platforms::check),
     ("readme", readme::check),
 ];
 
@@ -31,12 +31,15 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     let is_deep = args.flag("--deep");
     let only = args.word();
     args.finish()?;
-    let wanted = |(name, _): &Check| only.as_ref().is_none_or(|only| only.eq_ignore_ascii_case(name));
+    let wanted = |(name, _): &Check| match &only {
+        Some(only) => only.eq_ignore_ascii_case(name),
+        // Each other target checks all dependencies again.
+        None => is_deep || *name != "targets",
+    };
     let in_depth = |check: Check| -> Check {
         match check.0 {
-            "features" if is_deep => (check.0, || features(usize::MAX)),
+            "features" if is_deep => (check.0, || features(true)),
             "packages" if is_deep => (check.0, || packages::check(true)),
-            "targets" if is_deep => (check.0, || platforms::check(true)),
             _ => check,
         }
     };
@@ -69,7 +72,8 @@ fn formatting() -> Result<()> {
 fn lints() -> Result<()> {
     step("lints", || {
         // One selection would give the dependencies other features than in the tests, and compile the macros again.
-        let binding = ["--locked", "--package", "quark-py", "--features", &features_of_the_tests()];
+        // Without `extension-module`, PyO3 gets a configuration of its own here, and the next wheel need not be built again.
+        let binding = ["--locked", "--package", "quark-py", "--features", &process::tokio_of_the_tests()];
         for packages in [&WORKSPACE[..], &binding] {
             let mut clippy = checker(&["clippy", "--quiet", "--all-targets"])?;
             process::run(clippy.args(packages).args(["--", "-D", "warnings"]))?;
@@ -82,22 +86,31 @@ fn lints() -> Result<()> {
     })
 }
 
-/// Lints the crates without optional features, and then with each of them alone, up to `most` combinations. `lints` has them all
-/// together.
-fn features(most: usize) -> Result<()> {
-    // With these features of tokio, quark-actors finds all of its dependencies checked by `lints`.
-    let of_actors =
-        ["", "postgres,redis", "sqlite"].map(|one| format!("{one},{}", process::tokio_of_the_tests()));
-    let packages = [
-        ("quark-core", ["", "redis", "postgres", "gossip", "http3"].map(str::to_owned).to_vec()),
-        ("quark-actors", of_actors.to_vec()),
+/// Lints the crates without optional features. With `each`, also with each of them alone. `lints` has them all together.
+fn features(each: bool) -> Result<()> {
+    // The first covers quark-core too, because clippy lints every crate of the workspace that it has to check.
+    let combinations = [
+        ("quark-actors", ""),
+        ("quark-actors", "postgres,redis"),
+        ("quark-actors", "sqlite"),
+        ("quark-core", "redis"),
+        ("quark-core", "postgres"),
+        ("quark-core", "gossip"),
+        ("quark-core", "http3"),
     ];
     step("features", || {
-        for (package, combinations) in packages {
-            let clippy = ["clippy", "--quiet", "--locked", "--no-default-features", "--package", package];
-            for features in combinations.into_iter().take(most) {
-                process::run(checker(&clippy)?.args(["--features", &features, "--", "-D", "warnings"]))?;
-            }
+        for (package, features) in combinations.into_iter().take(if each { usize::MAX } else { 1 }) {
+            let mut clippy = checker(&["clippy", "--quiet", "--locked", "--no-default-features"])?;
+            let features = format!("{features},{}", process::tokio_of_the_tests());
+            process::run(clippy.args([
+                "--package",
+                package,
+                "--features",
+                &features,
+                "--",
+                "-D",
+                "warnings",
+            ]))?;
         }
         Ok(())
     })

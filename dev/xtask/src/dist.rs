@@ -4,28 +4,28 @@
 use std::path::{Path, PathBuf};
 
 use crate::args::Args;
-use crate::artifact_size;
+use crate::artifact_size::{self, Recorded};
 use crate::builder_paths;
 use crate::dist_wheel::{self, dist};
 use crate::install::{install, version};
 use crate::process::{self, Failure, Result, cargo, relative, step, target};
-use crate::python::Venv;
+use crate::python::{Lto, Venv};
 use crate::static_library::LINK_LINE;
 
-/// Recorded sizes, in MiB.
-const SHARED_SIZE: f64 = 20.1;
-const STATIC_SIZE: f64 = 41.0;
-const TARBALL_SIZE: f64 = 20.1;
+const SHARED_SIZE: Recorded = Recorded { with_lto: 20.1, without: 99.0 };
+const STATIC_SIZE: Recorded = Recorded { with_lto: 41.0, without: 199.0 };
+const TARBALL_SIZE: Recorded = Recorded { with_lto: 20.1, without: 99.0 };
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
+    let lto = if args.flag("--no-lto") { Lto::Off } else { Lto::Fat };
     let only = args.one_of(&["c", "python"]);
     args.finish()?;
     let venv = Venv::of_publication()?;
     if only.as_deref() != Some("python") {
-        release(&venv)?;
+        release(&venv, lto)?;
     }
     if only.as_deref() != Some("c") {
-        dist_wheel::release(&venv)?;
+        dist_wheel::release(&venv, lto)?;
     }
     Ok(())
 }
@@ -44,8 +44,8 @@ fn name() -> Result<String> {
     Ok(format!("quark-{}-{}", version()?, host()?))
 }
 
-fn release(venv: &Venv) -> Result<()> {
-    let built = step("libraries", || build(venv))?;
+fn release(venv: &Venv, lto: Lto) -> Result<()> {
+    let built = step("libraries", || build(venv, lto))?;
     let name = name()?;
     let tree = dist().join(&name);
     step(&name, || install(&built, &tree))?;
@@ -58,7 +58,7 @@ fn release(venv: &Venv) -> Result<()> {
         ("static library", &tree.join("lib/libquark.a"), STATIC_SIZE),
         ("tarball", &tarball, TARBALL_SIZE),
     ] {
-        artifact_size::check(what, file, size)?;
+        artifact_size::check(what, file, size, lto)?;
     }
     println!("{}", relative(&tarball));
     println!("runs with glibc {} or later", glibc(&shared)?);
@@ -67,8 +67,8 @@ fn release(venv: &Venv) -> Result<()> {
 }
 
 /// Builds both libraries and `quark-certs`, and returns their folder.
-fn build(venv: &Venv) -> Result<PathBuf> {
-    let mut build = cargo(&["build", "--locked", "--profile", "dist", "--lib", "--bins"]);
+fn build(venv: &Venv, lto: Lto) -> Result<PathBuf> {
+    let mut build = cargo(&["build", "--locked", "--profile", lto.profile(), "--lib", "--bins"]);
     // Built together, because separate builds would compile the dependencies twice, with different features.
     build.args(["--package", "quark-ffi", "--package", "quark-certs"]);
     let output = process::run_quietly(venv.for_publication(&mut build)?)?;
@@ -80,7 +80,7 @@ fn build(venv: &Venv) -> Result<PathBuf> {
         return Err(Failure::new(format!("the static library needs {needed}"))
             .hint("update LINK_LINE in dev/xtask/src/static_library.rs"));
     }
-    Ok(target().join("dist"))
+    Ok(target().join(lto.profile()))
 }
 
 /// Finds the required libraries in the output of rustc.

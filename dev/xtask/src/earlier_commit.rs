@@ -65,7 +65,8 @@ impl Earlier {
 
     /// The same with a debug build, which takes a fraction of the time.
     pub(crate) fn install_debug_wheel(&self) -> Result<Venv> {
-        let options = ["--compression-method", "stored", "--features", &features_of_the_tests()];
+        let features = features_of_the_tests();
+        let options = ["--profile", "dev", "--compression-method", "stored", "--features", &features];
         self.install("debug-", Needs::Tests, &options)
     }
 

@@ -14,6 +14,7 @@ mod conda;
 mod demo;
 mod detection_times;
 mod dist;
+mod dist_sources;
 mod dist_wheel;
 mod earlier_commit;
 mod files;
@@ -54,11 +55,12 @@ cargo xtask COMMAND
 
   demo [--release] [--membership URL]
                                  builds and runs the demo
-  test [rust|c|python] [FILTER] [--deep] [--dist] [--strict] [--no-run]
-                                 runs the tests with temporary servers, all of them by default; --deep adds all
-                                 compilers and Pythons, valgrind, and many exits and seeds; --dist tests what
-                                 `dist` has built; with --strict, not even a test that ran out of time runs again;
-                                 --no-run only builds
+  test [rust|c|python] [FILTER] [--quick|--deep] [--dist] [--strict] [--no-run]
+                                 runs the tests with temporary servers, all of them by default, and builds only what
+                                 they need; --quick runs the rules, a few seeds, and Python on memory and SQLite;
+                                 --deep adds all stores, compilers and Pythons, valgrind, and many exits and seeds;
+                                 --dist tests what `dist` has built; with --strict, not even a test that ran out of
+                                 time runs again; --no-run only builds
   test --program NAME [--deep]   builds and runs only the Rust tests in tests/NAME.rs, without servers, and shows
                                  what they print
   gen [--check]                  writes the generated files; --check only compares them
@@ -126,12 +128,14 @@ cargo xtask COMMAND
   site                           builds the manual and these references as a site with search into target/site, and
                                  checks its links
   ci-checks [--deep] [NAME]      runs one or all checks: formatting, ruff, lints, features, generated, released,
-                                 site, typing, packages, targets, readme (the examples of the README and of docs/)
+                                 site, typing, packages, readme (the examples of the README and of docs/), and with
+                                 --deep or by its name, targets (the types for macOS and Arm)
   released                       compares the interfaces for Python, C, C++, Rust and the shell with those of the
                                  release, in dev/released/
   released --write COMMIT        writes the interfaces of COMMIT, the new release, to dev/released/
-  dist [c|python]                builds and checks what is published, into dist/: the library for C and C++ in its
-                                 installed layout with a tarball, the portable wheel, the source distribution
+  dist [c|python] [--no-lto]     builds and checks what is published, into dist/: the library for C and C++ in its
+                                 installed layout with a tarball, the portable wheel, the source distribution;
+                                 --no-lto optimizes as `pip install` does, in half of the time
   packages [--deep] [--tag TAG]  checks the packages of the crates, the third-party notices and the workflows; --deep
                                  builds each crate from its package; TAG must name the version
   platform linux-arm64|macos-arm64 [FILTER] [--profile dev|release|dist] [--no-run]

@@ -43,8 +43,25 @@ pub(crate) enum Needs {
 pub(crate) enum Profile {
     Debug,
     Release,
-    /// The profile of published artifacts, for other machines: linked with an old glibc.
-    Portable,
+    /// For other machines: linked with an old glibc.
+    Portable(Lto),
+}
+
+/// Whether the files of `dist` get link-time optimization. Published ones do, which takes most of the time to build them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lto {
+    Fat,
+    Off,
+}
+
+impl Lto {
+    /// The name of cargo's profile, and of its folder.
+    pub(crate) fn profile(self) -> &'static str {
+        match self {
+            Self::Fat => "dist",
+            Self::Off => "from-source",
+        }
+    }
 }
 
 /// Features with which the Python module reuses the dependencies compiled for the tests.
@@ -147,7 +164,7 @@ impl Venv {
         let _locked = locked(match profile {
             Profile::Debug => "wheel-debug",
             Profile::Release => "wheel-release",
-            Profile::Portable => "wheel-dist",
+            Profile::Portable(_) => "wheel-dist",
         })?;
         // Otherwise a wheel of another version could be mistaken for the new one.
         for old in wheels(folder) {
@@ -159,11 +176,11 @@ impl Venv {
         match profile {
             // A wheel for this machine needs no audit.
             Profile::Debug => {
-                maturin.args(["--compression-method", "stored"]);
+                maturin.args(["--profile", "dev", "--compression-method", "stored"]);
                 maturin.args(["--compatibility", "linux", "--features", &features_of_the_tests()])
             }
-            Profile::Release => maturin.arg("--release"),
-            Profile::Portable => self.portable(&mut maturin)?,
+            Profile::Release => maturin.args(["--profile", "release"]),
+            Profile::Portable(lto) => self.portable(maturin.args(["--profile", lto.profile()]))?,
         };
         // maturin uses the activated environment, which may not be this one.
         maturin.env("VIRTUAL_ENV", &self.folder).env_remove("CONDA_PREFIX");
@@ -175,7 +192,7 @@ impl Venv {
 
     /// Configures maturin for a wheel that also runs on older machines and other distributions.
     fn portable<'a>(&self, maturin: &'a mut Command) -> Result<&'a mut Command> {
-        maturin.args(["--profile", "dist", "--compression-level", "9", "--compatibility", "manylinux2014"]);
+        maturin.args(["--compression-level", "9", "--compatibility", "manylinux2014"]);
         // Flags after `--` apply only to the library, not to its dependencies.
         maturin.arg("--").arg(format!("-Clinker={}", self.zig()?.display()));
         maturin.arg(format!("-Clink-arg={}", unwinder()?));

@@ -9,6 +9,8 @@ use crate::python::{Needs, Profile, Venv};
 /// Sample programs that use only the public API.
 const SAMPLES: &str = "python-tests/typing";
 
+const SETTINGS: &str = "python-tests/pyproject.toml";
+
 type TypeCheck = fn(&Venv) -> Result<()>;
 
 /// Runs all checks, even if one fails.
@@ -33,14 +35,21 @@ pub(crate) fn check() -> Result<()> {
 
 fn mypy(venv: &Venv) -> Result<()> {
     let mut mypy = process::command(venv.python());
-    mypy.args(["-m", "mypy", "--strict", "quark-py/python/quark", SAMPLES]);
+    mypy.args(["-m", "mypy", "--strict", "--config-file", SETTINGS, "quark-py/python/quark", SAMPLES]);
     process::run(&mut mypy)
 }
 
 /// Checks the stubs against the native module.
 fn stubtest(venv: &Venv) -> Result<()> {
     let allowed = "--allowlist=python-tests/typing/stubtest-allowlist.txt";
-    process::run(process::command(venv.python()).args(["-m", "mypy.stubtest", allowed, "quark"]))
+    process::run(process::command(venv.python()).args([
+        "-m",
+        "mypy.stubtest",
+        allowed,
+        "--mypy-config-file",
+        SETTINGS,
+        "quark",
+    ]))
 }
 
 /// Checks the sample programs with pyright, in strict mode.

@@ -10,7 +10,7 @@ use super::results::Figures;
 use super::stores::{Fresh, Stores};
 use crate::earlier_commit::Earlier;
 use crate::process::{self, Failure, Result, cargo, root, step, target};
-use crate::python::{Needs, Profile, Venv};
+use crate::python::{Lto, Needs, Profile, Venv};
 
 /// The time limit of a measurement, which may have to fill a store first.
 const LIMIT: Duration = Duration::from_secs(240);
@@ -29,7 +29,7 @@ pub(super) struct Build {
 impl Build {
     pub(super) fn new(profile: Option<&str>, python: Option<String>) -> Result<Self> {
         let (profile, name) = match profile {
-            None | Some("dist") => (Profile::Portable, "dist"),
+            None | Some("dist") => (Profile::Portable(Lto::Fat), "dist"),
             Some("release") => (Profile::Release, "release"),
             Some("debug") => (Profile::Debug, "debug"),
             Some(other) => {
@@ -40,7 +40,7 @@ impl Build {
     }
 
     pub(super) fn is_published(&self) -> bool {
-        self.profile == Profile::Portable
+        self.profile == Profile::Portable(Lto::Fat)
     }
 
     fn binaries(&self) -> PathBuf {

@@ -78,10 +78,9 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     }
 }
 
-/// Type-checks the product, the demo and xtask for macOS, which has both another system and another processor. With `is_deep`,
-/// also for Linux on Arm, whose `char` is unsigned.
-pub(crate) fn check(is_deep: bool) -> Result<()> {
-    for triple in std::iter::once(MACOS_ARM64).chain(is_deep.then_some(LINUX_ARM64)) {
+/// Type-checks the product, the demo and xtask for macOS, and for Linux on Arm, whose `char` is unsigned.
+pub(crate) fn check() -> Result<()> {
+    for triple in [MACOS_ARM64, LINUX_ARM64] {
         let mut check = Toolchain::for_target(triple)?.command(cargo(&["check", "--quiet", "--locked"]));
         check.args(["--target", triple, "--features", &crate::python::features_of_the_tests()]);
         check.args(

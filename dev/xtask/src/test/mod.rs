@@ -1,26 +1,28 @@
 //! `test`: runs the tests in Rust, C, C++ and Python side by side, with one Redis and one PostgreSQL, and prints their counts in the last
 //! line.
 //!
-//! `rust` and `python` make the jobs, `pool` runs them, `counts` reads their output, and `second_try` decides which may
-//! run again.
+//! `selection` decides what is built and run. `rust` and `python` make the jobs, `pool` runs them, `counts` reads their output, and
+//! `second_try` decides which may run again.
 
 mod counts;
 mod pool;
 mod python;
 mod rust;
+mod rust_targets;
 mod second_try;
+mod selection;
 
 use std::fs;
 use std::time::Duration;
 
 use counts::Counts;
 use pool::{Ended, Job, Pool};
-use rust::Program;
+use python::Pytest;
+use selection::{Depth, Selection};
 
 use crate::args::Args;
 use crate::process::{self, Failure, Result, step, target};
-use crate::python::{Needs, Profile, Venv};
-use crate::{dist, dist_wheel, json_headers, postgres, redis};
+use crate::{dist_sources, postgres, redis};
 
 /// Jobs that have run out of time run again only if there are at most this many.
 const MAX_RETRIES: usize = 8;
@@ -30,45 +32,26 @@ const DEEP_LIMIT: Duration = Duration::from_secs(4 * 3600);
 /// The exit code of pytest if no test matches.
 const NOTHING_MATCHES: i32 = 5;
 
-/// The variables of `--deep`, unless the caller has set them.
-const DEEP: [(&str, &str); 4] = [
-    ("QUARK_TEST_DEEP", "1"),
-    ("QUARK_TEST_ENDS", "500"),
-    ("QUARK_TEST_CLIENTS", "50000"),
-    ("QUARK_SIM_SEEDS", "0..1000"),
-];
-
-/// The tests to run.
-struct Selection {
-    /// `rust`, `c` or `python`; `None` for all.
-    part: Option<String>,
-    filter: Option<String>,
-    /// Tests the artifacts in `dist/` instead of the debug build.
-    dist: bool,
-    deep: bool,
-}
-
 pub(crate) fn run(mut args: Args) -> Result<()> {
-    let [only_build, dist, deep, strict] =
-        ["--no-run", "--dist", "--deep", "--strict"].map(|name| args.flag(name));
+    let [only_build, strict] = ["--no-run", "--strict"].map(|name| args.flag(name));
+    let depth = Depth::of(&mut args)?;
     if let Some(name) = args.value("--program")? {
         args.finish()?;
-        let depth = DEEP.into_iter().filter(|(name, _)| deep && std::env::var_os(name).is_none());
-        return rust::run_alone(&name, depth);
+        return rust::run_alone(&name, depth.variables());
     }
-    let part = args.one_of(&["rust", "c", "python"]);
-    let selection = Selection { part, filter: args.word(), dist, deep };
+    let selection = Selection::of(&mut args, depth)?;
     args.finish()?;
     let jobs = selection.jobs()?;
     if only_build {
         // For pytest without this command.
         return redis::install();
     }
-    let installs_sources = dist && selection.has("python") && selection.filter.is_none();
+    if depth == Depth::Quick || jobs.is_empty() {
+        return run_and_report(selection.name(), jobs, depth, strict);
+    }
     std::thread::scope(|scope| {
-        // Beside the tests, because it uses one core.
-        let installation = installs_sources.then(|| scope.spawn(dist_wheel::install_sources));
-        let tested = run_with_servers(if dist { "dist-test" } else { "test" }, jobs, deep, strict);
+        let installation = selection.installs_sources().then(|| scope.spawn(dist_sources::install));
+        let tested = run_with_servers(selection.name(), jobs, depth, strict);
         let installed = installation.map_or(Ok(()), |thread| thread.join().expect("it does not panic"));
         installed.map_err(|failure| failure.within("installation of the source distribution")).and(tested)
     })
@@ -82,18 +65,17 @@ pub(crate) fn with_python(
     filter: Option<&str>,
     variables: &[(&str, &str)],
 ) -> Result<()> {
-    let files = files.map_or_else(
-        || python::files(filter),
-        |files| Ok(files.iter().map(|file| (*file).to_owned()).collect()),
-    )?;
-    let mut jobs: Vec<Job> = files.iter().map(|file| python::job(python, name, file, filter)).collect();
+    let files = files
+        .map_or_else(python::files, |files| Ok(files.iter().map(|file| (*file).to_owned()).collect()))?;
+    let pytest = Pytest::new(name, python.to_owned(), filter).of_another_python();
+    let mut jobs = pytest.jobs(&pytest.shares(&files)?);
     for job in &mut jobs {
-        job.command.args(["-m", "not one_python"]).envs(variables.iter().copied());
+        job.command.envs(variables.iter().copied());
     }
-    run_with_servers(name, jobs, false, false)
+    run_with_servers(name, jobs, Depth::Usual, false)
 }
 
-fn run_with_servers(name: &str, mut jobs: Vec<Job>, deep: bool, strict: bool) -> Result<()> {
+fn run_with_servers(name: &str, mut jobs: Vec<Job>, depth: Depth, strict: bool) -> Result<()> {
     // Some tests start servers of their own.
     redis::install()?;
     let redis;
@@ -106,15 +88,18 @@ fn run_with_servers(name: &str, mut jobs: Vec<Job>, deep: bool, strict: bool) ->
     };
     let postgres = postgres::start()?;
     let postgres_url = std::env::var("QUARK_TEST_POSTGRES").unwrap_or_else(|_| postgres.url());
-    let depth = DEEP.into_iter().filter(|(name, _)| deep && std::env::var_os(name).is_none());
     for job in &mut jobs {
-        job.command
-            .env("QUARK_TEST_REDIS", &url)
-            .env("QUARK_TEST_POSTGRES", &postgres_url)
-            .envs(depth.clone());
+        job.command.env("QUARK_TEST_REDIS", &url).env("QUARK_TEST_POSTGRES", &postgres_url);
     }
-    let mut pool =
-        Pool::new(target().join(format!("{name}-times.txt")), if deep { DEEP_LIMIT } else { LIMIT });
+    run_and_report(name, jobs, depth, strict)
+}
+
+fn run_and_report(name: &str, mut jobs: Vec<Job>, depth: Depth, strict: bool) -> Result<()> {
+    for job in &mut jobs {
+        job.command.envs(depth.variables());
+    }
+    let limit = if depth == Depth::Deep { DEEP_LIMIT } else { LIMIT };
+    let mut pool = Pool::new(target().join(format!("{name}-times.txt")), limit);
     let mut counts = step("tests", || run_jobs(&mut pool, jobs, if strict { 0 } else { MAX_RETRIES }))?;
     counts.check_skips()?;
     println!("\n{counts}");
@@ -125,49 +110,6 @@ fn run_with_servers(name: &str, mut jobs: Vec<Job>, deep: bool, strict: bool) ->
         (_, 1..) => Err(Failure::new("there were failures")),
         (0, _) => Err(Failure::new("no test was run").hint("check the filter")),
         _ => Ok(()),
-    }
-}
-
-impl Selection {
-    fn has(&self, part: &str) -> bool {
-        self.part.as_deref().is_none_or(|only| only == part)
-    }
-
-    /// Builds what the tests need, and returns their jobs, the slow kinds first.
-    fn jobs(&self) -> Result<Vec<Job>> {
-        let filter = self.filter.as_deref();
-        let tree = (self.dist && self.has("c")).then(dist::tree).transpose()?;
-        if self.has("c") || self.has("python") {
-            json_headers::install()?;
-        }
-        let venv = self.has("python").then(|| Venv::ready(Needs::Tests)).transpose()?;
-        let programs = Program::build_all()?;
-        let mut jobs = Vec::new();
-        if self.has("rust") && !self.dist {
-            jobs.push(rust::doc_job(filter));
-        }
-        for program in programs.iter().rev().filter(|program| self.includes(program)) {
-            jobs.extend(program.jobs(filter)?);
-        }
-        for job in &mut jobs {
-            job.command.envs(tree.iter().map(|tree| ("QUARK_TEST_TREE", tree)));
-        }
-        if let Some(venv) = venv {
-            let wheel = if self.dist { dist_wheel::built()? } else { venv.wheel(Profile::Debug)? };
-            step("installation of the wheel", || venv.install_built(&wheel))?;
-            // Under valgrind, the programs in C are the slowest kind.
-            let at = if self.dist { jobs.len() } else { 0 };
-            if self.dist || self.deep {
-                jobs.splice(at..at, python::jobs_of_other_versions(&wheel, self.deep, filter)?);
-            }
-            jobs.splice(at..at, python::jobs(&venv, self.deep || !self.dist, filter)?);
-        }
-        Ok(jobs)
-    }
-
-    fn includes(&self, program: &Program) -> bool {
-        let fits = if self.dist { program.uses_the_library() } else { !program.needs_the_tree() };
-        fits && self.has(if program.is_of_c() { "c" } else { "rust" })
     }
 }
 

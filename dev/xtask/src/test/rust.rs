@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::pool::Job;
+use super::rust_targets::Target;
 use crate::process::{self, Failure, Result, WORKSPACE, cargo, step};
 
 /// A program of tests.
@@ -17,26 +18,35 @@ pub(super) struct Program {
 }
 
 impl Program {
-    /// Builds all programs of tests, and what they start.
-    pub(super) fn build_all() -> Result<Vec<Self>> {
-        let mut build = cargo(&[
-            "build",
-            "--lib",
-            "--tests",
-            "--examples",
-            "--bin",
-            "quark-test-redis",
-            "--bin",
-            "quark-test-postgres",
-        ]);
-        build.args(WORKSPACE).arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
-        step("Rust build", || {
-            let output = build.output().map_err(|error| process::not_started(&build, &error))?;
-            if !output.status.success() {
-                return Err(Failure::new("the tests cannot be built, see above"));
+    /// Builds the tests of these targets.
+    pub(super) fn build(targets: &[Target]) -> Result<Vec<Self>> {
+        let (libraries, others): (Vec<_>, Vec<_>) = targets.iter().partition(|target| target.is_library());
+        // The package quark-chaos has no library. It gives the dependencies the features that they have in the workspace.
+        let features = process::tokio_of_the_tests();
+        let of_libraries = ["--locked", "--lib", "--package", "quark-chaos", "--features", &features];
+        let mut programs = Vec::new();
+        for (what, targets, scope) in
+            [("unit tests", libraries, &of_libraries), ("other tests", others, &WORKSPACE)]
+        {
+            if targets.is_empty() {
+                continue;
             }
-            Ok(String::from_utf8_lossy(&output.stdout).lines().filter_map(Self::of_message).collect())
-        })
+            let mut build = cargo(&["test", "--no-run", "--message-format=json-render-diagnostics"]);
+            build
+                .args(scope)
+                .args(targets.iter().flat_map(|target| target.arguments()))
+                .stderr(Stdio::inherit());
+            step(&format!("Rust: {what}"), || {
+                let output = build.output().map_err(|error| process::not_started(&build, &error))?;
+                programs.extend(String::from_utf8_lossy(&output.stdout).lines().filter_map(Self::of_message));
+                output
+                    .status
+                    .success()
+                    .then_some(())
+                    .ok_or_else(|| Failure::new("the tests cannot be built, see above"))
+            })?;
+        }
+        Ok(programs)
     }
 
     /// Reads a line of cargo's JSON.
@@ -48,23 +58,11 @@ impl Program {
         Some(Self { folder, target: text("name")?.to_owned(), path: text("executable")?.into() })
     }
 
-    pub(super) fn is_of_c(&self) -> bool {
-        self.folder.ends_with("quark-ffi")
-    }
-
-    /// True for the tests that use the built library from outside.
-    pub(super) fn uses_the_library(&self) -> bool {
-        self.is_of_c() && self.target != "quark"
-    }
-
-    /// True for the tests of the installed layout, which only `dist` makes.
-    pub(super) fn needs_the_tree(&self) -> bool {
-        self.is_of_c() && self.target == "installed"
-    }
-
-    /// Returns a job for each test whose name contains `filter`.
-    pub(super) fn jobs(&self, filter: Option<&str>) -> Result<Vec<Job>> {
-        let listed = process::run_quietly(self.command().args(["--list", "--format", "terse"]).args(filter))?;
+    /// Returns a job for each test whose name contains `filter` and none of `left_out`.
+    pub(super) fn jobs(&self, filter: Option<&str>, left_out: &[&str]) -> Result<Vec<Job>> {
+        let mut list = self.command();
+        list.args(["--list", "--format", "terse"]).args(filter);
+        let listed = process::run_quietly(list.args(left_out.iter().flat_map(|name| ["--skip", name])))?;
         let job = |test: &str| {
             let mut command = self.command();
             command.args(["--exact", test, "--nocapture"]);
@@ -88,6 +86,24 @@ impl Program {
 fn standard_library() -> Option<String> {
     let output = process::run_quietly(process::command("rustc").args(["--print", "target-libdir"])).ok()?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// Builds the library for C, which the tests in C, C++ and Python link their programs with.
+pub(super) fn build_library() -> Result<()> {
+    let mut build = cargo(&["build", "--locked", "--package", "quark-ffi"]);
+    step("Rust: the library for C", || {
+        process::run(build.args(["--features", &process::tokio_of_the_tests()]))
+    })
+}
+
+/// Builds the Rust silos of the Python tests.
+pub(super) fn build_examples() -> Result<()> {
+    step("Rust: the silos of Python tests", || process::run(cargo(&["build", "--examples"]).args(WORKSPACE)))
+}
+
+/// Builds the programs through which Python tests start servers of their own.
+pub(super) fn build_servers() -> Result<()> {
+    process::run(&mut cargo(&["build", "--quiet", "--locked", "--package", "quark-testbed"]))
 }
 
 /// Builds only one program of tests, and runs it with its output.
