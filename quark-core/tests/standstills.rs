@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quark_core::{Client, Delivered, ErrorKind, Request, Silo, SiloBuilder};
+use quark_testbed::Redis;
 use redis::AsyncCommands as _;
+use tokio::sync::oneshot;
 
-use crate::support::{Cluster, Kind, LIMIT, raw, redis_url};
+use crate::support::{Cluster, Kind, LIMIT, eventually, raw, redis_url};
 
 fn stand_still() {
     std::thread::sleep(Duration::from_millis(3_100));
@@ -35,15 +37,37 @@ impl Handled {
     }
 }
 
+/// Starts a silo that goes on while the test's thread stands still, until the returned value is dropped.
+fn start_on_another_thread(silo: SiloBuilder) -> oneshot::Sender<()> {
+    let ((joined, has_joined), (alive, ended)) = (std::sync::mpsc::channel(), oneshot::channel());
+    std::thread::spawn(move || {
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let _silo = silo.start().await.unwrap();
+            joined.send(()).unwrap();
+            let _ = ended.await;
+        });
+    });
+    has_joined.recv().unwrap();
+    alive
+}
+
+/// Checks that a call and a one-way request both tell their sender that they were not delivered.
+async fn both_are_refused(silo: &Silo, id: &str) {
+    let (call, notification) = (silo.call(("T", id), "late", ""), silo.notify(("T", id), "late", ""));
+    let (called, notified) = tokio::join!(call.into_future(), notification.into_future());
+    for error in [called.unwrap_err(), notified.unwrap_err()] {
+        assert_eq!((error.kind(), error.delivered()), (ErrorKind::Isolated, Delivered::No));
+    }
+}
+
 async fn requests_wait_for_the_check(kind: Kind) {
     let handled = Handled::default();
     let silo = handled.by("a", &Cluster::new(kind)).start().await.unwrap();
     stand_still();
     assert!(!silo.owns("T", "ann").unwrap());
-    silo.notify(("T", "ann"), "first", "").await.unwrap();
-    assert!(handled.methods().is_empty());
-    let calls = ["second", "third"].map(|method| silo.call(("T", "ann"), method, "").into_future());
-    assert!(join_all(calls).await.into_iter().all(|reply| reply.unwrap() == "a"));
+    let [first, third] = ["first", "third"].map(|method| silo.call(("T", "ann"), method, "").into_future());
+    let second = silo.notify(("T", "ann"), "second", "").into_future();
+    tokio::try_join!(biased; first, second, third).unwrap();
     assert_eq!(handled.methods(), ["first", "second", "third"]);
 }
 
@@ -80,26 +104,30 @@ async fn a_silo_that_was_evicted_meanwhile_handles_none_of_the_requests_that_hav
     let incarnation = format!("{}:incarnation:a", cluster.config.cluster);
     raw(&redis_url()).await.incr::<_, _, ()>(incarnation, 1).await.unwrap();
     stand_still();
-    let error = silo.call(("T", "ann"), "late", "").await.unwrap_err();
-    assert_eq!((error.kind(), error.delivered()), (ErrorKind::Isolated, Delivered::No));
+    both_are_refused(&silo, "ann").await;
     assert!(handled.methods().is_empty());
+}
+
+#[tokio::test]
+async fn a_silo_with_peers_that_cannot_reach_redis_refuses_the_requests_that_have_waited_and_then_serves() {
+    let mut redis = Redis::start(&[]).unwrap();
+    let (handled, cluster) = (Handled::default(), Cluster::in_redis(&redis.url()));
+    let _peer = start_on_another_thread(handled.by("b", &cluster));
+    let silo = handled.by("a", &cluster).start().await.unwrap();
+    let own = (0..).map(|number| format!("{number}")).find(|id| silo.owns("T", id).unwrap()).unwrap();
+    redis.kill();
+    stand_still();
+    both_are_refused(&silo, &own).await;
+    eventually("the silo serves again", || async { silo.call(("T", own.as_str()), "new", "").await.ok() })
+        .await;
+    assert_eq!(handled.methods(), ["new"]);
 }
 
 #[tokio::test]
 async fn requests_that_have_waited_go_to_a_silo_that_has_joined_meanwhile() {
     let (handled, cluster) = (Handled::default(), Cluster::new(Kind::Redis));
     let silo = handled.by("a", &cluster).start().await.unwrap();
-    let (joined, has_joined) = std::sync::mpsc::channel();
-    let (_alive, ended) = tokio::sync::oneshot::channel::<()>();
-    let newcomer = handled.by("b", &cluster);
-    std::thread::spawn(move || {
-        tokio::runtime::Runtime::new().unwrap().block_on(async {
-            let silo = newcomer.start().await.unwrap();
-            joined.send(()).unwrap();
-            let _ = (ended.await, silo);
-        });
-    });
-    has_joined.recv().unwrap();
+    let _newcomer = start_on_another_thread(handled.by("b", &cluster));
     stand_still();
     let actors: Vec<_> = (0..40).map(|number| number.to_string()).collect();
     let replies = join_all(actors.iter().map(|id| silo.call(("T", id.as_str()), "", "").into_future())).await;
@@ -115,10 +143,10 @@ async fn no_more_requests_wait_than_a_handler_may_have_and_a_stop_loses_none_of_
     let silo = handled.by("a", &Cluster::new(Kind::Redis)).configure(|config| config.inbox_capacity = 2);
     let silo = silo.start().await.unwrap();
     stand_still();
-    for method in ["first", "second"] {
-        silo.notify(("T", "ann"), method, "").await.unwrap();
-    }
-    assert_eq!(silo.notify(("T", "ann"), "third", "").await.unwrap_err().kind(), ErrorKind::Isolated);
-    silo.stop(LIMIT).await;
+    let notify = |method| silo.notify(("T", "ann"), method, "").into_future();
+    let (first, second, third, ()) =
+        tokio::join!(biased; notify("first"), notify("second"), notify("third"), silo.stop(LIMIT));
+    assert!(first.is_ok() && second.is_ok());
+    assert_eq!(third.unwrap_err().kind(), ErrorKind::Isolated);
     assert_eq!(handled.methods(), ["first", "second"]);
 }

@@ -6,10 +6,14 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use crate::requests::handler_limits::{HandlerCapacity, HandlerLoad};
 use crate::requests::request::Request;
+use crate::types::error::Result;
+
+/// Tells the sender of a one-way request to its own silo whether that was accepted. It has no other way to learn of a refusal.
+pub(super) type Acceptance = oneshot::Sender<Result<()>>;
 
 /// A queue with the capacity of one handler.
 pub(super) struct HeldRequests {
@@ -23,7 +27,7 @@ pub(super) struct HeldRequests {
 
 #[derive(Default)]
 struct Queue {
-    requests: Vec<Request>,
+    requests: Vec<(Request, Option<Acceptance>)>,
     load: HandlerLoad,
 }
 
@@ -49,21 +53,24 @@ impl HeldRequests {
     ///
     /// # Errors
     /// The request, if the queue is full or closed.
-    pub(super) fn hold(&self, mut request: Request) -> Result<(), Request> {
+    pub(super) fn hold(&self, mut request: Request, acceptance: Option<Acceptance>) -> Result<(), Request> {
         let mut queue = self.lock();
         let Some(queue) = &mut *queue else { return Err(request) };
         if queue.load.add(request.payload().len(), self.capacity).is_err() {
             return Err(request);
         }
-        request.set_queued();
-        queue.requests.push(request);
+        // If it is dropped, somebody must learn that it was not delivered.
+        if acceptance.is_none() {
+            request.set_queued();
+        }
+        queue.requests.push((request, acceptance));
         self.is_holding.store(true, Ordering::Release);
         self.changed.notify_waiters();
         Ok(())
     }
 
     /// Takes the oldest requests. Holding ends only with a call that finds none, when the earlier ones have been passed on.
-    pub(super) fn take(&self) -> Vec<Request> {
+    pub(super) fn take(&self) -> Vec<(Request, Option<Acceptance>)> {
         let mut queue = self.lock();
         let requests = queue.as_mut().map(std::mem::take).unwrap_or_default().requests;
         if requests.is_empty() {

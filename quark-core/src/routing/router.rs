@@ -195,7 +195,7 @@ impl Router {
         match if request.envelope().anywhere { MayOwn::Yes } else { self.may_own() } {
             MayOwn::Yes => self.inbox.admit(request, now),
             MayOwn::No => Err((request, self.isolated())),
-            MayOwn::Later => self.held.hold(request).map_err(|request| (request, self.isolated())),
+            MayOwn::Later => self.held.hold(request, None).map_err(|request| (request, self.isolated())),
         }
     }
 
@@ -209,9 +209,17 @@ impl Router {
                 tokio::time::sleep(HELD_POLL).await;
                 continue;
             }
-            for mut request in self.held.take() {
+            for (mut request, acceptance) in self.held.take() {
                 let now = Instant::now();
-                if request.dequeue(now) {
+                let is_wanted = match acceptance {
+                    None => request.dequeue(now),
+                    Some(acceptance) if may_own == MayOwn::Yes => acceptance.send(Ok(())).is_ok(),
+                    Some(acceptance) => {
+                        let _ = acceptance.send(Err(self.isolated()));
+                        false
+                    }
+                };
+                if is_wanted {
                     self.route_received(&routes, &self.inbox.handlers(), may_own, now, request);
                 }
             }
@@ -548,9 +556,25 @@ impl Router {
             Destination::Remote(peer) => Some(peer.clone()),
         };
         match peer {
+            None if !envelope.anywhere && self.may_own() == MayOwn::Later => {
+                self.post_held(envelope, deadline).await
+            }
             None => self.deliver_locally(Dispatch::new(envelope, deadline, None), now).map(drop),
             Some(peer) => self.post(&peer, envelope, deadline).await,
         }
+    }
+
+    /// Holds a one-way request to this silo, in order with the others, and waits until the silo knows whether it may accept it.
+    async fn post_held(&self, envelope: Box<Envelope>, deadline: Instant) -> Result<()> {
+        let (acceptance, mut accepted) = oneshot::channel();
+        let request = self.engine.calls().request_to_self(envelope, deadline, None);
+        self.held.hold(request, Some(acceptance)).map_err(|_| self.isolated())?;
+        if let Ok(result) = tokio::time::timeout_at(deadline, &mut accepted).await {
+            return result.unwrap_or_else(|_| Err(crate::types::error::not_running()));
+        }
+        // From here on, the request is not passed on.
+        accepted.close();
+        accepted.try_recv().unwrap_or_else(|_| Err(self.isolated()))
     }
 
     /// Puts a one-way request into the outbox, in order with the others, and, if there is no live link yet, waits until
@@ -606,7 +630,7 @@ impl Router {
         match may_own {
             MayOwn::Yes => {}
             MayOwn::No => return refuse(request),
-            MayOwn::Later => return self.held.hold(request).unwrap_or_else(refuse),
+            MayOwn::Later => return self.held.hold(request, None).unwrap_or_else(refuse),
         }
         let view = &routes.view;
         let owner = view.owner(actor_type, actor_id);

@@ -29,7 +29,14 @@ impl<V: StoreBackend> Agent<V> {
         // If the store is unavailable, contact with a quorum is sufficient.
         let is_confirmed = self.connection.store.is_some() || self.monitor.has_quorum(|_| false);
         if is_confirmed && !self.is_newcomer && !self.monitor.detector.is_evicted() {
-            self.views.lease().grant();
+            // Peers also answer a silo that they have evicted, so that is not sufficient for the requests which have waited
+            // since the expiry. A revocation refuses them, and the next attempt grants the lease.
+            let relies_on_peers =
+                self.connection.store.is_none() && self.monitor.detector.silos().count() > 1;
+            match self.views.lease() {
+                lease if relies_on_peers && !lease.is_revoked() => lease.revoke(),
+                lease => lease.grant(),
+            }
         }
         Ok(())
     }
