@@ -265,6 +265,7 @@ async def test_a_conversion_that_is_killed_after_any_commit_is_finished_by_the_n
         assert await asyncio.to_thread(jobs_and_steps, storage) == whole, storage
 
 
+@pytest.mark.slow
 async def test_sagas_go_on_whose_silo_was_killed_after_any_commit(tmp_path):
     with tarfile.open(KEPT / "sagas.tar.xz") as files:
         database, log = (files.extractfile(name).read() for name in ("sagas.db", "sagas.db-wal"))

@@ -442,6 +442,7 @@ class Ledger(quark.Actor[int]):
         self.lines[number] = 1
 
 
+@pytest.mark.slow
 async def test_an_outage_is_logged_in_a_few_lines_and_named_as_over(cluster_name: str, caplog: Any, monkeypatch: Any):
     monkeypatch.setattr(quark._runtime.logging, "_next_outage_line", 0.0)
     with OwnRedis("--appendonly", "yes") as redis:

@@ -47,6 +47,17 @@ pub(crate) enum Profile {
     Portable(Lto),
 }
 
+impl Profile {
+    /// The name of cargo's profile.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Debug => "dev",
+            Self::Release => "release",
+            Self::Portable(lto) => lto.profile(),
+        }
+    }
+}
+
 /// Whether the files of `dist` get link-time optimization. Published ones do, which takes most of the time to build them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lto {
@@ -141,7 +152,9 @@ impl Venv {
 
     /// Builds the wheel for this machine and returns its path.
     pub(crate) fn wheel(&self, profile: Profile) -> Result<PathBuf> {
-        step("Python wheel", || self.build_wheel(profile, &process::target().join("wheels")))
+        step("Python wheel", || {
+            self.build_wheel(profile, &process::target().join("wheels").join(profile.name()))
+        })
     }
 
     /// Installs a wheel with its dependencies, if it differs from the installed one.
@@ -161,26 +174,29 @@ impl Venv {
     /// Builds the wheel into `folder`, replaces all wheels there, and returns its path.
     pub(crate) fn build_wheel(&self, profile: Profile, folder: &Path) -> Result<PathBuf> {
         // maturin temporarily moves the library within the folder of its build profile.
-        let _locked = locked(match profile {
-            Profile::Debug => "wheel-debug",
-            Profile::Release => "wheel-release",
-            Profile::Portable(_) => "wheel-dist",
-        })?;
+        let _locked = locked(&format!("wheel-{}", profile.name()))?;
         // Otherwise a wheel of another version could be mistaken for the new one.
         for old in wheels(folder) {
             fs::remove_file(&old).map_err(|e| Failure::new(format!("{}: {e}", old.display())))?;
         }
         let mut maturin = process::command(self.program("maturin"));
-        maturin.args(["build", "--manifest-path", "quark-py/Cargo.toml", "--locked"]);
+        maturin.args([
+            "build",
+            "--manifest-path",
+            "quark-py/Cargo.toml",
+            "--locked",
+            "--profile",
+            profile.name(),
+        ]);
         maturin.arg("--interpreter").arg(self.python()).arg("--out").arg(folder);
         match profile {
             // A wheel for this machine needs no audit.
             Profile::Debug => {
-                maturin.args(["--profile", "dev", "--compression-method", "stored"]);
+                maturin.args(["--compression-method", "stored"]);
                 maturin.args(["--compatibility", "linux", "--features", &features_of_the_tests()])
             }
-            Profile::Release => maturin.args(["--profile", "release"]),
-            Profile::Portable(lto) => self.portable(maturin.args(["--profile", lto.profile()]))?,
+            Profile::Release => &mut maturin,
+            Profile::Portable(_) => self.portable(&mut maturin)?,
         };
         // maturin uses the activated environment, which may not be this one.
         maturin.env("VIRTUAL_ENV", &self.folder).env_remove("CONDA_PREFIX");
