@@ -4,6 +4,7 @@ mod bad_input;
 mod descriptors;
 mod driver;
 mod envelope;
+mod grpc_channel;
 mod hostile;
 mod links;
 mod membership;

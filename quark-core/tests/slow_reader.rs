@@ -10,9 +10,12 @@ use std::time::{Duration, Instant};
 use bytes::{Buf as _, BufMut as _};
 use quark_core::{Client, Envelope, ErrorKind, Request, Silo};
 use quark_testbed::InTime as _;
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+
+use crate::grpc_channel::grpc_over;
 
 const LIMIT: Duration = Duration::from_secs(60);
 /// Allowance for memory other than queued responses: windows and buffers of both ends, which share this process.
@@ -77,8 +80,9 @@ async fn row_5_a_caller_that_does_not_read_costs_bounded_memory_and_nobody_else_
     let client = Client::builder().membership(url.parse().unwrap()).start().await.unwrap();
     client.call(("T", "1"), "", "warm").timeout(LIMIT).await.unwrap();
 
-    let channel = tonic::transport::Channel::from_shared(format!("http://{}", silo.endpoint())).unwrap();
-    let mut grpc = tonic::client::Grpc::new(channel.connect().await.unwrap());
+    let socket = TcpStream::connect(silo.endpoint().to_string()).await.unwrap();
+    socket.set_nodelay(true).unwrap();
+    let mut grpc = grpc_over(socket).await;
     grpc.ready().await.unwrap();
     let (sender, mut receiver) = mpsc::channel::<Envelope>(64);
     let requests = futures_util::stream::poll_fn(move |cx| receiver.poll_recv(cx));

@@ -1,5 +1,6 @@
 //! `ci-checks`: runs formatting, lints and the other checks in [`CHECKS`]. A failed check does not stop the others.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -99,6 +100,7 @@ fn features(each: bool) -> Result<()> {
         ("quark-core", "http3"),
     ];
     step("features", || {
+        check_shared_features()?;
         for (package, features) in combinations.into_iter().take(if each { usize::MAX } else { 1 }) {
             let mut clippy = checker(&["clippy", "--quiet", "--locked", "--no-default-features"])?;
             let features = format!("{features},{}", process::tokio_of_the_tests());
@@ -114,6 +116,25 @@ fn features(each: bool) -> Result<()> {
         }
         Ok(())
     })
+}
+
+/// Fails if a crate has other features in the wheel than in the library for C. All that depends on it would be built twice.
+fn check_shared_features() -> Result<()> {
+    let crates = |packages: &[&str]| -> Result<BTreeSet<String>> {
+        let mut tree =
+            cargo(&["tree", "--locked", "--edges=normal,build", "--prefix=none", "--format={p} {f}"]);
+        let listed = process::run_quietly(tree.args(packages))?.stdout;
+        Ok(String::from_utf8_lossy(&listed)
+            .lines()
+            .map(|line| line.trim_end_matches(" (*)").to_owned())
+            .collect())
+    };
+    let (of_c, of_both) = (crates(&["-pquark-ffi"])?, crates(&["-pquark-ffi", "-pquark-py"])?);
+    match of_c.difference(&of_both).next() {
+        None => Ok(()),
+        Some(one) => Err(Failure::new(format!("the wheel enables more features of {one}"))
+            .hint("enable them in a crate that both use, as quark-actors-macros does for syn")),
+    }
 }
 
 /// Builds the documentation of the public crates in a source tree, and returns its folder.

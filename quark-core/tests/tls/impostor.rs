@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use futures_util::StreamExt as _;
-use hyper_util::rt::TokioIo;
 use quark_core::{Envelope, EnvelopeKind, ErrorKind, Identity, Transports};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, SignatureScheme};
 use tokio::net::TcpStream;
+use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::metadata::MetadataValue;
-use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 
+use crate::grpc_channel::{Channel, grpc_over};
 use crate::tls::support::{Certificates, Host, LIMIT, but, silo_identity};
 
 const PATH: &str = "/quark.QuarkTransport/ActorStream";
@@ -97,7 +97,7 @@ impl Decoder for Raw {
 
 /// A connection with this certificate, or without one.
 struct Peer {
-    channel: Channel,
+    grpc: Grpc<Channel>,
 }
 
 impl Peer {
@@ -121,15 +121,12 @@ impl Peer {
         let socket = TcpStream::connect((to.host(), to.port())).await.unwrap();
         let connector = tokio_rustls::TlsConnector::from(config);
         let name = ServerName::try_from("whoever").unwrap();
-        let mut stream = Some(connector.connect(name, socket).await.unwrap());
-        let connect = Once(stream.take().map(TokioIo::new));
-        let channel = Endpoint::from_static("http://peer").connect_with_connector(connect).await.unwrap();
-        Self { channel }
+        Self { grpc: grpc_over(connector.connect(name, socket).await.unwrap()).await }
     }
 
     /// Opens a stream, announcing this id or none, sends envelopes, and returns the responses.
     async fn stream(&self, id: Option<&str>, says: Vec<Envelope>) -> Result<Streaming<Bytes>, Status> {
-        let mut grpc = tonic::client::Grpc::new(self.channel.clone());
+        let mut grpc = self.grpc.clone();
         grpc.ready().await.unwrap();
         let says: Vec<_> = says.iter().map(Envelope::encode).collect();
         let mut request =
@@ -159,22 +156,6 @@ impl Peer {
         };
         let answer = tokio::time::timeout(LIMIT, answer).await.unwrap()?;
         Ok(String::from_utf8(answer.to_vec()).unwrap())
-    }
-}
-
-struct Once<S>(Option<S>);
-
-impl<S> tower_service::Service<http::Uri> for Once<S> {
-    type Response = S;
-    type Error = std::io::Error;
-    type Future = std::future::Ready<std::io::Result<S>>;
-
-    fn poll_ready(&mut self, _cx: &mut std::task::Context<'_>) -> std::task::Poll<std::io::Result<()>> {
-        std::task::Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _uri: http::Uri) -> Self::Future {
-        std::future::ready(self.0.take().ok_or_else(|| std::io::ErrorKind::NotConnected.into()))
     }
 }
 
