@@ -10,8 +10,8 @@ use crate::process::{self, Failure, Result, relative, root, step};
 use crate::python::{Lto, Profile, Venv, wheels};
 use crate::{builder_paths, dist_sources, files};
 
-const WHEEL_SIZE: Recorded = Recorded { with_lto: 11.13, without: 99.0 };
-const LIBRARY_SIZE: Recorded = Recorded { with_lto: 24.0, without: 99.0 };
+const WHEEL_SIZE: Recorded = Recorded { with_lto: 11.13, without: 9.65 };
+const LIBRARY_SIZE: Recorded = Recorded { with_lto: 24.0, without: 23.3 };
 
 pub(crate) fn release(venv: &Venv, lto: Lto) -> Result<()> {
     let dist = dist();

@@ -135,7 +135,7 @@ cargo xtask COMMAND
   released --write COMMIT        writes the interfaces of COMMIT, the new release, to dev/released/
   dist [c|python] [--no-lto]     builds and checks what is published, into dist/: the library for C and C++ in its
                                  installed layout with a tarball, the portable wheel, the source distribution;
-                                 --no-lto optimizes as `pip install` does, in half of the time
+                                 --no-lto optimizes as `pip install` does, which is faster to build
   packages [--deep] [--tag TAG]  checks the packages of the crates, the third-party notices and the workflows; --deep
                                  builds each crate from its package; TAG must name the version
   platform linux-arm64|macos-arm64 [FILTER] [--profile dev|release|dist] [--no-run]
