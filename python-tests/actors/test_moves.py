@@ -126,7 +126,10 @@ async def test_a_silo_that_was_suspended_reads_the_states_again(redis_url, clust
             await until("both silos are seen", lambda: len(silo.silos()) == 2)
             name = next(name for name in map(str, range(100)) if silo.owner("Cart", name) == "a")
             await silo.actor(Cart, name).add("apple")
+            # The hand-over for this call shows that "a" knows of its peer too.
+            await silo.actor(Cart, next(name for name in map(str, range(100)) if silo.owns("Cart", name))).items()
             os.kill(suspended.pid, signal.SIGSTOP)
+            os.waitid(os.P_PID, suspended.pid, os.WSTOPPED)  # On a busy machine, it may renew its lease until then.
             # Stands for a silo that takes over, and of which the suspended one never hears.
             async with quark.Silo("c", membership="memory://c", cluster=cluster_name, actors=[Cart], storage=storage) as other:
                 await other.actor(Cart, name).add("apple")
