@@ -60,6 +60,12 @@ fn reminders(store: &dyn storage::Store) -> Result<&dyn ReminderStore> {
     store.reminders().ok_or_else(|| Error::new(ErrorKind::StorageUnavailable, "it keeps no reminders"))
 }
 
+/// Returns the URL of a store without its secrets.
+#[pyfunction]
+pub(crate) fn storage_text(py: Python<'_>, url: &str) -> PyResult<String> {
+    Ok(url.parse::<storage::StorageUrl>().or_raise(py)?.to_string())
+}
+
 /// A store opened from a URL. All methods block.
 #[pyclass(frozen)]
 pub(crate) struct Store(Arc<dyn storage::Store>);
