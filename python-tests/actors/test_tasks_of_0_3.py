@@ -248,9 +248,6 @@ async def test_tasks_in_every_form_are_as_they_were_left_and_each_open_piece_run
     assert set(paused.types) == {held.name}
     assert {job.id for job in paused.jobs} == {ids["paused"], ids["paused before first run"]}
 
-    if kept == "export":
-        # A known fault: an imported job that has not begun misses its signal. Remove this when that is fixed.
-        del ids["signal before first run"]
     options.update(tasks=TASKS, actors=[Shop])
     async with quark_cluster.silo("today", max_tasks=1, **options) as silo:
         jobs = {label: handle(silo, id) for label, id in ids.items()}

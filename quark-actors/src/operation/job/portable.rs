@@ -119,7 +119,8 @@ impl PortableJob {
         JobProgress { retry_at, wakes: retry_at.or(Some(0)), ..progress }
     }
 
-    /// Returns the changes that add the entries, in one part or more.
+    /// Returns the changes that add the entries, in one part or more. What others have told the job is news again, because a first run
+    /// reads no entries without news, and a paused job is due only for a verdict that is news.
     fn parts(&self, id: &JobId) -> Vec<Vec<RowChange>> {
         let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
         for TimedEntry { sent, entry } in &self.entries {
@@ -128,8 +129,12 @@ impl PortableJob {
                 bytes = 0;
             }
             bytes += entry.encoded_len();
-            let entry = StoredEntry { sent: from_millis(*sent), ..entry.stored() };
-            part.push(RowChange::job(id, JobChange::Add { entry, news_read: 0 }));
+            let stored = StoredEntry { sent: from_millis(*sent), ..entry.stored() };
+            let change = match entry.kind().is_news() {
+                true => JobChange::Tell { entry: stored, retries: None },
+                false => JobChange::Add { entry: stored, news_read: 0 },
+            };
+            part.push(RowChange::job(id, change));
         }
         parts.push(part);
         parts
