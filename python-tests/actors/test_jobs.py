@@ -41,16 +41,6 @@ async def test_a_job_begins_again_after_a_failure_but_not_after_its_last_turn(qu
     assert (await a.texts())[-3:] == ["fails afterwards done", "refused begun", "closed since 8"]
 
 
-async def test_a_job_older_than_its_keys_does_not_begin_again(quark_cluster: Cluster) -> None:
-    kind: Any = type("Box", (Box,), {"keep_keys": 0.5})
-    async with quark_cluster.silo("a", actors=[kind]) as silo:
-        await quark.enqueue(silo.actor(kind, "a").work, "fails")
-        with pytest.raises(quark.HandlerFailedError, match="set aside.*keep_keys.*not yet"):
-            await quark_cluster.settle()
-        await quark_cluster.advance(5)
-    assert len(runs) == 1
-
-
 async def test_a_job_is_cancelled_by_a_move_and_begins_again_at_the_new_owner(quark_cluster: Cluster, silo: quark.Silo) -> None:
     box = silo.actor(Box, moving_to_b())
     await quark.enqueue(box.work, "slow")

@@ -274,18 +274,18 @@ class Payer(quark.Actor[None]):
         await self.message(key, amount)
 
 
-@pytest.mark.parametrize("how", ["message", "reminder"])
+@pytest.mark.parametrize("how", ["message", "job", "reminder"])
 async def test_failing_work_is_given_up_before_the_keys_of_its_calls_are_gone(quark_cluster: Cluster, how: str) -> None:
     async with quark_cluster.silo("a", actors=[Payer, Till]) as silo:
         await silo.actor(Payer, "1").begin(how, "given", 1)
         await quark_cluster.advance(minutes=70)
         assert await silo.actor(Till, "1").total() == 1
-        if how == "message":
+        if how != "reminder":
             with pytest.raises(quark.HandlerFailedError, match="set aside"):
                 await quark_cluster.settle()
 
 
-@pytest.mark.parametrize("how", ["message", "reminder"])
+@pytest.mark.parametrize("how", ["message", "job", "reminder"])
 @pytest.mark.parametrize("key", ["none", "retry"])
 async def test_failing_work_that_gives_its_calls_no_key_is_repeated_beyond_keep_keys(quark_cluster: Cluster, how: str, key: str) -> None:
     async with quark_cluster.silo("a", actors=[Payer, Till]) as silo:

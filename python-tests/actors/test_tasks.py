@@ -5,6 +5,7 @@ import dataclasses
 import logging
 import pickle
 import threading
+import time
 from datetime import timedelta
 
 import pytest
@@ -370,6 +371,22 @@ async def test_a_task_has_five_attempts_and_then_stays_until_it_is_retried(quark
         assert len(times) == 5 and times[1] - times[0] >= 8 and times[4] - times[3] >= 64
         await quark_cluster.advance(days=30)
         assert await job.status() == "failed"
+
+
+@pytest.mark.parametrize("key", [None, "a key"])
+async def test_a_task_is_retried_beyond_keep_keys_unless_it_has_started_another_with_a_key(quark_cluster, key):
+    @quark.task(retry=quark.Retry(give_up_after=timedelta(days=7), pauses=(86_400, 86_400)))
+    async def deliver(until: float) -> None:
+        await double_of.using(idempotency_key=key).astart(1)
+        if quark.now().timestamp() < until:
+            raise ConnectionError("the server is down")
+
+    async with quark_cluster.silo("a", tasks=[deliver, double_of]):
+        job = await deliver.astart(time.time() + 4.5 * 86_400)
+        await quark_cluster.settle()
+        await quark_cluster.advance(days=6)
+        info = await job.info()
+        assert (info.status, "keep_keys" in str(info.error)) == (("failed", True) if key else ("done", False))
 
 
 async def test_cron_works_above_and_below_the_decorator(quark_cluster, store):

@@ -48,6 +48,7 @@ class Shipment(quark.Actor):
 
     @quark.job
     def ship(self) -> None:
+        self.silo.actor(Account, "carrier", idempotency_key=self.id).booked()
         if not mended.is_set():
             raise Closed
 

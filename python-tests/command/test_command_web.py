@@ -112,6 +112,7 @@ class Shipment(quark.Actor):
 
     @quark.job
     def ship(self) -> None:
+        self.silo.actor(Stock, "parcels", idempotency_key=self.id).count()
         if self.id in broken:
             raise Closed
 

@@ -150,6 +150,9 @@ impl Board {
             notes.in_turn(Turn::delete).await?;
             return self.0.run(&text, notes.operation());
         }
+        if text == "keyed job" {
+            notes.silo().call(("Board", "other"), "read", "[]").idempotency_key("a key").await?;
+        }
         let (first, last) = (format!("{text} began"), format!("{text} ended"));
         if !notes.contains(&first) {
             notes.in_turn(move |notes| notes.push(first)).await?;
@@ -447,19 +450,23 @@ async fn a_job_begins_again_after_each_stop_and_is_set_aside_after_five_crashes(
 }
 
 #[tokio::test]
-async fn a_job_that_is_older_than_its_keys_does_not_begin_again() {
+async fn only_a_job_that_has_used_a_key_does_not_begin_again_after_keep_keys() {
     let world = World::new();
     let silo = world.silo("a").await;
-    send(&silo, "ann", "ann", &["job"], "").await.unwrap();
-    world.stage.wait_for_runs("job", 1).await;
+    for (actor, text) in [("ann", "keyed job"), ("bob", "job")] {
+        send(&silo, actor, actor, &[text], "").await.unwrap();
+        world.stage.wait_for_runs(text, 1).await;
+    }
     silo.stop(MINUTE).await;
     drop(silo);
     world.options.clock.advance(73 * HOUR).await;
+    world.stage.is_open.send_replace(true);
     assert_error(
         world.settle(&world.silo("b").await).await,
         ErrorKind::HandlerFailed,
         "more than keep_keys after it began",
     );
+    assert_eq!(["keyed job", "job"].map(|text| world.stage.runs_of(text).len()), [1, 2]);
 }
 
 #[tokio::test]

@@ -388,9 +388,9 @@ impl Delivery {
         }
     }
 
-    /// For a job, only the keys outside of its steps count.
+    /// For a job with steps, only the keys of its calls outside of them count.
     fn has_used_key(&self) -> bool {
-        match &self.journal {
+        match self.journal.as_ref().filter(|journal| journal.is_used()) {
             Some(journal) => journal.has_used_key(None),
             None => self.key_watch.get().is_some_and(|watch| watch()),
         }

@@ -9,7 +9,8 @@
 //! 4. **Whatever has run and is not stored is followed by a pause**, which doubles. Only a move, a stop or a conflict is not.
 //! 5. **Only the method's own failures use up `attempts`.** All count towards `give_up_after`.
 //! 6. **Nothing runs again after its keys have ended**, because its calls could then take effect twice. For a job with
-//!    [steps](super::journal), only the keys that it uses outside of steps count.
+//!    [steps](super::journal), only the keys that it uses outside of steps count. A crash would hide the keys of a job without
+//!    steps, so its claim presumes one, until its run has ended without.
 
 use std::time::{Duration, SystemTime};
 
@@ -174,6 +175,8 @@ pub(crate) struct Run {
     state: State,
     history: History,
     began: SystemTime,
+    /// The history has an end of keys only because this run might use one.
+    presumes_key: bool,
     /// The turns of a job that wait for the store.
     undecided_turns: u32,
     has_stored_turn: bool,
@@ -192,6 +195,7 @@ impl Run {
             state: State::Ready,
             history,
             began: SystemTime::UNIX_EPOCH,
+            presumes_key: false,
             undecided_turns: 0,
             has_stored_turn: false,
             last_turn: LastTurn::Open,
@@ -212,6 +216,15 @@ impl Run {
         let is_job = self.kind == OperationKind::Job;
         if self.history.has_steps && cx.has_used_key {
             self.history.keys_until.get_or_insert(to_millis(self.began + cx.keep_keys));
+        }
+        let is_last_of_method = match self.state {
+            Queued => matches!(event, Event::Cancelled | Event::Revoked(_) | Event::Rejected(_)),
+            Running | Stopping => event.ends_method(),
+            _ => false,
+        };
+        self.presumes_key &= !cx.has_used_key;
+        if is_last_of_method && self.presumes_key {
+            self.history.keys_until = None;
         }
         self.state = match (self.state.clone(), event) {
             (Ready, Event::Found { holder, has_crashed, is_late }) => {
@@ -322,8 +335,9 @@ impl Run {
         if is_job {
             self.history.began.get_or_insert(to_millis(cx.now));
         }
-        if is_job && !self.history.has_steps {
-            self.history.keys_until.get_or_insert(to_millis(cx.now + cx.keep_keys));
+        self.presumes_key = is_job && !self.history.has_steps && self.history.keys_until.is_none();
+        if self.presumes_key {
+            self.history.keys_until = Some(to_millis(cx.now + cx.keep_keys));
         }
         if is_job || is_late || self.history.crashes > 0 || earlier.is_some() {
             self.history.claim = Some(holder);

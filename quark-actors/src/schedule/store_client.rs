@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::host::CallKey;
+use quark_core::host::{self, CallKey};
 use quark_core::{Caller, Delivered, Error, ErrorKind, Result, TransportConfig, View};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep};
@@ -58,6 +58,9 @@ impl StoreClient {
         timeout: Option<Duration>,
     ) -> Result<JobId> {
         key.iter().try_for_each(CallKey::check)?;
+        if key.as_ref().is_some_and(|key| !key.is_made()) {
+            host::note_stored_key();
+        }
         let (letter, defaults) = (letter.for_key(key.as_ref()), TransportConfig::default());
         let mut letter = match &self.caller {
             Some(caller) => letter.seal(None, caller)?,

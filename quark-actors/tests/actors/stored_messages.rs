@@ -41,7 +41,8 @@ impl Inbox {
     }
 
     #[job]
-    async fn work(&self, _numbers: Beside<Vec<usize>>) -> Result<()> {
+    async fn work(&self, numbers: Beside<Vec<usize>>) -> Result<()> {
+        numbers.silo().call(("Inbox", "other"), "numbers", "[]").idempotency_key("a key").await?;
         self.check()
     }
 

@@ -25,11 +25,17 @@ pub fn are_calls_stopped(request: &crate::Request) -> bool {
     request.method_run().is_some_and(|run| run.cancellation().is_some())
 }
 
-/// Returns the function that tells whether a request's method has made a call with a key that the program has given.
+/// Returns the function that tells whether a request's method has used a key that the program has given.
 #[doc(hidden)]
 pub fn key_watch(request: &crate::Request) -> impl Fn() -> bool + Send + Sync + use<> {
     let run = request.method_run().cloned();
-    move || run.as_ref().is_some_and(|run| run.calls().1 > 0)
+    move || run.as_ref().is_some_and(|run| run.has_used_key())
+}
+
+/// Tells the [`key_watch`] of the running method of a key that goes to the store without a call.
+#[doc(hidden)]
+pub fn note_stored_key() {
+    crate::requests::inherited_context::note_stored_key();
 }
 
 /// Returns the function that tells how many calls an interleaved method has made, and how many of them with such a key.

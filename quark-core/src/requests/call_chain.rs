@@ -60,13 +60,15 @@ pub(crate) struct MethodRun {
     calls: AtomicU32,
     /// Its calls with a key that the program has given.
     keyed_calls: AtomicU32,
+    /// It has given such a key to the store itself, which is no call.
+    has_stored_key: AtomicBool,
     cancellation: OnceLock<Error>,
 }
 
 impl MethodRun {
     pub(crate) fn new(turn: u64) -> Arc<Self> {
-        let (has_ended, calls, keyed_calls, cancellation) = Default::default();
-        Arc::new(Self { turn, has_ended, calls, keyed_calls, cancellation })
+        let (has_ended, calls, keyed_calls, has_stored_key, cancellation) = Default::default();
+        Arc::new(Self { turn, has_ended, calls, keyed_calls, has_stored_key, cancellation })
     }
 
     pub(crate) fn count_call(&self, has_key: bool) {
@@ -76,6 +78,14 @@ impl MethodRun {
         if has_key {
             self.keyed_calls.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    pub(crate) fn note_stored_key(&self) {
+        self.has_stored_key.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_used_key(&self) -> bool {
+        self.calls().1 > 0 || self.has_stored_key.load(Ordering::Relaxed)
     }
 
     /// Returns the number of its calls, and of those with a key.

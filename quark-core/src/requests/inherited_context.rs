@@ -172,6 +172,12 @@ pub(crate) fn inherit(envelope: &mut Envelope) -> Result<Option<Instant>> {
         .unwrap_or(Ok(None))
 }
 
+/// Tells the running method, if there is one, that it has given a key to the store.
+pub(crate) fn note_stored_key() {
+    let _ = CURRENT
+        .try_with(|current| current.lineage.as_ref()?.method_run.as_ref().map(|run| run.note_stored_key()));
+}
+
 /// Returns the deadline of a call: never later than the `inherited` one.
 ///
 /// # Errors

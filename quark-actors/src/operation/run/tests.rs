@@ -130,10 +130,26 @@ fn only_a_long_run_that_stores_turns_gets_over_earlier_failures() {
 }
 
 #[test]
-fn a_message_that_has_used_a_key_does_not_outlive_it() {
-    for has_used_key in [false, true] {
-        let mut trial = Trial { has_used_key, ..Trial::new(OperationKind::Message, Retry::new()) };
-        assert_eq!(trial.fail(advised(RetryAdvice::After(4 * DAY))).is_none(), has_used_key);
+fn only_work_that_has_used_a_key_does_not_outlive_it() {
+    for kind in [OperationKind::Message, OperationKind::Job] {
+        for has_used_key in [false, true] {
+            let mut trial = Trial { has_used_key, ..Trial::new(kind, Retry::new()) };
+            assert_eq!(trial.fail(advised(RetryAdvice::After(4 * DAY))).is_none(), has_used_key);
+        }
+    }
+}
+
+#[test]
+fn a_run_without_a_key_does_not_clear_a_job_whose_earlier_run_has_used_one_or_may_have() {
+    for has_crashed in [false, true] {
+        let mut trial = Trial { has_used_key: !has_crashed, ..Trial::new(OperationKind::Job, Retry::new()) };
+        trial.begin(false);
+        if !has_crashed {
+            trial.end_with("once".into());
+        }
+        trial.has_used_key = false;
+        assert_eq!(*trial.begin(has_crashed), State::Running);
+        assert_eq!(trial.end_with(advised(RetryAdvice::After(4 * DAY))), None);
     }
 }
 
