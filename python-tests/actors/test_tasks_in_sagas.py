@@ -243,6 +243,52 @@ async def test_the_parent_of_an_undone_child_is_run_again_unless_another_has_suc
         assert [(await asyncio.to_thread(act)).done for act in (failed.retry, failed.run_again)] == [0, not has_sibling]
 
 
+@pytest.mark.parametrize(
+    ("child", "obstacle"),
+    [
+        ("has an undo", "was not undone"),
+        ("has a child with an undo", "was not undone"),
+        ("is forgotten", "is forgotten"),
+        ("is undone by its parent", None),
+        ("has no undo", None),
+    ],
+)
+async def test_run_again_needs_force_to_repeat_a_child_whose_undo_was_not_sent(
+    quark_cluster, cluster_name, child, obstacle
+):
+    @quark.task
+    async def checkout() -> None:
+        await quark.step("pay", pay, "works")
+
+    @quark.task(retry=ONCE)
+    async def parent() -> None:
+        await quark.step("reserve", int).undo(repay, "released")
+        if child == "has a child with an undo":
+            await quark.step("pay", checkout)
+        elif child == "is undone by its parent":
+            await quark.step("pay", pay, "works").undo(repay, "refunded")
+        else:
+            await quark.step("pay", charge if child == "has no undo" else pay, "works")
+        raise ConnectionError("no answer")
+
+    async with quark_cluster.silo("a", tasks=[parent, checkout, pay, repay, charge], cluster=cluster_name):
+        await parent.astart()
+        with pytest.raises(quark.QuarkError, match="no answer"):
+            await quark_cluster.settle()
+        failed = Admin(quark_cluster.url, cluster_name).jobs("parent")
+
+        async def is_skipped():
+            # A job is deleted some time after `keep_jobs`.
+            await quark_cluster.advance(days=4 if child == "is forgotten" else 0)
+            report = await asyncio.to_thread(failed.run_again)
+            assert report.done == 0
+            return obstacle in str(report.skipped)
+
+        if obstacle:
+            await eventually(is_skipped)
+        assert (await asyncio.to_thread(failed.run_again, force=bool(obstacle))).done == 1
+
+
 async def test_a_hook_that_is_a_dead_letter_keeps_no_actor_from_being_erased(quark_cluster, cluster_name):
     class Report(quark.Actor):
         @quark.job

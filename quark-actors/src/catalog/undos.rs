@@ -33,22 +33,23 @@ impl<'a> UndoChecks<'a> {
         Self { link, receivers: Mutex::default() }
     }
 
-    /// Returns why the job must not run again. With `accepts_doubts`, the operator has made sure of unknown outcomes.
-    pub(super) async fn obstacle(
-        &self,
-        job: &StoredJob,
-        accepts_doubts: bool,
-    ) -> Result<Option<&'static str>> {
+    /// Returns why the job must not run again. With `is_forced`, the operator has seen to all that Quark will not undo.
+    pub(super) async fn obstacle(&self, job: &StoredJob, is_forced: bool) -> Result<Option<&'static str>> {
         let mut family = vec![job.clone()];
         while let Some(job) = family.pop() {
             let record = job.record();
             if !job.status().has_ended() {
                 return Ok(Some("has a child that is still ending"));
             }
-            if !record.doubts.is_empty() && !accepts_doubts {
+            if !record.doubts.is_empty() && !is_forced {
                 return Ok(Some("has a step with an unknown outcome; check it, and then use --force"));
             }
             let entries = job_reads::entries(self.link, job.id()).await?;
+            if job.status() == JobStatus::Done && !entries.undos().is_empty() && !is_forced {
+                return Ok(Some(
+                    "has a child that has succeeded, and was not undone; reverse its steps, and then use --force",
+                ));
+            }
             let undos = if record.has_sent_undos { entries.undos() } else { Vec::new() };
             let receivers: HashSet<_> = undos.iter().filter_map(|entry| Some(entry.undo()?.to())).collect();
             for receiver in receivers {
@@ -56,10 +57,21 @@ impl<'a> UndoChecks<'a> {
                     return Ok(Some("has an undo that has not arrived, or has not succeeded"));
                 }
             }
-            for child in entries.of_kind(EntryKind::Begun).filter_map(Entry::child) {
-                family.extend(
-                    job_reads::load(self.link, &child).await?.filter(|it| it.status() != JobStatus::Done),
-                );
+            for begun in entries.of_kind(EntryKind::Begun) {
+                let (Some(child), step) = (begun.child(), begun.path()) else { continue };
+                // The undo of its step stands for all that a child has done.
+                if entries.get(&step, EntryKind::Outcome).and_then(Entry::undo).is_some() {
+                    continue;
+                }
+                let has_succeeded = entries.delivered(&step).is_some_and(|end| end.outcome().is_ok());
+                match job_reads::load(self.link, &child).await? {
+                    None if has_succeeded && !is_forced => {
+                        return Ok(Some(
+                            "has a child that has succeeded, and is forgotten; check what it did, and then use --force",
+                        ));
+                    }
+                    child => family.extend(child),
+                }
             }
         }
         Ok(None)
