@@ -16,7 +16,9 @@ use crate::postgres::open_transaction;
 use crate::support::eventually;
 use crate::{kept_collections, kept_messages, refusal, store};
 
-const NEWEST: u8 = 10;
+const NEWEST: u8 = 11;
+/// The oldest format whose silos can use the newest.
+const OLDEST: u8 = 10;
 /// The format of the last release.
 const RELEASED: u8 = 9;
 /// What the formats after 3 have added without a number in its name.
@@ -134,14 +136,14 @@ async fn an_update_leaves_earlier_silos_their_number_and_their_functions_until_t
     assert!(!before.is_empty() && commits() == before);
     assert_eq!(oldest_format(&server), "3");
     fence(&*store_of_records(&server)).await.unwrap();
-    assert_eq!((commits().len(), oldest_format(&server)), (0, NEWEST.to_string()));
+    assert_eq!((commits().len(), oldest_format(&server)), (0, OLDEST.to_string()));
 }
 
 #[tokio::test]
 async fn a_new_database_has_a_number_that_earlier_silos_refuse() {
     let server = Postgres::start("").unwrap();
     store_of_records(&server).id().await.unwrap();
-    assert_eq!(oldest_format(&server), NEWEST.to_string());
+    assert_eq!(oldest_format(&server), OLDEST.to_string());
 }
 
 #[tokio::test]
@@ -163,19 +165,19 @@ async fn a_later_format_is_used_unless_it_needs_a_later_release() {
     let set = |part, format| {
         server.sql(&format!("UPDATE quark.format SET format = {format} WHERE part = '{part}'"))
     };
-    server.sql("CREATE FUNCTION quark.store_format_11() RETURNS void LANGUAGE sql AS ''").unwrap();
+    server.sql("CREATE FUNCTION quark.store_format_12() RETURNS void LANGUAGE sql AS ''").unwrap();
     set("store", 10).unwrap();
     let before = server.dump().unwrap();
     server.sql(&postgres_schema()).unwrap();
     assert_eq!(server.dump().unwrap(), before);
     formats::write_records(&*store_of_records(&server)).await;
-    set("store", 11).unwrap();
-    assert!(refusal(&*store_of_records(&server)).await.contains("the format 11 of a later release"));
+    set("store", 12).unwrap();
+    assert!(refusal(&*store_of_records(&server)).await.contains("the format 12 of a later release"));
 }
 
 #[tokio::test]
 async fn an_update_needs_the_owner_and_changes_no_row_that_replication_would_copy() {
-    for format in 3..NEWEST {
+    for format in 3..=RELEASED {
         is_updated_by_its_owner(format).await;
     }
 }
@@ -209,6 +211,36 @@ async fn a_command_creates_a_store_but_updates_none() {
     let error = crate::commit(&*command(), vec![crate::postgres::someone()]).await.remove(0).unwrap_err();
     assert!(error.message().contains("commands update no schema"), "{error}");
     assert_eq!(server.dump().unwrap(), before);
+}
+
+#[tokio::test]
+async fn commands_write_to_format_10_and_its_update_keeps_its_silos_and_its_grants() {
+    let server = Postgres::start("").unwrap();
+    let run = |statements: &str| server.sql(statements).unwrap();
+    run(&postgres_schema());
+    let new = definitions(&server);
+    run("DROP SCHEMA quark CASCADE");
+    run(&std::fs::read_to_string(testdata("0.3.0/tasks.postgres.sql")).unwrap());
+    // A dump has no empty lines.
+    let numbered = r"SELECT oid::regproc, md5(regexp_replace(pg_get_functiondef(oid), '\n+', ' ', 'g')) FROM pg_proc
+        WHERE pronamespace = 'quark'::regnamespace AND proname ~ '_(\d|10)$' ORDER BY proname";
+    let (released, before) = (definitions(&server), run(numbered));
+
+    let mut options = StoreOptions::default();
+    options.may_update = false;
+    let command = open_with(&server.url().parse().unwrap(), "records", options).unwrap();
+    command.id().await.unwrap();
+    formats::write_records(&*command).await;
+    assert_eq!(definitions(&server), released);
+
+    run("GRANT EXECUTE ON FUNCTION quark.start_task TO PUBLIC");
+    store_of_records(&server).id().await.unwrap();
+    assert_eq!(run("SELECT has_function_privilege('public', 'quark.start_task'::regproc, 'EXECUTE')"), "t");
+    run("REVOKE EXECUTE ON FUNCTION quark.start_task FROM PUBLIC");
+    assert_eq!((run(numbered), oldest_format(&server)), (before, OLDEST.to_string()));
+    // The dump has no membership.
+    visit(&server).await;
+    assert_eq!(definitions(&server), new);
 }
 
 #[tokio::test]
@@ -250,7 +282,7 @@ async fn goes_on(format: u8) {
     // A silo updates the membership.
     assert_eq!(visit(&server).await, 3);
     assert_eq!((definitions(&server), ids()), (new, kept_ids), "format {format}");
-    assert_eq!(oldest_format(&server), NEWEST.to_string());
+    assert_eq!(oldest_format(&server), OLDEST.to_string());
     formats::has_records(&*records).await;
     kept_messages::take_effect(&store(&server.url())).await;
     kept_collections::go_on(&server.url()).await;

@@ -82,6 +82,33 @@ async fn actors_stay_apart_on_a_server_that_got_the_rows_without_the_sequence() 
 }
 
 #[tokio::test]
+async fn applications_take_new_numbers_on_a_server_that_lacks_the_sequence_and_hold_up_no_commit() {
+    let server = Postgres::start("").unwrap();
+    let (store, run) = (store(&server.url()), |statements: &str| server.sql(statements).unwrap());
+    let range = || run("SELECT last_value / 10000000000 FROM quark.numbers");
+    let taken = "(SELECT journal FROM quark.job UNION ALL SELECT place FROM quark.message) taken (number)";
+    let calls =
+        ["start_task('buy')", "enqueue('A', '1', 'b')", "start('A', '1', 'b')", "start_job('A', '1', 'b')"];
+    stored(&*store, vec![newcomer("ann")]).await;
+    for call in calls {
+        let highest = run(&format!("SELECT max(number) FROM {taken}"));
+        run("ALTER SEQUENCE quark.numbers RESTART");
+        run(&format!("SELECT quark.{call}"));
+        let begun = range();
+        let mut application = open_transaction(&server, &format!("SELECT quark.{call}"));
+        assert_eq!(run(&format!("SELECT count(*) FROM {taken} WHERE number > {highest}")), "1", "{call}");
+        assert_eq!(range(), begun, "{call}");
+        application.wait().unwrap();
+
+        stored(&*store, vec![newcomer(call)]).await;
+        run("ALTER SEQUENCE quark.numbers RESTART");
+        let mut application = open_transaction(&server, &format!("SELECT quark.{call}"));
+        stored(&*store, vec![newcomer(&format!("beside {call}"))]).await;
+        application.wait().unwrap();
+    }
+}
+
+#[tokio::test]
 async fn no_range_of_numbers_is_begun_twice_by_commits_that_wait_for_each_other_and_roll_back() {
     let server = Postgres::start("").unwrap();
     server.sql(&postgres_schema()).unwrap();

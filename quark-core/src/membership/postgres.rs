@@ -12,5 +12,6 @@ pub static MEMBERSHIP_PART: PostgresPart = PostgresPart {
     schema: include_str!("postgres/membership.sql"),
     migrations: &[(2, include_str!("postgres/to_format_2.sql"))],
     oldest: 1,
+    oldest_for_commands: 2,
     oldest_server: 13,
 };

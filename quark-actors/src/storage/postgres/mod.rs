@@ -37,8 +37,13 @@ use super::{
 pub(super) static STORE_PART: PostgresPart = PostgresPart {
     name: "store",
     schema: include_str!("schema.sql"),
-    migrations: &[(9, include_str!("migrations/3_to_9.sql")), (10, include_str!("migrations/9_to_10.sql"))],
+    migrations: &[
+        (9, include_str!("migrations/3_to_9.sql")),
+        (10, include_str!("migrations/9_to_10.sql")),
+        (11, include_str!("migrations/10_to_11.sql")),
+    ],
     oldest: 10,
+    oldest_for_commands: 10,
     oldest_server: 14,
 };
 

@@ -623,6 +623,27 @@ BEGIN
     END IF;
 END $$;
 
+-- Does the same for an application's transaction, before that takes a number.
+--
+-- The transaction may last long, and commits would wait for its lock of the row 'numbers'. So the change of the row is rolled back, and
+-- only the sequence stays moved. Until a commit writes the row, a range above the row's and from this server's time shows that.
+CREATE OR REPLACE FUNCTION quark.check_numbers_11() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    size CONSTANT int8 := 1e10;
+    started numeric := extract(epoch FROM pg_postmaster_start_time());
+    server text := started::text || ' ' || pg_relation_filenode('quark.numbers')::text;
+    known quark.format;
+BEGIN
+    SELECT * INTO known FROM quark.format WHERE part = 'numbers';
+    IF known.id = server THEN RETURN; END IF;
+    IF nextval('quark.numbers') / size >= greatest(known.format + 1, floor(started / 60)) THEN RETURN; END IF;
+    BEGIN
+        PERFORM quark.begin_numbers_4(server);
+        RAISE SQLSTATE 'QK001';
+    EXCEPTION WHEN SQLSTATE 'QK001' THEN
+    END;
+END $$;
+
 ---------------------------------------------------------------- The commit: actors and conditions
 
 -- Gives each actor that has no row a blank one, whose `written` is -1, and locks all. Returns true if it has added any.
@@ -1434,12 +1455,14 @@ END $$;
 CREATE OR REPLACE FUNCTION quark.enqueue(type text, id text, method text, arguments jsonb DEFAULT '[]', key text DEFAULT NULL,
     cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+    PERFORM quark.check_numbers_11();
     PERFORM quark.hand_in_10(false, cluster, type, id, method, arguments, key, encoded, encoding, traceparent);
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.start(type text, id text, method text, arguments jsonb DEFAULT '[]', key text DEFAULT NULL,
     cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL)
 RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+    PERFORM quark.check_numbers_11();
     RETURN quark.job_id_6(type, id, quark.hand_in_10(true, cluster, type, id, method, arguments, key, encoded, encoding, traceparent));
 END $$;
 
@@ -1448,6 +1471,7 @@ CREATE OR REPLACE FUNCTION quark.start_job(type text, id text, method text, argu
     encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
+    PERFORM quark.check_numbers_11();
     RETURN quark.job_id_6(type, id, quark.hand_in_10(true, cluster, type, id, method, arguments, key, encoded, encoding, traceparent,
         quark.terms_10(false, delay, priority, if_exists)));
 END $$;
@@ -1472,6 +1496,7 @@ BEGIN
     END IF;
     sealed := quark.seal_10(true, cluster, name, a_id, 'run', arguments, key, encoded, 'json', traceparent, 221845392000000);
     IF sealed.rest IS NOT NULL THEN
+        PERFORM quark.check_numbers_11();
         INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task, arguments,
             body, is_first, is_delayed, stage, wakes)
         VALUES (nextval('quark.numbers'), nextval('quark.numbers'), sealed.its_id, cluster, name, a_id,
@@ -1482,15 +1507,17 @@ BEGIN
     RETURN quark.job_id_6(name, a_id, sealed.its_id);
 END $$;
 
-REVOKE EXECUTE ON FUNCTION quark.enqueue, quark.start, quark.start_job, quark.start_task FROM PUBLIC;
-
--- A role that may start jobs may also use the later functions for that.
+-- Format 10 has all four, so an update from it keeps what the administrator has granted.
 DECLARE
     role text;
 BEGIN
-    FOR role IN SELECT grantee::regrole::text FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.start'::regproc AND grantee <> 0 LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION quark.start_job, quark.start_task TO %s', role);
-    END LOOP;
+    IF to_regproc('quark.store_format_10') IS NULL THEN
+        REVOKE EXECUTE ON FUNCTION quark.enqueue, quark.start, quark.start_job, quark.start_task FROM PUBLIC;
+        -- A role that may start jobs may also use the later functions for that.
+        FOR role IN SELECT grantee::regrole::text FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.start'::regproc AND grantee <> 0 LOOP
+            EXECUTE format('GRANT EXECUTE ON FUNCTION quark.start_job, quark.start_task TO %s', role);
+        END LOOP;
+    END IF;
 END;
 
 CREATE OR REPLACE FUNCTION quark.has_intake_6(cl text) RETURNS bool LANGUAGE plpgsql STABLE
@@ -1739,7 +1766,7 @@ END IF;
 -- The signs of the formats, which do nothing. The script of Quark 0.2.0 tries to add each format whose sign is missing.
 DECLARE name text;
 BEGIN
-    FOR number IN 4..10 LOOP
+    FOR number IN 4..11 LOOP
         name := 'store_format_' || number;
         IF to_regproc('quark.' || name) IS NULL THEN
             EXECUTE format('CREATE FUNCTION quark.%I() RETURNS void LANGUAGE sql AS %L', name, '');

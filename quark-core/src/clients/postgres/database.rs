@@ -277,7 +277,7 @@ impl PostgresLink {
     /// In doubt if the statement may have taken effect.
     pub async fn write(&self, access: Access, sql: &str, values: &[&dyn Parameter]) -> Result<Vec<Row>> {
         let (session, installation) = (self.session().await?, &self.database.installation);
-        if session.format() < installation.part().format() {
+        if session.format() < installation.writable_format() {
             Box::pin(session.find_or_create(installation)).await.map_err(|error| error.in_doubt(false))?;
         }
         session.connection.query(access, sql, values, installation.limit()).await

@@ -42,7 +42,7 @@ pub struct Installation {
 }
 
 impl Installation {
-    /// `limit` is the time limit of a statement. Without `may_update`, writes to an earlier format fail.
+    /// `limit` is the time limit of a statement. Without `may_update`, writes to a format before the part's `oldest_for_commands` fail.
     #[must_use]
     pub fn new(part: &'static PostgresPart, limit: Duration, check_id: IdCheck, may_update: bool) -> Self {
         Self { part, limit, check_id, may_update }
@@ -50,6 +50,11 @@ impl Installation {
 
     pub(super) fn part(&self) -> &PostgresPart {
         self.part
+    }
+
+    /// Returns the oldest format that this program writes to as it is.
+    pub(super) fn writable_format(&self) -> i32 {
+        if self.may_update { self.part.format() } else { self.part.oldest_for_commands }
     }
 
     pub(super) fn limit(&self) -> Duration {
@@ -78,12 +83,12 @@ impl Installation {
     /// Returns the part, after it has been created or updated if that is necessary.
     pub(super) async fn find_or_create(&self, connection: &Connection) -> Result<Installed> {
         let format = match self.find(connection).await? {
-            Some(found) if found.format >= self.part.format() => return Ok(found),
+            Some(found) if found.format >= self.writable_format() => return Ok(found),
             Some(Installed { format, .. }) if !self.may_update => {
                 return Err(setup(format!(
                     "has the format {format}, and this command writes {}; commands update no schema, so first start a silo of \
                      this release, or run `quark schema | psql DATABASE`",
-                    self.part.format()
+                    self.writable_format()
                 )));
             }
             found => found.map_or(0, |found| found.format),
@@ -108,8 +113,10 @@ impl Installation {
 
     /// Names the first right that the role lacks to write the part.
     pub(super) async fn check_rights(&self, connection: &Connection) -> Result<()> {
-        let [tables, sequences, functions] =
+        let [tables, sequences, mut functions] =
             ["TABLE", "SEQUENCE", "FUNCTION"].map(|kind| self.part.names_of(kind, 0));
+        let format_of = |function: &str| function.rsplit('_').next()?.parse::<i32>().ok();
+        functions.retain(|function| format_of(function) <= Some(self.writable_format()));
         let lacking = self.read(connection, LACKING_RIGHTS, &[&tables, &sequences, &functions]).await?;
         let Some(row) = lacking.first() else { return Ok(()) };
         let (right, object): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);

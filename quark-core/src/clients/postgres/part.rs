@@ -24,6 +24,8 @@ pub struct PostgresPart {
     pub migrations: &'static [(i32, &'static str)],
     /// The oldest format whose silos can use a part that `schema` has created. An update leaves that number to the migrations.
     pub oldest: i32,
+    /// The oldest format that has all that a program without a silo writes with. A deploy may update that before the first silo.
+    pub oldest_for_commands: i32,
     /// The oldest major version of PostgreSQL that it works with.
     pub oldest_server: i32,
 }
