@@ -79,6 +79,8 @@ pub use silo_config::variable_text;
 pub use silo_config::{Setting, SiloConfig, settings_from_env};
 pub use silo_info::common_transport::Transports;
 pub use silo_info::drain_announcement::Drain;
+#[doc(hidden)]
+pub use silo_info::task_definitions::{TaskDefinition, TaskDefinitions};
 pub use silo_info::{DEFAULT_VIRTUAL_NODES, PROTOCOL_VERSION, SiloInfo, SiloStatus};
 pub use telemetry::spans::{Span, SpanKind, SpanStart, Tracer};
 pub use telemetry::{CounterValues, HANDLER, LINK, MEMBERSHIP, SILO};

@@ -22,6 +22,7 @@ use super::holders::{Answer, Question};
 use super::new_job::NewJob;
 use super::round::Round;
 use super::rounds::{Kind, Next, Rounds, Source};
+use super::task_clash::ClashWatch;
 use super::waiters::Waiters;
 use super::wakeup::{NewestRead, Receivers, Wakeup};
 use super::{due_queues, erasures, job_order, job_reads, scanner};
@@ -56,6 +57,7 @@ pub(crate) struct Dispatcher {
     /// The course of the jobs that wait for a place, during the view with this version.
     queue: Mutex<(u64, Option<Growth>)>,
     waiters: Waiters,
+    clash: ClashWatch,
     alarm: Arc<Alarm>,
 }
 
@@ -73,6 +75,7 @@ impl Dispatcher {
             active: ActiveRounds::default(),
             newest_read: NewestRead::default(),
             waiters: Waiters::default(),
+            clash: ClashWatch::default(),
             alarm,
             context,
             mailboxes,
@@ -177,9 +180,10 @@ impl Dispatcher {
         None
     }
 
-    /// Returns false if a task that is claimed here could not run.
+    /// Returns false if a task that is claimed here could not run, or might run the wrong function.
     pub(super) fn can_run(&self) -> bool {
         self.mailboxes.upgrade().is_some_and(|mailboxes| !mailboxes.has_lost_its_loop())
+            && !self.context.caller().is_some_and(|caller| self.clash.gives_way(caller, self.context.name()))
     }
 
     pub(super) fn ids_with_job_rounds(&self) -> HashSet<Text> {
@@ -512,6 +516,11 @@ impl Dispatcher {
 
     /// Returns the problem for the silo's health.
     pub(crate) fn problem(&self) -> Option<String> {
+        let caller = self.context.caller()?;
+        self.clash.problem(caller, self.context.name()).or_else(|| self.standstill())
+    }
+
+    fn standstill(&self) -> Option<String> {
         let full_since = self.rounds(Kind::Jobs).full_since()?;
         (self.alarm.now() >= full_since + STANDSTILL).then(|| {
             format!(

@@ -52,6 +52,7 @@ pub(crate) mod scanner;
 mod starts;
 mod store_client;
 mod suspects;
+mod task_clash;
 mod waiters;
 mod wakeup;
 pub(crate) mod worker;

@@ -41,6 +41,7 @@ use self::udp_socket::BoundTransport;
 use super::weight_and_drain::SiloUpdate;
 use super::{MembershipConfig, Provider, ProviderFuture, Role, ViewPublisher};
 use crate::silo_info::probe_result::Prober;
+use crate::silo_info::task_definitions::TaskDefinitions;
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, ErrorKind, Result};
@@ -83,9 +84,13 @@ impl GossipMembership {
         Err(Error::invalid("membership", format!("gossip://{bind}"), problem))
     }
 
-    async fn begin(&self, role: Role, views: ViewPublisher, prober: Arc<dyn Prober>) -> Result<u64> {
+    async fn begin(&self, mut role: Role, views: ViewPublisher, prober: Arc<dyn Prober>) -> Result<u64> {
         let local_id = role.id().clone();
-        if let Role::Member(info) = &role {
+        if let Role::Member(info) = &mut role {
+            if check_size(info).is_err() {
+                // They only show clashes, which is not worth a refusal to start.
+                info.tasks = TaskDefinitions::default();
+            }
             check_size(info)?;
         }
         let deadline = Instant::now() + self.config.start_timeout;

@@ -1,7 +1,7 @@
 //! [`SiloBuilder`]: collects the settings and handlers of a silo.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
@@ -19,6 +19,7 @@ use crate::routing::ownership::resolve_ring_type;
 use crate::routing::placement::Placement;
 use crate::silo_config::SiloConfig;
 use crate::silo_info::common_transport::Transports;
+use crate::silo_info::task_definitions::{TaskDefinition, TaskDefinitions};
 use crate::telemetry::spans::Tracer;
 use crate::tls::Tls;
 use crate::transport::LoopbackNetwork;
@@ -34,6 +35,7 @@ pub struct SiloBuilder {
     pub(super) network: Option<LoopbackNetwork>,
     pub(super) storage: Option<StorageSetting>,
     pub(super) storage_ids: Vec<StorageId>,
+    pub(super) tasks: TaskDefinitions,
     pub(super) before_joining: Vec<BeforeJoining>,
     pub(super) before_requests: Vec<BeforeRequests>,
     pub(super) tracer: Option<Arc<dyn Tracer>>,
@@ -60,6 +62,7 @@ impl SiloBuilder {
             network: None,
             storage: None,
             storage_ids: Vec::new(),
+            tasks: TaskDefinitions::default(),
             before_joining: Vec::new(),
             before_requests: Vec::new(),
             tracer: None,
@@ -209,6 +212,13 @@ impl SiloBuilder {
         let actor_type = actor_type.into();
         self.handlers.actors.push(actor_type.clone());
         self.raw_handler(Some(actor_type), handler)
+    }
+
+    /// Tells the cluster where a task of this silo is defined. Not a stable interface.
+    #[doc(hidden)]
+    pub fn task_definition(mut self, name: String, definition: TaskDefinition) -> Self {
+        self.tasks.add(name, definition, SystemTime::now());
+        self
     }
 
     /// Adds an actor type of Quark itself, which the silo does not declare. `add` calls [`actors`](Self::actors). Has

@@ -90,6 +90,7 @@ impl SiloBuilder {
         }
         info.zone = config.zone;
         info.labels = config.labels;
+        info.tasks = self.tasks;
         info.transports = config.transport.transport;
         let address_check = config.advertise.is_some().then(|| AddressCheck::begin(&router));
         let http = serve_http(&router, config.http.as_ref()).await?;

@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::Serialize;
+use serde::{Deserialize as _, Serialize};
 use serde_json::{Map, Value};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::common_transport::Transports;
 use super::drain_announcement::Drain;
+use super::task_definitions::TaskDefinitions;
 use super::{DEFAULT_VIRTUAL_NODES, SiloInfo, SiloStatus};
 use crate::ring::MAX_VIRTUAL_NODES;
 use crate::types::endpoint::Endpoint;
@@ -55,6 +56,8 @@ impl SiloInfo {
             machine: Option<&'a str>,
             #[serde(skip_serializing_if = "Option::is_none")]
             relay: Option<&'a str>,
+            #[serde(skip_serializing_if = "TaskDefinitions::is_empty")]
+            tasks: &'a TaskDefinitions,
         }
         let row = WrittenRow {
             silo_id: self.silo_id.as_str(),
@@ -75,6 +78,7 @@ impl SiloInfo {
             draining: self.drain.as_ref().map(Drain::to_json),
             machine: self.machine.as_deref(),
             relay: self.relay.as_deref(),
+            tasks: &self.tasks,
         };
         serde_json::to_string(&row).expect("a struct of strings and numbers always becomes JSON")
     }
@@ -157,6 +161,11 @@ impl SiloInfo {
             drain: row.member("draining").and_then(Drain::from_json),
             machine: text("machine").map(str::to_owned),
             relay: text("relay").map(str::to_owned),
+            tasks: row
+                .member("tasks")
+                .and_then(|tasks| TaskDefinitions::deserialize(tasks).ok())
+                .filter(|tasks| !tasks.is_empty())
+                .unwrap_or_default(),
         })
     }
 }
@@ -177,6 +186,7 @@ impl ParsedRow {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::silo_info::task_definitions::TaskDefinition;
 
     #[test]
     fn rows_of_all_versions_are_parsed_as_in_the_test_vectors() {
@@ -215,6 +225,7 @@ mod tests {
         assert!(!info.to_json().contains("transports"), "the default is omitted");
         info.transports = Transports::BOTH;
         info.drain = Some(Drain::default());
+        info.tasks.add("t".into(), TaskDefinition::new("m".into(), "q".into()), std::time::SystemTime::now());
         assert_eq!(SiloInfo::from_json(&info.to_json()).unwrap(), info);
         assert!(info.to_json().contains("\"siloId\":\"a:b\",\"address\":\"::1\",\"port\":5000,\"status\":1"));
     }

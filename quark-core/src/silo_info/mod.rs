@@ -6,6 +6,7 @@ pub(crate) mod drain_announcement;
 mod json;
 pub(crate) mod machine;
 pub(crate) mod probe_result;
+pub(crate) mod task_definitions;
 
 use std::collections::BTreeMap;
 
@@ -13,6 +14,7 @@ use time::OffsetDateTime;
 
 use crate::silo_info::common_transport::Transports;
 use crate::silo_info::drain_announcement::Drain;
+use crate::silo_info::task_definitions::TaskDefinitions;
 use crate::types::endpoint::Endpoint;
 use crate::types::names::SiloId;
 
@@ -88,6 +90,9 @@ pub struct SiloInfo {
     pub machine: Option<String>,
     /// Its address for links through the database, if it takes these.
     pub relay: Option<String>,
+    /// Where its tasks are defined. Not a stable interface.
+    #[doc(hidden)]
+    pub tasks: TaskDefinitions,
 }
 
 impl SiloInfo {
@@ -112,6 +117,7 @@ impl SiloInfo {
             drain: None,
             machine: None,
             relay: None,
+            tasks: TaskDefinitions::default(),
         }
     }
 

@@ -12,7 +12,7 @@ use quark_actors::messages::OperationOptions;
 use quark_actors::storage::Store;
 use quark_actors::{ActorType, Clock};
 use quark_core::host::{Mailbox, Workers};
-use quark_core::{Error, SiloBuilder};
+use quark_core::{Error, SiloBuilder, TaskDefinition};
 
 use crate::actors::actor_job::Job;
 use crate::actors::actor_options_and_supervisor;
@@ -34,15 +34,17 @@ pub(crate) struct PythonActors {
     name: String,
     pub(crate) start: Arc<SharedCallable>,
     is_async: bool,
-    is_task: bool,
+    /// Only a task has one.
+    definition: Option<TaskDefinition>,
     settings: Mutex<Option<Settings>>,
 }
 
 impl PythonActors {
     pub(crate) fn new(py: Python<'_>, (name, start, is_async, settings): ActorSpec) -> PyResult<Self> {
-        let is_task = settings.bind(py).contains("is_task")?;
+        let task = settings.bind(py).get_item("task")?.map(|task| task.extract()).transpose()?;
+        let definition = task.map(|(module, queue)| TaskDefinition::new(module, queue));
         let settings = Mutex::new(Some(actor_options_and_supervisor::settings(settings.bind(py))?));
-        Ok(Self { name, start: SharedCallable::new(start), is_async, is_task, settings })
+        Ok(Self { name, start: SharedCallable::new(start), is_async, definition, settings })
     }
 
     /// Returns the function that adds the type to a silo. Without a store, states live in memory.
@@ -71,14 +73,15 @@ impl PythonActors {
         let insight = PythonInsight::new(&self.name, bridge.filter(|_| self.is_async))?;
         let Settings { mut options, operations, silence_timeout, threads, .. } =
             self.settings.lock().expect("no panic while locked").take().unwrap_or_default();
-        let [turns, interleaved, jobs] = match self.is_task {
+        let is_task = self.definition.is_some();
+        let [turns, interleaved, jobs] = match is_task {
             true => tasks.threads.clone(),
             false => pools(threads, operations.max_jobs),
         };
         (options.store, options.max_state, options.clock) = (store.cloned(), max_state, clock.clone());
         let host = PythonHost {
             start: self.start.clone(),
-            is_task: self.is_task,
+            is_task,
             mailbox,
             turns,
             interleaved,
@@ -87,11 +90,15 @@ impl PythonActors {
             operations,
             silence_timeout,
         };
-        let actors = match self.is_task {
+        let actors = match is_task {
             true => ActorType::task(self.name.as_str(), options, host, &tasks.slots),
             false => ActorType::new(self.name.as_str(), options, host),
         };
-        Ok(move |silo| actors.join(silo))
+        let (name, definition) = (self.name.clone(), self.definition.clone());
+        Ok(move |silo| match definition {
+            Some(definition) => actors.join(silo).task_definition(name, definition),
+            None => actors.join(silo),
+        })
     }
 }
 

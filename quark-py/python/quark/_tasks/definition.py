@@ -2,6 +2,8 @@
 
 import functools
 import inspect
+import os
+import sys
 import weakref
 from typing import Any, Callable, Optional
 
@@ -68,6 +70,7 @@ class Definition:
             METHOD: self._mark(run),
             "retry_policy": self._retry,
             "_quark_task": self.place,
+            "_quark_definition": (_module_name(self.function), self.queue),
             "__module__": self.function.__module__,
             **({"turn_timeout": _NO_LIMIT} if is_atomic else {}),
         }
@@ -101,6 +104,13 @@ class Definition:
                 return kept(view, await self.function(*values, **names))
 
         return functools.wraps(self.function)(awaited if inspect.iscoroutinefunction(self.function) else blocking)
+
+
+def _module_name(function: Any) -> str:
+    """Other processes import a script by the name of its file."""
+    name = str(function.__module__)
+    file = getattr(sys.modules.get(name), "__file__", None) if name in ("__main__", "__mp_main__") else None
+    return name if file is None else str(os.path.splitext(os.path.basename(file))[0])
 
 
 def _source(function: Any) -> tuple[object, str]:

@@ -1,0 +1,83 @@
+//! Where a silo's tasks are defined. A job stores only the name of its task, so only this tells two tasks of one name apart.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::SystemTime;
+
+use serde::{Deserialize, Serialize};
+
+/// The module and the queue of a task. Not a stable interface.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskDefinition {
+    module: String,
+    queue: String,
+}
+
+impl TaskDefinition {
+    /// The parts of `module` are separated by dots.
+    #[must_use]
+    pub fn new(module: String, queue: String) -> Self {
+        Self { module, queue }
+    }
+
+    /// Returns true if both may be one file. A script lacks the names of its packages, as does an import from within them.
+    #[must_use]
+    pub fn has_module_of(&self, other: &Self) -> bool {
+        self.module.rsplit('.').zip(other.module.rsplit('.')).all(|(own, other)| own == other)
+    }
+
+    /// Returns true if both name the same queue.
+    #[must_use]
+    pub fn has_queue_of(&self, other: &Self) -> bool {
+        self.queue == other.queue
+    }
+}
+
+impl fmt::Display for TaskDefinition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "in the module {} for the queue {:?}", self.module, self.queue)
+    }
+}
+
+/// The tasks of one silo. Silos up to 0.3.0 announce none. Not a stable interface.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskDefinitions {
+    since: u64,
+    /// Many tasks share a definition, and the row must stay small.
+    groups: Vec<Group>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Group {
+    #[serde(flatten)]
+    definition: TaskDefinition,
+    names: BTreeSet<String>,
+}
+
+impl TaskDefinitions {
+    /// Adds a task that the silo has had since this time.
+    pub fn add(&mut self, name: String, definition: TaskDefinition, time: SystemTime) {
+        let micros = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_micros();
+        self.since = micros.try_into().unwrap_or(u64::MAX);
+        match self.groups.iter_mut().find(|group| group.definition == definition) {
+            Some(group) => _ = group.names.insert(name),
+            None => self.groups.push(Group { definition, names: [name].into() }),
+        }
+    }
+
+    /// Returns the definition of the task with this name.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<&TaskDefinition> {
+        self.groups.iter().find(|group| group.names.contains(name)).map(|group| &group.definition)
+    }
+
+    /// Returns when the silo got its tasks, in Unix microseconds by its own clock. So all observers put silos in the same order.
+    #[must_use]
+    pub fn since(&self) -> u64 {
+        self.since
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+}
