@@ -762,3 +762,27 @@ async def test_a_task_of_a_script_is_the_one_of_its_module(quark_cluster, monkey
             # A clash names the oldest silo that differs.
             async with quark_cluster.silo("other", tasks=[cleanup_of("mail", "bills")]):
                 await until("it names a clash", lambda: "silo other" in str(module.health.reason))
+
+
+@pytest.mark.parametrize("ends_at_once", [False, True])
+async def test_a_silo_that_loses_a_task_to_another_membership_says_so(quark_cluster, store, caplog, ends_at_once):
+    runs, may_end = [], asyncio.Event()
+
+    @quark.task
+    async def mail() -> None:
+        runs.append(None)
+        if len(runs) == 1 and ends_at_once:
+            await until("the other silo runs it too", lambda: len(runs) > 1)
+        else:
+            await may_end.wait()
+
+    async with quark_cluster.silo("first", tasks=[mail], **store) as first:
+        await mail.astart()
+        await until("it runs", lambda: runs)
+        async with Cluster() as elsewhere, elsewhere.silo("second", tasks=[mail], **store):
+            try:
+                await until("the first silo is degraded", lambda: first.health.status == "degraded")
+                assert "silo second" in first.health.reason and "the same membership" in first.health.reason
+            finally:
+                may_end.set()
+    assert "silo second uses this store with another membership" in caplog.text

@@ -7,6 +7,7 @@ use tokio::time::{sleep, timeout};
 
 use super::job_reads;
 use super::journal_store::JournalStore;
+use super::strangers::Strangers;
 use crate::directory::Mailboxes;
 use crate::haste;
 use crate::operation::journal::{CATCHING_UP, Journal, Thread};
@@ -242,6 +243,9 @@ impl Attendant<'_> {
             if let Some(other) = other.filter(|_| !std::mem::replace(&mut has_warned, true)) {
                 let (ActorKey { actor_type, actor_id }, silo) = (row.actor(), &other.silo);
                 tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method = row.method(), %silo, "another silo has taken over a job that still runs here; all silos of a store need the same membership");
+                if let Some(caller) = self.job().context().caller() {
+                    Box::pin(Strangers::check(caller, self.job().stored_job(), &row)).await;
+                }
             }
             if self.journal().is_resting() {
                 return self.job().cancel_unclaimed();

@@ -14,6 +14,7 @@ use super::controls::KnownOrders;
 use super::holders::{self, Fate};
 use super::journal_store::{JournalStore, STORE_PAUSES};
 use super::new_job::NewJob;
+use super::strangers::Strangers;
 use super::suspects::{LATE, Suspects};
 use super::waiters::Waiters;
 use super::wakeup::{Receivers, Wakeup};
@@ -261,6 +262,12 @@ impl Courier<'_> {
             }
             let is_stored = Box::pin(self.record(&delivery, ending)).await?;
             delivery.report(if is_stored { Event::Recorded } else { Event::Superseded });
+            // A run may end before its attendant has looked at its claim.
+            if let Some(claimed) = message.job().filter(|_| !is_stored)
+                && let Ok(Some(now)) = Box::pin(job_reads::load(self.link, claimed.id())).await
+            {
+                Box::pin(Strangers::check(self.caller, claimed, &now)).await;
+            }
         }
         let ending = delivery.read(|run| run.ending().cloned()).unwrap_or(Ending::Superseded);
         if delivery.report_ending(&ending) {

@@ -22,6 +22,7 @@ use super::holders::{Answer, Question};
 use super::new_job::NewJob;
 use super::round::Round;
 use super::rounds::{Kind, Next, Rounds, Source};
+use super::strangers::Strangers;
 use super::task_clash::ClashWatch;
 use super::waiters::Waiters;
 use super::wakeup::{NewestRead, Receivers, Wakeup};
@@ -517,7 +518,8 @@ impl Dispatcher {
     /// Returns the problem for the silo's health.
     pub(crate) fn problem(&self) -> Option<String> {
         let caller = self.context.caller()?;
-        self.clash.problem(caller, self.context.name()).or_else(|| self.standstill())
+        let clash = self.clash.problem(caller, self.context.name());
+        Strangers::of(caller).problem().or(clash).or_else(|| self.standstill())
     }
 
     fn standstill(&self) -> Option<String> {

@@ -51,6 +51,7 @@ mod rounds;
 pub(crate) mod scanner;
 mod starts;
 mod store_client;
+mod strangers;
 mod suspects;
 mod task_clash;
 mod waiters;
