@@ -470,7 +470,7 @@ async def test_waiting_within_a_task_and_starting_within_a_turn_are_refused(quar
 @pytest.mark.parametrize(
     ("mistake", "kind", "text"),
     [
-        (lambda: double_of.start(object()), TypeError, "double_of: argument 1=<object.* cannot be encoded"),
+        (lambda: double_of.start(object()), TypeError, "double_of: number=<object.* cannot be encoded"),
         (lambda: double_of.start("x"), quark.InvalidArgumentError, "double_of: number='x'"),
         (lambda: double_of.start(1, 2), quark.InvalidArgumentError, r"the task is double_of\(number: int\)"),
         (lambda: double_of.using(priority=101), quark.InvalidArgumentError, "priority=101: must be -100 to 100"),

@@ -418,7 +418,7 @@ def test_generated_types_and_values_come_back_the_same(encoding):
 @pytest.mark.parametrize(
     "annotation, value, text",
     [
-        (Dict[str, Any], {"seen": BERLIN, "tags": {1}}, "the datetime comes back as str, at ['seen']; annotate it as"),
+        (Dict[str, Any], {"seen": BERLIN, "paid": BERLIN}, "the datetime comes back as str, at ['seen']; annotate it as"),
         (dict, {1: "a"}, "as a key, the int comes back as str"),
         (List[str], [Size.LARGE], "the Size comes back as str, at [0]"),
         (Dict[str, int], Counter("a"), "the Counter comes back as dict"),
@@ -475,7 +475,7 @@ def test_a_state_that_would_lose_content_is_refused(annotation, value, text):
 def test_a_loss_is_noticed_even_if_the_bytes_stay_the_same():
     with pytest.raises(TypeError, match="JSON has no float inf"):
         State(holder(float)).changed(math.inf, b"null")
-    with pytest.raises(TypeError, match="Holder.swap: argument 1=inf cannot be encoded: JSON has no float inf"):
+    with pytest.raises(TypeError, match="Holder.swap: value=inf cannot be encoded: JSON has no float inf"):
         there_and_back(Optional[float], math.inf)
     assert there_and_back(float, math.inf, "msgpack")[0] == math.inf
 

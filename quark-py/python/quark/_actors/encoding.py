@@ -5,47 +5,27 @@ import functools
 import inspect
 import re
 import typing
-from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Sequence, Tuple, cast
-
-import msgspec
+from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Tuple, cast
 
 from .._runtime.errors import InvalidArgumentError, ProtocolError
 from .._runtime.properties import cached_property
 from .._values import secrets
 from .._values.annotations import resolved, substituted, type_arguments
 from .._values.codecs import CODECS as CODECS
-from .._values.codecs import Codec, RawCodec
 from .._values.converter import Converter, Role
-from .._values.forms import Place
 from .._values.forms import NOTE, NOTE_BYTES
-from .._values.messages import cut, name_of, problem
+from .._values.messages import name_of, problem
 from .._values.messages import shortened as shortened
 from .base import Actor, StateT
 from .functions import Member, functions_of
 from .interleaving import Function
-from .refusals import ArgumentsError
-
-#: Positional and keyword arguments.
-Arguments = Tuple[Sequence[Any], Mapping[str, Any]]
-
-_NO_NAMES: Dict[str, Any] = {}
-_NO_ARGUMENTS: Arguments = ((), _NO_NAMES)
-EMPTY: Any = inspect.Parameter.empty
-_FURTHER = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
+from .parameters import EMPTY as EMPTY
+from .parameters import FURTHER, Decode, Encode, Parameters
 
 
 def cached(function: Function) -> Function:
     """Caches all results. Unlike ``functools.lru_cache``, keeps the function's type."""
     return cast(Function, functools.lru_cache(maxsize=None)(function))
-
-
-class _Parameter(NamedTuple):
-    name: str
-    annotation: Any
-    default: Any
-    takes_position: bool
-    takes_name: bool
-    converter: Converter
 
 
 class Method:
@@ -88,7 +68,7 @@ class Method:
             raise TypeError(f"an annotation cannot be resolved: {error}") from error
         signature, parameters = inspect.signature(function), []
         for parameter in list(signature.parameters.values())[self.member.takes_self :]:
-            if parameter.kind in _FURTHER and not self._is_task:
+            if parameter.kind in FURTHER and not self._is_task:
                 is_wrapper = "<locals>" in function.__qualname__ and function.__name__ != self.name
                 way_out = "its decorator needs functools.wraps" if is_wrapper else "take a list or a dict"
                 raise TypeError(f"{parameter} is not supported: {way_out}")
@@ -107,8 +87,8 @@ class Method:
     def check_types(self) -> None:
         """Reports parameters and results whose types are not supported."""
         self.arguments
-        for converter in [*(parameter.converter for parameter in self._parameters), self._result]:
-            converter.check_types()
+        self.parameters.check_types()
+        self._result.check_types()
 
     @property
     def part_annotation(self) -> Any:
@@ -121,51 +101,19 @@ class Method:
         """The signature as in the source: ``(item: str) -> None``. Python itself shows ``NoneType``."""
         return re.sub(r"\bNoneType\b", "None", str(self.signature))
 
-    @property
-    def _described(self) -> str:
-        return f"the task is {self.full_name}{self.signature_text}" if self._is_task else f"the method is {self.name}{self.signature_text}"
-
     @cached_property
-    def _parameters(self) -> List[_Parameter]:
-        """The parameters with their converters."""
-        found = []
-        for name, parameter in self.signature.parameters.items():
-            if parameter.kind in _FURTHER:
-                continue
-            annotation = Any if parameter.annotation is EMPTY else parameter.annotation
-            converter = self._converter(annotation, Role.ARGUMENT, name)
-            takes_position = parameter.kind is not parameter.KEYWORD_ONLY
-            takes_name = parameter.kind is not parameter.POSITIONAL_ONLY
-            found.append(_Parameter(name, annotation, parameter.default, takes_position, takes_name, converter))
-        return found
+    def parameters(self) -> Parameters:
+        """Made on first use, with their converters."""
+        description = f"the task is {self.full_name}" if self._is_task else f"the method is {self.name}"
 
-    @cached_property
-    def _further(self) -> Dict[Any, Converter]:
-        """The converters for the ``*args`` and ``**kwargs`` of a task, by their kinds."""
-        parameters = (parameter for parameter in self.signature.parameters.values() if parameter.kind in _FURTHER)
-        return {one.kind: self._converter(one.annotation, Role.ARGUMENT, one.name) for one in parameters}
+        def converter(annotation: Any, name: str) -> Converter:
+            return self._converter(annotation, Role.ARGUMENT, name)
 
-    def spellings(self) -> List[Tuple[str, Optional[str], Optional[List[Place]]]]:
-        """Returns the name of each parameter, its default as JSON, and the places of its sets. With these, the silo
-        recognises the arguments of a key in another spelling.
-        """
-        return [(one.name, self._default_as_json(one), one.converter.set_places()) for one in self._parameters]
+        return Parameters(self.full_name, description + self.signature_text, self.signature, self.codec, converter)
 
     def secret_places(self) -> List[str]:
         """Returns the places of the secrets in its arguments and its result."""
-        found = self._result.secret_places(secrets.result(self.name))
-        for position, one in enumerate(self._parameters):
-            found += one.converter.secret_places(secrets.argument(self.name, position), secrets.field(one.name))
-        return found
-
-    def _default_as_json(self, parameter: _Parameter) -> Optional[str]:
-        if parameter.default is EMPTY or isinstance(self.codec, RawCodec):
-            return None
-        try:
-            data = parameter.converter.write(parameter.default, reports=False)
-            return (data if self.codec.is_json else msgspec.json.encode(self.codec.plain(data))).decode()
-        except Exception:  # No caller can send it either.
-            return None
+        return self._result.secret_places(secrets.result(self.name)) + self.parameters.secret_places(self.name)
 
     @cached_property
     def _returned(self) -> Any:
@@ -183,140 +131,16 @@ class Method:
         return (lambda reply: None) if self._returned is None else checked(self.full_name, self._result)
 
     @cached_property
-    def payload(self) -> Callable[[Sequence[Any], Mapping[str, Any]], bytes]:
+    def payload(self) -> Encode:
         """Encodes the arguments of a call."""
-        by_position = [parameter.converter for parameter in self._parameters if parameter.takes_position]
-        by_name = {parameter.name: parameter.converter for parameter in self._parameters}
-        return payload_encoder(self.full_name, self.codec, by_position, by_name)
+        return self.parameters.encoder()
 
     @cached_property
-    def arguments(self) -> Callable[[bytes], Arguments]:
+    def arguments(self) -> Decode:
         """Decodes the arguments of a call, or raises ``ArgumentsError`` if they do not fit. Created on first use,
         because callers do not need it.
         """
-        parameters, starts = self._parameters, self.codec.list_starts
-        if isinstance(self.codec, RawCodec):
-            if len(parameters) > 1 or not all(parameter.takes_position for parameter in parameters):
-                raise TypeError(f"{self.full_name}: with encoding='raw' it can take one argument only, by position")
-            return self._raw_arguments
-        needs_name = any(parameter.default is EMPTY and not parameter.takes_position for parameter in parameters)
-        if needs_name or self._further or not all(parameter.converter.native for parameter in parameters):
-            return self._bind
-        allows_none = all(parameter.default is not EMPTY for parameter in parameters)
-        # Decodes all positional arguments at once. Missing ones get their defaults.
-        fields = [
-            (f"_{position}", parameter.annotation)
-            if parameter.default is EMPTY
-            else (f"_{position}", parameter.annotation, _field(parameter.default))
-            for position, parameter in enumerate(parameters)
-            if parameter.takes_position
-        ]
-        struct = msgspec.defstruct(self.name, fields, array_like=True, forbid_unknown_fields=True, gc=False)
-        decode, values = self.codec.decoder(struct), msgspec.structs.astuple
-
-        def arguments(payload: bytes) -> Arguments:
-            if not payload and allows_none:
-                return _NO_ARGUMENTS
-            if payload and payload[0] in starts and payload.find(NOTE_BYTES) < 0:
-                try:
-                    return values(decode(payload)), _NO_NAMES
-                except Exception:
-                    pass  # Raised again below, where the argument's name is known.
-            return self._bind(payload)
-
-        return arguments
-
-    def check_arguments(self, values: Sequence[Any], names: Mapping[str, Any], unknown: object) -> None:
-        """Raises an error if arguments do not fit. Those that are `unknown` need only have a parameter."""
-        try:
-            given = self.signature.bind(*values, **names).arguments
-        except TypeError as error:
-            raise InvalidArgumentError(f"{self.full_name}: {error}; {self._described}") from None
-        for name, _, _, _, _, converter in self._parameters:
-            try:
-                if given.get(name, unknown) is not unknown:
-                    converter.read(converter.write(given[name]))
-            except Exception as error:
-                shown = "…" if converter.has_secrets else shortened(given[name])
-                raise InvalidArgumentError(f"{self.full_name}: {name}={shown}: {problem(error)}") from error
-
-    def _raw_arguments(self, payload: bytes) -> Arguments:
-        if self._parameters:
-            return (payload,), _NO_NAMES
-        if payload:
-            raise ArgumentsError(f"{self.full_name}: takes no argument, not {shortened(payload)}")
-        return _NO_ARGUMENTS
-
-    def _bind(self, payload: bytes) -> Arguments:
-        """Decodes the arguments one by one, and assigns them to parameters as Python does."""
-        positions, names = self._split(payload)
-        values: List[Any] = []
-        named: Dict[str, Any] = {}
-        for position, (name, _, default, takes_position, takes_name, converter) in enumerate(self._parameters):
-            content = names.pop(name, None) if takes_name else None
-            if takes_position and position < len(positions):
-                if content is not None:
-                    raise ArgumentsError(f"{self.full_name}: {name} is given twice")
-                content = positions[position]
-            if content is None:
-                if default is EMPTY:
-                    raise ArgumentsError(f"{self.full_name}: {name} is missing")
-                value = default
-            else:
-                value = self._read(name, converter, content)
-            if takes_position:
-                values.append(value)
-            else:
-                named[name] = value
-        by_position, by_name = map(self._further.get, _FURTHER)
-        if by_position is not None:
-            values += [self._read("*args", by_position, content) for content in positions[len(values) :]]
-        if by_name is not None:
-            named.update({name: self._read(name, by_name, names.pop(name)) for name in list(names)})
-        if names or len(positions) > len(values):
-            raise self._too_many(positions[len(values) :], names)
-        return values, named
-
-    def _read(self, name: str, converter: Converter, content: Any) -> Any:
-        try:
-            return converter.read(bytes(content))
-        except Exception as error:
-            raise ArgumentsError(f"{self.full_name}: {name}={self._shown(content)}: {problem(error)}") from error
-
-    def _too_many(self, positions: List[Any], names: Dict[str, Any]) -> ArgumentsError:
-        """Returns the error for the first argument without a parameter."""
-        name, content = next(iter(names.items())) if names else ("", positions[0])
-        value = self._shown(content)
-        given = f"{cut(name)}={value} has no parameter" if names else f"{value} is one argument too many"
-        return ArgumentsError(f"{self.full_name}: {given}; {self._described}")
-
-    @property
-    def _has_secrets(self) -> bool:
-        return any(parameter.converter.has_secrets for parameter in self._parameters)
-
-    def _shown(self, content: Any) -> str:
-        """Formats an encoded argument for an error message, as bytes if it cannot be decoded."""
-        if self._has_secrets:
-            return "…"
-        try:
-            value = self.codec.plain(content)
-        except Exception:
-            value = bytes(content)
-        return shortened(value)
-
-    def _split(self, payload: bytes) -> Tuple[List[Any], Dict[str, Any]]:
-        """Returns the positional and the named arguments, still encoded."""
-        payload = payload.lstrip()
-        if not payload:
-            return [], {}
-        try:
-            if payload[0] in self.codec.list_starts:
-                return self.codec.raw_list(payload), {}
-            names = self.codec.raw_dict(payload)
-            return self.codec.raw_list(names.pop("", None) or self.codec.encode([])), names
-        except Exception as error:
-            shown = "…" if self._has_secrets else shortened(payload)
-            raise ArgumentsError(f"{self.full_name}: the arguments {shown} cannot be decoded: {problem(error)}") from error
+        return self.parameters.for_wrappers(self.parameters.decoder(), self.member.wrappers())
 
     def reply(self, result: Any) -> bytes:
         """Encodes the result of the method."""
@@ -328,58 +152,6 @@ class Method:
             result.close()
             reason = "an await is missing" if self.is_async else "the method is not a coroutine function; make it an `async def`"
         raise TypeError(f"{self.full_name}: the result {shortened(result)} cannot be encoded: {reason}")
-
-
-def payload_encoder(
-    full_name: str, codec: Codec, by_position: Sequence[Converter] = (), by_name: Optional[Mapping[str, Converter]] = None
-) -> Callable[[Sequence[Any], Mapping[str, Any]], bytes]:
-    """Returns the function that encodes arguments: ``["apple", 3]``, or ``{"": ["apple"], "quantity": 3}`` with names.
-    Its result is empty if there are none.
-    """
-    other, named, is_raw = untyped(codec), by_name or {}, isinstance(codec, RawCodec)
-    tests = [converter.is_plain for converter in by_position]
-    simple = [converter.simple for converter in by_position]
-
-    def one(argument: Any, value: Any) -> Any:
-        if isinstance(argument, str):
-            converter = named.get(argument, other)
-        else:
-            converter = by_position[argument] if argument < len(by_position) else other
-        try:
-            return converter.write(value)
-        except Exception as error:
-            what = argument if isinstance(argument, str) else f"argument {argument + 1}"
-            raise TypeError(f"{full_name}: {what}={shortened(value)} cannot be encoded: {problem(error)}") from error
-
-    def payload(values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
-        if not values and not names:
-            return b""
-        if is_raw:
-            if names or len(values) > 1:
-                raise TypeError(f"{full_name}: takes one bytes-like argument, without a name")
-            return cast(bytes, one(0, values[0]))
-        if not names:
-            try:
-                if [*map(type, values)] == simple:
-                    return codec.encode(values)
-                for is_plain, value in zip(tests if len(values) <= len(tests) else [other.is_plain] * len(values), values):
-                    if not is_plain(value):
-                        break
-                else:
-                    return codec.encode(values)
-            except Exception:
-                pass  # Raised again below, where the argument is known.
-        positions = [msgspec.Raw(one(position, value)) for position, value in enumerate(values)]
-        content = {name: msgspec.Raw(one(name, value)) for name, value in names.items()}
-        return codec.encode(positions if not names else {"": positions, **content} if values else content)
-
-    return payload
-
-
-@cached
-def untyped(codec: Codec) -> Converter:
-    """Returns the converter for calls to an actor whose class is unknown."""
-    return Converter(Any, codec, Role.ARGUMENT)
 
 
 def checked(full_name: str, converter: Converter) -> Callable[[bytes], Any]:
@@ -410,11 +182,6 @@ def is_hashable(value: Any) -> bool:
     except TypeError:
         return False
     return True
-
-
-def _field(default: Any) -> Any:
-    """Returns a struct field with this exact object as its default. msgspec itself accepts only immutable defaults."""
-    return msgspec.field(default_factory=lambda: default)
 
 
 class Methods(NamedTuple):

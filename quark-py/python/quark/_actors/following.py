@@ -9,7 +9,8 @@ from .._runtime.process import has_running_loop, is_async
 from .._runtime.types import Seconds
 from .._values.messages import shortened
 from .base import Actor
-from .encoding import CODECS, State, checked, untyped
+from .encoding import CODECS, State, checked
+from .parameters import untyped
 
 if TYPE_CHECKING:
     import asyncio

@@ -4,7 +4,7 @@ import collections.abc as abc
 import functools
 import inspect
 import typing
-from typing import Any, Callable, Dict, Iterator, NamedTuple
+from typing import Any, Callable, Dict, Iterator, List, NamedTuple
 
 from .base import FREE_NAMES, Actor
 
@@ -34,6 +34,16 @@ class Member(NamedTuple):
         found = next(filter(inspect.isfunction, self.layers()), None)
         if found is None:
             raise TypeError(f"its decorator {type(self.value).__name__} hides the function, unlike one with functools.wraps")
+        return found
+
+    def wrappers(self) -> List[inspect.Signature]:
+        """Returns what the wrappers of its decorators take themselves, without ``self``."""
+        layers = (layer for layer in self.layers() if inspect.isfunction(layer) and hasattr(layer, "__wrapped__"))
+        found = []
+        for layer in layers:
+            parameters = list(inspect.signature(layer, follow_wrapped=False).parameters.values())
+            names_self = self.takes_self and bool(parameters) and parameters[0].kind < inspect.Parameter.VAR_POSITIONAL
+            found.append(inspect.Signature(parameters[names_self:]))
         return found
 
     @property

@@ -12,7 +12,8 @@ from .._values.codecs import CODECS
 from .._values.messages import problem, shortened
 from . import messages
 from .base import Actor
-from .encoding import EMPTY, checked, result_converter, untyped
+from .encoding import EMPTY, checked, result_converter
+from .parameters import untyped
 from .proxies import Startable, Target, target_of
 
 if TYPE_CHECKING:

@@ -2,7 +2,7 @@
 
 import functools
 import inspect
-from typing import TYPE_CHECKING, Any, Callable, Dict, Literal, Mapping, NamedTuple, Optional, Sequence, Type, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, Dict, Literal, Mapping, NamedTuple, Optional, Type, TypeVar
 from uuid import UUID
 
 from .. import _quark
@@ -14,14 +14,14 @@ from .._values.codecs import CODECS, Codec
 from .._values.messages import shortened
 from .base import Actor
 from .collections import Log, collections_of, values_of
-from .encoding import Method, cached, checked, methods_of, payload_encoder, untyped
+from .encoding import Method, cached, checked, methods_of
 from .following import Decode, Entries, as_plain, follow, typed
+from .parameters import Encode, Parameters, untyped
 
 if TYPE_CHECKING:
     from .base import _Encoding
 
 ActorT = TypeVar("ActorT", bound=Actor[Any])
-_Encode = Callable[[Sequence[Any], Mapping[str, Any]], bytes]
 #: The option that gives a call its key.
 _Key = Dict[str, Any]
 
@@ -131,7 +131,7 @@ class Target(NamedTuple):
     actor_id: str
     name: str
     encoding: str
-    encode: _Encode
+    encode: Encode
     #: None if the class is unknown.
     method: Optional[Method]
     timeout: Optional[Seconds]
@@ -161,7 +161,7 @@ def target_of(function: Any) -> Optional[Target]:
         return function._quark_target()
     if isinstance(function, _UntypedMethod):
         proxy, name, method = function.args[0], function.func.__name__, None
-        codec, encode = proxy._codec, payload_encoder(f"{proxy._type}.{name}", proxy._codec)
+        codec, encode = proxy._codec, Parameters.unknown(f"{proxy._type}.{name}", proxy._codec).encoder()
     elif isinstance(getattr(function, "__self__", None), _Proxy) and function.__name__ in function.__self__._methods:
         proxy, name = function.__self__, function.__name__
         method = proxy._methods[name]
@@ -258,7 +258,7 @@ def _collection(kind: Any, declared: Any) -> property:
 
 def _new_untyped_function(make: Any, actor_type: str, name: str, codec: Codec, is_awaited: bool) -> Any:
     full_name = f"{actor_type}.{name}"
-    return make(full_name, name, codec, payload_encoder(full_name, codec), checked(full_name, untyped(codec)), is_awaited)
+    return make(full_name, name, codec, Parameters.unknown(full_name, codec).encoder(), checked(full_name, untyped(codec)), is_awaited)
 
 
 _untyped_function: Callable[..., Any] = functools.lru_cache(maxsize=1024)(_new_untyped_function)
@@ -287,7 +287,7 @@ def _proxy_class(actor: Any, caller: Any) -> Type[_Proxy]:
 
 
 def _function(
-    full_name: str, name: str, codec: Codec, encode: _Encode, decode: Callable[[bytes], Any], is_awaited: bool
+    full_name: str, name: str, codec: Codec, encode: Encode, decode: Callable[[bytes], Any], is_awaited: bool
 ) -> Callable[..., Any]:
     """Returns a proxy method with a single reply."""
     encoding = codec.name
@@ -329,7 +329,7 @@ def _repeated(call: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _parts_function(
-    full_name: str, name: str, codec: Codec, encode: _Encode, decode: Callable[[bytes], Any], is_awaited: bool
+    full_name: str, name: str, codec: Codec, encode: Encode, decode: Callable[[bytes], Any], is_awaited: bool
 ) -> Callable[..., Any]:
     """Returns a proxy method whose answer comes in parts."""
     kind: Any = AsyncParts if is_awaited else BlockingParts

@@ -119,7 +119,7 @@ def _native_actor(
     options["crons"] = crons
     if hasattr(kind, "_quark_task"):
         options["task"] = kind._quark_definition
-    options["parameters"] = [(method.name, method.spellings()) for method in methods.values()]
+    options["parameters"] = [(method.name, method.parameters.spellings()) for method in methods.values()]
     options["has_collections"], options["logs"] = check_collections(kind)
     options["secrets"] = _secret_places(kind, state, [*methods.values(), *jobs])
     options["default_state"] = state.default

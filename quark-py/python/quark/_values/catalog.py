@@ -41,6 +41,8 @@ _WITH_TEXT = ("pathlib", "ipaddress", "fractions", "zoneinfo")
 _MAPPINGS = (collections.Counter, collections.defaultdict, collections.OrderedDict, dict)
 #: Only an alias such as ``type A[T] = list[A[list[T]]]`` nests its arguments deeper.
 _MAX_DEPTH = 16
+#: A range takes no memory, but the list of its numbers could take all.
+_MAX_NUMBERS = 10_000_000
 
 
 class Catalog:
@@ -183,7 +185,7 @@ class Catalog:
         if cls is complex:
             return Converted(self, cls, text, lambda number: repr(number).strip("()"))
         if cls is range:
-            return Converted(self, cls, self.form(List[int]), lambda it: [it.start, it.stop, it.step], lambda it: range(*it))
+            return _Range(self, cls, self.form(List[int]), lambda it: [it.start, it.stop, it.step], lambda it: range(*it))
         if cls is re.Pattern:
             return Converted(self, cls, text, _pattern_text, re.compile)
         if issubclass(cls, datetime.datetime):
@@ -218,6 +220,18 @@ def _example(default: Optional[Callable[[], Any]]) -> Any:
         return default() if default else None
     except Exception:  # Such as a factory of pydantic that takes the other fields.
         return None
+
+
+class _Range(Converted):
+    """Its start, stop and step. If its reader makes no range of these, the second attempt writes its numbers."""
+
+    def take_apart(self, value: Any, writing: forms.Writing) -> Any:
+        writing.needs_care |= not writing.is_typed
+        if writing.is_typed or not writing.is_careful or not writing.knows_reader:
+            return super().take_apart(value, writing)
+        if value[_MAX_NUMBERS:]:
+            raise Unfit(f"the range has more than {_MAX_NUMBERS:,} numbers; annotate it as range")
+        return list(value)
 
 
 class _Array(Converted):

@@ -13,6 +13,7 @@ from .messages import shortened
 
 _SIMPLE = frozenset([type(None), bool, int, str, bytes])
 _COLLECTIONS = (list, tuple, deque, set, frozenset)
+_BYTES = (bytes, bytearray, memoryview)
 _MISSING: Any = object()
 #: A collection with this many differences that lose nothing is searched only for losses.
 _ENOUGH = 32
@@ -28,6 +29,8 @@ class Difference:
     place: str = ""
     #: The innermost class and field around the difference.
     field: Optional[Tuple[type, str]] = None
+    #: True for a loss that a reader avoids by annotating the value's own type.
+    needs_annotation: bool = False
 
 
 def differences(sent: Any, got: Any) -> List[Difference]:
@@ -119,6 +122,13 @@ def _of_types(sent: Any, got: Any) -> List[Difference]:
             inner = _of_entries(sent, got)
         elif dataclasses.is_dataclass(got) or hasattr(got, "__attrs_attrs__"):
             inner = _of_entries({key: None for key in sent if key != "$quark"}, dict.fromkeys(field_names(type(got)) or ()))
+    elif isinstance(sent, range) or isinstance(got, range):
+        if not _have_same_numbers(sent, got):
+            text = f"the {was} would come back as a {now} of other numbers; annotate it as {was}, or convert it yourself"
+            return [Difference(text, True, needs_annotation=isinstance(sent, range))]
+    elif isinstance(sent, _BYTES) != isinstance(got, _BYTES) and not any(hasattr(one, "get_secret_value") for one in (sent, got)):
+        # In JSON, bytes are Base64. Programs may expect that text, but nothing else that is made of it.
+        is_loss, now = type(got) is not str, f"{now} in Base64" if type(got) is str else now
     elif isinstance(sent, _COLLECTIONS) and isinstance(got, _COLLECTIONS):
         is_ordered = not isinstance(got, (set, frozenset))
         inner, is_loss = _of_items(list(sent), got) if is_ordered else [], len(sent) != len(got)
@@ -130,6 +140,15 @@ def _of_types(sent: Any, got: Any) -> List[Difference]:
     way_out = f"annotate it as {was}, or convert it yourself" if is_plain else f"convert it to {now} yourself"
     text = f"the {was} comes back as {now}; {way_out}"
     return [Difference(text, is_loss), *(found for found in inner if found.is_loss)]
+
+
+def _have_same_numbers(sent: Any, got: Any) -> bool:
+    """Compares a range, which may be very long, with a value of another type."""
+    numbers, other = (sent, got) if isinstance(sent, range) else (got, sent)
+    if not isinstance(other, _COLLECTIONS):
+        return False
+    first = list(numbers[: len(other) + 1])
+    return set(first) == other if isinstance(other, (set, frozenset)) else first == list(other)
 
 
 def _add(found: List[Difference], more: List[Difference], step: str) -> None:

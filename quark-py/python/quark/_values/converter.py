@@ -35,7 +35,7 @@ class Converter:
     """Converts the values of one annotation.
 
     A value that would lose content raises an error. One that comes back in another form causes one warning for each
-    field, which begins with `subject`, or an error if the class `owner` has ``exact_values``. Without an owner, the
+    field and kind of change, which begins with `subject`, or an error if the class `owner` has ``exact_values``. Without an owner, the
     receiver's annotation is unknown, so the form does not matter.
     """
 
@@ -122,7 +122,7 @@ class Converter:
         unreadable: Optional[bytes] = None
         failure: Optional[Exception] = None
         for is_careful in (False, True):
-            writing, data = Writing(is_careful, self._role in (Role.RESULT, Role.REFUSAL)), None
+            writing, data = Writing(is_careful, self._role in (Role.RESULT, Role.REFUSAL), self._owner is not None), None
             try:
                 data = self._codec.encode(self._form.dump(value, writing))
                 if writing.is_sure and not writing.needs_care:
@@ -162,10 +162,12 @@ class Converter:
 
     def _report(self, difference: Difference) -> None:
         error = Unfit(difference.text, difference.place)
-        if difference.is_loss or getattr(self._owner, "exact_values", False) is True:
+        if self._owner is None and difference.needs_annotation:
+            logging.warn_once(difference.text, "unless its receiver annotates it, %s", problem(error))
+        elif difference.is_loss or getattr(self._owner, "exact_values", False) is True:
             raise error
-        if self._owner is not None and difference.field not in self._warned:
-            self._warned.add(difference.field)
+        elif self._owner is not None and (difference.field, difference.text) not in self._warned:
+            self._warned.add((difference.field, difference.text))
             setting = " (exact_values = True makes this an error)" if hasattr(self._owner, "exact_values") else ""
             warn(self._owner, f"{self._subject}: {problem(error)}{setting}")
 

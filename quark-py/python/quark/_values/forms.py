@@ -25,7 +25,7 @@ _MAX_PLACES, _MAX_DEPTH = 2000, 32
 class Writing:
     """The circumstances of one encoding."""
 
-    def __init__(self, is_careful: bool, hides_secrets: bool) -> None:
+    def __init__(self, is_careful: bool, hides_secrets: bool, knows_reader: bool = True) -> None:
         #: True if classes that run code when they are decoded try that out, and note what it changes.
         self.is_careful = is_careful
         #: Set when such a class is met.
@@ -34,6 +34,8 @@ class Writing:
         self.is_sure = True
         #: True if secrets stay masked where no annotation would wrap them again.
         self.hides_secrets = hides_secrets
+        #: False if the annotation of the receiver may be any other.
+        self.knows_reader = knows_reader
         #: False within `Any`, whose reader would take a note for data.
         self.is_typed = True
         #: True within a model, where pydantic must be able to read the data.
