@@ -7,7 +7,7 @@ from typing import Any, Dict, Iterator, List
 import pytest
 
 import quark
-from quark._command import actors, call, error_messages, options
+from quark._command import actors, arguments, error_messages, options
 from command_for_tests import CLUSTER, gossip, printed, wrong
 
 
@@ -66,7 +66,7 @@ def url() -> Iterator[str]:
     ],
 )
 def test_words_are_arguments_as_json_or_else_text(words: List[str], payload: str):
-    assert call.arguments(options.parse(["call", "Cart", "ann", "add", *words])).decode() == payload
+    assert arguments.payload(options.parse(["call", "Cart", "ann", "add", *words])).decode() == payload
 
 
 def test_the_result_of_a_method_is_printed_as_a_line_and_null_as_nothing(url: str):

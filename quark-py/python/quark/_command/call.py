@@ -6,12 +6,12 @@ import os
 import sys
 import time
 from types import SimpleNamespace
-from typing import Dict, List
+from typing import List, Optional
 
 from .._quark import Jobs, Parts, variable
 from .._runtime.errors import InvalidArgumentError
 from ..blocking import Client
-from . import output, stores
+from . import arguments, output, stores
 from .options import Options, UsageError, add_cluster, count, seconds
 
 HELP = "call an actor or start a task, and print the reply"
@@ -71,7 +71,7 @@ def run(options: Options) -> int:
             _check_is_call(options)
             raise
         options.storage = variable("QUARK_STORAGE")
-        return _run_task(options, stores.opened(options).jobs())
+        return _run_task(options, stores.opened(options).jobs(), None)
     if is_once:
         options.check_discovery()
     client = options.client(Client)
@@ -79,7 +79,7 @@ def run(options: Options) -> int:
         client.start()
         takes_arguments = any(options.actor_type in silo.actors for silo in client.silos())
         if options.task or takes_arguments and _is_task(options, client):
-            return _run_task(options, client._native.jobs(options.timeout))
+            return _run_task(options, client._native.jobs(options.timeout), client)
         _check_is_call(options)
         return _run_once(options, client, takes_arguments) if is_once else _run_calls(options, client, takes_arguments)
     finally:
@@ -102,12 +102,12 @@ def _is_task(options: Options, client: Client) -> bool:
         return False
 
 
-def _run_task(options: Options, jobs: Jobs) -> int:
+def _run_task(options: Options, jobs: Jobs, client: Optional[Client]) -> int:
     if options.repeat:
         raise options.refused("--repeat does not go with a task")
     options.payload = [word for word in (options.actor_id, options.method, *options.payload) if word is not None]
     terms = SimpleNamespace(is_task=True, delay=options.delay, priority=options.priority, if_exists=None)
-    letter = (options.actor_type, options.task_id or "", "run", arguments(options), None, None, None, "json", terms)
+    letter = (options.actor_type, options.task_id or "", "run", _arguments(options, client, "run"), None, None, None, "json", terms)
     job = jobs.start(None, letter, None, options.idempotency_key)
     if options.enqueue:
         print(output.printable(job.id))
@@ -117,7 +117,8 @@ def _run_task(options: Options, jobs: Jobs) -> int:
 
 
 def _run_calls(options: Options, client: Client, takes_arguments: bool) -> int:
-    call = (options.actor_type, options.actor_id, options.method, arguments(options) if takes_arguments else _payload(options))
+    payload = _arguments(options, client, options.method) if takes_arguments else _payload(options)
+    call = (options.actor_type, options.actor_id, options.method, payload)
     encoding = "json" if takes_arguments else None
     if not options.repeat:
         _print_parts(client._native.call_parts((*call, None, None, None, encoding), options.timeout, None, True), takes_arguments)
@@ -135,7 +136,7 @@ def _run_calls(options: Options, client: Client, takes_arguments: bool) -> int:
 
 def _run_once(options: Options, client: Client, has_silo: bool) -> int:
     """Enqueues a message, or makes a call with a key. Only actors take these."""
-    call, key = (options.actor_type, options.actor_id, options.method, arguments(options)), options.idempotency_key
+    call, key = (options.actor_type, options.actor_id, options.method, _arguments(options, client, options.method)), options.idempotency_key
     if options.enqueue:
         client._native.enqueue(None, (*call, None, None, None, "json"), options.timeout, None, key)
         if not has_silo:
@@ -178,35 +179,15 @@ def _payload(options: Options) -> bytes:
     return os.fsencode(given)
 
 
-def arguments(options: Options) -> bytes:
-    """Returns the payload for a method: ``["apple", 3]``, or ``{"": ["apple"], "quantity": 3}`` with names."""
-    values: List[str] = []
-    names: Dict[str, str] = {}
-    for word in options.payload:
-        name, equals, value = word.partition("=")
-        if not equals or not name.isidentifier():
-            values.append(as_json(word))
-        elif name in names:
-            raise options.refused(f"{name} is given twice")
-        else:
-            names[name] = as_json(value)
-    content = f"[{', '.join(values)}]"
-    if names:
-        fields = {"": content, **names}
-        content = "{" + ", ".join(f'"{name}": {value}' for name, value in fields.items()) + "}"
-    try:
-        return content.encode() if options.payload else b""
-    except UnicodeEncodeError:
-        raise options.refused("arguments must be UTF-8") from None
+def _arguments(options: Options, client: Optional[Client], method: str) -> bytes:
+    """Returns the payload for a method or a task."""
 
+    def signature() -> str:
+        if client is None or not any(options.actor_type in silo.actors for silo in client.silos()):
+            return ""
+        return str(dict(json.loads(client.call(options.actor_type, "quark", "quark.methods", timeout=options.timeout))).get(method, ""))
 
-def as_json(word: str) -> str:
-    """Returns JSON unchanged, because parsing could round its numbers, and any other word as a JSON string."""
-    try:
-        json.loads(word, parse_constant=int)  # Python accepts NaN and Infinity as JSON; `int` rejects them.
-        return word
-    except ValueError:
-        return json.dumps(word, ensure_ascii=False)
+    return arguments.payload(options, signature)
 
 
 def _print(reply: bytes) -> None:

@@ -1,7 +1,6 @@
 """The command ``quark jobs``."""
 
 import argparse
-import re
 from collections.abc import Iterable
 from datetime import datetime, timezone
 from typing import Any
@@ -11,15 +10,12 @@ from .._actors.jobs import JobInfo, StepInfo, job_info, step_infos
 from ..admin import Admin, _is_job
 from ..admin._selection import ACTIONS as BULK
 from ..admin._selection import announce
-from . import job_filters, output, stores
-from .call import as_json
+from . import arguments, job_filters, output, stores
 from .options import Options, add_cluster
 from .output import time_text
 
 #: The characters of the arguments and of the result that `show` prints without `--json`.
 _LONGEST_VALUE = 500
-#: A word that is no JSON, but was probably meant to be. As a string, even `False` would count as true.
-_MISSPELT = re.compile(r"\W*(true|false|null|none|nil)\W*$|\s*[\[{\"'“”„‘’«»]", re.IGNORECASE)
 
 HELP = "find jobs, and retry, cancel or pause one or many"
 DESCRIPTION = """\
@@ -147,10 +143,7 @@ def _act(options: Options, store: _quark.Store, admin: Admin, words: list[str]) 
 
 
 def _signal(options: Options, store: _quark.Store, job: str, name: str, value: str = "true") -> None:
-    encoded = as_json(value)
-    if encoded != value and _MISSPELT.match(value):
-        advice = """write true, false or null, and a text in straight double quotes, as in '"False"'"""
-        raise options.refused(output.printable(f"the value {value} is no JSON; {advice}"))
+    encoded = arguments.value(options, value)
     steps = _quark.Catalog(store).story(job)[1]["steps"]
     waits = [step["name"] for step in steps if step["is_wait"] and step["status"] == "waiting"]
     store.jobs().job(job).signal(None, name, encoded.encode(errors="replace"))
