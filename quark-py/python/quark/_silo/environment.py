@@ -1,11 +1,25 @@
 """Options of silos and clients from environment variables."""
 
+import os
 from typing import Any, Dict, Iterable
 
 from .. import _quark
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Tls
 from . import local_cluster
+
+#: The settings of ``quark run`` in this process, as far as they are no variables.
+defaults: Dict[str, str] = {}
+#: For each variable that `provide` has changed, where its value comes from.
+origins: Dict[str, str] = {}
+
+
+def provide(name: str, value: str, origin: str) -> None:
+    """Sets the variable of a setting, for a command that then reads it."""
+    variable = f"QUARK_{name.upper()}"
+    if (before := _quark.variable(variable)) != value:
+        origins[name] = origin if before is None else f"{origin}, in place of {origins.get(name, variable)}"
+        os.environ[variable] = value
 
 
 def silo_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
@@ -47,7 +61,7 @@ def _local_run() -> str:
 
 def _options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
     """Reads the options in ``names`` from the environment, and merges in ``given``, which takes precedence."""
-    found: Dict[str, Any] = dict(_quark.environment())
+    found: Dict[str, Any] = {**defaults, **_quark.environment()}
     files = [found.pop(f"tls_{name}", None) for name in ("authority", "certificate", "key")]
     if "tls" not in given and any(files):
         if files[0] is None:

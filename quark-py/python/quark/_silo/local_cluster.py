@@ -1,6 +1,7 @@
 """The cluster that ``quark run`` forms without settings, and by which other commands in the same folder find it.
 
 Each run describes itself in a file in ``.quark``, which it keeps locked. So the file of a run that was killed does not count.
+A run with a store of SQLite does the same beside that file, where the runs of other folders find it.
 """
 
 import contextlib
@@ -11,10 +12,11 @@ import os
 import socket
 import zlib
 from pathlib import Path
-from typing import Iterator, List, NamedTuple, Optional, Tuple
+from typing import Iterator, List, NamedTuple, Optional
 
 FOLDER = Path(".quark")
 _STATES = FOLDER / "states.db"
+DEFAULT_STORAGE = f"sqlite:{_STATES}"
 #: Below the ports that Linux hands out.
 _FIRST_PORT, _PORTS = 20_000, 10_000
 
@@ -29,10 +31,10 @@ class Run(NamedTuple):
     storage: Optional[str]
 
 
-def runs() -> List[Run]:
+def runs(folder: Path = FOLDER) -> List[Run]:
     """Returns the runs in this folder."""
     found = []
-    for path in sorted(FOLDER.glob("run-*.json")):
+    for path in sorted(folder.glob("run-*.json")):
         with contextlib.suppress(OSError, ValueError, TypeError), path.open() as file:
             try:
                 fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -43,18 +45,24 @@ def runs() -> List[Run]:
 
 def membership(of: List[Run], port: int = 0) -> str:
     """Returns the URL of a client or, with its `port`, of a silo."""
-    return f"gossip://127.0.0.1:{port}?" + "&".join(f"seed=127.0.0.1:{seed}" for run in of for seed in run.ports)
+    seeds = dict.fromkeys(seed for run in of for seed in run.ports)
+    return f"gossip://127.0.0.1:{port}?" + "&".join(f"seed=127.0.0.1:{seed}" for seed in seeds)
 
 
 def storage() -> Optional[str]:
     """Returns the store of the runs in this folder, also after their end."""
-    return next((run.storage for run in runs()), f"sqlite:{_STATES}" if _STATES.exists() else None)
+    return next((run.storage for run in runs()), DEFAULT_STORAGE if _STATES.exists() else None)
 
 
-def new_storage() -> str:
-    """Returns the store for a run without one."""
-    _create_folder()
-    return f"sqlite:{_STATES}"
+def file_url(storage: object) -> Optional[str]:
+    """Returns the URL of a store of SQLite with its whole path; None for any other store."""
+    is_file = isinstance(storage, str) and storage.startswith("sqlite:") and storage != "sqlite:"
+    return f"sqlite:{os.path.realpath(str(storage).removeprefix('sqlite:'))}" if is_file else None
+
+
+def is_same(storage: object, other: object) -> bool:
+    """Compares the URLs of two stores."""
+    return (file_url(storage) or storage) == (file_url(other) or other)
 
 
 def can_be_joined() -> bool:
@@ -62,37 +70,63 @@ def can_be_joined() -> bool:
     return os.access(FOLDER if FOLDER.exists() else ".", os.W_OK)
 
 
-def withdraw(name: str) -> None:
-    """Takes back the announcement of a run, because it has joined another cluster."""
-    (FOLDER / f"run-{name.removeprefix('local-')}.json").unlink(missing_ok=True)
+@contextlib.contextmanager
+def joined(cluster: str, silos: int, storage: str) -> Iterator[List[int]]:
+    """Announces a run, and provides the port for each of its silos.
+
+    A run that follows a killed one has the same ports, and so the same ids. Clients need not wait for the old silo's eviction.
+    """
+    with contextlib.ExitStack() as stack:
+        with _locked(FOLDER):
+            ports = list(itertools.islice(_free_ports([port for run in runs() for port in run.ports]), silos))
+            stack.enter_context(_announced(FOLDER, Run(cluster, ports, file_url(storage))))
+        yield ports
+
+
+def amend(ports: List[int], run: Optional[Run]) -> None:
+    """Changes what the run with these ports has announced. None says that it has joined another cluster."""
+    with contextlib.suppress(FileNotFoundError), _path(FOLDER, ports).open("r+") as file:
+        # In one write, so that no reader finds the file empty.
+        file.write(json.dumps(run).ljust(os.fstat(file.fileno()).st_size))
 
 
 @contextlib.contextmanager
-def joined(cluster: str, silos: int, storage: str) -> Iterator[Tuple[str, List[str]]]:
-    """Announces a run. Provides its name, and the membership URL for each of its silos.
-
-    A run that follows a killed one has the same name, so that clients need not wait for the old silo's eviction.
-    """
-    _create_folder()
+def beside_file(run: Run) -> Iterator[List[Run]]:
+    """Announces a silo beside the file of its store, and provides the others that have done so."""
+    folder = Path(f"{str(run.storage).removeprefix('sqlite:')}-silos")
+    others: List[Run] = []
     with contextlib.ExitStack() as stack:
-        with (FOLDER / "lock").open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-            others = runs()
-            ports = list(itertools.islice(_free_ports([port for run in others for port in run.ports]), silos))
-            own = Run(cluster, ports, storage if storage.startswith("sqlite:") else None)
-            path = FOLDER / f"run-{ports[0]}.json"
-            file = stack.enter_context(path.open("w"))
-            stack.callback(path.unlink, missing_ok=True)
-            json.dump(own, file)
+        with contextlib.suppress(OSError), _locked(folder):  # The silo says why it cannot have a file there.
+            others = runs(folder)
+            if all(other.ports != run.ports for other in others):  # A silo in another container may have the same port.
+                stack.enter_context(_announced(folder, run))
+        yield others
+
+
+def _path(folder: Path, ports: List[int]) -> Path:
+    return folder / f"run-{ports[0]}.json"
+
+
+@contextlib.contextmanager
+def _announced(folder: Path, run: Run) -> Iterator[None]:
+    path = _path(folder, run.ports)
+    with path.open("w") as file:
+        try:
+            json.dump(run, file)
             file.flush()
             fcntl.flock(file, fcntl.LOCK_EX)
-        seeds = [own, *(run for run in others if run.cluster == cluster)]
-        yield f"local-{ports[0]}", [membership(seeds, port) for port in ports]
+            yield
+        finally:
+            path.unlink(missing_ok=True)
 
 
-def _create_folder() -> None:
-    FOLDER.mkdir(exist_ok=True)
-    (FOLDER / ".gitignore").write_text("*\n")
+@contextlib.contextmanager
+def _locked(folder: Path) -> Iterator[None]:
+    folder.mkdir(exist_ok=True)
+    (folder / ".gitignore").write_text("*\n")
+    with (folder / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
 
 
 def _free_ports(taken: List[int]) -> Iterator[int]:

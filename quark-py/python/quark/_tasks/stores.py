@@ -1,5 +1,6 @@
 """Finds the store in which this process starts its tasks, and keeps it open."""
 
+import functools
 import os
 import threading
 import time
@@ -48,6 +49,9 @@ class Framework(Protocol):
     """A web framework whose settings name the store, and whose transactions take the starts of tasks."""
 
     def location(self) -> Location: ...
+
+    def variables(self) -> dict[str, str]:
+        """Returns the settings of a worker, such as ``storage``."""
 
     def plain(self, value: Any) -> Any:
         """Returns arguments without the framework's lazy values."""
@@ -103,7 +107,21 @@ def _of_variables() -> Optional[tuple[str, str]]:
     url = _quark.variable("QUARK_STORAGE")
     if url is not None and url.startswith("memory:"):
         raise InvalidArgumentError(f"QUARK_STORAGE={url!r}: is within one process, and this one runs no silo")
-    return None if url is None else (url, _quark.variable("QUARK_CLUSTER") or "quark")
+    if url is None:
+        return None
+    found = url, _quark.variable("QUARK_CLUSTER") or "quark"
+    _compare_with_folder(*found)
+    return found
+
+
+@functools.lru_cache(maxsize=16)
+def _compare_with_folder(url: str, cluster: str) -> None:
+    """Warns once if this process has variables that the worker in its folder lacks."""
+    runs = [run for run in local_cluster.runs() if run.storage is not None]
+    if runs and not any(local_cluster.is_same(run.storage, url) and run.cluster == cluster for run in runs):
+        text = "tasks are started in %s (QUARK_STORAGE) for the cluster %s, but the worker in this folder has %s and the cluster %s"
+        place = _quark.storage_text(local_cluster.file_url(url) or url)
+        logging.logger("quark.handler").warning(text, place, cluster, runs[0].storage, runs[0].cluster)
 
 
 def _of_folder() -> Optional[tuple[str, str]]:

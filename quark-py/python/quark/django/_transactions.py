@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Callable, Optional
 
 from asgiref.sync import sync_to_async
+from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, transaction
 from django.utils.functional import Promise
 
@@ -68,6 +69,12 @@ class Django:
         """Returns where their handles look."""
         found = stand_in.store_of(_test_cases.cluster_name()) if _test_cases.is_in_charge() else None
         return Location(*found) if found else Location(_settings.storage(), _settings.cluster())
+
+    def variables(self) -> dict[str, str]:
+        """Returns what ``manage.py quark`` gives to its workers; nothing if the project names no store."""
+        with contextlib.suppress(ImproperlyConfigured):
+            return _settings.variables()
+        return {}
 
     def plain(self, value: Any) -> Any:
         """Turns lazy strings into the text that they have now."""

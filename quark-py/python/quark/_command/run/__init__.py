@@ -1,7 +1,7 @@
 """The command ``quark run``.
 
-It turns its options into the variables of each silo. `service` runs one silo with the actors that `discovery` finds: in this
-process, or in one that `supervisor` starts and restarts.
+It turns its options into the variables of each silo. `service` runs one silo with the actors that `discovery` finds, and with
+what `settings` chooses: in this process, or in one that `supervisor` starts and restarts.
 """
 
 import argparse
@@ -10,9 +10,7 @@ import os
 from typing import Dict
 
 from ..._quark import new_silo_id, variable
-from ..._silo import local_cluster
-from ..._silo.environment import is_server
-from .. import output
+from ..._silo import environment, local_cluster
 from ..options import Options, add_cluster, count, seconds
 
 HELP = "run the tasks and actors of a module"
@@ -24,9 +22,9 @@ Runs a silo with the tasks and actors of a program until Ctrl-C or SIGTERM, then
   quark run shop:Cart       one class or task; the name may also be that of a functools.partial, or of a list
   quark run shop:lifespan   what a function with @contextlib.asynccontextmanager yields; it ends after the silo
 
-Settings come from the options and from the variables of Silo.from_env. Without any, the store is .quark/states.db, and other
-programs in this folder find it. With tasks, a --storage in PostgreSQL or Redis is also the membership, unless that is given.
-With several workers, SIGHUP restarts one after the other."""
+Settings come from the options and the variables of Silo.from_env, which the program may set. Without any, the store is
+.quark/states.db, and other programs in this folder find it. With tasks, a store in PostgreSQL or Redis is also the membership,
+unless that is given. With several workers, SIGHUP restarts one after the other."""
 
 #: The options that stand for a variable.
 _SETTINGS = (
@@ -51,35 +49,33 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     ):
         sub.add_argument(option, metavar=value, dest=name, default=variable(f"QUARK_{name.upper()}"), help=text)
     add_cluster(sub)
+    sub.set_defaults(cluster=variable("QUARK_CLUSTER"))
 
 
 def run(options: Options) -> int:
     """Runs the silos until they are told to leave."""
     from .service import Service, set_up_log
+    from .settings import NAMES, Launch
     from .supervisor import Supervisor
 
     shared = {name: getattr(options, name) for name in _SETTINGS if getattr(options, name) is not None}
     if options.allow_plaintext:
         shared["allow_plaintext"] = "true"
-    queues = [name for given in options.queues for name in given.split(",")]
-    service = Service(options.words, options.drain, options.start_timeout, options.verbose, queues, options.max_tasks)
+    for name in shared.keys() & NAMES:
+        environment.provide(name, shared.pop(name), f"--{name}")
+    options.cluster = options.cluster or "quark"
     is_supervised = options.reload or options.workers > 1
     with contextlib.ExitStack() as stack:
-        if options.membership is None and is_server(options.storage) and not local_cluster.can_be_joined():
-            options.membership = options.storage
-        if options.membership is None:
-            shared["storage"] = options.storage or local_cluster.new_storage()
-            name, urls = stack.enter_context(local_cluster.joined(options.cluster, options.workers, shared["storage"]))
-            shared.setdefault("silo_id", name)
-            if is_server(options.storage):
-                service = service._replace(local_name=name)
-        else:
-            urls = [options.membership] * options.workers
-            if options.storage is None:
-                output.warn("states are lost when the last silo stops, or one crashes (hint: --storage URL keeps them)")
+        launch = Launch(environment.origins, [], "" if "silo_id" in shared else new_silo_id())
+        if options.membership is None and local_cluster.can_be_joined():
+            storage = options.storage or local_cluster.DEFAULT_STORAGE
+            launch = launch._replace(ports=stack.enter_context(local_cluster.joined(options.cluster, options.workers, storage)))
+            shared.setdefault("silo_id", f"local-{launch.ports[0]}")
         if is_supervised:  # A worker that restarts keeps its id.
-            shared.setdefault("silo_id", new_silo_id())
-        silos = [_variables(options, {**shared, "membership": url}, index) for index, url in enumerate(urls)]
+            shared.setdefault("silo_id", launch.other_id)
+        queues = [name for given in options.queues for name in given.split(",")]
+        service = Service(options.words, options.drain, options.start_timeout, options.verbose, queues, options.max_tasks, launch)
+        silos = [_variables(options, dict(shared), index) for index in range(options.workers)]
         if is_supervised:
             set_up_log(options.verbose)
             return Supervisor(service, silos, options.reload).run()

@@ -1,4 +1,4 @@
-"""One silo with a program's actors, from its import to its stop. Its settings are environment variables."""
+"""One silo with a program's actors, from its import to its stop."""
 
 import asyncio
 import atexit
@@ -14,7 +14,6 @@ import traceback
 from types import FrameType
 from typing import Any, Callable, Dict, List, NamedTuple, Optional
 
-from ..._quark import new_silo_id, variable
 from ..._runtime.errors import NotRunningError
 from ..._silo import local_cluster
 from ..._silo.asyncio_api import Silo
@@ -22,6 +21,7 @@ from .. import output, suggestions
 from ..options import UsageError
 from ..silo import SIGNAL_DEBOUNCE
 from . import discovery
+from .settings import Launch, Settings
 
 #: What a silo tells its supervisor, in the words of systemd.
 STARTED, STOPPING = "READY=1", "STOPPING=1"
@@ -44,8 +44,7 @@ class Service(NamedTuple):
     verbose: int
     queues: List[str]
     max_tasks: Optional[int]
-    #: The name of a run that has the cluster of its folder, although its store could be the membership.
-    local_name: Optional[str] = None
+    launch: Launch
 
     def run_alone(self) -> int:
         """Runs the silo in this process. Returns the exit code."""
@@ -56,23 +55,36 @@ class Service(NamedTuple):
         other workers, or empty. `name` begins its lines in the log.
         """
         handler = set_up_log(self.verbose, name)
+        settings = Settings(self.launch, warns=greets)
         try:
             # Otherwise the program's own `basicConfig` would have no effect.
             logging.root.removeHandler(handler)
             try:
-                program = discovery.Program(self.targets)
+                with settings.loading():
+                    program = discovery.Program(self.targets)
             finally:
                 if not logging.root.handlers:
                     logging.root.addHandler(handler)
             with contextlib.ExitStack() as after_loop:
-                return asyncio.run(self._live(program, tell, supervisor, greets, after_loop))
+                return asyncio.run(self._live(program, settings, tell, supervisor, greets, after_loop))
         except discovery.ProgramError as error:
             _print_program_error(error)
             return 1
 
-    async def _live(self, program: discovery.Program, tell: Callable[[str], object], supervisor: Optional[socket.socket], greets: bool, after_loop: contextlib.ExitStack) -> int:
+    async def _live(
+        self,
+        program: discovery.Program,
+        settings: Settings,
+        tell: Callable[[str], object],
+        supervisor: Optional[socket.socket],
+        greets: bool,
+        after_loop: contextlib.ExitStack,
+    ) -> int:
         async with contextlib.AsyncExitStack() as lifespans:
-            life = _Life(self, await program.options(lifespans, self.queues), tell, greets)
+            with settings.loading():
+                options = await program.options(lifespans, self.queues)
+            life = _Life(self, settings.resolve(options, lifespans), tell, greets)
+            settings.tell()
             await life.run(supervisor)
             await lifespans.aclose()
             after_loop.callback(life.limit_end_of_loop().cancel)
@@ -84,29 +96,18 @@ class _Life:
     """A silo from its start to its stop."""
 
     def __init__(self, service: Service, options: Dict[str, Any], tell: Callable[[str], object], greets: bool) -> None:
-        self._service, self._tell, self._greets = service, tell, greets
+        self._tell, self._greets = tell, greets
         self._types = [getattr(actor, "func", actor).type_name for actor in options["actors"]]
-        self._storage = options.get("storage", variable("QUARK_STORAGE")) or "memory://"
+        self._storage = options.get("storage") or "memory://"
         self._tasks = [task.name for task in options["tasks"]]
         self._signalled_at: Optional[float] = None
         self._drained_at = 0.0
         given = {name: value for name, value in {"max_tasks": service.max_tasks, "drain": service.drain}.items() if value is not None}
         try:
-            self._silo = Silo.from_env(**{"start_timeout": service.start_timeout, **self._joining(), **options, **given})
+            self._silo = Silo.from_env(**{"start_timeout": service.start_timeout, **options, **given})
         except TypeError as error:
             hint = ", and run that as MODULE:NAME" if "functools.partial" in str(error) else ""
             raise UsageError(output.printable(f"{error}{hint}"), "quark run") from error
-
-    def _joining(self) -> Dict[str, Any]:
-        """Returns the options that let the workers of all machines find each other. Programs without tasks may be older than that."""
-        name = self._service.local_name
-        if name is not None and not self._tasks and self._greets:
-            output.warn("without a membership, only silos in this folder share the work (hint: give --membership the store's URL)")
-        if name is None or not self._tasks:
-            return {}
-        local_cluster.withdraw(name)
-        has_local_id = str(variable("QUARK_SILO_ID")).startswith(name)
-        return {"membership": variable("QUARK_STORAGE"), **({"silo_id": new_silo_id()} if has_local_id else {})}
 
     async def run(self, supervisor: Optional[socket.socket]) -> None:
         loop, leave = asyncio.get_running_loop(), asyncio.Event()

@@ -169,7 +169,8 @@ class Supervisor:
             problem = ""
 
     def _start(self, index: int, greets: bool) -> _Worker:
-        return _Worker(self._service, self._silos[index], greets, f"[{index + 1}]" if len(self._silos) > 1 else "")
+        service = self._service._replace(launch=self._service.launch._replace(position=index))
+        return _Worker(service, self._silos[index], greets, f"[{index + 1}]" if len(self._silos) > 1 else "")
 
     def _is_interrupted(self) -> bool:
         changed = self._sources and self._sources.changed()

@@ -2,18 +2,19 @@
 
 import contextlib
 import json
-import os
 import socket
 import sys
 
+from ..._quark import variable
 from .. import exit_codes
 from ..options import Options
 from .service import Service
+from .settings import Launch
 
 
 def main() -> int:
     """Runs the silo, and returns the exit code."""
-    membership, cluster = os.environ["QUARK_MEMBERSHIP"], os.environ["QUARK_CLUSTER"]
+    membership, cluster = variable("QUARK_MEMBERSHIP"), variable("QUARK_CLUSTER") or "quark"
     return exit_codes.run_with(lambda: Options(command="run", run=_run, membership=membership, cluster=cluster))
 
 
@@ -26,4 +27,4 @@ def _run(options: Options) -> int:
             with contextlib.suppress(OSError):
                 supervisor.send(state.encode())
 
-        return Service(*service).run(tell, supervisor, greets, name)
+        return Service._make([*service[:-1], Launch(*service[-1])]).run(tell, supervisor, greets, name)

@@ -10,6 +10,7 @@ from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import connections
 
 from ...._command import main, output
+from ...._silo import environment
 from ... import _settings
 
 
@@ -38,7 +39,8 @@ class Command(BaseCommand):
             raise CommandError(f"quark has ended with the code {code}", returncode=code)
 
     def _run(self, words: List[str]) -> int:
-        os.environ.update({f"QUARK_{name.upper()}": value for name, value in _settings.variables().items()})
+        for name, value in _settings.variables().items():
+            environment.provide(name, value, "Django's settings")
         command, *others = words if words and not words[0].startswith("-") else ["run", *words]
         if command == "run":
             self.check()

@@ -1,0 +1,210 @@
+"""Chooses the store, the membership and the cluster of a worker, once its program is imported and its lifespans have begun.
+
+1. The first that names a setting decides: a lifespan, a variable that the program has set, an option, a variable, a framework.
+2. Defaults come last, so they are no variables yet during the import. A program may then name its own, as ``load_dotenv`` does.
+3. The exception is a default store that holds states or open jobs. It stays in use, unless the program overwrites the variable.
+4. The default membership follows from the chosen store, because workers that share jobs must know of each other.
+"""
+
+import contextlib
+import logging
+import os
+from typing import Any, Dict, Iterator, List, NamedTuple, Optional, Set
+
+from ... import _quark
+from ..._runtime.errors import QuarkError
+from ..._silo import environment, local_cluster
+from ..._silo.environment import is_server
+from ..._tasks import stores
+from .. import output
+from ..options import UsageError
+
+NAMES = ("storage", "membership", "cluster")
+_DEFAULT, _FRAMEWORK = "the default", "Django's settings"
+
+log = logging.getLogger("quark.run")
+
+
+class Launch(NamedTuple):
+    """What the command knows before the import."""
+
+    #: Where the variables come from that were not in its environment.
+    origins: Dict[str, str]
+    #: The gossip ports of its silos in the cluster of this folder; empty if it has announced none there.
+    ports: List[int]
+    #: The id in any other cluster, without the worker's number. Empty if the id was given.
+    other_id: str
+    #: The position of this worker among those of the command.
+    position: int = 0
+
+
+class _Choice(NamedTuple):
+    value: Any
+    reason: str
+
+
+class Settings:
+    """Created before the import. `warns` is false for all workers of a command but one."""
+
+    def __init__(self, launch: Launch, warns: bool) -> None:
+        self._launch, self._warns = launch, warns
+        self._defaults = {"cluster": "quark"} if _variable("cluster") is None else {}
+        if launch.ports:
+            self._defaults["membership"] = self._local_membership(local_cluster.runs())
+            self._defaults.update({"storage": local_cluster.DEFAULT_STORAGE} if _variable("storage") is None else {})
+        self._keeps_file = "storage" in self._defaults and _holds_work(_variable("cluster") or "quark")
+        if self._keeps_file:
+            _export(self._defaults)
+        environment.defaults.update(self._defaults)
+        self._before = {name: _variable(name) for name in (*NAMES, "silo_id")}
+        self._sought: Set[str] = set()
+        self._framework: Dict[str, str] = {}
+        self._choices: Dict[str, _Choice] = {}
+
+    @contextlib.contextmanager
+    def loading(self) -> Iterator[None]:
+        """Surrounds the import and the start of the lifespans."""
+        with _lookups(self._sought) if self._keeps_file else contextlib.nullcontext():
+            yield
+
+    def resolve(self, options: Dict[str, Any], stack: contextlib.AsyncExitStack) -> Dict[str, Any]:
+        """Returns the program's `options` with the chosen settings. Other programs find them until `stack` ends."""
+        environment.defaults.clear()
+        self._framework = stores.framework.variables() if stores.framework is not None and options["tasks"] else {}
+        storage = self._named("storage", options) or self._of_framework("storage")
+        membership = self._named("membership", options)
+        if storage is not None and storage.reason == _FRAMEWORK:
+            membership = membership or self._of_framework("membership")
+        cluster = self._named("cluster", options) or self._of_framework("cluster") or _Choice("quark", _DEFAULT)
+        storage = storage or _Choice(self._defaults.get("storage"), _DEFAULT)
+        if isinstance(storage.value, str):
+            _quark.storage_text(storage.value)  # Refuses a wrong URL before anything follows from it.
+        if membership is None and is_server(storage.value) and (options["tasks"] or not self._launch.ports):
+            membership = _Choice(storage.value, "the default with such a store")
+        chosen: Dict[str, Any] = {}
+        if membership is None:
+            membership = _Choice(self._join_folder(storage.value, cluster.value, stack), _DEFAULT)
+        elif self._launch.ports:
+            local_cluster.amend(self._launch.ports, None)
+            chosen = self._other_id()
+        choices = self._choices = dict(zip(NAMES, (storage, membership, cluster)))
+        for name in self._defaults:
+            if self._keeps_file and _variable(name) == self._before[name]:
+                del os.environ[f"QUARK_{name.upper()}"]
+        # For the programs that tasks start. A lifespan may keep the password of its URL out of the environment on purpose.
+        _export({name: one.value for name, one in choices.items() if one.reason in (_DEFAULT, _FRAMEWORK) and one.value})
+        _export(chosen)
+        environment.defaults.update({name: one.value for name, one in choices.items() if isinstance(one.value, str)})
+        return {**chosen, **options, **{name: one.value for name, one in choices.items() if one.value is not None}}
+
+    def _named(self, name: str, options: Dict[str, Any]) -> Optional[_Choice]:
+        value, variable = _variable(name), f"QUARK_{name.upper()}"
+        if name in options:
+            return _Choice(options[name], "a lifespan")
+        if value is not None and value != self._before[name]:
+            return _Choice(value, f"{variable}, as the program has set it")
+        return None if value is None or name in self._defaults else _Choice(value, self._launch.origins.get(name, variable))
+
+    def _of_framework(self, name: str) -> Optional[_Choice]:
+        return _Choice(self._framework[name], _FRAMEWORK) if name in self._framework and not self._keeps_file else None
+
+    def _local_membership(self, others: List[local_cluster.Run]) -> str:
+        return local_cluster.membership(others, self._launch.ports[self._launch.position])
+
+    def _join_folder(self, storage: object, cluster: str, stack: contextlib.AsyncExitStack) -> str:
+        """Returns the membership of the silos in this folder, and of those elsewhere that have the same file."""
+        if not self._launch.ports:
+            problem = "this folder cannot be written, so the silo cannot form a cluster there"
+            raise UsageError(f"{problem}; set QUARK_STORAGE to the URL of a database, or give --membership", "quark run")
+        own = local_cluster.Run(cluster, self._launch.ports, local_cluster.file_url(storage))
+        local_cluster.amend(self._launch.ports, own)
+        others = local_cluster.runs()
+        if own.storage is not None:
+            others += stack.enter_context(local_cluster.beside_file(own._replace(ports=[own.ports[self._launch.position]])))
+        if is_server(storage) and self._warns:
+            output.warn("without a membership, only silos in this folder share the work (hint: give --membership the store's URL)")
+        return self._local_membership([own, *(run for run in others if run.cluster == cluster)])
+
+    def _other_id(self) -> Dict[str, Any]:
+        """The id within a folder is not unique among machines."""
+        if not self._launch.other_id or _variable("silo_id") != self._before["silo_id"]:
+            return {}
+        number = f"-{self._launch.position + 1}" if len(self._launch.ports) > 1 else ""
+        return {"silo_id": self._launch.other_id + number}
+
+    def tell(self) -> None:
+        """Logs what was chosen and why, and warns of work that the silo does not see."""
+        storage, membership, cluster = self._choices.values()
+        members = "the silos on this machine" if membership.reason == _DEFAULT else _described(membership.value)
+        members = "the store" if membership.value == storage.value else members
+        reason = f"{storage.reason}, which holds states or open jobs" if self._keeps_file and storage.reason == _DEFAULT else storage.reason
+        text = "store: %s (%s); membership: %s (%s); cluster: %s (%s)"
+        log.info(text, _described(storage.value), reason, members, membership.reason, cluster.value, cluster.reason)
+        if self._warns:
+            self._warn(storage, cluster.value, self._framework)
+
+    def _warn(self, storage: _Choice, cluster: str, framework: Dict[str, str]) -> None:
+        file, way_out = local_cluster.DEFAULT_STORAGE.removeprefix("sqlite:"), "`quark state export` and `import` move them"
+        if storage.value is None:
+            output.warn("states are lost when the last silo stops, or one crashes (hint: --storage URL keeps them)")
+        elif self._keeps_file and storage.reason == _DEFAULT:
+            sought = [name for name in map("QUARK_{}".format, map(str.upper, self._defaults)) if name in self._sought]
+            if sought or framework:
+                text = "%s holds states or open jobs, so it stays in use, whatever the program has for %s; %s, and then delete it"
+                log.warning(text, file, " and ".join(sought) or "its store", way_out)
+        elif "storage" in self._defaults and not local_cluster.is_same(storage.value, local_cluster.DEFAULT_STORAGE):
+            if self._keeps_file or _holds_work(cluster):
+                log.warning("%s holds states or open jobs, which this silo does not see; %s", file, way_out)
+        if "storage" in framework and not self._keeps_file and not local_cluster.is_same(storage.value, framework["storage"]):
+            log.warning("the web app starts its tasks in %s (%s), which this silo does not see", _described(framework["storage"]), _FRAMEWORK)
+
+
+def _variable(name: str) -> Optional[str]:
+    return _quark.variable(f"QUARK_{name.upper()}")
+
+
+def _export(values: Dict[str, str]) -> None:
+    os.environ.update({f"QUARK_{name.upper()}": value for name, value in values.items()})
+
+
+def _holds_work(cluster: str) -> bool:
+    """Returns whether the default store has states, reminders or open jobs."""
+    from ...admin import Admin
+
+    url = local_cluster.DEFAULT_STORAGE
+    if not os.path.exists(url.removeprefix("sqlite:")):
+        return False
+    try:
+        store = _quark.Store(url, cluster)
+        return bool(store.list(None, None) or store.reminders(None, None)) or any(True for _ in Admin(url, cluster).jobs(status="open"))
+    except QuarkError:  # Only a silo can update its format, or say what is wrong with it.
+        return True
+
+
+@contextlib.contextmanager
+def _lookups(sought: Set[str]) -> Iterator[None]:
+    """Notes the variables of which the program asks whether they are set. Only that shows that it has a default for them."""
+    plain: Any = type(os.environ)
+
+    def noting(method: str) -> Any:
+        def noted(self: Any, key: str, *others: Any, **names: Any) -> Any:
+            sought.add(key)
+            return getattr(plain, method)(self, key, *others, **names)
+
+        return noted
+
+    os.environ.__class__ = type(plain.__name__, (plain,), {method: noting(method) for method in ("__contains__", "get", "setdefault")})
+    try:
+        yield
+    finally:
+        os.environ.__class__ = plain
+
+
+def _described(url: object) -> str:
+    """Names a store or a membership without its secrets."""
+    if not isinstance(url, str):
+        return "none" if url is None else type(url).__name__
+    try:
+        return _quark.storage_text(local_cluster.file_url(url) or url)
+    except QuarkError:  # It is gossip or a list of silos, or the silo is about to refuse it.
+        return next((scheme for scheme in ("gossip", "static") if url.startswith(scheme)), "…")
