@@ -1,6 +1,7 @@
 //! PostgreSQL servers and PgBouncer as child processes.
 
 use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{Error, Result, Write as _};
 use std::net::TcpStream;
 use std::os::unix::process::CommandExt as _;
@@ -65,12 +66,33 @@ impl Postgres {
 
     fn create(place: Option<Place>, port: u16, settings: &str) -> Result<Self> {
         let mut server = Self { place, port, folder: own_folder()?, process: None };
-        let mut initdb = unprivileged(Self::programs().join("initdb"), &server.folder);
-        output(initdb.args(["--no-sync", "--username=postgres", "--encoding=UTF8", "--locale=C", "data"]))?;
+        server.create_data()?;
         fs::write(server.data().join("pg_hba.conf"), ACCESS)?;
         server.configure(&format!("{SETTINGS}{settings}"))?;
         server.start_again()?;
         Ok(server)
+    }
+
+    /// Copies the data folder that `initdb` has made for the first server, which takes a fraction of its time.
+    fn create_data(&self) -> Result<()> {
+        let initdb = Self::programs().join("initdb");
+        let mut hasher = DefaultHasher::new();
+        (&initdb, fs::metadata(&initdb).and_then(|file| file.modified()).ok()).hash(&mut hasher);
+        let mut template = Self::downloads().into_os_string();
+        template.push(format!("-data-{:016x}", hasher.finish()));
+        let template = PathBuf::from(template);
+        let copy = |from: &Path, to: &Path| output(Command::new("cp").arg("-Rp").arg(from).arg(to)).map(drop);
+        if template.exists() {
+            return copy(&template, &self.data());
+        }
+        let options = ["--no-sync", "--username=postgres", "--encoding=UTF8", "--locale=C", "data"];
+        output(unprivileged(initdb, &self.folder).args(options))?;
+        // Another process may be faster, or the place may not be writable. This server has its data either way.
+        let unfinished = template.with_extension(format!("{}-{}", std::process::id(), self.port));
+        if copy(&self.data(), &unfinished).and_then(|()| fs::rename(&unfinished, &template)).is_err() {
+            let _ = fs::remove_dir_all(&unfinished);
+        }
+        Ok(())
     }
 
     /// Starts a copy that follows this server, at another port of the same host.

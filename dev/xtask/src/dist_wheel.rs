@@ -10,6 +10,7 @@ use crate::process::{self, Failure, Result, relative, root, step};
 use crate::python::{Lto, Profile, Venv, wheels};
 use crate::{builder_paths, dist_sources, files};
 
+const MODULE: &str = "quark/_quark.abi3.so";
 const WHEEL_SIZE: Recorded = Recorded { with_lto: 11.13, without: 9.65 };
 const LIBRARY_SIZE: Recorded = Recorded { with_lto: 24.0, without: 23.3 };
 
@@ -34,6 +35,13 @@ pub(crate) fn built() -> Result<PathBuf> {
     wheels(&dist())
         .pop()
         .ok_or_else(|| Failure::new("there is no wheel in dist/").hint("`cargo xtask dist` makes it"))
+}
+
+/// Returns true if `cargo xtask test` has built the same native module for its own run.
+pub(crate) fn is_that_of_the_tests(venv: &Venv, wheel: &Path) -> Result<bool> {
+    let Some(tested) = wheels(&Profile::Portable(Lto::Off).wheel_folder()).pop() else { return Ok(false) };
+    let module = |wheel| files::read(&unpack(venv, wheel)?.path().join(MODULE));
+    Ok(module(&tested)? == module(wheel)?)
 }
 
 /// Fails unless the platform detected by auditwheel is in the wheel's name and is manylinux 2.17.
@@ -66,12 +74,7 @@ fn platform(report: &str) -> Option<String> {
 /// Compares the sizes of the wheel and of its library with the recorded ones.
 fn measure(venv: &Venv, wheel: &Path, lto: Lto) -> Result<()> {
     artifact_size::check("wheel", wheel, WHEEL_SIZE, lto)?;
-    artifact_size::check(
-        "library in it",
-        &unpack(venv, wheel)?.path().join("quark/_quark.abi3.so"),
-        LIBRARY_SIZE,
-        lto,
-    )
+    artifact_size::check("library in it", &unpack(venv, wheel)?.path().join(MODULE), LIBRARY_SIZE, lto)
 }
 
 /// Fails if the wheel lacks a licence file, contains a path of this machine, or has metadata that PyPI would refuse.

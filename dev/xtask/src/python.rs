@@ -48,6 +48,11 @@ pub(crate) enum Profile {
 }
 
 impl Profile {
+    /// The folder of its wheel, unless that is built for `dist`.
+    pub(crate) fn wheel_folder(self) -> PathBuf {
+        process::target().join("wheels").join(self.name())
+    }
+
     /// The name of cargo's profile.
     fn name(self) -> &'static str {
         match self {
@@ -152,9 +157,7 @@ impl Venv {
 
     /// Builds the wheel for this machine and returns its path.
     pub(crate) fn wheel(&self, profile: Profile) -> Result<PathBuf> {
-        step("Python wheel", || {
-            self.build_wheel(profile, &process::target().join("wheels").join(profile.name()))
-        })
+        step("Python wheel", || self.build_wheel(profile, &profile.wheel_folder()))
     }
 
     /// Installs a wheel with its dependencies, if it differs from the installed one.

@@ -18,14 +18,13 @@ const OF_PROCESSES: [&str; 4] = [
     "runtime/test_interpreters.py",
 ];
 
-/// Tests that use the C code in the wheel, or the package as a whole.
-const OF_THE_WHEEL: [&str; 6] = [
+/// Tests that use the C code in the wheel.
+const OF_THE_WHEEL: [&str; 5] = [
     "actors/test_storage.py",
     "actors/test_actors.py",
     "runtime/test_signals.py",
     "silo/test_silo.py",
     "silo/test_tls.py",
-    "package/test_tutorial.py",
 ];
 
 /// The folders and files of `--quick`, which leaves out the tests in them that need a server or are marked `slow`.
@@ -44,9 +43,10 @@ pub(super) fn quick_files() -> Result<Vec<String>> {
     Ok(files()?.into_iter().filter(|file| QUICK.iter().any(|start| file.starts_with(start))).collect())
 }
 
-/// The files whose tests depend on how the wheel was built.
-pub(super) fn files_of_the_wheel() -> Vec<String> {
-    OF_THE_WHEEL.into_iter().chain(OF_PROCESSES).map(str::to_owned).collect()
+/// The files whose tests depend on how the wheel was built. If all tests run on this build anyway, the tutorial is enough.
+pub(super) fn files_of_the_wheel(is_tested: bool) -> Vec<String> {
+    let others = OF_THE_WHEEL.into_iter().chain(OF_PROCESSES).filter(|_| !is_tested);
+    others.chain(["package/test_tutorial.py"]).map(str::to_owned).collect()
 }
 
 fn folder() -> PathBuf {

@@ -157,7 +157,9 @@ impl Selection {
         step("installation of the wheel", || venv.install_built(&wheel))?;
         let files = match self.depth {
             Depth::Quick => python::quick_files()?,
-            Depth::Usual if self.dist => python::files_of_the_wheel(),
+            Depth::Usual if self.dist => {
+                python::files_of_the_wheel(dist_wheel::is_that_of_the_tests(&venv, &wheel)?)
+            }
             _ => python::files()?,
         };
         let pytest = Pytest::new("python", venv.python(), filter);
