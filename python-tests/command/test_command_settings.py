@@ -40,7 +40,8 @@ for name, value in dict(QUARK_STORAGE=URL, QUARK_CLUSTER=CLUSTER).items():
 OVERWRITE = "os.environ.update(QUARK_STORAGE=URL, QUARK_CLUSTER=CLUSTER)"
 DJANGO = """
 import django, django.conf
-django.conf.settings.configure(INSTALLED_APPS=["quark.django"], DATABASES={{"default": {database!r}}}, QUARK={{"cluster": CLUSTER}})
+DATABASES = {{"default": {database!r}}}
+django.conf.settings.configure(INSTALLED_APPS=["quark.django"], DATABASES=DATABASES, QUARK={{"cluster": CLUSTER}})
 django.setup()
 """
 OF_PROGRAM = "QUARK_STORAGE, as the program has set it"
@@ -61,7 +62,9 @@ def write_app(folder, url="", cluster=CLUSTER, naming=""):
 @contextlib.contextmanager
 def workers(folders, *words, env=PLAIN):
     with contextlib.ExitStack() as stack:
-        started = [stack.enter_context(child("run", *words, stderr=subprocess.STDOUT, env=env, cwd=one)) for one in folders]
+        started = [
+            stack.enter_context(child("run", *words, stderr=subprocess.STDOUT, env=env, cwd=one)) for one in folders
+        ]
         for one in started:
             one.wait_for("^running ")
         yield started
@@ -85,9 +88,17 @@ def web_app(folder, env=PLAIN, code="print(app.pid.start().result())"):
 )
 def test_workers_in_two_folders_and_a_web_app_share_a_server(way, reason, folder, postgres_url, cluster_name):
     url = urlsplit(postgres_url)
-    database = {"ENGINE": "django.db.backends.postgresql", "NAME": url.path[1:], "USER": url.username, "HOST": url.hostname, "PORT": url.port}
+    database = {
+        "ENGINE": "django.db.backends.postgresql",
+        "NAME": url.path[1:],
+        "USER": url.username,
+        "HOST": url.hostname,
+        "PORT": url.port,
+    }
     naming = {".env": DOTENV, "module": OVERWRITE, "Django": DJANGO.format(database=database)}.get(way, "")
-    words = {"option": ["app", "--storage", postgres_url, "--cluster", cluster_name], "lifespan": ["app:lifespan"]}.get(way, ["app"])
+    words = {"option": ["app", "--storage", postgres_url, "--cluster", cluster_name], "lifespan": ["app:lifespan"]}.get(
+        way, ["app"]
+    )
     variables = {**PLAIN, "QUARK_STORAGE": postgres_url, "QUARK_CLUSTER": cluster_name}
     env = variables if way == "variable" else PLAIN
     *folders, web = (write_app(folder / name, postgres_url, cluster_name, naming) for name in ("one", "other", "web"))
@@ -95,7 +106,10 @@ def test_workers_in_two_folders_and_a_web_app_share_a_server(way, reason, folder
         silos = json.loads(run("status", "--json", env=variables).stdout)["silos"]
         assert len(silos) == 2 and not any(silo["id"].startswith("local") for silo in silos)
         for one in started:
-            assert re.search(rf"store: postgresql://\S+:{url.port}\S* \({reason}\); membership: the store .*cluster: {cluster_name}", one.text)
+            assert re.search(
+                rf"store: postgresql://\S+:{url.port}\S* \({reason}\); membership: the store .*cluster: {cluster_name}",
+                one.text,
+            )
         if way in ("option", "lifespan"):
             assert "has no store to be started in" in web_app(web).stderr
             env = variables
@@ -116,7 +130,9 @@ def test_workers_in_two_folders_that_share_a_file_know_of_each_other(way, folder
 def test_a_web_app_is_told_that_the_worker_in_its_folder_has_another_store(folder):
     with workers([write_app(folder, "sqlite:shop.db", naming=DOTENV)], "app", "--storage", "sqlite:other.db"):
         told = web_app(folder, code="app.pid.start()").stderr
-    assert re.search(r"tasks are started in sqlite:\S+/shop.db .* but the worker in this folder has sqlite:\S+/other.db", told)
+    assert re.search(
+        r"tasks are started in sqlite:\S+/shop.db .* but the worker in this folder has sqlite:\S+/other.db", told
+    )
 
 
 def test_several_workers_keep_their_numbers_in_the_store_that_the_program_names(folder, postgres_url, cluster_name):
@@ -129,7 +145,11 @@ def test_several_workers_keep_their_numbers_in_the_store_that_the_program_names(
 @pytest.mark.parametrize("held", [("Cart", "ann", "add"), ("pid", "--delay", "3600", "--enqueue")])
 def test_a_default_store_that_holds_work_stays_until_the_program_overwrites_it(held, folder):
     def log_with(naming, *calls):
-        with workers([write_app(folder, "sqlite:shop.db", naming=naming)], "app", env={**ENVIRONMENT, "PYTHONDONTWRITEBYTECODE": "1"}) as [one]:
+        with workers(
+            [write_app(folder, "sqlite:shop.db", naming=naming)],
+            "app",
+            env={**ENVIRONMENT, "PYTHONDONTWRITEBYTECODE": "1"},
+        ) as [one]:
             for words in calls:
                 printed("call", *words)
             one.end(signal.SIGTERM)
@@ -138,9 +158,13 @@ def test_a_default_store_that_holds_work_stays_until_the_program_overwrites_it(h
     log_with("", held)
     assert "WARNING" not in log_with("")
     kept = log_with(DOTENV)
-    assert "are in .quark/states.db" in kept and "so it stays in use, whatever the program has for QUARK_STORAGE" in kept
+    assert (
+        "are in .quark/states.db" in kept and "so it stays in use, whatever the program has for QUARK_STORAGE" in kept
+    )
     left = log_with(OVERWRITE)
-    assert "are in shop.db" in left and ".quark/states.db holds states or open jobs, which this silo does not see" in left
+    assert (
+        "are in shop.db" in left and ".quark/states.db holds states or open jobs, which this silo does not see" in left
+    )
 
 
 def test_a_default_store_whose_jobs_have_ended_gives_way(folder):

@@ -121,11 +121,18 @@ def test_a_misspelt_value_of_a_signal_is_refused_and_a_misspelt_name_is_told():
 
 def test_a_call_does_not_pass_the_false_of_python_as_a_true_string(folder):
     with (folder / "hello.py").open("a") as source:
-        source.write("@quark.task\ndef purge(tags: dict[str, int] = {'a, b': 1}, reason: str = '', for_real=False): return [reason, for_real]\n")
+        source.write(
+            "@quark.task\ndef purge(tags: dict[str, int] = {'a, b': 1}, reason: str = '', for_real=False):\n"
+            "    return [reason, for_real]\n"
+        )
     with worker():
         for words in (["for_real=False"], ["{}", "why", "None"]):
             assert "is no JSON; write true, false or null" in wrong("call", "purge", *words, code=2)
-        assert printed("call", "purge", "{}", "False", "false") == printed("call", "purge", "reason=False") == '["False",false]\n'
+        assert (
+            printed("call", "purge", "{}", "False", "false")
+            == printed("call", "purge", "reason=False")
+            == '["False",false]\n'
+        )
         assert "True is no JSON, so it is passed as a string" in run("call", "purge", "for_real=True").stderr
 
 

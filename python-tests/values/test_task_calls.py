@@ -6,7 +6,6 @@ import functools
 import inspect
 import random
 import re
-import typing
 import uuid
 from collections import OrderedDict, deque
 from collections.abc import Iterable, Mapping, Sequence
@@ -42,7 +41,11 @@ def recording(function):
 def adding(function):
     """Gives the last parameter a value, unless the caller has."""
     parameters = enumerate(inspect.signature(function).parameters.values())
-    optional = [(position, one) for position, one in parameters if one.default is not one.empty and one.kind != one.POSITIONAL_ONLY]
+    optional = [
+        (position, one)
+        for position, one in parameters
+        if one.default is not one.empty and one.kind != one.POSITIONAL_ONLY
+    ]
 
     @functools.wraps(function)
     def wrapper(*values, **names):
@@ -57,11 +60,19 @@ def adding(function):
 def random_function(rng, name):
     """Returns a function that shows its arguments, with parameters of all five kinds and up to two decorators."""
     has_default, parts = False, []
-    for names, end in (("ab", "/"), ("cd", rng.choice(["*rest", "*rest: int", "*"])), ("ef", rng.choice(["", "**more", "**more: int"]))):
+    for names, end in (
+        ("ab", "/"),
+        ("cd", rng.choice(["*rest", "*rest: int", "*"])),
+        ("ef", rng.choice(["", "**more", "**more: int"])),
+    ):
         chosen = names[: rng.randint(0, 2)]
         for one in chosen:
             has_default = rng.random() < 0.4 or has_default and one not in "ef"
-            parts.append(one + rng.choice(["", ": int", ": Optional[int]"]) + (rng.choice([" = 0", " = None"]) if has_default else ""))
+            parts.append(
+                one
+                + rng.choice(["", ": int", ": Optional[int]"])
+                + (rng.choice([" = 0", " = None"]) if has_default else "")
+            )
         parts += [end] if end and (chosen or end != "/") else []
     parts = [part for part, after in zip(parts, [*parts[1:], "**"]) if part != "*" or not after.startswith("**")]
     scope = {"Optional": Optional}
@@ -73,7 +84,9 @@ def random_function(rng, name):
 
 
 def random_call(rng):
-    return [rng.randint(0, 9) for _ in range(rng.randint(0, 5))], {name: rng.randint(0, 9) for name in rng.sample("abcdefxy", rng.randint(0, 3))}
+    return [rng.randint(0, 9) for _ in range(rng.randint(0, 5))], {
+        name: rng.randint(0, 9) for name in rng.sample("abcdefxy", rng.randint(0, 3))
+    }
 
 
 @SEEDS
@@ -88,7 +101,10 @@ def test_a_worker_calls_any_signature_as_its_caller_did(seed, cluster_name):
             try:
                 expected = task(*values, **names)
             except TypeError:
-                with pytest.raises(quark.InvalidArgumentError, match=r": [a-y]( is missing| is given twice|=\d has no)|\d is one argument too many"):
+                with pytest.raises(
+                    quark.InvalidArgumentError,
+                    match=r": [a-y]( is missing| is given twice|=\d has no)|\d is one argument too many",
+                ):
                     task.start(*values, **names)
             else:
                 started.append((call, expected, task.start(*values, **names)))
@@ -145,9 +161,10 @@ class Note(pydantic.BaseModel):
 
 
 LEAVES = [
-    None, True, 3, 2**70 + 1, 1.5, "tea", "2024", b"tea", bytearray(b"tea"), Decimal("2024"), Fraction(1, 3), 1 + 2j, uuid.UUID(int=7),
-    dt.date(2026, 3, 1), dt.datetime(2026, 3, 1, 9), dt.datetime(2026, 3, 1, tzinfo=dt.timezone.utc), dt.timedelta(days=1), Path("a/b"),
-    Colour.RED, range(100, 105), range(1, 3), range(0), [1, 5], Point(1, 2), Batch(range(4, 6)), Span(range(4, 6)), Note(text="tea"),
+    None, True, 3, 2**70 + 1, 1.5, "tea", "2024", b"tea", bytearray(b"tea"), Decimal("2024"), Fraction(1, 3), 1 + 2j,
+    uuid.UUID(int=7), dt.date(2026, 3, 1), dt.datetime(2026, 3, 1, 9), dt.datetime(2026, 3, 1, tzinfo=dt.timezone.utc),
+    dt.timedelta(days=1), Path("a/b"), Colour.RED, range(100, 105), range(1, 3), range(0), [1, 5], Point(1, 2),
+    Batch(range(4, 6)), Span(range(4, 6)), Note(text="tea"),
 ]  # fmt: skip
 CLASSES = [*dict.fromkeys(type(one) for one in LEAVES if one is not None), Any]
 
@@ -156,19 +173,22 @@ def random_pair(rng, depth):
     """Returns an annotation and a value, which mostly has that type."""
     if depth == 0 or rng.random() < 0.3:
         value = rng.choice(LEAVES)
-        return rng.choice([type(value), type(value), Any, rng.choice(CLASSES), Union[type(value), rng.choice(CLASSES[:-1])]]), value
+        return rng.choice(
+            [type(value), type(value), Any, rng.choice(CLASSES), Union[type(value), rng.choice(CLASSES[:-1])]]
+        ), value
     inner, item = random_pair(rng, depth - 1)
-    lists = [list[inner], Sequence[inner], Iterable[inner], tuple[inner, ...], typing.Deque[inner], Any]
+    lists = [list[inner], Sequence[inner], Iterable[inner], tuple[inner, ...], deque[inner], Any]
+    numbers = [Sequence[int], list[int], set[int], tuple[int, int], range]
     return rng.choice([
         (Optional[inner], item),
         (rng.choice(lists), rng.choice([list, tuple, deque])([item, item])),
-        (rng.choice([Sequence[int], list[int], set[int], tuple[int, int], range]), rng.choice([range(1, 3), range(1, 10, 2), [1, 5]])),
+        (rng.choice(numbers), rng.choice([range(1, 3), range(1, 10, 2), [1, 5]])),
         (rng.choice([dict[str, inner], Mapping[str, inner], Any]), rng.choice([dict, OrderedDict])(key=item)),
     ])  # fmt: skip
 
 
 def content(value):
-    """Returns what a value says, in whichever form: numbers as numbers, collections as lists, and the rest as its JSON."""
+    """Returns what a value says in any form: numbers as numbers, collections as lists, and the rest as text."""
     if is_dataclass(value) or isinstance(value, Note):
         value = vars(value)
     if isinstance(value, Mapping):
@@ -185,7 +205,11 @@ def content(value):
 
 def is_same(one, other):
     """Only an int may become the float of its value."""
-    return repr(one) == repr(other) or one == other and re.sub(r"\.0\b", "", repr(one)) == re.sub(r"\.0\b", "", repr(other))
+    return (
+        repr(one) == repr(other)
+        or one == other
+        and re.sub(r"\.0\b", "", repr(one)) == re.sub(r"\.0\b", "", repr(other))
+    )
 
 
 @SEEDS
@@ -209,7 +233,9 @@ def test_a_value_arrives_the_same_or_its_parameter_is_named(seed, caplog):
         values, names = target.method.arguments(payload)
         [got] = [*values, *names.values()]
         if not is_same(value, got):
-            assert caplog.messages and all(text.startswith("pay: amount: ") for text in caplog.messages), f"{case} became {got!r} in silence"
+            assert caplog.messages and all(text.startswith("pay: amount: ") for text in caplog.messages), (
+                f"{case} became {got!r} in silence"
+            )
             assert content(value) == content(got), f"{case} became {got!r}"
         outcomes.add("same" if is_same(value, got) else "warned")
     assert outcomes == {"same", "warned", "refused"}

@@ -1,13 +1,14 @@
 """Encodes the arguments of a call, and gives them to the function as its caller wrote them.
 
-The payload is ``["apple", 3]``, or ``{"": ["apple"], "quantity": 3}`` with keywords, or empty without arguments. Keywords stay
-keywords and omitted parameters stay omitted, because a decorator may look at them or add to them.
+The payload is ``["apple", 3]``, or ``{"": ["apple"], "quantity": 3}`` with keywords, or empty without arguments.
+Keywords stay keywords and omitted parameters stay omitted, because a decorator may look at them or add to them.
 """
 
 import contextlib
 import functools
 import inspect
-from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Sequence, Tuple, cast
+from collections.abc import Mapping, Sequence
+from typing import Any, Callable, NamedTuple, Optional, cast
 
 import msgspec
 
@@ -20,13 +21,13 @@ from .._values.messages import cut, problem, shortened
 from .refusals import ArgumentsError
 
 #: Positional and keyword arguments.
-Arguments = Tuple[Sequence[Any], Mapping[str, Any]]
+Arguments = tuple[Sequence[Any], Mapping[str, Any]]
 Encode = Callable[[Sequence[Any], Mapping[str, Any]], bytes]
 Decode = Callable[[bytes], Arguments]
 
 EMPTY: Any = inspect.Parameter.empty
 FURTHER = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
-_NO_NAMES: Dict[str, Any] = {}
+_NO_NAMES: dict[str, Any] = {}
 _NO_ARGUMENTS: Arguments = ((), _NO_NAMES)
 _OMITTED: Any = object()
 
@@ -38,7 +39,7 @@ class _Parameter(NamedTuple):
     converter: Converter
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def untyped(codec: Codec) -> Converter:
     """Returns the converter for values whose receiver is unknown."""
     return Converter(Any, codec, Role.ARGUMENT)
@@ -48,14 +49,19 @@ class Parameters:
     """The parameters of one function. Errors begin with `full_name`, and some end with `description`."""
 
     def __init__(
-        self, full_name: str, description: str, signature: inspect.Signature, codec: Codec, converter: Callable[[Any, str], Converter]
+        self,
+        full_name: str,
+        description: str,
+        signature: inspect.Signature,
+        codec: Codec,
+        converter: Callable[[Any, str], Converter],
     ) -> None:
         self._full_name, self._description, self._signature, self._codec = full_name, description, signature, codec
         #: All but ``*args`` and ``**kwargs``.
-        self._declared: List[_Parameter] = []
-        self._by_position: List[_Parameter] = []
-        self._by_name: Dict[str, _Parameter] = {}
-        further: Dict[Any, _Parameter] = {}
+        self._declared: list[_Parameter] = []
+        self._by_position: list[_Parameter] = []
+        self._by_name: dict[str, _Parameter] = {}
+        further: dict[Any, _Parameter] = {}
         for name, given in signature.parameters.items():
             annotation = _annotation_of(given, codec)
             parameter = _Parameter(name, annotation, given.default, converter(annotation, name))
@@ -80,15 +86,15 @@ class Parameters:
         for parameter in self._declared:
             parameter.converter.check_types()
 
-    def spellings(self) -> List[Tuple[str, Optional[str], Optional[List[Place]]]]:
+    def spellings(self) -> list[tuple[str, Optional[str], Optional[list[Place]]]]:
         """Returns the name of each parameter, its default as JSON, and the places of its sets. With these, the silo
         recognises the arguments of a key in another spelling.
         """
         return [(one.name, self._default_as_json(one), one.converter.set_places()) for one in self._declared]
 
-    def secret_places(self, method: str) -> List[str]:
+    def secret_places(self, method: str) -> list[str]:
         """Returns the places of the secrets in the arguments."""
-        found: List[str] = []
+        found: list[str] = []
         for position, one in enumerate(self._declared):
             found += one.converter.secret_places(secrets.argument(method, position), secrets.field(one.name))
         return found
@@ -109,7 +115,7 @@ class Parameters:
         return self._by_name.get(name, self._more_names)
 
     def encoder(self) -> Encode:
-        """Returns the function that makes a payload. Arguments without a parameter are left for the receiver to refuse."""
+        """Returns the function that makes a payload. The receiver refuses arguments without a parameter."""
         codec, is_raw = self._codec, isinstance(self._codec, RawCodec)
         simple = [one.converter.simple for one in self._by_position]
         tests = [one.converter.is_plain for one in self._by_position]
@@ -126,7 +132,9 @@ class Parameters:
                 try:
                     if [*map(type, values)] == simple:
                         return codec.encode(values)
-                    for is_plain, value in zip(tests if len(values) <= len(tests) else tests + [further] * len(values), values):
+                    for is_plain, value in zip(
+                        tests if len(values) <= len(tests) else tests + [further] * len(values), values
+                    ):
                         if not is_plain(value):
                             break
                     else:
@@ -184,8 +192,8 @@ class Parameters:
         return arguments
 
     def for_wrappers(self, decode: Decode, wrappers: Sequence[inspect.Signature]) -> Decode:
-        """Returns a decoder that passes all parameters by position if the wrapper of a decorator could not take the call
-        otherwise, as one without ``**kwargs``.
+        """Returns a decoder that passes all parameters by position if the wrapper of a decorator could not take the
+        call otherwise, as one without ``**kwargs``.
         """
         narrow = [wrapper for wrapper in wrappers if tuple(one.kind for one in wrapper.parameters.values()) != FURTHER]
         if not narrow:
@@ -242,7 +250,9 @@ class Parameters:
     def _read(self, keyword: Optional[str], parameter: Optional[_Parameter], content: Any) -> Any:
         if parameter is None:
             value = self._shown(content)
-            given = f"{value} is one argument too many" if keyword is None else f"{cut(keyword)}={value} has no parameter"
+            given = (
+                f"{value} is one argument too many" if keyword is None else f"{cut(keyword)}={value} has no parameter"
+            )
             raise ArgumentsError(f"{self._full_name}: {given}; {self._description}")
         try:
             return parameter.converter.read(bytes(content))
@@ -260,7 +270,7 @@ class Parameters:
             value = bytes(content)
         return shortened(value)
 
-    def _split(self, payload: bytes) -> Tuple[List[Any], Dict[str, Any]]:
+    def _split(self, payload: bytes) -> tuple[list[Any], dict[str, Any]]:
         """Returns the positional and the named arguments, still encoded."""
         payload = payload.lstrip()
         if not payload:
@@ -272,7 +282,9 @@ class Parameters:
             return self._codec.raw_list(names.pop("", None) or self._codec.encode([])), names
         except Exception as error:
             shown = "…" if self._has_secrets else shortened(payload)
-            raise ArgumentsError(f"{self._full_name}: the arguments {shown} cannot be decoded: {problem(error)}") from error
+            raise ArgumentsError(
+                f"{self._full_name}: the arguments {shown} cannot be decoded: {problem(error)}"
+            ) from error
 
 
 def _annotation_of(parameter: inspect.Parameter, codec: Codec) -> Any:

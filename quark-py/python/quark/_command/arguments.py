@@ -2,7 +2,7 @@
 
 import json
 import re
-from typing import Callable, Dict, List, Union
+from typing import Callable, Union
 
 from . import output
 from .options import Options
@@ -24,11 +24,11 @@ def value(options: Options, word: str) -> str:
 
 
 def payload(options: Options, signature: Callable[[], str] = str) -> bytes:
-    """Returns the arguments of a call: ``["apple", 3]``, or ``{"": ["apple"], "quantity": 3}`` with names. `signature` asks
-    for that of the method, which is empty if nobody knows it.
+    """Returns the arguments of a call: ``["apple", 3]``, or ``{"": ["apple"], "quantity": 3}`` with names.
+    `signature` asks for that of the method, which is empty if nobody knows it.
     """
-    values: List[str] = []
-    names: Dict[str, str] = {}
+    values: list[str] = []
+    names: dict[str, str] = {}
 
     def argument(place: Union[int, str], word: str) -> str:
         if _is_misspelt(word) and not _takes_string(signature(), place):
@@ -69,10 +69,14 @@ def _is_misspelt(word: str) -> bool:
 
 
 def _takes_string(signature: str, place: Union[int, str]) -> bool:
-    """Looks up a parameter, by its position or its name, in a signature such as ``(item: str, quantity: int = 1) -> None``."""
+    """Looks up a parameter by its position or its name in a signature, such as ``(item: str, count: int = 1)``."""
     inner, count = signature.partition(" -> ")[0][1:-1], 1
     while count:  # Commas in brackets and quotes separate no parameters.
         inner, count = re.subn(r"""\[[^\[\]]*\]|\([^()]*\)|<[^<>]*>|\{[^{}]*\}|'[^']*'|"[^"]*\"""", "…", inner)
     parameters = [one for one in inner.split(", ") if one not in ("/", "*")]
-    found = parameters[place : place + 1] if isinstance(place, int) else [one for one in parameters if one.startswith(f"{place}: ")]
+    found = (
+        parameters[place : place + 1]
+        if isinstance(place, int)
+        else [one for one in parameters if one.startswith(f"{place}: ")]
+    )
     return any(map(_STRING.fullmatch, found))

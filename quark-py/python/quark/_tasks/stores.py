@@ -119,7 +119,7 @@ def _compare_with_folder(url: str, cluster: str) -> None:
     """Warns once if this process has variables that the worker in its folder lacks."""
     runs = [run for run in local_cluster.runs() if run.storage is not None]
     if runs and not any(local_cluster.is_same(run.storage, url) and run.cluster == cluster for run in runs):
-        text = "tasks are started in %s (QUARK_STORAGE) for the cluster %s, but the worker in this folder has %s and the cluster %s"
+        text = "tasks are started in %s (QUARK_STORAGE, cluster %s), but the worker in this folder has %s (cluster %s)"
         place = _quark.storage_text(local_cluster.file_url(url) or url)
         logging.logger("quark.handler").warning(text, place, cluster, runs[0].storage, runs[0].cluster)
 

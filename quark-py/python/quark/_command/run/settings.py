@@ -1,15 +1,19 @@
-"""Chooses the store, the membership and the cluster of a worker, once its program is imported and its lifespans have begun.
+"""Chooses the store, the membership and the cluster of a worker, after its import and the start of its lifespans.
 
-1. The first that names a setting decides: a lifespan, a variable that the program has set, an option, a variable, a framework.
-2. Defaults come last, so they are no variables yet during the import. A program may then name its own, as ``load_dotenv`` does.
-3. The exception is a default store that holds states or open jobs. It stays in use, unless the program overwrites the variable.
+1. The first that names a setting decides: a lifespan, a variable that the program has set, an option, a variable
+   of the environment, a framework.
+2. Defaults come last, so they are no variables yet during the import. A program may then name its own, as
+   ``load_dotenv`` does.
+3. The exception is a default store that holds states or open jobs. It stays in use, unless the program overwrites
+   the variable.
 4. The default membership follows from the chosen store, because workers that share jobs must know of each other.
 """
 
 import contextlib
 import logging
 import os
-from typing import Any, Dict, Iterator, List, NamedTuple, Optional, Set
+from collections.abc import Iterator
+from typing import Any, NamedTuple, Optional
 
 from ... import _quark
 from ..._runtime.errors import QuarkError
@@ -29,9 +33,9 @@ class Launch(NamedTuple):
     """What the command knows before the import."""
 
     #: Where the variables come from that were not in its environment.
-    origins: Dict[str, str]
+    origins: dict[str, str]
     #: The gossip ports of its silos in the cluster of this folder; empty if it has announced none there.
-    ports: List[int]
+    ports: list[int]
     #: The id in any other cluster, without the worker's number. Empty if the id was given.
     other_id: str
     #: The position of this worker among those of the command.
@@ -57,9 +61,9 @@ class Settings:
             _export(self._defaults)
         environment.defaults.update(self._defaults)
         self._before = {name: _variable(name) for name in (*NAMES, "silo_id")}
-        self._sought: Set[str] = set()
-        self._framework: Dict[str, str] = {}
-        self._choices: Dict[str, _Choice] = {}
+        self._sought: set[str] = set()
+        self._framework: dict[str, str] = {}
+        self._choices: dict[str, _Choice] = {}
 
     @contextlib.contextmanager
     def loading(self) -> Iterator[None]:
@@ -67,7 +71,7 @@ class Settings:
         with _lookups(self._sought) if self._keeps_file else contextlib.nullcontext():
             yield
 
-    def resolve(self, options: Dict[str, Any], stack: contextlib.AsyncExitStack) -> Dict[str, Any]:
+    def resolve(self, options: dict[str, Any], stack: contextlib.AsyncExitStack) -> dict[str, Any]:
         """Returns the program's `options` with the chosen settings. Other programs find them until `stack` ends."""
         environment.defaults.clear()
         self._framework = stores.framework.variables() if stores.framework is not None and options["tasks"] else {}
@@ -81,7 +85,7 @@ class Settings:
             _quark.storage_text(storage.value)  # Refuses a wrong URL before anything follows from it.
         if membership is None and is_server(storage.value) and (options["tasks"] or not self._launch.ports):
             membership = _Choice(storage.value, "the default with such a store")
-        chosen: Dict[str, Any] = {}
+        chosen: dict[str, Any] = {}
         if membership is None:
             membership = _Choice(self._join_folder(storage.value, cluster.value, stack), _DEFAULT)
         elif self._launch.ports:
@@ -91,41 +95,54 @@ class Settings:
         for name in self._defaults:
             if self._keeps_file and _variable(name) == self._before[name]:
                 del os.environ[f"QUARK_{name.upper()}"]
-        # For the programs that tasks start. A lifespan may keep the password of its URL out of the environment on purpose.
-        _export({name: one.value for name, one in choices.items() if one.reason in (_DEFAULT, _FRAMEWORK) and one.value})
+        # For the programs that tasks start. A lifespan may keep its password out of the environment on purpose.
+        _export(
+            {name: one.value for name, one in choices.items() if one.reason in (_DEFAULT, _FRAMEWORK) and one.value}
+        )
         _export(chosen)
         environment.defaults.update({name: one.value for name, one in choices.items() if isinstance(one.value, str)})
         return {**chosen, **options, **{name: one.value for name, one in choices.items() if one.value is not None}}
 
-    def _named(self, name: str, options: Dict[str, Any]) -> Optional[_Choice]:
+    def _named(self, name: str, options: dict[str, Any]) -> Optional[_Choice]:
         value, variable = _variable(name), f"QUARK_{name.upper()}"
         if name in options:
             return _Choice(options[name], "a lifespan")
         if value is not None and value != self._before[name]:
             return _Choice(value, f"{variable}, as the program has set it")
-        return None if value is None or name in self._defaults else _Choice(value, self._launch.origins.get(name, variable))
+        return (
+            None
+            if value is None or name in self._defaults
+            else _Choice(value, self._launch.origins.get(name, variable))
+        )
 
     def _of_framework(self, name: str) -> Optional[_Choice]:
         return _Choice(self._framework[name], _FRAMEWORK) if name in self._framework and not self._keeps_file else None
 
-    def _local_membership(self, others: List[local_cluster.Run]) -> str:
+    def _local_membership(self, others: list[local_cluster.Run]) -> str:
         return local_cluster.membership(others, self._launch.ports[self._launch.position])
 
     def _join_folder(self, storage: object, cluster: str, stack: contextlib.AsyncExitStack) -> str:
         """Returns the membership of the silos in this folder, and of those elsewhere that have the same file."""
         if not self._launch.ports:
             problem = "this folder cannot be written, so the silo cannot form a cluster there"
-            raise UsageError(f"{problem}; set QUARK_STORAGE to the URL of a database, or give --membership", "quark run")
+            raise UsageError(
+                f"{problem}; set QUARK_STORAGE to the URL of a database, or give --membership", "quark run"
+            )
         own = local_cluster.Run(cluster, self._launch.ports, local_cluster.file_url(storage))
         local_cluster.amend(self._launch.ports, own)
         others = local_cluster.runs()
         if own.storage is not None:
-            others += stack.enter_context(local_cluster.beside_file(own._replace(ports=[own.ports[self._launch.position]])))
+            others += stack.enter_context(
+                local_cluster.beside_file(own._replace(ports=[own.ports[self._launch.position]]))
+            )
         if is_server(storage) and self._warns:
-            output.warn("without a membership, only silos in this folder share the work (hint: give --membership the store's URL)")
+            output.warn(
+                "without a membership, only silos in this folder share the work "
+                "(hint: give --membership the store's URL)"
+            )
         return self._local_membership([own, *(run for run in others if run.cluster == cluster)])
 
-    def _other_id(self) -> Dict[str, Any]:
+    def _other_id(self) -> dict[str, Any]:
         """The id within a folder is not unique among machines."""
         if not self._launch.other_id or _variable("silo_id") != self._before["silo_id"]:
             return {}
@@ -137,33 +154,48 @@ class Settings:
         storage, membership, cluster = self._choices.values()
         members = "the silos on this machine" if membership.reason == _DEFAULT else _described(membership.value)
         members = "the store" if membership.value == storage.value else members
-        reason = f"{storage.reason}, which holds states or open jobs" if self._keeps_file and storage.reason == _DEFAULT else storage.reason
+        reason = (
+            f"{storage.reason}, which holds states or open jobs"
+            if self._keeps_file and storage.reason == _DEFAULT
+            else storage.reason
+        )
         text = "store: %s (%s); membership: %s (%s); cluster: %s (%s)"
         log.info(text, _described(storage.value), reason, members, membership.reason, cluster.value, cluster.reason)
         if self._warns:
             self._warn(storage, cluster.value, self._framework)
 
-    def _warn(self, storage: _Choice, cluster: str, framework: Dict[str, str]) -> None:
-        file, way_out = local_cluster.DEFAULT_STORAGE.removeprefix("sqlite:"), "`quark state export` and `import` move them"
+    def _warn(self, storage: _Choice, cluster: str, framework: dict[str, str]) -> None:
+        file, way_out = (
+            local_cluster.DEFAULT_STORAGE.removeprefix("sqlite:"),
+            "move them with `quark state export` and `import`, or delete the file",
+        )
         if storage.value is None:
             output.warn("states are lost when the last silo stops, or one crashes (hint: --storage URL keeps them)")
         elif self._keeps_file and storage.reason == _DEFAULT:
             sought = [name for name in map("QUARK_{}".format, map(str.upper, self._defaults)) if name in self._sought]
             if sought or framework:
-                text = "%s holds states or open jobs, so it stays in use, whatever the program has for %s; %s, and then delete it"
+                text = "%s holds states or open jobs, so it stays in use, whatever the program has for %s; %s"
                 log.warning(text, file, " and ".join(sought) or "its store", way_out)
         elif "storage" in self._defaults and not local_cluster.is_same(storage.value, local_cluster.DEFAULT_STORAGE):
             if self._keeps_file or _holds_work(cluster):
                 log.warning("%s holds states or open jobs, which this silo does not see; %s", file, way_out)
-        if "storage" in framework and not self._keeps_file and not local_cluster.is_same(storage.value, framework["storage"]):
-            log.warning("the web app starts its tasks in %s (%s), which this silo does not see", _described(framework["storage"]), _FRAMEWORK)
+        if (
+            "storage" in framework
+            and not self._keeps_file
+            and not local_cluster.is_same(storage.value, framework["storage"])
+        ):
+            log.warning(
+                "the web app starts its tasks in %s (%s), which this silo does not see",
+                _described(framework["storage"]),
+                _FRAMEWORK,
+            )
 
 
 def _variable(name: str) -> Optional[str]:
     return _quark.variable(f"QUARK_{name.upper()}")
 
 
-def _export(values: Dict[str, str]) -> None:
+def _export(values: dict[str, str]) -> None:
     os.environ.update({f"QUARK_{name.upper()}": value for name, value in values.items()})
 
 
@@ -176,14 +208,16 @@ def _holds_work(cluster: str) -> bool:
         return False
     try:
         store = _quark.Store(url, cluster)
-        return bool(store.list(None, None) or store.reminders(None, None)) or any(True for _ in Admin(url, cluster).jobs(status="open"))
+        return bool(store.list(None, None) or store.reminders(None, None)) or any(
+            True for _ in Admin(url, cluster).jobs(status="open")
+        )
     except QuarkError:  # Only a silo can update its format, or say what is wrong with it.
         return True
 
 
 @contextlib.contextmanager
-def _lookups(sought: Set[str]) -> Iterator[None]:
-    """Notes the variables of which the program asks whether they are set. Only that shows that it has a default for them."""
+def _lookups(sought: set[str]) -> Iterator[None]:
+    """Notes the variables that the program asks for. Nothing else shows that it has defaults for them."""
     plain: Any = type(os.environ)
 
     def noting(method: str) -> Any:
@@ -193,7 +227,9 @@ def _lookups(sought: Set[str]) -> Iterator[None]:
 
         return noted
 
-    os.environ.__class__ = type(plain.__name__, (plain,), {method: noting(method) for method in ("__contains__", "get", "setdefault")})
+    os.environ.__class__ = type(
+        plain.__name__, (plain,), {method: noting(method) for method in ("__contains__", "get", "setdefault")}
+    )
     try:
         yield
     finally:
