@@ -1,7 +1,6 @@
 """Steps and waits of jobs. The native module has their rules, and says what to do next; this does it, and reports back."""
 
 import contextlib
-import contextvars
 import dataclasses
 import functools
 import inspect
@@ -10,7 +9,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Generator, NoReturn, Optional, Tuple, Type, TypeVar, overload
 
 from .. import _quark
-from .._runtime import around, logging, requests
+from .._runtime import around, contexts, logging, requests
 from .._runtime.errors import CallCancelledError, ConflictError, HandlerFailedError, InvalidArgumentError
 from .._runtime.logging import warn_once
 from .._runtime.owner import running, running_step
@@ -294,7 +293,7 @@ class Step(_Entry[_Result]):
             return self._do_blocking(step, given)
         # In a task of its own, so that a cancellation from outside is told from one that the function raises.
         level = self._level_of_attempt(step)
-        attempt = loop.create_task(self._attempt(step, level))
+        attempt = contexts.separate().run(loop.create_task, self._attempt(step, level))
         try:
             if self._plan.timeout is None:
                 await _end_of(attempt)
@@ -408,7 +407,7 @@ class Wait(_Entry[_Result]):
     def _do_blocking(self, step: _quark.OpenStep, given: Any) -> _Report:
         if self._plan.kind == "signal":
             return self._converted(given)
-        value = contextvars.copy_context().run(self._look, given)
+        value = contexts.separate().run(self._look, given)
         if inspect.isawaitable(value):
             getattr(value, "close", lambda: None)()
             raise TypeError(f"the condition of {self._plan.name!r} returns an awaitable, but must be a plain function of self.state")

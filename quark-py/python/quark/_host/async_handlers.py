@@ -10,6 +10,7 @@ from typing import Any, Callable, Coroutine, List, Optional, Set, Tuple
 from .. import _quark
 from .._quark import Request
 from .._runtime import requests
+from .._runtime.contexts import separate
 from .._runtime.requests import answer, current, fail
 
 
@@ -46,7 +47,7 @@ def wrap(handler: Callable[[Request], Any], handler_context: requests.HandlerCon
         loop = bridge.loop()
         plain = has_standard_tasks(loop)
         at_once = at_once and plain
-        coroutine, context = handle(request, bridge, loop, at_once), handler_context.context.copy()
+        coroutine, context = handle(request, bridge, loop, at_once), separate(handler_context.context)
         if at_once:
             task = start_eagerly(loop, coroutine, context)
             if not task.done():

@@ -7,6 +7,7 @@ from typing import Any, Callable, List, Mapping, Optional, Tuple
 
 from .. import _quark
 from .._quark import Request
+from .._runtime.contexts import separate
 from .._runtime.parts import sending_parts
 from .._runtime.requests import HandlerContext, answer, current, exit_child, fail
 
@@ -55,7 +56,7 @@ def _wrap_sync(handler: Callable[[Request], Any], handler_context: HandlerContex
             answer(request, reply)
 
     def start(request: Request) -> None:
-        handler_context.context.copy().run(run, request)
+        separate(handler_context.context).run(run, request)
 
     return start
 

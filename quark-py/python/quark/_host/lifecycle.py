@@ -16,6 +16,7 @@ from .._actors.retries import Retry, RetryLater, is_final, sole_member
 from .._actors.step_levels import with_all_steps
 from .._runtime import logging, requests
 from .._runtime.around import Run
+from .._runtime.contexts import separate
 from .._runtime.errors import InvalidArgumentError, QuarkError, StorageUnavailableError
 from .._runtime.owner import running
 from .._runtime.parts import send_all, send_all_blocking
@@ -153,7 +154,7 @@ class Runner:
 
     def new_context(self) -> contextvars.Context:
         """Returns the context for one step."""
-        return self._handler_context.context.copy()
+        return separate(self._handler_context.context)
 
     def begin(self, job: Job) -> Step:
         """Prepares a step. Returns its actor, method and arguments."""

@@ -8,7 +8,7 @@ from typing import Any, Callable, NoReturn, Optional, Union
 
 from .. import _quark
 from .._quark import Request, Scope
-from . import clock, logging
+from . import clock, contexts, logging
 from .around import Surroundings
 from .errors import HandlerFailedError
 from .owner import running_step
@@ -102,7 +102,7 @@ class HandlerContext:
 
     def capture(self) -> None:
         """Captures the current context."""
-        self.context = contextvars.copy_context()
+        self.context = contexts.separate()
         self.context.run(_running_context.set, self)
         self.context.run(running_step.set, None)
         self.context.run(clock.cluster.set, self.network)

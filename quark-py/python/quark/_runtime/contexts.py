@@ -1,0 +1,28 @@
+"""Copies of contexts for the program's code.
+
+``decimal`` keeps its settings in a context variable, and programs change that object in place. A plain copy of a
+context shares it, so that one run would change the arithmetic of all others.
+"""
+
+import contextvars
+import decimal
+from typing import Optional
+
+
+def _variables_of_decimal() -> "tuple[contextvars.ContextVar[decimal.Context], ...]":
+    """Returns the variable, which has no public name; none if Python was built to use thread-local data instead."""
+    empty = contextvars.Context()
+    empty.run(decimal.getcontext)
+    return tuple(empty)
+
+
+_OF_DECIMAL = _variables_of_decimal()
+
+
+def separate(context: Optional[contextvars.Context] = None) -> contextvars.Context:
+    """Returns a copy of a context, by default of the current one, with decimal settings of its own."""
+    copy = contextvars.copy_context() if context is None else context.copy()
+    for variable in _OF_DECIMAL:
+        if variable in copy:
+            copy.run(variable.set, copy[variable].copy())
+    return copy
