@@ -28,15 +28,18 @@ def around(run):
     return contextlib.nullcontext()
 """,
     "shop/actors.py": """
-import os, time, quark
+import asyncio, contextlib, os, time, quark
+from concurrent.futures import ThreadPoolExecutor
 from asgiref.sync import sync_to_async
-from django.db import connection
+from django.db import DatabaseError, connection, transaction
 from . import tracing
 
 def backend() -> int:
     with connection.cursor() as cursor:
         cursor.execute("SELECT pg_backend_pid()")
         return cursor.fetchone()[0]
+
+own_thread = ThreadPoolExecutor(1)
 
 class Cart(quark.Actor[int]):
     threads = 1
@@ -58,6 +61,21 @@ class Cart(quark.Actor[int]):
 
     def backend(self) -> int:
         return backend()
+
+    def backend_of_async_code(self) -> int:
+        return asyncio.run(sync_to_async(backend)())
+
+    def backend_of_own_thread(self) -> int:
+        return own_thread.submit(backend).result()
+
+    def lose_connection_in_transaction(self) -> None:
+        def work():
+            with transaction.atomic():
+                with contextlib.suppress(DatabaseError):
+                    connection.cursor().execute("SELECT pg_terminate_backend(pg_backend_pid())")
+                backend()
+
+        own_thread.submit(work).result()
 
     @quark.job
     def steps(self) -> int:

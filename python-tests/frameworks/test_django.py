@@ -52,13 +52,21 @@ def test_connections_last_as_in_requests_and_broken_ones_are_renewed(project, po
     with project.silo(), blocking.Client(membership=postgres_url, cluster=project.cluster) as client:
         assert client.actor("Cart", 1).steps() == (3 if age == 0 else 1)
         assert len({client.actor("Cart", 1).backend() for _ in range(3)}) == (3 if age == 0 else 1)
-        for actor in (client.actor("Cart", 1), client.actor("Awaited", 1)):
-            first = actor.backend()
+        cart, awaited = client.actor("Cart", 1), client.actor("Awaited", 1)
+        for backend in (cart.backend, cart.backend_of_async_code, cart.backend_of_own_thread, awaited.backend):
+            first = backend()
             with psycopg.connect(postgres_url) as connection:
                 connection.execute("SELECT pg_terminate_backend(%s, 20000)", [first])
             with contextlib.suppress(quark.HandlerFailedError):  # A kept connection fails once.
-                actor.backend()
-            assert actor.backend() != first
+                backend()
+            assert backend() != first
+
+
+def test_a_connection_is_replaced_only_after_the_transaction_in_which_it_broke(project, postgres_url):
+    with project.silo(), blocking.Client(membership=postgres_url, cluster=project.cluster) as client:
+        with pytest.raises(quark.HandlerFailedError, match="connection is (closed|lost)"):
+            client.actor("Cart", 1).lose_connection_in_transaction()
+        assert client.actor("Cart", 1).backend_of_own_thread()
 
 
 def test_the_settings_of_a_database_become_the_login(project, postgres_url):

@@ -8,6 +8,7 @@ from typing import Any, Callable
 
 from asgiref.sync import SyncToAsync
 from django.db import connections
+from django.db.backends.signals import connection_created
 
 from .._runtime.process import has_running_loop
 from .._sql import writes
@@ -85,13 +86,37 @@ def _prepare_shared_thread() -> None:
     _close_broken()
 
 
+def watch_all_threads() -> None:
+    """Has broken connections replaced also where no run begins or ends: on Django's thread for ``async`` code, on the
+    program's own threads, and in handlers.
+    """
+    connection_created.connect(_watch)
+
+
+def _watch(connection: Any, **_: Any) -> None:
+    # Django calls this method before each query and transaction, on the only thread that may close the connection.
+    connection.close_if_health_check_failed = functools.partial(_before_use, connection)
+
+
+def _before_use(connection: Any) -> None:
+    # Without autocommit, a new connection would commit the second half of a transaction.
+    if not _budget.is_bound(connection) and connection.autocommit:
+        _close_if_broken(connection)
+    type(connection).close_if_health_check_failed(connection)
+
+
 def _close_broken() -> None:
     connection: Any
     for connection in connections.all(initialized_only=True):
         is_resting = _budget.is_bound(connection) and not connection._quark_budget.has(connection)
-        if connection.connection is None or is_resting or connection.in_atomic_block or not connection.errors_occurred:
-            continue
-        if connection.is_usable():
-            connection.errors_occurred = False
-        else:
-            connection.close()
+        if not is_resting:
+            _close_if_broken(connection)
+
+
+def _close_if_broken(connection: Any) -> None:
+    if connection.connection is None or connection.in_atomic_block or not connection.errors_occurred:
+        return
+    if connection.is_usable():
+        connection.errors_occurred = False
+    else:
+        connection.close()

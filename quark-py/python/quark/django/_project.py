@@ -89,6 +89,7 @@ def silo_options(connections: "Callable[[Run], contextlib.AbstractContextManager
     given = options.get("around", contextlib.nullcontext)
     own = Surroundings(import_string(given) if isinstance(given, str) else given)
     surroundings.between_steps = _connections.between_steps
+    _connections.watch_all_threads()
 
     @contextlib.contextmanager
     def around(run: Run) -> Iterator[None]:
