@@ -1,6 +1,7 @@
 """Each run of the program's code has a context of its own."""
 
 import asyncio
+import contextvars
 import decimal
 
 import pytest
@@ -8,6 +9,8 @@ import pytest
 import quark
 from quark.testing import Cluster
 from support import LIMIT
+
+language = contextvars.ContextVar("language")
 
 
 def precision() -> int:
@@ -62,3 +65,32 @@ async def test_parallel_steps_begin_with_the_decimal_precision_of_their_job_and_
 
     async with Cluster() as cluster, cluster.silo("a", tasks=[report]):
         assert await (await report.astart()).result(LIMIT) == [40, 40, 40]
+
+
+def switch() -> str:
+    found = language.get()
+    language.set("of a step")
+    return found
+
+
+async def test_a_step_of_an_async_job_sees_the_context_of_its_job_and_never_changes_it():
+    @quark.task
+    async def greet() -> list:
+        language.set("of the job")
+        return [await quark.step("switch", switch), language.get()]
+
+    async with Cluster() as cluster, cluster.silo("a", tasks=[greet]):
+        assert await (await greet.astart()).result(LIMIT) == ["of the job"] * 2
+
+
+async def test_a_step_of_a_def_job_is_warned_of_what_a_replay_will_not_set(caplog):
+    @quark.task
+    def greet() -> list:
+        language.set("of the job")
+        quark.step("harmless", precision).blocking()
+        return [quark.step("switch", switch).blocking(), language.get()]
+
+    async with Cluster(restart_jobs=False) as cluster, cluster.silo("a", tasks=[greet]):
+        assert await (await greet.astart()).result(LIMIT) == ["of the job", "of a step"]
+    (warning,) = (text for text in caplog.messages if "context variable" in text)
+    assert "the step 'switch' of greet has set the context variable 'language'" in warning

@@ -1,6 +1,7 @@
 """Steps and waits of jobs. The native module has their rules, and says what to do next; this does it, and reports back."""
 
 import contextlib
+import contextvars
 import dataclasses
 import functools
 import inspect
@@ -274,7 +275,7 @@ class Step(_Entry[_Result]):
         return result
 
     def _do_blocking(self, step: _quark.OpenStep, given: Any) -> _Report:
-        level = self._level_of_attempt(step)
+        level, before = self._level_of_attempt(step), contextvars.copy_context()
         token = running_step.set(level)
         try:
             if self._work.child:
@@ -286,6 +287,10 @@ class Step(_Entry[_Result]):
             return self._failed(level, error)
         finally:
             running_step.reset(token)
+            # The function of an `async def` job's step has a context of its own. This one has the job's.
+            for name in contexts.set_since(before):
+                text = "the step %r of %s has set the context variable %r, which a replay will not do: return the value, and set it in the job"
+                warn_once(f"context variable {name}", text, self._plan.name, level.actor.type_name, name)
 
     async def _do(self, step: _quark.OpenStep, given: Any, loop: "asyncio.AbstractEventLoop") -> _Report:
         asyncio, bridge = _asynchronous()

@@ -26,3 +26,9 @@ def separate(context: Optional[contextvars.Context] = None) -> contextvars.Conte
         if variable in copy:
             copy.run(variable.set, copy[variable].copy())
     return copy
+
+
+def set_since(before: contextvars.Context) -> list[str]:
+    """Returns the names of the program's variables that have other values now than in this copy of the current context."""
+    changed = (variable for variable, value in contextvars.copy_context().items() if variable not in before or before[variable] is not value)
+    return [variable.name for variable in changed if variable not in _OF_DECIMAL and not variable.name.startswith("quark_")]
