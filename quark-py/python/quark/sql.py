@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 __all__ = ["atomic", "connection", "enqueue", "start"]
 
+_PROBE = Statement("SELECT 1")
+
 
 @overload
 def enqueue(  # type: ignore[overload-overlap]  # pyright: ignore[reportOverlappingOverload]
@@ -110,7 +112,8 @@ def _begin(pool: Any) -> Iterator[turns.Open]:
     if _kind(pool) not in ("psycopg_pool.ConnectionPool", "psycopg_pool.NullConnectionPool"):
         raise InvalidArgumentError(f"pool: a `def` method needs a ConnectionPool of psycopg, not {_kind(pool)}")
     with pool.connection() as taken, taken.transaction(), savepoints.watching_psycopg(taken, turns.begin_savepoint):
-        yield turns.Open(taken, functools.partial(_execute, taken), taken.transaction)
+        execute = functools.partial(_execute, taken)
+        yield turns.Open(taken, execute, functools.partial(execute, _PROBE), taken.transaction)
 
 
 @contextlib.asynccontextmanager
@@ -121,4 +124,5 @@ async def _begin_async(pool: Any) -> AsyncIterator[turns.Open]:
     async with pool.acquire() if kind == "asyncpg.Pool" else pool.connection() as taken, taken.transaction():
         watching = savepoints.watching_asyncpg if kind == "asyncpg.Pool" else savepoints.watching_psycopg
         with watching(taken, turns.begin_savepoint):
-            yield turns.Open(taken, functools.partial(_execute_async, taken), taken.transaction, is_async=True)
+            execute = functools.partial(_execute_async, taken)
+            yield turns.Open(taken, execute, functools.partial(execute, _PROBE), taken.transaction, is_async=True)

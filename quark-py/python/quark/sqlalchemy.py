@@ -8,7 +8,7 @@ import functools
 import inspect
 from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterator, Union, overload
 
-from sqlalchemy import Connection, Engine, event, text
+from sqlalchemy import Connection, Engine, event, literal_column, select, text
 from sqlalchemy import inspect as inspect_mapped
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
@@ -127,9 +127,19 @@ def _forget_engines(session: Session, transaction: Any) -> None:
 @event.listens_for(Session, "after_transaction_create")
 def _begin_savepoint(session: Session, transaction: Any) -> None:
     """A session sends SAVEPOINT only with its next statement, which may come after a signal or a message, or never."""
-    running = turns.running_transaction() if transaction.nested else None
-    if running is not None and getattr(running.open.given, "sync_session", running.open.given) is session:
+    if transaction.nested and _is_atomic(session):
         session.info["quark.savepoint", transaction] = turns.begin_savepoint()
+
+
+def _is_atomic(session: Session) -> bool:
+    running = turns.running_transaction()
+    return running is not None and getattr(running.open.given, "sync_session", running.open.given) is session
+
+
+@event.listens_for(Session, "after_commit")
+def _note_commit(session: Session) -> None:
+    if not session.in_nested_transaction() and _is_atomic(session):
+        session.info["quark.committed"] = True
 
 
 @event.listens_for(Session, "after_commit")
@@ -149,6 +159,13 @@ def _flush_and_execute(session: Session, statement: Statement) -> Any:
     return _execute(session, statement)
 
 
+def _check_not_lost(session: Session) -> None:
+    """A method that has committed by itself has lost nothing, and a further attempt would write its rows again."""
+    if not session.info.get("quark.committed"):
+        session.flush()
+        session.connection().execute(select(literal_column("1")))
+
+
 def _check_commits(sessions: Any) -> None:
     """A session on a connection may only join that one's transaction. One with several engines has several transactions."""
     bind = sessions.kw.get("bind")
@@ -162,7 +179,8 @@ def _begin(sessions: Any) -> Iterator[turns.Open]:
         raise InvalidArgumentError(f"sessions: a `def` method needs a sessionmaker, not {type(sessions).__name__}")
     _check_commits(sessions)
     with sessions.begin() as taken:
-        yield turns.Open(taken, functools.partial(_flush_and_execute, taken), taken.begin_nested, taken.connection())
+        execute, check = functools.partial(_flush_and_execute, taken), functools.partial(_check_not_lost, taken)
+        yield turns.Open(taken, execute, check, taken.begin_nested, taken.connection())
 
 
 @contextlib.asynccontextmanager
@@ -172,4 +190,5 @@ async def _begin_async(sessions: Any) -> AsyncIterator[turns.Open]:
     _check_commits(sessions)
     async with sessions.begin() as taken:
         connection = (await taken.connection()).sync_connection
-        yield turns.Open(taken, functools.partial(taken.run_sync, _flush_and_execute), taken.begin_nested, connection, is_async=True)
+        execute, check = functools.partial(taken.run_sync, _flush_and_execute), functools.partial(taken.run_sync, _check_not_lost)
+        yield turns.Open(taken, execute, check, taken.begin_nested, connection, is_async=True)

@@ -5,12 +5,9 @@ from collections.abc import Iterator
 from typing import Any, Callable
 
 from .._runtime import logging
-from .statements import Execute, Statement
 
 #: Takes whether it is awaited.
 Send = Callable[[bool], Any]
-
-_PROBE = Statement("SELECT 1")
 
 
 class Signals:
@@ -33,15 +30,15 @@ class Signals:
 
         return rolled_back
 
-    def confirm(self, execute: Execute) -> None:
+    def confirm(self, check: Callable[[], Any]) -> None:
         """Comes just before the COMMIT. After a statement has failed, that would roll back without an error."""
         if self._kept:
-            execute(_PROBE)
+            check()
         self._is_confirmed = True
 
-    async def confirm_async(self, execute: Execute) -> None:
+    async def confirm_async(self, check: Callable[[], Any]) -> None:
         if self._kept:
-            await execute(_PROBE)
+            await check()
         self._is_confirmed = True
 
     def send(self) -> None:

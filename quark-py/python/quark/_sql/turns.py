@@ -42,6 +42,8 @@ class Open(NamedTuple):
     #: The connection or session for the method.
     given: Any
     execute: Execute
+    #: Raises an error if the transaction is lost, as after a swallowed error. Drivers would end it without one.
+    check: Callable[[], Any]
     #: Returns the context manager of a savepoint.
     nested: Callable[[], Any]
     #: What the framework names as the connection of each statement.
@@ -50,7 +52,7 @@ class Open(NamedTuple):
     after_commit: Optional[Callable[[Callable[[], None]], object]] = None
     #: Starts a task in place of `execute`, and returns the id of its job.
     send: Optional[Callable[[Any], str]] = None
-    #: Whether the result of `execute` is awaited.
+    #: Whether the results of `execute` and `check` are awaited.
     is_async: bool = False
 
 
@@ -216,7 +218,7 @@ class _PlainCall:
         with (self._source.begin_plain or self._source.begin)(self._origin) as transaction:
             with self._entered(transaction):
                 result = self._work()
-            self._signals.confirm(transaction.execute)
+            self._signals.confirm(transaction.check)
         self._signals.send()
         return result
 
@@ -228,7 +230,7 @@ class _PlainCall:
         async with cast(Any, self._source.begin_async)(self._origin) as transaction:
             with self._entered(transaction):
                 result = await self._work()
-            await self._signals.confirm_async(transaction.execute)
+            await self._signals.confirm_async(transaction.check)
         await self._signals.send_async()
         return result
 
@@ -259,7 +261,7 @@ class _Call:
         self._outer = outer if outer is not None and outer.turn is self._turn and outer.source == self._key else None
         self._joined: Optional[_quark.Transaction] = None
         self._outcome: "Future[Any]" = Future()
-        self._has_joined = self._is_committed = False
+        self._has_joined = self._may_commit = self._is_committed = False
         self._signals = Signals(self._name)
         self._entered: Optional[Running] = None
 
@@ -284,13 +286,16 @@ class _Call:
                         transaction.execute(_BEGIN)
                 with self._in_method():
                     result = requests.call_on_thread(self._work, self._name)
-                self._signals.confirm(transaction.execute)
+                self._signals.confirm(transaction.check)
                 if joined:
                     with explained():
                         transaction.execute(_END)
                     self._outcome.set_result(result)
                     transaction.execute(_joining(joined.wait(None)))
                     self._has_joined = True
+                else:
+                    transaction.check()
+                self._may_commit = True
         except BaseException as error:
             self._leave()
             self._failed(error)
@@ -337,13 +342,16 @@ class _Call:
                         await transaction.execute(_BEGIN)
                 with self._in_method():
                     result = await self._work()
-                await self._signals.confirm_async(transaction.execute)
+                await self._signals.confirm_async(transaction.check)
                 if joined:
                     with explained():
                         await transaction.execute(_END)
                     self._outcome.set_result(result)
                     await transaction.execute(_joining(await wait_for(joined.wait(bridge()))))
                     self._has_joined = True
+                else:
+                    await transaction.check()
+                self._may_commit = True
         except BaseException as error:
             self._leave()
             self._failed(error)
@@ -384,10 +392,10 @@ class _Call:
             self._entered.has_ended = True
 
     def _ended(self, result: Any) -> None:
-        if self._joined and self._outcome.done():
-            self._joined.end(None)
-        elif self._joined:  # The driver has swallowed an exception that asks for a rollback.
+        if not self._may_commit:  # The driver has swallowed an exception that asks for a rollback.
             self._failed(InvalidArgumentError(f"method={self._name!r}: has rolled its transaction back; raise a refusal instead"))
+        elif self._joined:
+            self._joined.end(None)
         else:
             self._outcome.set_result(result)
 
