@@ -500,3 +500,28 @@ async def test_a_tool_changes_its_chat_in_a_step(shop):
     async with shop.cluster.silo("b", actors=[Notes]) as silo:
         shop.chat = silo.actor(Notes, "ann")
         assert (await shop.end_of(await shop.chat.say("remember"))).status == "done" and shop.ran[-1] == 1
+
+
+async def test_a_tool_that_fails_lets_the_approved_call_beside_it_end_and_the_chat_remembers_that(monkeypatch):
+    monkeypatch.setenv("PYDANTIC_AI_NO_BANNER", "1")
+    async with Cluster() as cluster:
+        shop = Shop(cluster)
+        await shop.start()
+
+        @shop.kind.agent.tool_plain(requires_approval=True, metadata={"quark": {"retry": quark.Retry(attempts=1)}})
+        async def notify() -> None:
+            raise ConnectionError("the mail server is down")
+
+        @shop.kind.agent.tool_plain(requires_approval=True)
+        async def transfer() -> str:
+            await quark.sleep("clearing", 60)
+            return "transferred"
+
+        turn = await shop.chat.say("notify+transfer")
+        await cluster.settle()
+        for approval in await shop.chat.approvals():
+            await shop.chat.decide(approval.id, True)
+        await cluster.advance(minutes=2)
+        assert (await shop.end_of(turn)).error == "ConnectionError"
+        assert "transferred" in await shop.history()
+        await shop.silo.stop()

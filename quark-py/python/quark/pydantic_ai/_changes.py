@@ -101,6 +101,7 @@ class Changes:
         async def fail() -> None:
             raise UserError(f"{problem}; let the program fit the job again, and use `quark jobs retry`")
 
+        current_rounds().of(self._agent).is_off_course = True
         await step(current_names().next(self._agent, "changed"), fail).retry(Retry(attempts=1))
 
 

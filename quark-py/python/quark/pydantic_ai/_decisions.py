@@ -75,12 +75,15 @@ class _DecidingManager(ToolManager[Any]):
             self._restore_approved(one, options)
             return await inherited(one, *others, **options)
 
-        if not (decisions := await self._decisions(options)) or _stop_of(validated):
+        async def decide_and_execute(decisions: _Decisions) -> Any:
+            outcome = await (execute(validated) if _stop_of(validated) else decisions.execute(validated, execute))
+            if isinstance(outcome, stops.STOPS):
+                raise outcome
+            return outcome
+
+        if not (decisions := await self._decisions(options)):
             return await execute(validated)
-        outcome = await decisions.execute(validated, execute)
-        if isinstance(outcome, stops.STOPS):
-            raise outcome
-        return outcome
+        return await decisions.run_call(functools.partial(decide_and_execute, decisions))
 
     async def resolve_deferred_tool_calls(
         self, requests: DeferredToolRequests, *others: Any, **options: Any
@@ -145,6 +148,9 @@ class _Decisions:
 
     async def recall(self) -> None:
         await self._round.recall()
+
+    async def run_call(self, call: Callable[[], Awaitable[Any]]) -> Any:
+        return await self._round.run_call(call)
 
     async def validate(
         self, call: ToolCallPart, is_approved: bool, metadata: Any, validate: Callable[[], Awaitable[Any]]

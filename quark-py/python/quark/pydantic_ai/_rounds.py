@@ -3,8 +3,8 @@
 import itertools
 import re
 import weakref
-from collections.abc import Iterator
-from typing import Any, NamedTuple, Optional
+from collections.abc import Awaitable, Iterator
+from typing import Any, Callable, NamedTuple, Optional
 
 from pydantic_ai import RunContext
 
@@ -13,6 +13,7 @@ from .._actors.step_levels import Level, current_level
 from .._actors.steps import step
 from .._actors.stored_steps import StoredSteps
 from ._names import current_names, purpose
+from ._parallel import ParallelCalls
 
 
 class ToolStep(NamedTuple):
@@ -42,6 +43,17 @@ class Round:
         self.has_decisions = True
         #: The tools that need an approval by their present definition, and did not when the response was given.
         self.newly_guarded: set[str] = set()
+        #: Whether the program no longer fits what is stored, so that the job must fail before it does anything new.
+        self.is_off_course = False
+        self._calls = ParallelCalls()
+
+    async def run_call(self, call: Callable[[], Awaitable[Any]]) -> Any:
+        """Runs one of the response's tool calls. Its failure waits for the others."""
+        return await self._calls.run(call, self._may_calls_go_on)
+
+    def _may_calls_go_on(self) -> bool:
+        """Up to Quark 0.3, a failure cancelled the other calls. A job that has gone on since must not resume them."""
+        return not (self.is_off_course or any(one.status == "cancelled" for one in self._steps()))
 
     async def recall(self) -> None:
         """Must precede all questions."""
