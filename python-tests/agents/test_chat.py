@@ -525,3 +525,43 @@ async def test_a_tool_that_fails_lets_the_approved_call_beside_it_end_and_the_ch
         assert (await shop.end_of(turn)).error == "ConnectionError"
         assert "transferred" in await shop.history()
         await shop.silo.stop()
+
+
+def fail_first_turn(chat):
+    if chat.state.last == 1:
+        raise ValueError("a mistake of the new release")
+    return {}
+
+
+@pytest.mark.parametrize("change", [{"tools": ()}, {"_run_options": fail_first_turn}], ids=["no tools", "an error"])
+@pytest.mark.parametrize("words", ["look held think", "look+held think", "look+approved think"])
+async def test_a_turn_that_a_deploy_fails_keeps_the_tool_that_has_ended_during_it(monkeypatch, words, change):
+    monkeypatch.setenv("PYDANTIC_AI_NO_BANNER", "1")
+    async with Cluster() as cluster:
+        shop, is_stopping = Shop(cluster), asyncio.Event()
+        await shop.start()
+
+        async def pay() -> str:
+            shop.ran.append("pay")
+            await is_stopping.wait()
+            return "paid"
+
+        shop.kind.agent.tool_plain(pay, name="held")
+        shop.kind.agent.tool_plain(pay, name="approved", requires_approval=True)
+        turn = await shop.chat.say(words)
+        if "approved" in words:
+            await shop.chat.decide((await shop.events(turn, Approval))[-1].id, True)
+        await until("the tool runs", lambda: "pay" in shop.ran)
+        stop = asyncio.ensure_future(shop.silo.stop())
+        # Nothing shows that the stop has begun. If it is late, the thinking model keeps the turn open.
+        await asyncio.sleep(0.1)
+        is_stopping.set()
+        await stop
+        shop.gate.set()
+        shop.deploy(**change)
+        await shop.start()
+        await cluster.advance(minutes=5)
+        assert (await shop.end_of(turn)).status == "failed"
+        assert sorted(await shop.history()) == sorted([words, "look is done", "paid"])
+        assert shop.ran == ["look", "pay"]
+        await shop.silo.stop()

@@ -254,6 +254,10 @@ class Chat(Actor[_Turns]):
         except Stopped:
             async with self.turn(last=True):
                 return await self._end(turn, "stopped")
+        except Exception:
+            calls = (await self._exchange(turn)).calls_without_result(await self._pieces_of(turn))
+            await recorder.recover_results(beginning.agent, calls)
+            raise
         finally:
             chat_turn.reset(token)
         async with self.turn(last=True):

@@ -64,7 +64,10 @@ def is_models_call(call: ToolCallPart, context: RunContext[Any]) -> bool:
 class _DecidingManager(ToolManager[Any]):
     async def validate_tool_call(self, call: ToolCallPart, *others: Any, **options: Any) -> ValidatedToolCall[Any]:
         validate = functools.partial(super().validate_tool_call, call, *others, **options)
-        if not (decisions := await self._decisions(options)) or self.get_tool_def(call.tool_name) is None:
+        if not (decisions := await self._decisions(options)):
+            return await validate()
+        if self.get_tool_def(call.tool_name) is None:
+            await decisions.check_has_not_begun(call)
             return await validate()
         return await decisions.validate(call, options.get("approved", False), options.get("metadata"), validate)
 
@@ -151,6 +154,11 @@ class _Decisions:
 
     async def run_call(self, call: Callable[[], Awaitable[Any]]) -> Any:
         return await self._round.run_call(call)
+
+    async def check_has_not_begun(self, call: ToolCallPart) -> None:
+        """Keeps the model from being told that a tool is unknown whose call has run, as after an approval."""
+        if begun := self._round.tool_step(self._context, call.tool_call_id):
+            await changes_of(self._agent).fail(f"{begun.name!r} has begun, but its tool is gone")
 
     async def validate(
         self, call: ToolCallPart, is_approved: bool, metadata: Any, validate: Callable[[], Awaitable[Any]]

@@ -90,14 +90,16 @@ class Exchange:
     def as_history(self, pieces: dict[str, str]) -> list[ModelMessage]:
         """Returns its messages with a result for each tool call, since a model takes no other history."""
         messages = from_pieces(self.messages, pieces)
-        last = max((place for place, one in enumerate(messages) if isinstance(one, ModelResponse)), default=None)
-        if last is None:
-            return messages
-        answered, known = _results(messages[last:]), _results(from_pieces(self.results, pieces))
-        calls = [one for one in messages[last].parts if isinstance(one, ToolCallPart)]
-        calls = [one for one in calls if one.tool_call_id not in answered]
+        last, calls = _unanswered(messages)
+        known = _results(from_pieces(self.results, pieces))
         missing = [known.get(one.tool_call_id) or self._in_place_of(one) for one in calls]
         return [*messages[: last + 1], ModelRequest(missing), *messages[last + 1 :]] if missing else messages
+
+    def calls_without_result(self, pieces: dict[str, str]) -> list[ToolCallPart]:
+        """Returns the calls of the last response that may have run, and whose result it does not have."""
+        _, calls = _unanswered(from_pieces(self.messages, pieces))
+        known = _results(from_pieces(self.results, pieces))
+        return [one for one in calls if self.may_have_run and one.tool_call_id not in known]
 
     def _in_place_of(self, call: ToolCallPart) -> ToolReturnPart:
         asked = self.calls.get(call.tool_call_id)
@@ -110,6 +112,15 @@ class Exchange:
         else:
             text = "This call has not run, because the answer was stopped."
         return ToolReturnPart(call.tool_name, text, call.tool_call_id)
+
+
+def _unanswered(messages: Sequence[ModelMessage]) -> tuple[int, list[ToolCallPart]]:
+    """Returns the place of the last response, and those of its calls that no later message answers."""
+    last = max((place for place, one in enumerate(messages) if isinstance(one, ModelResponse)), default=None)
+    if last is None:
+        return 0, []
+    calls, answered = (one for one in messages[last].parts if isinstance(one, ToolCallPart)), _results(messages[last:])
+    return last, [one for one in calls if one.tool_call_id not in answered]
 
 
 def _results(messages: Sequence[ModelMessage]) -> dict[str, Any]:

@@ -1,6 +1,7 @@
 """Runs the agent of a chat, and has its messages stored as they come."""
 
 import hashlib
+import re
 from collections.abc import Awaitable, Sequence
 from typing import Any, Callable, Optional
 
@@ -20,15 +21,17 @@ from pydantic_ai import (
     capture_run_messages,
 )
 from pydantic_ai.capabilities import AbstractCapability, ReinjectSystemPrompt
-from pydantic_ai.durable_exec import is_non_retryable
+from pydantic_ai.durable_exec import JSON_CODEC, CallToolResult, is_non_retryable
 
 from .._actors.refusals import ActorError, StepFailed, first_verdict
 from .._actors.retries import RetryLater, final, sole_member
+from .._actors.step_levels import current_level
 from .._actors.steps import step
+from .._actors.stored_steps import StoredSteps
 from .._runtime.errors import QuarkError
 from ._chunks import Stopped
 from ._exchanges import Digests, Exchange
-from ._names import current_names
+from ._names import current_names, purpose
 
 #: Enters stored messages in their exchange.
 Change = Callable[[Exchange, Digests], None]
@@ -100,10 +103,31 @@ class Recorder(AbstractCapability[Any]):
     async def after_tool_execute(self, ctx: RunContext[Any], *, call: ToolCallPart, result: Any, **_: Any) -> Any:
         # The run has it only once the tools beside this one have ended too.
         value = result.return_value if isinstance(result, ToolReturn) else result
-        message = ModelRequest([ToolReturnPart(call.tool_name, value, call.tool_call_id)])
         digest = hashlib.sha256(ascii((call.tool_name, call.tool_call_id)).encode()).hexdigest()[:16]
-        await self._as_step(f"result {ctx.run_step} {digest}", [message], _after_tool)
+        await self._as_step(f"result {ctx.run_step} {digest}", [_as_message(call, value)], _after_tool)
         return result
+
+    async def recover_results(self, agent: str, calls: list[ToolCallPart]) -> None:
+        """Stores the results that only the steps of these calls have. A deploy lets a running tool end, but begins no
+        step that would record it, and the new code may fail before it comes to that.
+        """
+        if not calls:
+            return
+        level = current_level("Chat")
+        stored = StoredSteps(level)
+        await stored.read(level)
+        # A model may use an id again, so only the steps behind the last response count.
+        responses = [one.name for one in stored.after(None) if one.name.startswith("history: response ")]
+        done = [one for one in stored.after(responses[-1] if responses else None) if one.ended and not one.error]
+        messages = []
+        for call in calls:
+            pattern = rf"{re.escape(agent)}: tool [^/]+ {re.escape(purpose(call.tool_call_id))}( #\d+)?"
+            for one in done:
+                if re.fullmatch(pattern, one.name) and "result" in one.result:  # Deferrals and errors have none.
+                    result = JSON_CODEC.load(CallToolResult, one.result).result
+                    messages.append(_as_message(call, getattr(result, "return_value", result)))
+        if messages:
+            await self._store(messages, _after_tool)
 
     async def _record(self, name: str, history: list[ModelMessage], change: Change, *later: ModelMessage) -> bool:
         own = [message for message in history if self._run_id and message.run_id == self._run_id]
@@ -114,6 +138,10 @@ class Recorder(AbstractCapability[Any]):
             return await self._store(messages, change)
 
         return await step(current_names().next("history", name), store)
+
+
+def _as_message(call: ToolCallPart, value: Any) -> ModelMessage:
+    return ModelRequest([ToolReturnPart(call.tool_name, value, call.tool_call_id)])
 
 
 def _before_tools(exchange: Exchange, messages: Digests) -> None:
