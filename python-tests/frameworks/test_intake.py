@@ -4,13 +4,16 @@ import asyncio
 import gc
 import subprocess
 import sys
+import time
 from typing import Any, List
 
 import psycopg
 import pytest
+import sqlalchemy.orm
 
 import quark
 import quark.sql
+import quark.sqlalchemy
 from drivers import DRIVERS, database, driver, eventually, one_driver, server  # noqa: F401
 
 
@@ -314,3 +317,25 @@ async def test_a_bulk_for_one_type_does_not_hold_up_a_message_for_another(databa
     enqueue(database, "ann", "put", "[1]")
     admitted = database.rows("SELECT DISTINCT a_type FROM quark.admit_10(%s, NULL, NULL) ORDER BY 1", database.cluster)
     assert admitted == [("Bulk",), ("Inbox",)]
+
+
+@pytest.mark.parametrize("key", [None, "a key"])
+async def test_a_key_in_a_transaction_of_a_task_ends_its_retries_with_keep_keys(quark_cluster, key):
+    engine = sqlalchemy.create_engine("sqlite://", poolclass=sqlalchemy.NullPool)
+
+    @quark.task
+    async def notify() -> None: ...
+
+    @quark.task(retry=quark.Retry(give_up_after=7 * 86_400, pauses=(86_400, 86_400)))
+    async def deliver(until: float) -> None:
+        with sqlalchemy.orm.Session(engine) as session, session.begin():
+            quark.sqlalchemy.start(session, notify.using(idempotency_key=key))
+        if quark.now().timestamp() < until:
+            raise ConnectionError("the server is down")
+
+    async with quark_cluster.silo("a", tasks=[deliver, notify]):
+        job = await deliver.astart(time.time() + 4.5 * 86_400)
+        await quark_cluster.settle()
+        await quark_cluster.advance(days=6)
+        info = await job.info()
+        assert (info.status, "keep_keys" in str(info.error)) == (("failed", True) if key else ("done", False))

@@ -1,7 +1,7 @@
 //! The context that calls inherit from the code that makes them: correlation id, trace, deadline, and the chain of waiting actors.
 
 use pyo3::prelude::*;
-use quark_core::host::RequestScope;
+use quark_core::host::{self, RequestScope};
 
 use crate::actors::actor_job::Job;
 use crate::bridge::request::Request;
@@ -68,4 +68,11 @@ pub(crate) fn run_in<T>(context: Option<RequestScope>, work: impl FnOnce() -> T)
         Some(context) => context.run(work),
         None => work(),
     }
+}
+
+/// Tells the silo that this code sends an idempotency key by a way of its own, as in a transaction of the application.
+#[pyfunction]
+#[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
+pub(crate) fn note_stored_key(current: Option<CallOrigin<'_>>) {
+    run_in(inherited(current.as_ref()), host::note_stored_key);
 }

@@ -10,7 +10,7 @@ from .._actors.jobs import check_is_job
 from .._actors.proxies import Terms, Unconnected, target_of
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.properties import cached_property
-from .._runtime.requests import running_cluster
+from .._runtime.requests import current, running_cluster
 from . import stand_in
 from .statements import Execute, Statement, explained
 
@@ -31,6 +31,8 @@ class Message:
             check_is_job(target)
         self.letter, self._key, self._has_handle = messages.letter_for(target, values, names), target.key, has_handle
         self._cluster: Optional[str] = target.caller.cluster
+        if self._key is not None:
+            _quark.note_stored_key(current.get())
 
     @property
     def is_task(self) -> bool:
