@@ -45,6 +45,8 @@ class Options(argparse.Namespace):
     drain: Optional[float]
     queues: List[str]
     max_tasks: Optional[int]
+    pool: str
+    max_memory: Optional[int]
     task: bool
     task_id: Optional[str]
     delay: Optional[float]

@@ -143,7 +143,7 @@ class Runner:
         has_loop: bool,
     ) -> None:
         kind: Any = create.func
-        self._has_loop = has_loop
+        self._has_loop, self._is_task = has_loop, hasattr(kind, "_quark_task")
         self._kind, self.actor_type = kind, kind.type_name
         self.state, self.silo, self.enqueue = state, silo, enqueue_in_turn
         self.retry_policy, self.around = Retry(), handler_context.around
@@ -388,7 +388,7 @@ class Runner:
         if log and not is_refusal and not job.is_cancelled:
             what = f"timer {job.timer}" if job.timer else "start" if job.reason is None else "end"
             step: object = job.request or f"the {what} of {self.actor_type} {job.actor_id!r}"
-            if job.is_job and job.request is not None and hasattr(self._kind, "_quark_task"):
+            if job.is_job and job.request is not None and self._is_task:
                 step = f"attempt {job.request.attempt} of the task {self.actor_type}:{job.actor_id}:{job.request._operation_id}"
             if isinstance(error, StorageUnavailableError):
                 logging.log_outage(step, error)
@@ -421,19 +421,24 @@ class Runner:
         began = time.monotonic()
         while job is not None:
             if time.monotonic() - began > _MAX_SECONDS:
-                return self._proceed(job)  # Other actors may wait for this thread.
+                return self.proceed(job)  # Other actors may wait for this thread.
             ticket = job.ticket
             if ticket is not None:
-                job = ticket.give(job, self._proceed)
+                job = ticket.give(job, self.proceed)
             elif job.interleaved:
                 return job.on_thread(functools.partial(self._run_beside, job))
             else:
-                job = self.new_context().run(self._run, job)
+                job = self.run_here(job)
 
     def _run_beside(self, job: Job) -> None:
-        self._proceed(self.new_context().run(self._run, job))
+        pool = self._handler_context.pool if self._is_task else None
+        self.proceed(self.run_here(job) if pool is None else pool(self, job))
 
-    def _proceed(self, job: Optional[Job]) -> None:
+    def run_here(self, job: Job) -> Optional[Job]:
+        """Runs one job on this thread. Returns the actor's next one."""
+        return self.new_context().run(self._run, job)
+
+    def proceed(self, job: Optional[Job]) -> None:
         """Continues with the next job on another thread."""
         if job is not None:
             job.on_thread(functools.partial(self._resume, job))

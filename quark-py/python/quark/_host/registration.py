@@ -59,6 +59,12 @@ def native_actors(
     return found
 
 
+def runners_of_tasks(tasks: Iterable[Any], handler_context: requests.HandlerContext, silo: Any) -> Dict[str, Runner]:
+    """Returns those of the ``def`` tasks, for a process that runs them for a silo elsewhere."""
+    found = native_actors(None, tasks, handler_context, silo)
+    return {name: getattr(start, "__self__") for name, start, needs_loop, _ in found if not needs_loop}
+
+
 def _class_of_task(task: Any, silo: Any) -> Any:
     if not hasattr(task, "_quark_kind"):
         raise TypeError(f"tasks: {shortened(task)} is not a function with @quark.task")

@@ -98,6 +98,8 @@ class HandlerContext:
         self.cluster: Optional[str] = None
         #: The URL of the silo's store, and that name.
         self.store: Optional[tuple[str, str]] = None
+        #: Takes a runner and the job of a `def` task, and runs that in another process.
+        self.pool: Optional[Callable[[Any, Any], Any]] = None
         self.capture()
 
     def capture(self) -> None:
@@ -124,17 +126,21 @@ def running_store() -> Optional[tuple[str, str]]:
     return None if context is None else context.store
 
 
+#: Whether this process is a fork of one that runs tasks. In those of a pool, the native module does not know.
+is_forked: Callable[[], bool] = _quark.is_forked
+
+
 def call_on_thread(work: Callable[[], Any], name: str = "the function") -> Any:
     """Calls the program's code on one of Quark's threads. If it forks, the child process exits here."""
     try:
         result = work()
     except BaseException as error:
-        if _quark.is_forked():
+        if is_forked():
             exit_child(error)
         if isinstance(error, StopIteration):  # An asyncio future cannot carry it to the waiting task.
             raise RuntimeError(f"{name} raised StopIteration") from error
         raise
-    if _quark.is_forked():
+    if is_forked():
         exit_child(None)
     return result
 

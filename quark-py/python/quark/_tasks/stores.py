@@ -53,6 +53,9 @@ class Framework(Protocol):
     def variables(self) -> dict[str, str]:
         """Returns the settings of a worker, such as ``storage``."""
 
+    def close_connections(self) -> None:
+        """Precedes a fork."""
+
     def plain(self, value: Any) -> Any:
         """Returns arguments without the framework's lazy values."""
 

@@ -76,6 +76,10 @@ class Django:
             return _settings.variables()
         return {}
 
+    def close_connections(self) -> None:
+        """Closes those of this thread."""
+        connections.close_all()
+
     def plain(self, value: Any) -> Any:
         """Turns lazy strings into the text that they have now."""
         if type(value) in (list, tuple):

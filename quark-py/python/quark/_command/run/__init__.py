@@ -7,6 +7,7 @@ what `settings` chooses: in this process, or in one that `supervisor` starts and
 import argparse
 import contextlib
 import os
+import re
 from typing import Dict
 
 from ..._quark import new_silo_id, variable
@@ -39,6 +40,8 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("--workers", metavar="N", type=count, default=1, help="run N silos, each in a process (default: 1)")
     sub.add_argument("--queue", metavar="NAME", dest="queues", action="append", default=[], help="run only the tasks of this queue; may be repeated")
     sub.add_argument("--max-tasks", metavar="N", type=count, help="the tasks that each process runs at once (default: 8)")
+    sub.add_argument("--pool", choices=["thread", "process"], default="thread", help="where `def` tasks run; a process contains a hang, a crash or a leak (default: thread)")
+    sub.add_argument("--max-memory", metavar="SIZE", type=_size, help="replace a process of the pool that has more after a task, as in 500MB or 2GB")
     sub.add_argument("--drain", metavar="S", type=seconds, help="the time for a stop, in seconds (default: the silo's `drain`, or 10)")
     for option, name, value, text in (
         ("--id", "silo_id", "ID", "the silo's id (default: generated)"),
@@ -52,12 +55,25 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.set_defaults(cluster=variable("QUARK_CLUSTER"))
 
 
+def _size(text: str) -> int:
+    """Parses a size in bytes. It needs a unit, because other tools disagree on what a plain number means."""
+    found = re.fullmatch(r"(\d+(?:\.\d+)?) ?([KMG])(?:i?B)?", text.strip(), re.IGNORECASE)
+    if found is None or not float(found[1]):
+        raise argparse.ArgumentTypeError(f"{text!r} must be a size with a unit, as in 500MB or 2GB")
+    return int(float(found[1]) * 1024 ** ("KMG".index(found[2].upper()) + 1))
+
+
 def run(options: Options) -> int:
     """Runs the silos until they are told to leave."""
-    from .service import Service, set_up_log
+    from . import logs, processes
+    from .life import Manager
+    from .service import Service, tell_systemd
     from .settings import NAMES, Launch
     from .supervisor import Supervisor
 
+    if options.max_memory is not None and options.pool != "process":
+        raise options.refused("--max-memory needs --pool process, because threads share their memory")
+    origin = processes.Origin()
     shared = {name: getattr(options, name) for name in _SETTINGS if getattr(options, name) is not None}
     if options.allow_plaintext:
         shared["allow_plaintext"] = "true"
@@ -74,13 +90,13 @@ def run(options: Options) -> int:
         if is_supervised:  # A worker that restarts keeps its id.
             shared.setdefault("silo_id", launch.other_id)
         queues = [name for given in options.queues for name in given.split(",")]
-        service = Service(options.words, options.drain, options.start_timeout, options.verbose, queues, options.max_tasks, launch)
+        service = Service(options.words, options.drain, options.start_timeout, options.verbose, queues, options.max_tasks, options.pool == "process", options.max_memory, launch)
         silos = [_variables(options, dict(shared), index) for index in range(options.workers)]
         if is_supervised:
-            set_up_log(options.verbose)
+            logs.set_up(options.verbose)
             return Supervisor(service, silos, options.reload).run()
         os.environ.update(silos[0])
-        return service.run_alone()
+        return service.run(Manager(tell_systemd, origin.begin_again))
 
 
 def _variables(options: Options, settings: Dict[str, str], index: int) -> Dict[str, str]:

@@ -40,7 +40,7 @@ class Program:
                 self._actors += [actor for actor in (_named(module, name) if colon else _own(module)) if actor not in self._actors]
             self._modules += [] if colon else [module]
 
-    async def options(self, stack: contextlib.AsyncExitStack, queues: Sequence[str]) -> Dict[str, Any]:
+    async def options(self, stack: contextlib.AsyncExitStack, queues: Sequence[str], warns: bool = True) -> Dict[str, Any]:
         """Enters the lifespans, and returns the options of the silo. With `queues`, it runs only the tasks of those."""
         options: Dict[str, Any] = {}
         actors = list(self._actors)
@@ -54,7 +54,7 @@ class Program:
             options.update(given)
         if not actors:
             raise _refused(f"{' and '.join(self._lifespans)} yields no actors")
-        _warn_of_imported(actors, self._modules)
+        _warn_of_imported(actors, self._modules if warns else [])
         tasks = [task for task in actors if isinstance(task, Task)]
         for queue in sorted(set(queues) - {task.queue for task in tasks}):
             there = ", ".join(sorted({task.queue for task in tasks})) or "none"

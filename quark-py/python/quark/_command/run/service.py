@@ -1,38 +1,24 @@
-"""One silo with a program's actors, from its import to its stop."""
+"""One worker, from the import of its program to the end of its lifespans."""
 
 import asyncio
-import atexit
 import contextlib
-import logging
+import functools
 import os
-import signal
 import socket
 import sys
-import threading
-import time
 import traceback
-from types import FrameType
-from typing import Any, Callable, Dict, List, NamedTuple, Optional
+from typing import Any, List, NamedTuple, Optional
 
-from ..._runtime.errors import NotRunningError
-from ..._silo import local_cluster
-from ..._silo.asyncio_api import Silo
-from .. import output, suggestions
+from ..._tasks import stores
+from .. import output
 from ..options import UsageError
-from ..silo import SIGNAL_DEBOUNCE
-from . import discovery
+from . import discovery, logs
+from .life import Life, Manager
+from .pool import Pool, child_main, keeper
 from .settings import Launch, Settings
 
-#: What a silo tells its supervisor, in the words of systemd.
-STARTED, STOPPING = "READY=1", "STOPPING=1"
-#: Precedes those for a supervisor, with the seconds that a stop may take.
-DRAIN = "DRAIN="
-#: Seconds between two looks whether the silo is ready.
-_POLL = 0.02
-#: The least time that the tasks and threads of the event loop get after the stop, in seconds.
-_LAST_WAIT = 2.0
-
-log = logging.getLogger("quark.run")
+#: As the silo has it.
+_DEFAULT_MAX_TASKS = 8
 
 
 class Service(NamedTuple):
@@ -44,155 +30,72 @@ class Service(NamedTuple):
     verbose: int
     queues: List[str]
     max_tasks: Optional[int]
+    has_pool: bool
+    #: In bytes.
+    max_memory: Optional[int]
     launch: Launch
 
-    def run_alone(self) -> int:
-        """Runs the silo in this process. Returns the exit code."""
-        return self.run(tell_systemd, None, greets=True)
-
-    def run(self, tell: Callable[[str], object], supervisor: Optional[socket.socket], greets: bool, name: str = "") -> int:
-        """Runs the silo until a signal, or until the other end of `supervisor` is closed. Each line from there is the problem of
-        other workers, or empty. `name` begins its lines in the log.
-        """
-        handler = set_up_log(self.verbose, name)
-        settings = Settings(self.launch, warns=greets)
+    def run(self, manager: Manager) -> int:
+        """Runs the silo until it is told to stop. Returns the exit code."""
+        settings, sockets = Settings(self.launch, warns=manager.greets), keeper.open_sockets()
         try:
-            # Otherwise the program's own `basicConfig` would have no effect.
-            logging.root.removeHandler(handler)
-            try:
-                with settings.loading():
-                    program = discovery.Program(self.targets)
-            finally:
-                if not logging.root.handlers:
-                    logging.root.addHandler(handler)
+            with logs.unless_program_configures(self.verbose, manager.name), settings.loading():
+                program = discovery.Program(self.targets)
             with contextlib.ExitStack() as after_loop:
-                return asyncio.run(self._live(program, settings, tell, supervisor, greets, after_loop))
+                of_pool = self._keeper(program, sockets, manager.name) if self.has_pool else None
+                if of_pool is not None:
+                    after_loop.callback(of_pool.close)
+                return asyncio.run(self._live(program, settings, of_pool, manager, after_loop))
         except discovery.ProgramError as error:
             _print_program_error(error)
             return 1
 
+    def _keeper(self, program: discovery.Program, sockets: "set[str]", name: str) -> keeper.Keeper:
+        if stores.framework is not None:
+            stores.framework.close_connections()
+        reason = keeper.reason_against_fork(sockets)
+        found = None if reason else keeper.Keeper.forked(functools.partial(child_main.main, lambda: program, self.queues))
+        if found is None:
+            logs.log.info("each process of the pool imports the program, because %s", reason or "the import has started a client")
+            found = keeper.Keeper.fresh([self.targets, self.queues, self.verbose, name])
+        if found is None:
+            raise OSError("the keeper of the pool does not start")
+        return found
+
     async def _live(
-        self,
-        program: discovery.Program,
-        settings: Settings,
-        tell: Callable[[str], object],
-        supervisor: Optional[socket.socket],
-        greets: bool,
-        after_loop: contextlib.ExitStack,
+        self, program: discovery.Program, settings: Settings, of_pool: Optional[keeper.Keeper], manager: Manager, after_loop: contextlib.ExitStack
     ) -> int:
         async with contextlib.AsyncExitStack() as lifespans:
             with settings.loading():
                 options = await program.options(lifespans, self.queues)
-            life = _Life(self, settings.resolve(options, lifespans), tell, greets)
-            settings.tell()
-            await life.run(supervisor)
+            given = {name: value for name, value in {"max_tasks": self.max_tasks, "drain": self.drain}.items() if value is not None}
+            options = {"start_timeout": self.start_timeout, **settings.resolve(options, lifespans), **given}
+            life = Life(options, manager)
+            with contextlib.ExitStack() as pool:
+                if of_pool is not None:
+                    await self._start_pool(life, options, of_pool, pool)
+                settings.tell()
+                await life.run()
             await lifespans.aclose()
+            if life.needs_replacement:
+                after_loop.close()
+                manager.replace()
             after_loop.callback(life.limit_end_of_loop().cancel)
             return 0
         return 1  # A lifespan has caught the silo's error.
 
-
-class _Life:
-    """A silo from its start to its stop."""
-
-    def __init__(self, service: Service, options: Dict[str, Any], tell: Callable[[str], object], greets: bool) -> None:
-        self._tell, self._greets = tell, greets
-        self._types = [getattr(actor, "func", actor).type_name for actor in options["actors"]]
-        self._storage = options.get("storage") or "memory://"
-        self._tasks = [task.name for task in options["tasks"]]
-        self._signalled_at: Optional[float] = None
-        self._drained_at = 0.0
-        given = {name: value for name, value in {"max_tasks": service.max_tasks, "drain": service.drain}.items() if value is not None}
-        try:
-            self._silo = Silo.from_env(**{"start_timeout": service.start_timeout, **options, **given})
-        except TypeError as error:
-            hint = ", and run that as MODULE:NAME" if "functools.partial" in str(error) else ""
-            raise UsageError(output.printable(f"{error}{hint}"), "quark run") from error
-
-    async def run(self, supervisor: Optional[socket.socket]) -> None:
-        loop, leave = asyncio.get_running_loop(), asyncio.Event()
-        os.register_at_fork(after_in_child=_give_child_its_signals)
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, leave.set)
-            signal.signal(number, self._signalled)  # Runs even while a method blocks the loop.
-        if supervisor is not None:
-            loop.add_reader(supervisor, self._hear, supervisor, leave)
-            self._tell(f"{DRAIN}{self._silo._drain:f} ")
-        starting, leaving = asyncio.ensure_future(self._start()), asyncio.ensure_future(leave.wait())
-        try:
-            await asyncio.wait([starting, leaving], return_when=asyncio.FIRST_COMPLETED)
-            if starting.done():
-                starting.result()
-                await leaving
-            self._tell(STOPPING)
-        finally:
-            if supervisor is not None:
-                loop.remove_reader(supervisor)
-            starting.cancel()
-            leaving.cancel()
-            self._drained_at = time.monotonic() + self._silo._drain
-            await self._silo.stop()
-
-    def limit_end_of_loop(self) -> threading.Timer:
-        """A function of ``asyncio.to_thread`` must not outlast the drain time, because its job may run elsewhere by then."""
-        timer = threading.Timer(max(self._drained_at - time.monotonic(), _LAST_WAIT), _end_process)
-        timer.daemon = True
-        timer.start()
-        return timer
-
-    def _hear(self, supervisor: socket.socket, leave: asyncio.Event) -> None:
-        said = b""
-        with contextlib.suppress(OSError):
-            said = supervisor.recv(1 << 16)
-        if not said:
-            return leave.set()
-        with contextlib.suppress(NotRunningError):
-            self._silo._native.set_problem(said.decode(errors="replace").splitlines()[-1] or None)
-
-    async def _start(self) -> None:
-        await self._silo.start()
-        with contextlib.suppress(NotRunningError):
-            # Like /readyz, this does not wait for `min_silos`, because the next silo may be started only afterwards.
-            while self._silo._native.not_ready_reason() is not None:
-                await asyncio.sleep(_POLL)
-            self._tell(STARTED)
-            await self._silo.ready()
-            if self._greets:
-                print("\n".join(map(output.printable, self._greeting())), flush=True)
-
-    def _greeting(self) -> List[str]:
-        stored = "states" if self._types else "jobs"
-        lines = [f"running {', '.join([*self._types, *self._tasks])}; {stored} are in {_place_of(self._storage)}"]
-        if self._silo.http_endpoint:
-            lines.append(f"the page is at http://{self._silo.http_endpoint}")
-        if local_cluster.runs():
-            lines.append("in another terminal, in this folder:")
-            if self._types:
-                commands = "actors", f"call {self._types[0]} ID METHOD", "top"
-            else:
-                commands = f"call {self._tasks[0]} ARGUMENT…", "jobs list", "top"
-            lines += [f"  {suggestions.program()} {words}" for words in commands]
-        return lines
-
-    def _signalled(self, number: int, frame: Optional[FrameType]) -> None:
-        if self._signalled_at is None:
-            self._signalled_at = time.monotonic()
-        elif time.monotonic() - self._signalled_at > SIGNAL_DEBOUNCE:
-            os._exit(128 + number)
-
-
-def _end_process() -> None:
-    log.warning("tasks or threads of the event loop still run after the drain time, and end with the process")
-    atexit._run_exitfuncs()
-    output.finish()
-    os._exit(0)
-
-
-def _give_child_its_signals() -> None:
-    """Otherwise a forked child would ignore its SIGTERM, and pass it on to the event loop of the worker."""
-    signal.set_wakeup_fd(-1)
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)
-    signal.signal(signal.SIGINT, signal.default_int_handler)
+    async def _start_pool(self, life: Life, options: "dict[str, Any]", of_pool: keeper.Keeper, stack: contextlib.ExitStack) -> None:
+        storage = options.get("storage")
+        if storage is None or isinstance(storage, str) and storage.startswith("memory:"):
+            raise UsageError("--pool process needs a store that outlasts a process, not one in memory", "quark run")
+        if all(task._definition.method.is_async for task in options["tasks"]):
+            return output.warn("--pool process has no effect, because it runs only `def` tasks")
+        on_broken = functools.partial(life.give_up, "the keeper of the pool has ended")
+        pool = Pool(of_pool, life.silo, options.get("max_tasks") or _DEFAULT_MAX_TASKS, self.max_memory, on_broken)
+        stack.callback(pool.close)
+        if (problem := await asyncio.to_thread(pool.problem_of_start)) is not None:
+            raise OSError(problem)
+        life.silo._context.pool = pool.run
 
 
 def _print_program_error(error: discovery.ProgramError) -> None:
@@ -205,32 +108,9 @@ def _print_program_error(error: discovery.ProgramError) -> None:
     print(f"quark: {output.printable(str(error))}", file=sys.stderr, flush=True)
 
 
-def set_up_log(verbose: int, name: str = "") -> logging.Handler:
-    """Sends the log of Quark and of the program to stderr."""
-    handler = logging.StreamHandler(sys.stderr)
-    prefix = f"{name} " if name else ""
-    handler.setFormatter(output.LogLines(f"%(asctime)s {prefix}%(levelname)s %(name)s: %(message)s", "%Y-%m-%d %H:%M:%S"))
-    logging.root.addHandler(handler)
-    logging.root.setLevel(logging.INFO)
-    own = logging.getLogger("quark")
-    own.handlers[:], own.propagate = [], True
-    own.setLevel(logging.DEBUG if verbose else logging.NOTSET)
-    return handler
-
-
 def tell_systemd(state: str) -> None:
     """Does nothing unless systemd has started this process with ``Type=notify``."""
     address = os.environ.get("NOTIFY_SOCKET")
     if address:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as to:
             to.sendto(state.encode(), address.replace("@", "\0", 1) if address.startswith("@") else address)
-
-
-def _place_of(storage: object) -> str:
-    """Names the file or the kind of a store, and nothing else of its address, which may have a password."""
-    if not isinstance(storage, str):
-        return type(storage).__name__
-    if storage.startswith("sqlite:"):
-        return storage.removeprefix("sqlite:")
-    # All other addresses are PostgreSQL's, some of them without a scheme.
-    return storage.partition(":")[0] if storage.startswith(("redis", "valkey", "memory:")) else "postgresql"

@@ -10,7 +10,6 @@
 """
 
 import contextlib
-import logging
 import os
 from collections.abc import Iterator
 from typing import Any, NamedTuple, Optional
@@ -22,11 +21,10 @@ from ..._silo.environment import is_server
 from ..._tasks import stores
 from .. import output
 from ..options import UsageError
+from .logs import log
 
 NAMES = ("storage", "membership", "cluster")
 _DEFAULT, _FRAMEWORK = "the default", "Django's settings"
-
-log = logging.getLogger("quark.run")
 
 
 class Launch(NamedTuple):

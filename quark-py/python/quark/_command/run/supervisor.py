@@ -13,7 +13,9 @@ from typing import Dict, List, Optional
 
 from ..._silo.base import DEFAULT_DRAIN
 from ..silo import SIGNAL_DEBOUNCE
-from .service import DRAIN, STARTED, STOPPING, Service, log, tell_systemd
+from .life import DRAIN, STARTED, STOPPING
+from .logs import log
+from .service import Service, tell_systemd
 from .sources import Sources
 
 #: Seconds between two looks at the workers.

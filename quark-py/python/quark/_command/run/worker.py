@@ -8,6 +8,8 @@ import sys
 from ..._quark import variable
 from .. import exit_codes
 from ..options import Options
+from . import processes
+from .life import Manager
 from .service import Service
 from .settings import Launch
 
@@ -27,4 +29,4 @@ def _run(options: Options) -> int:
             with contextlib.suppress(OSError):
                 supervisor.send(state.encode())
 
-        return Service._make([*service[:-1], Launch(*service[-1])]).run(tell, supervisor, greets, name)
+        return Service._make([*service[:-1], Launch(*service[-1])]).run(Manager(tell, lambda: processes.end(1), supervisor, greets, name))

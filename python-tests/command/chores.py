@@ -1,0 +1,195 @@
+"""The program of the tests of workers."""
+
+import asyncio
+import contextlib
+import ctypes
+import datetime
+import logging
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import quark
+
+ONCE, QUICK = quark.Retry(attempts=1), quark.Retry(attempts=2, pauses=(0.01, 0.01))
+ONE = quark.Limit("one", at_once=1)
+KEPT, OPEN = [], {}
+
+if os.environ.get("CHORES_THREAD"):
+    threading.Thread(target=time.sleep, args=[3600], name="listener", daemon=True).start()
+
+
+def note(text):
+    with open("ledger", "a") as file:
+        file.write(f"{text}\n")
+
+
+def noted():
+    return Path("ledger").read_text().splitlines() if os.path.exists("ledger") else []
+
+
+@contextlib.contextmanager
+def around(run):
+    OPEN["run"] = f"{run.kind} {run.name}"
+    yield
+
+
+@contextlib.asynccontextmanager
+async def lifespan():
+    OPEN["loop"] = asyncio.get_running_loop()
+    yield {"around": around}
+    note(f"closed {os.getpid()}")
+
+
+@quark.task
+def pid() -> int:
+    return os.getpid()
+
+
+@quark.task
+def write(text: str) -> None:
+    note(text)
+
+
+@quark.task
+def echo(when: datetime.date, *, tags: set[str]) -> tuple[datetime.date, set[str]]:
+    return when, tags
+
+
+@quark.task(retry=QUICK)
+def second_attempt() -> list:
+    note(quark.operation_id())
+    if quark.current_request().attempt == 1:
+        raise KeyError("x")
+    return [len(set(noted())), OPEN["run"], isinstance(quark.now(), datetime.datetime)]
+
+
+@quark.task(retry=ONCE)
+def refuses() -> str:
+    class Declined(quark.ActorError):
+        reason: str
+
+    def charge():
+        raise Declined("no funds")
+
+    try:
+        quark.step("charge", charge).retry(quark.Retry(never=lambda error: True)).blocking()
+    except Declined as error:
+        return error.reason
+
+
+@quark.task
+def workflow() -> list:
+    async def on_loop() -> bool:
+        return asyncio.get_running_loop() is OPEN["loop"]
+
+    quark.step("first", note, "first").limit(ONE).blocking()
+    quark.sleep("pause", 1.5).blocking()
+    child = quark.step("child", echo, datetime.date(2026, 3, 1), tags={"a"}).blocking()
+    return [str(child[0]), quark.step("async", on_loop).blocking(), quark.until("go").blocking(), noted()]
+
+
+@quark.task(retry=ONCE)
+def saga() -> None:
+    quark.step("book", note, "booked").undo(write, "released").blocking()
+    raise ConnectionError("down")
+
+
+@quark.task
+def starts() -> list:
+    async def on_own_loop():
+        async def double(number: int) -> int:
+            return 2 * number
+
+        await write.astart("from a loop")
+        return await asyncio.gather(quark.step("one", double, 1), quark.step("other", lambda: 3))
+
+    with ThreadPoolExecutor(2) as threads:
+        threads.submit(write.start, "from a thread").result()
+    write.start("from the task")
+    return asyncio.run(on_own_loop())
+
+
+@quark.task
+def logs() -> None:
+    logging.getLogger("chores").info("a line of the program")
+
+
+@quark.task(retry=ONCE)
+def too_large() -> str:
+    return "x" * (40 << 20)
+
+
+@quark.task(retry=ONCE)
+def exits() -> None:
+    sys.exit(0)
+
+
+@quark.task
+def forks() -> int:
+    if (child := os.fork()) == 0:
+        return 0
+    return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+
+
+def trouble(kind):
+    note(f"pid {os.getpid()}")
+    if kind == "subprocess":
+        note(f"pid {subprocess.Popen(['sleep', '3600']).pid}")
+    if kind in ("sleep", "subprocess"):
+        try:
+            time.sleep(3600)
+        finally:
+            note("cleaned up")
+    while kind == "stubborn":
+        with contextlib.suppress(BaseException):
+            time.sleep(3600)
+    while kind == "prints":
+        print("x" * 1000)
+    if kind == "frozen":
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+        ctypes.PyDLL(None).sleep(3600)
+    if kind == "segfault":
+        ctypes.string_at(0)
+    if kind == "killed":
+        os.kill(os.getpid(), signal.SIGKILL)
+    if kind == "closes":
+        os.closerange(3, 1000)
+    if kind == "leak":
+        KEPT.append(b"x" * (200 << 20))
+
+
+@quark.task(retry=QUICK)
+def troubled(kind: str) -> int:
+    trouble(kind)
+    return os.getpid()
+
+
+@quark.task(timeout=2)
+def limited(kind: str) -> None:
+    trouble(kind)
+
+
+@quark.task(retry=ONCE)
+def limited_step(kind: str) -> str:
+    quark.step("before", note, "before").blocking()
+    try:
+        quark.step("work", trouble, kind).timeout(0.5).retry(QUICK).blocking()
+    except quark.StepFailed as error:
+        return f"{error.step} has failed"
+
+
+@quark.task(retry=ONCE)
+def dies_in_step() -> str:
+    def book():
+        note("booking")
+        if noted().count("booking") == 1:
+            trouble("killed")
+
+    quark.step("book", book).undo(write, "released").blocking()
+    return "booked"

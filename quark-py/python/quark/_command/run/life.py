@@ -1,0 +1,162 @@
+"""A worker's silo, from its start to its stop."""
+
+import asyncio
+import contextlib
+import os
+import signal
+import socket
+import threading
+import time
+from types import FrameType
+from typing import Any, Callable, NamedTuple, NoReturn, Optional
+
+from ..._runtime.errors import NotRunningError
+from ..._silo import local_cluster
+from ..._silo.asyncio_api import Silo
+from .. import output, suggestions
+from ..options import UsageError
+from ..silo import SIGNAL_DEBOUNCE
+from . import processes
+from .logs import log
+
+#: What a silo tells its supervisor, in the words of systemd.
+STARTED, STOPPING = "READY=1", "STOPPING=1"
+#: Precedes those for a supervisor, with the seconds that a stop may take.
+DRAIN = "DRAIN="
+#: Seconds between two looks whether the silo is ready.
+_POLL = 0.02
+#: The least time that the tasks and threads of the event loop get after the stop, in seconds.
+_LAST_WAIT = 2.0
+
+
+class Manager(NamedTuple):
+    """What has started a worker: the command itself, or its supervisor."""
+
+    tell: Callable[[str], object]
+    #: Ends this process for a new one, without waiting for its threads.
+    replace: Callable[[], NoReturn]
+    #: The end of a supervisor's socket stops the worker. Each line from there is the problem of others, or empty.
+    supervisor: Optional[socket.socket] = None
+    #: False for all workers of a command but one.
+    greets: bool = True
+    #: Begins the worker's lines in the log.
+    name: str = ""
+
+
+class Life:
+    """Created on the event loop, with the options of the silo."""
+
+    def __init__(self, options: dict[str, Any], manager: Manager) -> None:
+        self._tell, self._supervisor, self._greets = manager.tell, manager.supervisor, manager.greets
+        self._types = [getattr(actor, "func", actor).type_name for actor in options["actors"]]
+        self._storage = options.get("storage") or "memory://"
+        self._tasks = [task.name for task in options["tasks"]]
+        self._leave = asyncio.Event()
+        self._signalled_at: Optional[float] = None
+        self._has_given_up = False
+        self._drained_at = 0.0
+        try:
+            self.silo = Silo.from_env(**options)
+        except TypeError as error:
+            hint = ", and run that as MODULE:NAME" if "functools.partial" in str(error) else ""
+            raise UsageError(output.printable(f"{error}{hint}"), "quark run") from error
+
+    def give_up(self, reason: str) -> None:
+        """Stops as after a signal, because this process can no longer do its work."""
+        if not self._leave.is_set():
+            log.error("%s, so this worker stops and is replaced", reason)
+            self._has_given_up = True
+            self._leave.set()
+
+    @property
+    def needs_replacement(self) -> bool:
+        """True if it has given up, and nobody has told it to stop since."""
+        return self._has_given_up and self._signalled_at is None
+
+    async def run(self) -> None:
+        """Runs the silo until it is told to stop, or gives up."""
+        loop, supervisor = asyncio.get_running_loop(), self._supervisor
+        os.register_at_fork(after_in_child=processes.give_child_its_signals)
+        for number in (signal.SIGINT, signal.SIGTERM):
+            loop.add_signal_handler(number, self._leave.set)
+            signal.signal(number, self._signalled)  # Runs even while a method blocks the loop.
+        if supervisor is not None:
+            loop.add_reader(supervisor, self._hear, supervisor)
+            self._tell(f"{DRAIN}{self.silo._drain:f} ")
+        starting, leaving = asyncio.ensure_future(self._start()), asyncio.ensure_future(self._leave.wait())
+        try:
+            await asyncio.wait([starting, leaving], return_when=asyncio.FIRST_COMPLETED)
+            if starting.done():
+                starting.result()
+                await leaving
+            if not self.needs_replacement:
+                self._tell(STOPPING)
+        finally:
+            if supervisor is not None:
+                loop.remove_reader(supervisor)
+            starting.cancel()
+            leaving.cancel()
+            self._drained_at = time.monotonic() + self.silo._drain
+            await self.silo.stop()
+
+    def limit_end_of_loop(self) -> threading.Timer:
+        """A function of ``asyncio.to_thread`` must not outlast the drain time: its job may run elsewhere by then."""
+
+        def end() -> None:
+            log.warning("tasks or threads of the event loop still run after the drain time, and end with the process")
+            processes.end(0)
+
+        timer = threading.Timer(max(self._drained_at - time.monotonic(), _LAST_WAIT), end)
+        timer.daemon = True
+        timer.start()
+        return timer
+
+    def _hear(self, supervisor: socket.socket) -> None:
+        said = b""
+        with contextlib.suppress(OSError):
+            said = supervisor.recv(1 << 16)
+        if not said:
+            return self._leave.set()
+        with contextlib.suppress(NotRunningError):
+            self.silo._native.set_problem(said.decode(errors="replace").splitlines()[-1] or None)
+
+    async def _start(self) -> None:
+        await self.silo.start()
+        with contextlib.suppress(NotRunningError):
+            # Like /readyz, this does not wait for `min_silos`, because the next silo may be started only afterwards.
+            while self.silo._native.not_ready_reason() is not None:
+                await asyncio.sleep(_POLL)
+            self._tell(STARTED)
+            await self.silo.ready()
+            if self._greets:
+                print("\n".join(map(output.printable, self._greeting())), flush=True)
+
+    def _greeting(self) -> list[str]:
+        stored = "states" if self._types else "jobs"
+        lines = [f"running {', '.join([*self._types, *self._tasks])}; {stored} are in {_place_of(self._storage)}"]
+        if self.silo.http_endpoint:
+            lines.append(f"the page is at http://{self.silo.http_endpoint}")
+        if local_cluster.runs():
+            lines.append("in another terminal, in this folder:")
+            if self._types:
+                commands = "actors", f"call {self._types[0]} ID METHOD", "top"
+            else:
+                commands = f"call {self._tasks[0]} ARGUMENT…", "jobs list", "top"
+            lines += [f"  {suggestions.program()} {words}" for words in commands]
+        return lines
+
+    def _signalled(self, number: int, frame: Optional[FrameType]) -> None:
+        if self._signalled_at is None:
+            self._signalled_at = time.monotonic()
+        elif time.monotonic() - self._signalled_at > SIGNAL_DEBOUNCE:
+            os._exit(128 + number)
+
+
+def _place_of(storage: object) -> str:
+    """Names the file or the kind of a store, and nothing else of its address, which may have a password."""
+    if not isinstance(storage, str):
+        return type(storage).__name__
+    if storage.startswith("sqlite:"):
+        return storage.removeprefix("sqlite:")
+    # All other addresses are PostgreSQL's, some of them without a scheme.
+    return storage.partition(":")[0] if storage.startswith(("redis", "valkey", "memory:")) else "postgresql"

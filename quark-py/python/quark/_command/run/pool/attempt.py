@@ -1,0 +1,148 @@
+"""One run of a task, as its worker sees it: the calls that its child makes, and what follows when that ends."""
+
+import asyncio
+import contextlib
+import dataclasses
+import time
+from collections.abc import Sequence
+from typing import Any, Callable, Optional
+
+from ...._host.lifecycle import Job, Runner
+from ...._runtime.errors import CallCancelledError, QuarkError
+from ...._runtime.event_loop import bridge
+
+#: The seconds between the interruption of a child and its kill.
+GRACE = 2.0
+
+#: The method of `Job` that ends the run, and its arguments.
+Ending = tuple[str, Sequence[Any]]
+
+
+@dataclasses.dataclass
+class _Step:
+    #: None if it has no timeout that may interrupt it.
+    timeout: Optional[float]
+    has_undo: bool
+    #: When its function has begun, if that still runs.
+    began: Optional[float] = None
+
+
+class Pending:
+    """An operation that a child has begun for its event loop. It runs on the loop of the worker."""
+
+    def __init__(self, future: "asyncio.Future[Any]", handle: Any) -> None:
+        self._future, self._handle = future, handle
+
+    def result(self) -> Any:
+        async def awaited() -> Any:
+            return await self._future
+
+        return asyncio.run_coroutine_threadsafe(awaited(), self._future.get_loop()).result()
+
+    def cancel(self) -> None:
+        self._future.get_loop().call_soon_threadsafe(self._handle.cancel)
+
+
+class _Ticket:
+    """Waits for a turn in the place of a child's `Turn`."""
+
+    job: Job
+    _wake: Callable[[], object]
+
+    def prepare(self, wake: Callable[[], object]) -> None:
+        self._wake = wake
+
+    def give(self, job: Job, proceed: object) -> None:
+        self.job = job
+        self._wake()
+
+
+class Attempt:
+    """The threads that serve a child call its first four methods, and the thread that watches the child the others."""
+
+    def __init__(self, runner: Runner, job: Job, loop: asyncio.AbstractEventLoop) -> None:
+        self._runner, self._job, self._loop = runner, job, loop
+        self._steps: dict[Any, _Step] = {}
+        self._turn: Optional[Job] = None
+        self._transaction: Any = None
+        #: The step that has timed out. The rest of the run has no effect then, and the next run goes on from there.
+        self._late: Any = None
+        #: The child has learned from a step that its run is over, as at each suspension.
+        self.knows_of_cancellation = False
+
+    def call(self, native: Any, name: str, values: Sequence[Any]) -> Any:
+        """Calls a method of a native object."""
+        if self._late is not None and name != "fail":
+            if name in ("end", "cancel", "advise", "name_cause"):
+                return None
+            raise CallCancelledError("a step has timed out, so the task begins again in another process")
+        if (step := self._steps.get(native)) is not None and name in ("begins", "next", "next_blocking", "end"):
+            step.began = time.monotonic() if name == "begins" else None
+        try:
+            result = getattr(native, name)(*values)
+        except CallCancelledError:
+            self.knows_of_cancellation = True
+            raise
+        if name == "begin":
+            plan, holds_thread, _ = values
+            # An event loop enforces the timeout itself, unless it is stuck.
+            timeout = None if plan.has_undo else plan.timeout and plan.timeout + (0 if holds_thread else GRACE)
+            self._steps[result] = _Step(timeout, plan.has_undo)
+        elif name == "end":
+            self._steps.pop(native, None)
+        elif name == "join_transaction":
+            self._transaction = result
+        return result
+
+    def begin(self, native: Any, name: str, values: Sequence[Any]) -> Optional[Pending]:
+        """Calls a method that takes the bridge of an event loop, and does not wait for its result."""
+
+        async def begun() -> Optional[Pending]:
+            result = self.call(native, name, [bridge(), *values])
+            return result and Pending(*result if isinstance(result, tuple) else (result, result))
+
+        return asyncio.run_coroutine_threadsafe(begun(), self._loop).result()
+
+    def take_turn(self, job: Job) -> Job:
+        ticket = _Ticket()
+        self.call(job, "await_turn", [ticket, ticket.prepare])
+        self._turn = ticket.job
+        return ticket.job
+
+    def proceed(self, job: Job) -> None:
+        self._runner.proceed(job)
+
+    def is_over(self) -> bool:
+        """Returns whether the run was cancelled, or one of its steps has timed out."""
+        for native, step in list(self._steps.items()):
+            began = step.began
+            if self._late is None and step.timeout and began is not None and time.monotonic() > began + step.timeout:
+                self._late = native
+        return self._late is not None or self._job.is_cancelled
+
+    def abandon(self) -> None:
+        """Ends what a child that has ended has left open, and with that the calls that wait for it."""
+        if self._transaction is not None:
+            self._transaction.end((None, "its process has ended"))
+        if self._turn is not None:
+            with contextlib.suppress(RuntimeError):  # It has ended.
+                self._runner.proceed(self._turn.fail("its process has ended", None, True, True))
+        for native in list(self._steps):
+            if native is not self._late:
+                native.end()
+
+    def end(self, ending: Optional[Ending], death: str) -> Optional[Job]:
+        """Ends the run as its child has asked. Without an `ending`, the child has ended first, as `death` says."""
+        job = self._job
+        if self._late is not None:
+            with contextlib.suppress(QuarkError):
+                self._late.next_blocking(True)
+            self._late.end()
+            job.advise(0)
+            return job.fail("a step has timed out, so its process was replaced")
+        if ending is not None:
+            following: Optional[Job] = getattr(job, ending[0])(*ending[1])
+            return following
+        if any(step.has_undo and step.began is not None for step in self._steps.values()):
+            job.advise("crash")  # Nobody knows whether that step has taken effect.
+        return job.fail(f"its process {death}")

@@ -1,0 +1,112 @@
+"""The messages between a worker and a child."""
+
+import contextlib
+import io
+import pickle
+import socket
+import struct
+from typing import Any, Callable, NamedTuple, Optional
+
+from ...._actors.refusals import received
+from ...._actors.retries import Retry
+
+_LENGTH = struct.Struct("Q")
+
+
+class Broken(Exception):
+    """The other side has ended, or has sent what is no message."""
+
+
+class Welcome(NamedTuple):
+    """The first message to a child."""
+
+    #: The native half of the worker's silo, the URL of its store, and the name of its cluster.
+    silo: Any
+    store: Optional[tuple[str, str]]
+    #: The settings that the worker has chosen after its import.
+    variables: dict[str, str]
+    defaults: dict[str, str]
+
+
+class Method:
+    """Stands for the value of an attribute that is a method."""
+
+
+class _Policy(NamedTuple):
+    """What the native module reads of a `Retry`, whose ``never`` pickle may be unable to name."""
+
+    attempts: Any
+    give_up_after: Any
+    pauses: Any
+    never: Optional[list[str]]
+
+    def _never_names(self) -> Optional[list[str]]:
+        return self.never
+
+
+class _Pickler(pickle.Pickler):
+    def __init__(self, file: io.BytesIO, reference_of: Callable[[Any], Any]) -> None:
+        super().__init__(file, pickle.HIGHEST_PROTOCOL)
+        self._reference_of = reference_of
+
+    def persistent_id(self, value: Any) -> Any:
+        return self._reference_of(value)
+
+    def reducer_override(self, value: Any) -> Any:
+        if isinstance(value, Retry):
+            return _Policy, (value.attempts, value.give_up_after, value.pauses, value._never_names())
+        if isinstance(value, BaseException) and "_quark_sent" in vars(value):  # Only the child may have its class.
+            return received, vars(value)["_quark_sent"]
+        return NotImplemented
+
+
+class _Unpickler(pickle.Unpickler):
+    def __init__(self, file: io.BytesIO, object_of: Callable[[Any], Any]) -> None:
+        super().__init__(file)
+        self._object_of = object_of
+
+    def persistent_load(self, reference: Any) -> Any:
+        return self._object_of(reference)
+
+
+class Channel:
+    """One end of a socket, for one thread at a time. Objects that stay in the worker travel as references."""
+
+    def __init__(self, end: socket.socket, reference_of: Callable[[Any], Any], object_of: Callable[[Any], Any]) -> None:
+        end.setblocking(True)  # The program may have set a default timeout.
+        self._socket, self._reference_of, self._object_of = end, reference_of, object_of
+
+    def send(self, message: object) -> None:
+        """Raises the error of pickle if it cannot be encoded. The channel then stays usable."""
+        data = io.BytesIO(bytes(_LENGTH.size))
+        data.seek(_LENGTH.size)
+        _Pickler(data, self._reference_of).dump(message)
+        _LENGTH.pack_into(data.getbuffer(), 0, data.tell() - _LENGTH.size)
+        try:
+            self._socket.sendall(data.getbuffer())
+        except OSError as error:
+            raise Broken from error
+
+    def receive(self) -> Any:
+        try:
+            [length] = _LENGTH.unpack(self._read(_LENGTH.size).read())
+            return _Unpickler(self._read(length), self._object_of).load()
+        except Exception as error:
+            raise Broken from error
+
+    def _read(self, length: int) -> io.BytesIO:
+        data = io.BytesIO()
+        while data.tell() < length:
+            if not data.write(self._socket.recv(min(length - data.tell(), 1 << 20))):
+                raise EOFError
+        data.seek(0)
+        return data
+
+    def interrupt(self) -> None:
+        """Ends a wait of another thread."""
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        with contextlib.suppress(OSError):  # A task may have closed its descriptor.
+            self._socket.close()

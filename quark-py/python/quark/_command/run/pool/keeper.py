@@ -1,0 +1,270 @@
+"""The process that starts the children of a worker, and kills them with their subprocesses when the worker ends.
+
+It runs no tasks and has no threads, so it can always fork. If the program's import has left nothing that a fork would
+break, the keeper is a fork of the worker, and the children share its memory. Otherwise it is a new interpreter, and
+each child imports the program again.
+
+The worker has a socket for each child, its `Leash`. The keeper sends the process id and later the exit code through
+it. A byte from the worker interrupts the child, and the socket's end kills it.
+"""
+
+import atexit
+import contextlib
+import gc
+import glob
+import json
+import os
+import selectors
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import threading
+import traceback
+import warnings
+from typing import Callable, NoReturn, Optional
+
+from .... import _quark
+
+#: Runs in a new child, with the sockets that the worker has sent for it.
+Main = Callable[[list[socket.socket]], object]
+
+INTERRUPTION = signal.SIGUSR1
+_NUMBER = struct.Struct("i")
+#: The seconds after which the keeper looks whether the worker lives. A fork of that may keep its sockets open.
+_CHECK = 1.0
+#: With `-c`, a file in the folder could replace a module of Python before Quark is imported.
+_FRESH = f"import sys; sys.path[:] = filter(None, sys.path); from {__package__}.child_main import keep; keep()"
+
+
+class Leash:
+    """The worker's hold on one child."""
+
+    def __init__(self, end: socket.socket) -> None:
+        end.setblocking(True)
+        self._socket = end
+        if (pid := self._number()) is None:
+            end.close()
+            raise OSError("the keeper of the pool cannot fork, or has ended")
+        self._pid = pid
+
+    def _number(self) -> Optional[int]:
+        with contextlib.suppress(OSError, struct.error):
+            return int(_NUMBER.unpack(self._socket.recv(_NUMBER.size, socket.MSG_WAITALL))[0])
+        return None
+
+    def fileno(self) -> int:
+        """It is readable once the child has ended."""
+        return self._socket.fileno()
+
+    def interrupt(self) -> None:
+        with contextlib.suppress(OSError):
+            self._socket.send(b"!")
+
+    def kill(self) -> None:
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_WR)
+
+    def wait(self) -> Optional[int]:
+        """Returns the exit code, or minus the signal. Without a keeper, it kills the child itself and returns None."""
+        with self._socket:
+            if (code := self._number()) is None:
+                _kill_group(self._pid)
+            return code
+
+
+class Keeper:
+    """The worker's side. It must be created outside of the event loop, and before the silo."""
+
+    def __init__(self, end: socket.socket, wait: Callable[[], object]) -> None:
+        end.setblocking(True)
+        self._socket, self._wait = end, wait
+
+    @classmethod
+    def forked(cls, main: Main) -> "Optional[Keeper]":
+        """Returns None if Quark runs in this process, which would make it unusable in the children."""
+        ours, theirs = socket.socketpair()
+        worker = os.getpid()
+        flush()
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore", DeprecationWarning)  # It counts the idle threads of native libraries.
+            pid = os.fork()
+        if pid == 0:
+            ours.close()
+            if _quark.is_forked():
+                os._exit(0)
+            atexit._clear()  # What the import has set up belongs to the worker.
+            keep(theirs, worker, main)
+        theirs.close()
+        return cls(ours, lambda: os.waitpid(pid, 0))._if_started()
+
+    @classmethod
+    def fresh(cls, arguments: object) -> "Optional[Keeper]":
+        """Passes `arguments` to ``child_main.keep``. Returns None if the interpreter does not start."""
+        ours, theirs = socket.socketpair()
+        with theirs:
+            words = json.dumps([theirs.fileno(), os.getpid(), sys.argv, sys.path, arguments])
+            process = subprocess.Popen([sys.executable, "-c", _FRESH, words], pass_fds=[theirs.fileno()])
+        return cls(ours, process.wait)._if_started()
+
+    def _if_started(self) -> "Optional[Keeper]":
+        if self._socket.recv(1):
+            return self
+        self.close()
+        return None
+
+    def fileno(self) -> int:
+        """It is readable once the keeper has ended."""
+        return self._socket.fileno()
+
+    def start(self, sockets: list[socket.socket]) -> Leash:
+        """Starts a child with copies of these sockets."""
+        ours, theirs = socket.socketpair()
+        with theirs, contextlib.suppress(OSError):  # The leash then ends at once.
+            socket.send_fds(self._socket, [b"+"], [one.fileno() for one in (theirs, *sockets)])
+        return Leash(ours)
+
+    def close(self) -> None:
+        """Kills the children that are left, and waits for the keeper's end."""
+        with self._socket, contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_WR)
+            self._wait()
+
+
+def open_sockets() -> set[str]:
+    """Returns those of this process, as far as the system shows them."""
+    found = set()
+    for path in glob.glob("/proc/self/fd/*"):
+        with contextlib.suppress(OSError):
+            found.add(os.readlink(path))
+    return {target for target in found if target.startswith("socket:")}
+
+
+def reason_against_fork(sockets_before_import: set[str]) -> Optional[str]:
+    """A fork would lack the import's threads, and would share its connections with all other children."""
+    if sys.platform != "linux":
+        return "this system cannot fork safely"
+    if others := [thread.name for thread in threading.enumerate() if thread is not threading.current_thread()]:
+        return f"the import has started the thread {others[0]}"
+    return "the import has opened a connection" if open_sockets() - sockets_before_import else None
+
+
+def flush() -> None:
+    for stream in (sys.stdout, sys.stderr):
+        with contextlib.suppress(Exception):
+            stream.flush()
+
+
+def keep(orders: socket.socket, worker: int, main: Main) -> NoReturn:
+    """Is the keeper, until the worker has ended."""
+    try:
+        keeping = _Keeping(orders, main)
+        keeping.run(worker)
+    except BaseException:
+        traceback.print_exc()
+    os._exit(0)
+
+
+class _Keeping:
+    """The keeper's side."""
+
+    def __init__(self, orders: socket.socket, main: Main) -> None:
+        self._orders, self._main = orders, main
+        self._leashes: dict[int, socket.socket] = {}
+        self._signals, self._alarm = socket.socketpair()
+        self._selector = selectors.PollSelector()
+
+    def run(self, worker: int) -> None:
+        os.setsid()  # What kills the worker's process group must leave the keeper to clean up.
+        with open(os.devnull) as nothing:
+            os.dup2(nothing.fileno(), 0)
+        # A process manager may signal all processes, but the worker decides when tasks end. With `SIG_IGN`, their
+        # subprocesses would ignore these signals too.
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGCHLD, INTERRUPTION):
+            signal.signal(number, lambda number, frame: None)
+        self._alarm.setblocking(False)
+        signal.set_wakeup_fd(self._alarm.fileno())
+        self._selector.register(self._orders, selectors.EVENT_READ)
+        self._selector.register(self._signals, selectors.EVENT_READ)
+        gc.freeze()  # A collection in a child would copy all pages.
+        self._orders.send(b"+")
+        try:
+            while os.getppid() == worker and all(map(self._attend, self._selector.select(_CHECK))):
+                self._reap()
+        finally:
+            for pid in self._leashes:
+                _kill_group(pid)
+            for pid in self._leashes:
+                os.waitpid(pid, 0)
+
+    def _attend(self, event: tuple[selectors.SelectorKey, int]) -> bool:
+        """Returns False once the worker has closed its socket."""
+        end, pid = event[0].fileobj, event[0].data
+        if end is self._signals:
+            self._signals.recv(4096)
+        elif end is self._orders:
+            order, descriptors, _, _ = socket.recv_fds(self._orders, 1, 8)
+            if descriptors:
+                self._start([socket.socket(fileno=descriptor) for descriptor in descriptors])
+            return bool(order)
+        elif _is_open(self._leashes[pid]):
+            os.kill(pid, INTERRUPTION)
+        else:
+            self._selector.unregister(end)
+            _kill_group(pid)
+        return True
+
+    def _start(self, sockets: list[socket.socket]) -> None:
+        leash, *its_own = sockets
+        with contextlib.suppress(OSError):  # The worker finds the leash closed.
+            if (pid := os.fork()) == 0:
+                self._be_child(leash, its_own)
+            self._leashes[pid] = sockets.pop(0)
+            self._selector.register(leash, selectors.EVENT_READ, pid)
+            os.setpgid(pid, pid)
+            leash.send(_NUMBER.pack(pid))
+        for one in sockets:
+            one.close()
+
+    def _be_child(self, leash: socket.socket, sockets: list[socket.socket]) -> NoReturn:
+        code = 1
+        try:
+            os.setpgid(0, 0)
+            signal.set_wakeup_fd(-1)
+            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+            for other in (leash, self._orders, self._signals, self._alarm, *self._leashes.values()):
+                other.close()
+            for one in sockets:
+                one.set_inheritable(False)
+            self._main(sockets)
+            code = 0
+        except BaseException:
+            traceback.print_exc()
+        finally:
+            flush()
+            os._exit(code)
+
+    def _reap(self) -> None:
+        for pid in list(self._leashes):
+            found, status = os.waitpid(pid, os.WNOHANG)
+            if found:
+                _kill_group(pid)
+                with self._leashes.pop(pid) as leash:
+                    with contextlib.suppress(KeyError):
+                        self._selector.unregister(leash)
+                    with contextlib.suppress(OSError):
+                        leash.send(_NUMBER.pack(os.waitstatus_to_exitcode(status)))
+
+
+def _is_open(leash: socket.socket) -> bool:
+    with contextlib.suppress(OSError):
+        return bool(leash.recv(64))
+    return False
+
+
+def _kill_group(pid: int) -> None:
+    """The child itself may have left its group."""
+    for kill in (os.killpg, os.kill):
+        with contextlib.suppress(OSError):
+            kill(pid, signal.SIGKILL)
