@@ -15,6 +15,7 @@ from fractions import Fraction
 from pathlib import Path
 from typing import Any, NamedTuple, Optional, Union
 
+import msgspec
 import pydantic
 import pytest
 
@@ -135,6 +136,32 @@ def test_the_methods_of_actors_get_their_keywords_too(cluster_name):
         assert cart.add("tea", quantity=2)[1:] == ["{'quantity': 2}", 2]
         assert cart.add("tea")[0].endswith(">, 'tea')")
         assert (cart.take("tea"), cart.take("tea", quantity=2)) == (1, 2), "a wrapper that needs positions gets them"
+
+
+def test_a_wrapper_gets_positions_only_if_that_helps(cluster_name):
+    def needing_tenant(function):
+        return functools.wraps(function)(lambda *values, tenant: function(*values, tenant=tenant))
+
+    class ByPosition:
+        def __init__(self, function):
+            functools.update_wrapper(self, function)
+
+        def __call__(self, *values):
+            return self.__wrapped__(*values)
+
+    @quark.task
+    @adding
+    @needing_tenant
+    def bill(number: int, tenant: int = 0):
+        return tenant
+
+    @quark.task
+    @ByPosition
+    def negate(number: int):
+        return -number
+
+    with blocking.Silo(membership=f"memory://{cluster_name}", storage=f"memory://{cluster_name}", tasks=[bill, negate]):
+        assert (bill.start(1).result(LIMIT), negate.start(number=2).result(LIMIT)) == (bill(1), -2) == (-1, -2)
 
 
 class Colour(enum.Enum):
@@ -282,6 +309,12 @@ def test_a_default_of_none_makes_a_parameter_optional():
 
     assert arrival(remind, None, tags=None) == ([None], {"tags": None})
     assert list(arrival(remind, dt.datetime(2026, 3, 1))[0]) == [dt.datetime(2026, 3, 1)]
+
+
+def test_a_type_that_takes_none_stays_as_it_is():
+    def note(anything: object = None, raw: msgspec.Raw = None): ...
+
+    assert list(arrival(note, {"a": 1}, msgspec.Raw(b"[1]"))[0]) == [{"a": 1}, msgspec.Raw(b"[1]")]
 
 
 def test_a_keyword_without_a_name_is_refused():

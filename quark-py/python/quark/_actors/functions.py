@@ -38,7 +38,8 @@ class Member(NamedTuple):
 
     def wrappers(self) -> List[inspect.Signature]:
         """Returns what the wrappers of its decorators take themselves, without ``self``."""
-        layers = (layer for layer in self.layers() if inspect.isfunction(layer) and hasattr(layer, "__wrapped__"))
+        wrapping = (layer for layer in self.layers() if hasattr(layer, "__wrapped__") and callable(layer))
+        layers = (layer for layer in wrapping if inspect.isfunction(layer) or inspect.isfunction(type(layer).__call__))
         found = []
         for layer in layers:
             parameters = list(inspect.signature(layer, follow_wrapped=False).parameters.values())

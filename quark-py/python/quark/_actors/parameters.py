@@ -63,8 +63,12 @@ class Parameters:
         self._by_name: dict[str, _Parameter] = {}
         further: dict[Any, _Parameter] = {}
         for name, given in signature.parameters.items():
-            annotation = _annotation_of(given, codec)
+            annotation = Any if given.annotation is EMPTY else given.annotation
             parameter = _Parameter(name, annotation, given.default, converter(annotation, name))
+            if given.default is None and _refuses_none(parameter.converter, codec):
+                # `when: datetime = None` is optional, as it was in Python before 3.11.
+                with contextlib.suppress(TypeError):  # It is no type, which its converter reports.
+                    parameter = _Parameter(name, Optional[annotation], None, converter(Optional[annotation], name))
             if given.kind in FURTHER:
                 further[given.kind] = parameter
                 continue
@@ -200,15 +204,14 @@ class Parameters:
             return decode
 
         def arguments(payload: bytes) -> Arguments:
-            values, names = decode(payload)
-            try:
-                for wrapper in narrow:
-                    wrapper.bind(*values, **names)
-            except TypeError:
-                bound = self._signature.bind(*values, **names)
-                bound.apply_defaults()
-                return bound.args, bound.kwargs
-            return values, names
+            written = decode(payload)
+            if _fit(written, narrow):
+                return written
+            bound = self._signature.bind(*written[0], **written[1])
+            bound.apply_defaults()
+            by_position = bound.args, {name: value for name, value in bound.kwargs.items() if name in written[1]}
+            # If that fits no better, an outer wrapper adds what an inner one needs.
+            return by_position if _fit(by_position, narrow) else written
 
         return arguments
 
@@ -287,11 +290,20 @@ class Parameters:
             ) from error
 
 
-def _annotation_of(parameter: inspect.Parameter, codec: Codec) -> Any:
-    """Reads ``when: datetime = None`` as optional, as Python did before 3.11."""
-    if parameter.annotation in (EMPTY, Any):
-        return Any
-    if parameter.default is None and not isinstance(codec, RawCodec):
-        with contextlib.suppress(TypeError):  # It is no type, which its converter reports.
-            return Optional[parameter.annotation]
-    return parameter.annotation
+def _fit(arguments: Arguments, signatures: Sequence[inspect.Signature]) -> bool:
+    try:
+        for signature in signatures:
+            signature.bind(*arguments[0], **arguments[1])
+    except TypeError:
+        return False
+    return True
+
+
+def _refuses_none(converter: Converter, codec: Codec) -> bool:
+    if isinstance(codec, RawCodec):
+        return False
+    try:
+        converter.read(codec.encode(None))
+    except Exception:
+        return True
+    return False
