@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import re
 import signal
 import subprocess
@@ -187,3 +188,38 @@ def test_the_log_has_no_password_of_the_store(folder, postgres_url, cluster_name
     url = postgres_url.replace("@", ":sesame@") if urlsplit(postgres_url).password is None else postgres_url
     with workers([write_app(folder, url, cluster_name, OVERWRITE)], "app") as [one]:
         assert "store: postgresql://" in one.text and urlsplit(url).password not in one.text
+
+
+def test_a_start_during_the_first_import_waits_for_the_store_that_the_program_names(folder):
+    slowly = "print('importing', flush=True); open('gate').read()\nos.chdir('..')\n"
+    write_app(folder / "app", f"sqlite:{folder}/shop.db", naming=slowly + DOTENV)
+    os.mkfifo(folder / "app/gate")
+    with child("run", "app", stderr=subprocess.STDOUT, env=PLAIN, cwd=folder / "app") as one:
+        one.wait_for("^importing")
+        code = "import quark\n@quark.task\ndef pid(): ...\nprint('starting', flush=True); print(pid.start().result())"
+        with child(
+            "-c", code, command=[sys.executable], stderr=subprocess.STDOUT, env=PLAIN, cwd=folder / "app"
+        ) as web:
+            web.wait_for("^starting")
+            (folder / "app/gate").write_text("")
+            web.wait_for(f"^{one.process.pid}$")
+        elsewhere = {**PLAIN, "QUARK_STORAGE": f"sqlite:{folder}/shop.db"}
+        assert (
+            len(json.loads(run("status", "--json", env={**elsewhere, "QUARK_CLUSTER": CLUSTER}).stdout)["silos"]) == 1
+        )
+    assert not (folder / "app/.quark/states.db").exists()
+
+
+def test_commands_do_not_take_an_old_default_store_for_that_of_the_worker(folder, postgres_url, cluster_name):
+    with workers([write_app(folder)], "app", env=ENVIRONMENT):
+        pass
+    with workers([write_app(folder, postgres_url, cluster_name, OVERWRITE)], "app"):
+        assert "--storage URL is missing" in run("jobs", "list").stderr
+        assert "the `quark run` in this folder has one from its program" in run("status").stderr
+
+
+@pytest.mark.parametrize("option", [("--storage", "sqlite:other.db"), ("--cluster", "blue"), ()])
+def test_a_worker_warns_if_an_option_takes_it_away_from_the_web_app(folder, option):
+    write_app(folder, naming=DJANGO.format(database={"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}))
+    with workers([folder], "app", *option) as [one]:
+        assert ("the web app starts its tasks in" in one.text) == bool(option)

@@ -97,8 +97,12 @@ class Options(argparse.Namespace):
             if not runs and storage is not None and environment.is_server(storage):
                 self.membership = storage
                 return storage
+            if storage is not None and local_cluster.file_url(storage):
+                runs = runs or local_cluster.runs_of_file(storage)
             if not runs:
-                raise self.refused("--membership URL is missing, and QUARK_MEMBERSHIP is not set; no `quark run` runs in this folder")
+                here = "no `quark run` runs in this folder"
+                here = "the `quark run` in this folder has one from its program" if local_cluster.all_runs() else here
+                raise self.refused(f"--membership URL is missing, and QUARK_MEMBERSHIP is not set; {here}")
             self.cluster = runs[0].cluster if self.cluster == "quark" else self.cluster
             self.membership = local_cluster.membership(runs)
         return self.membership

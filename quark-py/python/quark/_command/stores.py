@@ -28,7 +28,7 @@ def opened(options: Options, may_be_new: bool = False) -> _quark.Store:
     if options.storage is None and not _quark.variable("QUARK_MEMBERSHIP"):
         options.storage = local_cluster.storage()
         if options.cluster == "quark":
-            options.cluster = next((run.cluster for run in local_cluster.runs()), options.cluster)
+            options.cluster = next((run.cluster for run in local_cluster.all_runs()), options.cluster)
     if options.storage is None:
         raise options.refused("--storage URL is missing, and QUARK_STORAGE is not set")
     if options.storage.startswith("memory:"):

@@ -29,6 +29,7 @@ def separate(context: Optional[contextvars.Context] = None) -> contextvars.Conte
 
 
 def set_since(before: contextvars.Context) -> list[str]:
-    """Returns the names of the program's variables that have other values now than in this copy of the current context."""
-    changed = (variable for variable, value in contextvars.copy_context().items() if variable not in before or before[variable] is not value)
-    return [variable.name for variable in changed if variable not in _OF_DECIMAL and not variable.name.startswith("quark_")]
+    """Returns the names of the program's variables that have been set since this copy of the current context."""
+    now = contextvars.copy_context()
+    changed = (one for one in now if one not in before or before[one] is not now[one])
+    return [one.name for one in changed if one not in _OF_DECIMAL and not one.name.startswith("quark_")]

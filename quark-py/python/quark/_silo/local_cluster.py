@@ -10,6 +10,7 @@ import itertools
 import json
 import os
 import socket
+import time
 import zlib
 from pathlib import Path
 from typing import Iterator, List, NamedTuple, Optional
@@ -19,20 +20,29 @@ _STATES = FOLDER / "states.db"
 DEFAULT_STORAGE = f"sqlite:{_STATES}"
 #: Below the ports that Linux hands out.
 _FIRST_PORT, _PORTS = 20_000, 10_000
+#: The store of a run that is importing its program, which may name one.
+UNDECIDED = ""
+#: The seconds for which others wait for that. An import may fail, and `--reload` then waits for an edit.
+_PATIENCE = 30.0
 
 
 class Run(NamedTuple):
     """A running ``quark run``."""
 
     cluster: str
-    #: The gossip port of each of its silos.
+    #: The gossip port of each of its silos; none if its program has named another membership.
     ports: List[int]
     #: None unless it is a file: other URLs may have passwords.
     storage: Optional[str]
 
 
 def runs(folder: Path = FOLDER) -> List[Run]:
-    """Returns the runs in this folder."""
+    """Returns the runs that form the cluster of this folder."""
+    return [run for run in all_runs(folder) if run.ports]
+
+
+def all_runs(folder: Path = FOLDER) -> List[Run]:
+    """Returns those, and then the ones that have left it for the membership of their program."""
     found = []
     for path in sorted(folder.glob("run-*.json")):
         with contextlib.suppress(OSError, ValueError, TypeError), path.open() as file:
@@ -40,7 +50,12 @@ def runs(folder: Path = FOLDER) -> List[Run]:
                 fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
             except BlockingIOError:
                 found.append(Run(*json.load(file)))
-    return found
+    return sorted(found, key=lambda run: not run.ports)
+
+
+def runs_of_file(url: str) -> List[Run]:
+    """Returns the silos of any folder that have this store of SQLite."""
+    return runs(_beside(str(file_url(url))))
 
 
 def membership(of: List[Run], port: int = 0) -> str:
@@ -51,7 +66,12 @@ def membership(of: List[Run], port: int = 0) -> str:
 
 def storage() -> Optional[str]:
     """Returns the store of the runs in this folder, also after their end."""
-    return next((run.storage for run in runs()), DEFAULT_STORAGE if _STATES.exists() else None)
+    end = time.monotonic() + _PATIENCE
+    while (found := next((run.storage for run in all_runs()), DEFAULT_STORAGE if _STATES.exists() else None)) == UNDECIDED:
+        if time.monotonic() > end:
+            return DEFAULT_STORAGE
+        time.sleep(0.05)
+    return found
 
 
 def file_url(storage: object) -> Optional[str]:
@@ -71,7 +91,7 @@ def can_be_joined() -> bool:
 
 
 @contextlib.contextmanager
-def joined(cluster: str, silos: int, storage: str) -> Iterator[List[int]]:
+def joined(cluster: str, silos: int, storage: Optional[str]) -> Iterator[List[int]]:
     """Announces a run, and provides the port for each of its silos.
 
     A run that follows a killed one has the same ports, and so the same ids. Clients need not wait for the old silo's eviction.
@@ -79,13 +99,14 @@ def joined(cluster: str, silos: int, storage: str) -> Iterator[List[int]]:
     with contextlib.ExitStack() as stack:
         with _locked(FOLDER):
             ports = list(itertools.islice(_free_ports([port for run in runs() for port in run.ports]), silos))
-            stack.enter_context(_announced(FOLDER, Run(cluster, ports, file_url(storage))))
+            file = file_url(storage or DEFAULT_STORAGE) if storage or _STATES.exists() else UNDECIDED
+            stack.enter_context(_announced(FOLDER.absolute(), Run(cluster, ports, file)))
         yield ports
 
 
-def amend(ports: List[int], run: Optional[Run]) -> None:
-    """Changes what the run with these ports has announced. None says that it has joined another cluster."""
-    with contextlib.suppress(FileNotFoundError), _path(FOLDER, ports).open("r+") as file:
+def amend(folder: Path, ports: List[int], run: Run) -> None:
+    """Changes what the run with these ports has announced there."""
+    with contextlib.suppress(FileNotFoundError), _path(folder, ports).open("r+") as file:
         # In one write, so that no reader finds the file empty.
         file.write(json.dumps(run).ljust(os.fstat(file.fileno()).st_size))
 
@@ -93,7 +114,7 @@ def amend(ports: List[int], run: Optional[Run]) -> None:
 @contextlib.contextmanager
 def beside_file(run: Run) -> Iterator[List[Run]]:
     """Announces a silo beside the file of its store, and provides the others that have done so."""
-    folder = Path(f"{str(run.storage).removeprefix('sqlite:')}-silos")
+    folder = _beside(str(run.storage))
     others: List[Run] = []
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError), _locked(folder):  # The silo says why it cannot have a file there.
@@ -101,6 +122,10 @@ def beside_file(run: Run) -> Iterator[List[Run]]:
             if all(other.ports != run.ports for other in others):  # A silo in another container may have the same port.
                 stack.enter_context(_announced(folder, run))
         yield others
+
+
+def _beside(url: str) -> Path:
+    return Path(f"{url.removeprefix('sqlite:')}-silos")
 
 
 def _path(folder: Path, ports: List[int]) -> Path:

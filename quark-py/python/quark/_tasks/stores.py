@@ -11,7 +11,7 @@ from .._runtime import logging, process
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.logging import warn_once
 from .._runtime.requests import running_store
-from .._silo import local_cluster
+from .._silo import environment, local_cluster
 from .._sql import stand_in
 from .._sql.outbox import Message
 
@@ -53,8 +53,14 @@ class Framework(Protocol):
     def variables(self) -> dict[str, str]:
         """Returns the settings of a worker, such as ``storage``."""
 
+    def has_lost_all_connections(self) -> bool:
+        """Returns whether jobs that were given up hold all that jobs may have."""
+
     def close_connections(self) -> None:
         """Precedes a fork."""
+
+    def end_queries_with_process(self) -> None:
+        """Prepares a process that may be interrupted or killed within a query."""
 
     def plain(self, value: Any) -> Any:
         """Returns arguments without the framework's lazy values."""
@@ -120,7 +126,7 @@ def _of_variables() -> Optional[tuple[str, str]]:
 @functools.lru_cache(maxsize=16)
 def _compare_with_folder(url: str, cluster: str) -> None:
     """Warns once if this process has variables that the worker in its folder lacks."""
-    runs = [run for run in local_cluster.runs() if run.storage is not None]
+    runs = [run for run in local_cluster.all_runs() if run.storage]
     if runs and not any(local_cluster.is_same(run.storage, url) and run.cluster == cluster for run in runs):
         text = "tasks are started in %s (QUARK_STORAGE, cluster %s), but the worker in this folder has %s (cluster %s)"
         place = _quark.storage_text(local_cluster.file_url(url) or url)
@@ -128,7 +134,9 @@ def _compare_with_folder(url: str, cluster: str) -> None:
 
 
 def _of_folder() -> Optional[tuple[str, str]]:
-    url, runs = local_cluster.storage(), local_cluster.runs()
+    # A worker's own import cannot wait for its end.
+    is_default = environment.defaults.get("storage") == local_cluster.DEFAULT_STORAGE
+    url, runs = local_cluster.DEFAULT_STORAGE if is_default else local_cluster.storage(), local_cluster.all_runs()
     if url is None:
         return None
     if not runs:

@@ -84,8 +84,7 @@ def run(options: Options) -> int:
     with contextlib.ExitStack() as stack:
         launch = Launch(environment.origins, [], "" if "silo_id" in shared else new_silo_id())
         if options.membership is None and local_cluster.can_be_joined():
-            storage = options.storage or local_cluster.DEFAULT_STORAGE
-            launch = launch._replace(ports=stack.enter_context(local_cluster.joined(options.cluster, options.workers, storage)))
+            launch = launch._replace(ports=stack.enter_context(local_cluster.joined(options.cluster, options.workers, options.storage)))
             shared.setdefault("silo_id", f"local-{launch.ports[0]}")
         if is_supervised:  # A worker that restarts keeps its id.
             shared.setdefault("silo_id", launch.other_id)

@@ -50,6 +50,7 @@ class Settings:
 
     def __init__(self, launch: Launch, warns: bool) -> None:
         self._launch, self._warns = launch, warns
+        self._folder = local_cluster.FOLDER.absolute()  # The program may leave it.
         self._defaults = {"cluster": "quark"} if _variable("cluster") is None else {}
         if launch.ports:
             self._defaults["membership"] = self._local_membership(local_cluster.runs())
@@ -72,7 +73,7 @@ class Settings:
     def resolve(self, options: dict[str, Any], stack: contextlib.AsyncExitStack) -> dict[str, Any]:
         """Returns the program's `options` with the chosen settings. Other programs find them until `stack` ends."""
         environment.defaults.clear()
-        self._framework = stores.framework.variables() if stores.framework is not None and options["tasks"] else {}
+        self._framework = self._of_web_app() if options["tasks"] else {}
         storage = self._named("storage", options) or self._of_framework("storage")
         membership = self._named("membership", options)
         if storage is not None and storage.reason == _FRAMEWORK:
@@ -87,7 +88,8 @@ class Settings:
         if membership is None:
             membership = _Choice(self._join_folder(storage.value, cluster.value, stack), _DEFAULT)
         elif self._launch.ports:
-            local_cluster.amend(self._launch.ports, None)
+            elsewhere = local_cluster.Run(cluster.value, [], local_cluster.file_url(storage.value))
+            local_cluster.amend(self._folder, self._launch.ports, elsewhere)
             chosen = self._other_id()
         choices = self._choices = dict(zip(NAMES, (storage, membership, cluster)))
         for name in self._defaults:
@@ -100,6 +102,17 @@ class Settings:
         _export(chosen)
         environment.defaults.update({name: one.value for name, one in choices.items() if isinstance(one.value, str)})
         return {**chosen, **options, **{name: one.value for name, one in choices.items() if one.value is not None}}
+
+    def _of_web_app(self) -> dict[str, str]:
+        """Returns the settings of a framework, as they are without the options of this command."""
+        if stores.framework is None:
+            return {}
+        given = [name for name, origin in self._launch.origins.items() if origin.startswith("--")]
+        hidden = {name: os.environ.pop(f"QUARK_{name.upper()}") for name in given if _variable(name) is not None}
+        try:
+            return stores.framework.variables()
+        finally:
+            _export(hidden)
 
     def _named(self, name: str, options: dict[str, Any]) -> Optional[_Choice]:
         value, variable = _variable(name), f"QUARK_{name.upper()}"
@@ -127,8 +140,8 @@ class Settings:
                 f"{problem}; set QUARK_STORAGE to the URL of a database, or give --membership", "quark run"
             )
         own = local_cluster.Run(cluster, self._launch.ports, local_cluster.file_url(storage))
-        local_cluster.amend(self._launch.ports, own)
-        others = local_cluster.runs()
+        local_cluster.amend(self._folder, self._launch.ports, own)
+        others = local_cluster.runs(self._folder)
         if own.storage is not None:
             others += stack.enter_context(
                 local_cluster.beside_file(own._replace(ports=[own.ports[self._launch.position]]))
@@ -177,16 +190,13 @@ class Settings:
         elif "storage" in self._defaults and not local_cluster.is_same(storage.value, local_cluster.DEFAULT_STORAGE):
             if self._keeps_file or _holds_work(cluster):
                 log.warning("%s holds states or open jobs, which this silo does not see; %s", file, way_out)
-        if (
-            "storage" in framework
-            and not self._keeps_file
-            and not local_cluster.is_same(storage.value, framework["storage"])
-        ):
-            log.warning(
-                "the web app starts its tasks in %s (%s), which this silo does not see",
-                _described(framework["storage"]),
-                _FRAMEWORK,
+        if "storage" in framework and not self._keeps_file:
+            of_app = framework.get("cluster") or (
+                "quark" if self._launch.origins.get("cluster") == "--cluster" else cluster
             )
+            if not local_cluster.is_same(storage.value, framework["storage"]) or cluster != of_app:
+                text = "the web app starts its tasks in %s, cluster %s (%s), which this silo does not see"
+                log.warning(text, _described(framework["storage"]), of_app, _FRAMEWORK)
 
 
 def _variable(name: str) -> Optional[str]:
