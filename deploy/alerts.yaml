@@ -109,11 +109,11 @@ groups:
         annotations:
           summary: Jobs of {{ $labels.quark_actor_type }} or their steps fail again and again; `quark status` tells why
       - alert: QuarkJobsPileUp
-        expr: sum by (quark_actor_type, quark_reason) (quark_jobs_troubled{job="quark", quark_reason=~"places|limit"}) > 0
+        expr: sum by (quark_actor_type, quark_reason) (quark_jobs_troubled{job="quark", quark_reason=~"places|limit|noworker|suspects"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} jobs wait for {{ if eq $labels.quark_reason \"limit\" }}a limit{{ else }}a place of
+          summary: "{{ $value }} jobs wait for {{ if eq $labels.quark_reason \"limit\" }}a limit{{ else }}a free worker for
             {{ $labels.quark_actor_type }}{{ end }}; `quark status` tells more"
       - alert: QuarkJobsSlow
         expr: sum by (quark_actor_type) (quark_jobs_troubled{job="quark", quark_reason="slow"}) > 0

@@ -26,10 +26,10 @@ services:
 
   worker:
     <<: *quark
-    command: [python, -m, quark, run, /service.py]
+    command: [python, -m, quark, run, /service.py, --drain, "300"]
     deploy: {replicas: 2}
-    # More than the 10 s for which a silo waits for its handlers and actors.
-    stop_grace_period: 20s
+    # More than --drain, which should outlast the longest task. A silo without running work stops at once.
+    stop_grace_period: 310s
 
 volumes:
   states:

@@ -69,8 +69,8 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "9464"
     spec:
-      # More than the 10 s for which a silo waits for its handlers and actors.
-      terminationGracePeriodSeconds: 30
+      # More than --drain, which should outlast the longest task. A silo without running work stops at once.
+      terminationGracePeriodSeconds: 310
       securityContext: {runAsNonRoot: true, runAsUser: 65534}
       topologySpreadConstraints:
         - maxSkew: 1

@@ -24,6 +24,10 @@ if os.environ.get("CHORES_THREAD"):
     threading.Thread(target=time.sleep, args=[3600], name="listener", daemon=True).start()
 
 
+if os.environ.get("CHORES_PATIENCE"):
+    quark.Actor.turn_timeout = float(os.environ["CHORES_PATIENCE"])
+
+
 def note(text):
     with open("ledger", "a") as file:
         file.write(f"{text}\n")
@@ -57,7 +61,7 @@ def write(text: str) -> None:
 
 
 @quark.task
-def echo(when: datetime.date, *, tags: set[str]) -> tuple[datetime.date, set[str]]:
+def mirror(when: datetime.date, *, tags: set[str]) -> tuple[datetime.date, set[str]]:
     return when, tags
 
 
@@ -90,7 +94,7 @@ def workflow() -> list:
 
     quark.step("first", note, "first").limit(ONE).blocking()
     quark.sleep("pause", 1.5).blocking()
-    child = quark.step("child", echo, datetime.date(2026, 3, 1), tags={"a"}).blocking()
+    child = quark.step("child", mirror, datetime.date(2026, 3, 1), tags={"a"}).blocking()
     return [str(child[0]), quark.step("async", on_loop).blocking(), quark.until("go").blocking(), noted()]
 
 
@@ -193,3 +197,45 @@ def dies_in_step() -> str:
 
     quark.step("book", book).undo(write, "released").blocking()
     return "booked"
+
+
+@quark.task(timeout=0.2)
+def hangs() -> None:
+    time.sleep(3600)
+
+
+@quark.task
+def freezes() -> None:
+    """Keeps the GIL until it can read from the named pipe."""
+    note("frozen")
+    ctypes.PyDLL(None).open(b"gate", os.O_RDONLY)
+
+
+@quark.task
+def newsletter() -> None:
+    note("sending")
+    with ThreadPoolExecutor(1) as threads:
+        threads.submit(time.sleep, 3600)
+
+
+@quark.task(retry=ONCE)
+def converts() -> str:
+    if noted():
+        return "converted"
+    note("converting")
+    while not os.path.exists("stopping"):
+        time.sleep(0.01)
+    raise RuntimeError("the converter has ended")
+
+
+@quark.task
+async def runs_tool() -> None:
+    sys.exit(0)
+
+
+@quark.task
+def leaves_fork() -> int:
+    if (child := os.fork()) == 0:
+        note("forked")
+        time.sleep(3600)
+    return child

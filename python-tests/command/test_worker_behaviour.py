@@ -30,7 +30,7 @@ def empty_ledger(running):
 
 def test_arguments_and_results_keep_their_types():
     day = datetime.date(2026, 3, 1)
-    assert chores.echo.start(day, tags={"a"}).result(LIMIT) == (day, {"a"})
+    assert chores.mirror.start(day, tags={"a"}).result(LIMIT) == (day, {"a"})
 
 
 def test_a_failure_is_retried_with_the_same_operation_id_and_within_the_middleware():

@@ -44,11 +44,15 @@ def test_a_cancellation_ends_a_task_whose_output_nobody_reads():
         assert chores.pid.start().result(LIMIT) != pid and job.status() == "cancelled"
 
 
-@pytest.mark.parametrize("kind", ["sleep", "stubborn"])
-def test_the_timeout_of_a_step_ends_its_process_and_counts_against_the_step(kind):
-    with worker(*POOL, "--max-tasks", "1"):
+@pytest.mark.parametrize("kind", ["sleep", "stubborn", "killed"])
+def test_the_timeout_of_a_step_or_the_end_of_its_process_counts_against_the_step(kind):
+    with worker(*POOL, "--max-tasks", "1") as one:
         assert chores.limited_step.start(kind).result(LIMIT) == "work has failed"
         assert len(set(pids())) == 2 and not any(map(lives, pids())) and chores.noted().count("before") == 1
+        one.wait_for(
+            "quark.task: limited_step has a step .work. " + ("whose process" if kind == "killed" else "that timed")
+        )
+        one.wait_for("the pool does not contain `async` tasks, nor their steps: runs_tool")
 
 
 def test_the_end_of_a_process_fails_only_its_attempt():

@@ -192,6 +192,8 @@ def test_each_trouble_of_jobs_raises_its_alert_once_it_has_lasted(tmp_path: Path
         "failing": ("QuarkJobsKeepFailing", 3),
         "places": ("QuarkJobsPileUp", 5),
         "limit": ("QuarkJobsPileUp", 5),
+        "noworker": ("QuarkJobsPileUp", 5),
+        "suspects": ("QuarkJobsPileUp", 5),
         "slow": ("QuarkJobsSlow", 15),
     }
     inputs = [{"series": f'quark_jobs_troubled{{job="quark", quark_actor_type="{why}", quark_reason="{why}"}}', "values": "1+0x20"} for why in minutes]

@@ -114,18 +114,18 @@ class Project:
             "".join(f"{name} = {value!r}\n" for name, value in settings.items()) + more
         )
 
-    def python(self, *words):
+    def python(self, *words, patience=3 * LIMIT):
         return subprocess.run(
-            [sys.executable, *words], cwd=self.folder, text=True, capture_output=True, timeout=3 * LIMIT
+            [sys.executable, *words], cwd=self.folder, text=True, capture_output=True, timeout=patience
         )
 
     def migrate(self):
         ended = self.python("manage.py", "migrate", "--run-syncdb")
         assert (ended.returncode, ended.stderr) == (0, ""), ended
 
-    def view(self, code):
+    def view(self, code, **patience):
         """Runs code that must succeed, and returns what it has printed and logged."""
-        ended = self.python("-c", f"import django; django.setup()\n{textwrap.dedent(code)}")
+        ended = self.python("-c", f"import django; django.setup()\n{textwrap.dedent(code)}", **patience)
         assert ended.returncode == 0, ended.stdout + ended.stderr
         return (ended.stdout + ended.stderr).strip()
 

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::actor::{Description, Entry};
 use crate::directory::{Directory, Mailboxes, Runner as _};
-use crate::host::{Host, Hosted};
+use crate::host::{Host, Hosted, LateClaims};
 use crate::inspect::{Details, LoopWatch, Reports, TypeMetrics, watchdog};
 use crate::interleave::wire;
 use crate::operation::{Operation, Purpose};
@@ -33,6 +33,9 @@ use crate::{following, handover};
 const METHODS: &str = "quark.methods";
 /// Asks whether the type is that of a task. The answer is JSON.
 const IS_TASK: &str = "quark.is_task";
+/// The threads of a task are looked at in one of this many rounds of the watchdog.
+const ROUNDS_FOR_THREADS: u64 = 10;
+const LATE: &str = "this worker claims no tasks, because those before could not begin: its interpreter is stuck, or it has no free thread";
 
 /// Runs the actors of one type in one silo: activates them, runs their turns one at a time, and deactivates them.
 pub struct ActorType<H: Host>(Arc<Directory<Hosted<H>>>);
@@ -252,6 +255,7 @@ impl<H: Host> Handler for ActorType<H> {
 
     fn before_leaving(&self, deadline: Instant) -> BoxFuture<'static, ()> {
         let (dispatcher, context) = (self.0.runner().dispatcher().clone(), self.0.context());
+        context.task_slots().inspect(|slots| slots.close());
         // Once the last silo has left its rings, the calls of its running steps find nobody.
         let is_last = context
             .caller()
@@ -304,7 +308,7 @@ async fn take_in<H: Host>(directory: Arc<Directory<Hosted<H>>>, mut request: Req
 async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
     let loop_watch = LoopWatch::default();
     let watch_tasks = async {
-        let mut reported = None;
+        let (mut reported, mut lost_threads) = (None, None);
         for round in 1.. {
             tokio::time::sleep(watchdog::CHECK_INTERVAL).await;
             let Some(this) = directory.upgrade().filter(|this| !this.context().has_reached(Stage::Dropped))
@@ -315,7 +319,18 @@ async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
             if !this.context().operations().jobs.is_empty() {
                 hosted.dispatcher().watch_queue(caller.view().version());
             }
-            let problem = hosted.reports().store_problem().or(loop_watch.problem()).or(slow_turn);
+            if let Some(threads) = hosted.host().task_threads().filter(|_| round % ROUNDS_FOR_THREADS == 0) {
+                lost_threads = threads.check(this.context().name(), hosted.host().insight()).await;
+            }
+            let is_late = hosted.host().late_claims().is_some_and(LateClaims::has_any);
+            let late = is_late.then(|| LATE.to_owned());
+            let problem = hosted
+                .reports()
+                .store_problem()
+                .or(loop_watch.problem())
+                .or(slow_turn)
+                .or(lost_threads.clone())
+                .or(late);
             let problem = problem.or_else(|| hosted.dispatcher().problem());
             if problem != reported {
                 reported.clone_from(&problem);

@@ -124,6 +124,10 @@ impl Retry {
         self.attempts.is_some_and(|attempts| failures >= attempts)
     }
 
+    pub(crate) fn max_attempts(&self) -> Option<u32> {
+        self.attempts
+    }
+
     pub(crate) fn time_limit(&self) -> Option<Duration> {
         self.give_up_after
     }

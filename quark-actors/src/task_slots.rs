@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use quark_core::{Error, Result};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 use crate::clock::{Alarm, Clock, Poller};
 use crate::storage::PARTITIONS;
@@ -23,6 +25,8 @@ struct Shared {
     alarm: Arc<Alarm>,
     /// The partitions that are known to have changed since the worker has last read.
     changed: Mutex<BTreeSet<u16>>,
+    last_taken: Mutex<Option<Instant>>,
+    is_closed: AtomicBool,
 }
 
 impl TaskSlots {
@@ -38,7 +42,16 @@ impl TaskSlots {
             return Err(Error::invalid("max_tasks", count, &format!("must be 1 to {MAX_SLOTS}")));
         }
         let (free, alarm) = (Arc::new(Semaphore::new(count)), Alarm::new(clock.clone()));
-        Ok(Self(Arc::new(Shared { count, free, clock: clock.clone(), alarm, changed: Mutex::default() })))
+        let (changed, last_taken, is_closed) = Default::default();
+        Ok(Self(Arc::new(Shared {
+            count,
+            free,
+            clock: clock.clone(),
+            alarm,
+            changed,
+            last_taken,
+            is_closed,
+        })))
     }
 
     /// Returns their number.
@@ -57,7 +70,24 @@ impl TaskSlots {
 
     /// Tasks that resume after a short wait get theirs first.
     pub(crate) fn take(&self) -> Option<OwnedSemaphorePermit> {
-        self.0.free.clone().try_acquire_owned().ok()
+        let slot = self.0.free.clone().try_acquire_owned().ok()?;
+        *self.0.last_taken.lock().expect("no panic while locked") = Some(Instant::now());
+        Some(slot)
+    }
+
+    /// While all are taken, returns the time at which the worker has taken the last one.
+    pub(crate) fn full_since(&self) -> Option<Instant> {
+        self.0.last_taken.lock().expect("no panic while locked").filter(|_| self.free() == 0)
+    }
+
+    /// Says that the silo is about to stop, so that it claims no further task. Not a stable interface.
+    #[doc(hidden)]
+    pub fn close(&self) {
+        self.0.is_closed.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.0.is_closed.load(Ordering::Acquire)
     }
 
     pub(crate) fn alarm(&self) -> &Arc<Alarm> {

@@ -47,8 +47,10 @@ pub(crate) struct Directory<R: Runner> {
 pub(crate) trait Mailboxes: Send + Sync {
     /// Returns true if this silo may start an actor, because its hand-over has ended.
     fn has_right(&self, id: &Text) -> bool;
-    /// Returns true if the host can run nothing any more.
-    fn has_lost_its_loop(&self) -> bool;
+    /// Returns false if the host would not get round to a task now.
+    fn can_begin_tasks(&self) -> bool;
+    /// Returns what keeps that false until it is dropped; `None` unless the host tells when the code of a task begins.
+    fn late_claim(&self) -> Option<Box<dyn Send>>;
     /// Has the host's event loop drop `ping`, after the work that it has now. A host without one drops it at once.
     fn ping(&self, ping: oneshot::Sender<()>);
     /// Returns for how long an actor has had its object.
@@ -229,8 +231,12 @@ impl<R: Runner> Mailboxes for Directory<R> {
         self.right(&self.ring_key(id)) != Right::Missing
     }
 
-    fn has_lost_its_loop(&self) -> bool {
-        self.runner.has_lost_its_loop()
+    fn can_begin_tasks(&self) -> bool {
+        self.runner.can_begin_tasks()
+    }
+
+    fn late_claim(&self) -> Option<Box<dyn Send>> {
+        self.runner.late_claim()
     }
 
     fn ping(&self, ping: oneshot::Sender<()>) {

@@ -42,7 +42,10 @@ pub(crate) trait Runner: Sized + Send + Sync + 'static {
     fn distrust(&self);
     fn has_stored_work(&self) -> bool;
     fn has_interleaved(&self) -> bool;
-    fn has_lost_its_loop(&self) -> bool;
+    /// Returns false if the host would not get round to a task now.
+    fn can_begin_tasks(&self) -> bool;
+    /// Returns what keeps that false until it is dropped; `None` unless the host tells when the code of a task begins.
+    fn late_claim(&self) -> Option<Box<dyn Send>>;
     /// See [`Mailboxes::ping`](super::Mailboxes::ping).
     fn ping(&self, ping: oneshot::Sender<()>);
     /// Stops waiting for jobs, because the time for the stop is over.

@@ -8,6 +8,7 @@ mod command;
 mod door;
 mod job_result;
 mod keyed_turn;
+mod late_claims;
 mod lending;
 mod preludes;
 mod runner;
@@ -17,6 +18,7 @@ mod step_plan;
 mod steps;
 mod task;
 mod task_handle;
+mod task_threads;
 
 use std::sync::Arc;
 
@@ -28,12 +30,16 @@ pub use self::collections::Collections;
 pub use self::command::{Command, Pending, Reply};
 pub use self::door::Door;
 pub use self::job_result::JobResult;
+#[doc(hidden)]
+pub use self::late_claims::LateClaims;
 pub(crate) use self::lending::save_remote_turn;
 pub(crate) use self::runner::Hosted;
 pub use self::step::{Next, Report, Step};
 pub use self::step_plan::{StepKind, StepPlan};
 pub use self::steps::Steps;
 pub use self::task::{Host, HostTask, Job, Turns, Work};
+#[doc(hidden)]
+pub use self::task_threads::{Occupant, TaskThreads};
 pub use crate::actor::Failure;
 pub use crate::collection_rows::{Item, KeyPart, MapKey, MapRange, check_name as check_collection_name};
 pub use crate::cron::Cron;
@@ -44,6 +50,10 @@ pub use crate::options::{Options, Supervisor};
 pub use crate::persist::StoredState;
 pub use crate::refusal::is_refusal;
 pub use crate::reminder::DueCall;
+#[doc(hidden)]
+pub use crate::schedule::task_log::log_tasks;
+#[doc(hidden)]
+pub use crate::schedule::worker::running_tasks;
 pub use crate::sets::Sets;
 pub use crate::settings::{SILENCE_TIMEOUT, SettingKind, SettingValue, Settings};
 pub use crate::simulated_network::SimulatedNetwork;

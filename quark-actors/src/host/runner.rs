@@ -7,7 +7,9 @@ use quark_core::host::{self, CallKey};
 use quark_core::{Error, Request, Text};
 use tokio::sync::oneshot;
 
+use super::late_claims::LateClaims;
 use super::task::{Host, HostTask};
+use super::task_threads::TaskThreads;
 use super::{lending, preludes};
 use crate::actor::{Duty, Entry, RareAction, Report, Task};
 use crate::directory::{Begun, Mailboxes, Object, Runner, Slot};
@@ -15,7 +17,7 @@ use crate::following::Feeds;
 use crate::inspect::Reports;
 use crate::interleave::{InterleavedRuns, Interleaves, RemoteTurns, TurnRequest, gone_error};
 use crate::key_reader::KeyReader;
-use crate::operation::Purpose;
+use crate::operation::{Event, Purpose};
 use crate::persist::Draft;
 use crate::schedule::Dispatcher;
 use crate::storage::commit::Outcome;
@@ -110,7 +112,12 @@ impl<H: Host> Runner for Hosted<H> {
             Duty::Turn(_, Purpose::RemoteTurn) => {
                 context.spawn(lending::lend(HostTask::new(slot.clone(), task)));
             }
-            Duty::Interleaved(..) => HostTask::new(slot.clone(), task).run(),
+            Duty::Interleaved(_, purpose) => {
+                if slot.runner().host.late_claims().is_some() {
+                    purpose.delivery().inspect(|delivery| delivery.report(Event::HostWaits));
+                }
+                HostTask::new(slot.clone(), task).run();
+            }
             Duty::Granted { ticket, is_loan } => {
                 let allowed = match ticket.method.run().job() {
                     _ if *is_loan && !H::TAKES_LOANS => Err(gone_error(slot)),
@@ -203,8 +210,14 @@ impl<H: Host> Runner for Hosted<H> {
         !self.dispatcher.is_idle()
     }
 
-    fn has_lost_its_loop(&self) -> bool {
-        self.host.has_lost_its_loop()
+    fn can_begin_tasks(&self) -> bool {
+        !self.host.has_lost_its_loop()
+            && !self.host.late_claims().is_some_and(LateClaims::has_any)
+            && !self.host.task_threads().is_some_and(TaskThreads::are_used_up)
+    }
+
+    fn late_claim(&self) -> Option<Box<dyn Send>> {
+        Some(Box::new(self.host.late_claims()?.add()))
     }
 
     fn ping(&self, ping: oneshot::Sender<()>) {

@@ -15,10 +15,12 @@ use super::cancellation::Cancellation;
 use super::collections::Collections;
 use super::job_result::JobResult;
 use super::keyed_turn::KeyedTurn;
+use super::late_claims::LateClaims;
 use super::runner::{HostSlot, Hosted, TaskOf};
 use super::save_target::SaveTarget;
 use super::steps::Steps;
 use super::task_handle::{TaskHandle, guarded};
+use super::task_threads::TaskThreads;
 use crate::actor::{Answer, Duty, EndReason, Failure, Report, Success, Task};
 use crate::directory::{ActorOf, Cx};
 use crate::inspect::Insight;
@@ -30,6 +32,7 @@ use crate::persist::StoredState;
 use crate::reminder::DueCall;
 use crate::rows::Rows;
 use crate::schedule::ReminderRun;
+use crate::schedule::task_log::TaskLog;
 use crate::settings::{OperationOptions, SILENCE_TIMEOUT};
 use crate::step_failed::StepFailed;
 use crate::storage::queues::MessageId;
@@ -84,6 +87,18 @@ pub trait Host: Sized + Send + Sync + 'static {
     #[doc(hidden)]
     fn has_lost_its_loop(&self) -> bool {
         false
+    }
+
+    /// Returns something only for a task whose host calls [`HostTask::begin_code`]. Not a stable interface.
+    #[doc(hidden)]
+    fn late_claims(&self) -> Option<&LateClaims> {
+        None
+    }
+
+    /// Returns the threads of a task that may need one. Not a stable interface.
+    #[doc(hidden)]
+    fn task_threads(&self) -> Option<&TaskThreads> {
+        None
     }
 
     /// Changes the number of tasks that were given up and still run. A host with a limited number of threads replaces theirs.
@@ -288,6 +303,24 @@ impl<H: Host> HostTask<H> {
         self.job().is_some_and(|job| job.is_cancelled())
     }
 
+    /// Returns true if this is a job, or a turn of one, for which nothing waits any longer. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_given_up(&self) -> bool {
+        self.job().is_some_and(|job| job.is_given_up())
+    }
+
+    /// Precedes the code of a task, on its thread. Returns false if that must not run, because another worker may have it by now. Not a
+    /// stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn begin_code(&self) -> bool {
+        let Some(job) = self.job() else { return true };
+        let may_begin = job.begin_code();
+        TaskLog::of(job).filter(|_| may_begin).inspect(TaskLog::begins);
+        may_begin
+    }
+
     /// Returns what answers the program if it asks for that; `None` outside of jobs.
     #[must_use]
     pub fn cancellation(&self) -> Option<Cancellation> {
@@ -320,7 +353,7 @@ impl<H: Host> HostTask<H> {
     }
 
     /// Returns the job that this task is, or whose turn it is.
-    fn job(&self) -> Option<&Arc<Delivery>> {
+    pub(super) fn job(&self) -> Option<&Arc<Delivery>> {
         self.interleaved_run()?.job()
     }
 

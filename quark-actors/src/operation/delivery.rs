@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use quark_core::host::{self, RetryAdvice};
-use quark_core::{Delivered, Error, ErrorKind, Request, Result};
+use quark_core::{Caller, Delivered, Error, ErrorKind, Request, Result, SiloId};
 use tokio::time::{Instant, timeout};
 
 use super::job::verdicts::{children_cancelled, timed_out};
@@ -25,6 +25,7 @@ use crate::retry::is_turn_timeout;
 use crate::rows::Rows;
 use crate::storage::commit::RowChange;
 use crate::storage::{ActorKey, NEVER, from_millis, whole_millis};
+use crate::task_slots::TaskSlots;
 use crate::turn_changes::{Then, TurnChanges};
 use crate::type_context::{Stage, TypeContext};
 
@@ -92,6 +93,8 @@ pub(crate) struct Delivery {
     /// Its host can make it end. A thread can only be told.
     can_be_interrupted: AtomicBool,
     interrupt: Mutex<Option<Box<dyn FnOnce() + Send>>>,
+    /// From the withdrawal of a task until its host looks at it.
+    late: Mutex<Option<Box<dyn Send>>>,
 }
 
 impl Delivery {
@@ -123,6 +126,7 @@ impl Delivery {
             is_interrupted,
             can_be_interrupted,
             interrupt,
+            late: Mutex::default(),
         })
     }
 
@@ -195,7 +199,8 @@ impl Delivery {
         };
         let cx = self.rules(self.has_used_key());
         // Nobody waits for a change of the history.
-        let is_awaited = !matches!(event, Event::StepsBegin | Event::Progressed);
+        let is_awaited =
+            !matches!(event, Event::StepsBegin | Event::Progressed | Event::HostWaits | Event::CodeBegins);
         self.run.change(|run| {
             // The next message of the queue may be in the mailbox already.
             if *run.state() == (State::Committing { has_succeeded: true })
@@ -227,9 +232,16 @@ impl Delivery {
     /// Returns true for an error of work that a stop has cut off, or whose calls find no silo because this is the last one.
     pub(crate) fn may_be_due_to_stop(&self, error: &Error) -> bool {
         let context = &self.context;
-        let is_last = || context.caller().is_some_and(|caller| caller.view().ring(context.name()).is_empty());
+        let is_last = |own: Option<&SiloId>| {
+            let view = context.caller().map(Caller::view);
+            view.is_some_and(|view| view.ring(context.name()).silos().all(|id| Some(id) == own))
+        };
+        // The last worker stays in its ring while its tasks end, and the signal that stops it may reach their subprocesses too.
+        let is_closed = context.task_slots().is_some_and(TaskSlots::is_closed);
         !matches!(error.retry_advice(), Some(RetryAdvice::After(_) | RetryAdvice::Crash))
-            && (context.has_reached(Stage::CutOff) || !context.is_serving() && is_last())
+            && (context.has_reached(Stage::CutOff)
+                || !context.is_serving() && is_last(None)
+                || is_closed && is_last(context.caller().map(Caller::id)))
     }
 
     pub(crate) fn read<R>(&self, query: impl FnOnce(&Run) -> R) -> R {
@@ -417,6 +429,45 @@ impl Delivery {
             self.report(Event::Abandoned);
         }
         may_begin
+    }
+
+    /// Lets the code of a task begin. Returns false if it must not, because the run was withdrawn or cancelled meanwhile.
+    pub(crate) fn begin_code(&self) -> bool {
+        self.report(Event::CodeBegins);
+        self.late.lock().expect("no panic while locked").take();
+        let may_begin = self.has_begun();
+        if !may_begin {
+            self.cancel();
+        }
+        may_begin
+    }
+
+    /// Releases a task whose code has not begun, and keeps `late` until its host looks at it.
+    pub(crate) fn withdraw(&self, late: impl Send + 'static) {
+        let mut kept = self.late.lock().expect("no panic while locked");
+        self.report(Event::Withdrawn);
+        if self.read(Run::was_withdrawn) {
+            *kept = Some(Box::new(late));
+        }
+    }
+
+    pub(crate) fn has_begun(&self) -> bool {
+        self.read(|run| run.began().is_some())
+    }
+
+    /// Returns true once nothing waits for the method any longer.
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.read(|run| !matches!(run.state(), State::Running | State::Stopping))
+    }
+
+    pub(crate) fn time_taken(&self) -> Duration {
+        self.read(Run::began)
+            .and_then(|began| self.context.now().duration_since(began).ok())
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn max_attempts(&self) -> Option<u32> {
+        self.rules(false).retry.max_attempts()
     }
 
     // ---- The turn of a message -----------------------------------------------------------------------------------
@@ -649,10 +700,13 @@ impl Delivery {
 
     /// Returns the time at which a job is cancelled, and its verdict then.
     pub(crate) fn timeout(&self) -> Option<(SystemTime, Error)> {
-        let given = self.work.body().terms.as_ref().and_then(|terms| terms.timeout());
-        let timeout =
-            given.or_else(|| self.context.operations().job_timeouts.get(self.work.method()).copied())?;
+        let timeout = self.time_limit()?;
         Some((from_millis(self.work.history().began?) + timeout, timed_out(timeout)))
+    }
+
+    pub(crate) fn time_limit(&self) -> Option<Duration> {
+        let given = self.work.body().terms.as_ref().and_then(|terms| terms.timeout());
+        given.or_else(|| self.context.operations().job_timeouts.get(self.work.method()).copied())
     }
 
     fn deadline(&self) -> Option<SystemTime> {

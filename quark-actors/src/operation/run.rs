@@ -11,6 +11,7 @@
 //! 6. **Nothing runs again after its keys have ended**, because its calls could then take effect twice. For a job with
 //!    [steps](super::journal), only the keys that it uses outside of steps count. A crash would hide the keys of a job without
 //!    steps, so its claim presumes one, until its run has ended without.
+//! 7. **A task either begins or is withdrawn.** One whose code has not begun may be released as if it had never been claimed.
 
 use std::time::{Duration, SystemTime};
 
@@ -24,6 +25,8 @@ use crate::storage::{from_millis, to_millis, whole_millis};
 
 /// The number of crashes in a row after which work is given up.
 pub(crate) const MAX_CRASHES: u32 = 5;
+/// The code of a job is reported if it still runs this long after its cancellation.
+pub(crate) const SLOW_END: Duration = Duration::from_secs(5);
 /// A job that stores turns for this long has got over its earlier troubles. Without such a time, one that stores a turn and then
 /// fails would be repeated for ever.
 const RECOVERY: Duration = Duration::from_secs(600);
@@ -78,6 +81,11 @@ pub(crate) enum Event {
     /// It has refused them.
     Superseded,
     Begun,
+    /// The host has a task, and will tell when its code begins.
+    HostWaits,
+    CodeBegins,
+    /// That takes too long.
+    Withdrawn,
     /// Quark has ended the request in the host's place: the actor does not start, or the method is stuck.
     Rejected(Error),
     /// A job's method has ended in this way.
@@ -170,6 +178,14 @@ enum LastTurn {
     Stored,
 }
 
+/// How far a host has come with the code of a task.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Code {
+    Begun,
+    Waiting,
+    Withdrawn,
+}
+
 pub(crate) struct Run {
     kind: OperationKind,
     state: State,
@@ -177,6 +193,9 @@ pub(crate) struct Run {
     began: SystemTime,
     /// The history has an end of keys only because this run might use one.
     presumes_key: bool,
+    /// The timeout of the job counts from this run's claim.
+    is_first: bool,
+    code: Code,
     /// The turns of a job that wait for the store.
     undecided_turns: u32,
     has_stored_turn: bool,
@@ -196,6 +215,8 @@ impl Run {
             history,
             began: SystemTime::UNIX_EPOCH,
             presumes_key: false,
+            is_first: false,
+            code: Code::Begun,
             undecided_turns: 0,
             has_stored_turn: false,
             last_turn: LastTurn::Open,
@@ -219,6 +240,7 @@ impl Run {
         }
         let is_last_of_method = match self.state {
             Queued => matches!(event, Event::Cancelled | Event::Revoked(_) | Event::Rejected(_)),
+            Running if self.code == Code::Waiting && matches!(event, Event::Withdrawn) => true,
             Running | Stopping => event.ends_method(),
             _ => false,
         };
@@ -237,6 +259,19 @@ impl Run {
             (Queued, Event::Begun) => {
                 self.began = cx.now;
                 Running
+            }
+            (Running, Event::HostWaits) => {
+                self.code = Code::Waiting;
+                Running
+            }
+            (Running, Event::CodeBegins) => {
+                self.code = Code::Begun;
+                Running
+            }
+            (Running, Event::Withdrawn) if self.code == Code::Waiting => {
+                self.code = Code::Withdrawn;
+                self.history.began.take_if(|_| self.is_first);
+                self.released()
             }
             (Queued, Event::Cancelled) => self.released(),
             (Queued, Event::Revoked(error)) => Recording(Ending::GivenUp(error)),
@@ -333,6 +368,7 @@ impl Run {
             return State::Recording(ending);
         }
         if is_job {
+            self.is_first = self.history.began.is_none();
             self.history.began.get_or_insert(to_millis(cx.now));
         }
         self.presumes_key = is_job && !self.history.has_steps && self.history.keys_until.is_none();
@@ -414,7 +450,18 @@ impl Run {
             || cx.retry.is_used_up_by(history.failures)
             || cx.retry.time_limit().or(cx.give_up_after).is_some_and(|limit| history.has_failed_for(limit));
         let due = whole_millis(cx.now + pause);
-        match if is_over { Some(error) } else { self.obstacle(due, cx) } {
+        let reason = if is_over {
+            Some(error)
+        } else if is_crash(&error) && self.history.crashes >= MAX_CRASHES {
+            // The silo has survived these.
+            Some(Error::new(
+                ErrorKind::HandlerFailed,
+                format!("{}, in {MAX_CRASHES} runs in a row", error.message()),
+            ))
+        } else {
+            self.obstacle(due, cx)
+        };
+        match reason {
             Some(reason) => {
                 // The rows for this ending count the attempt.
                 self.history.attempts = before.attempts;
@@ -463,6 +510,19 @@ impl Run {
             State::Over(ending) => Some(ending),
             _ => None,
         }
+    }
+
+    /// Returns when the host has got the work; `None` if its code has not begun.
+    pub(crate) fn began(&self) -> Option<SystemTime> {
+        Some(self.began).filter(|began| *began != SystemTime::UNIX_EPOCH && self.code == Code::Begun)
+    }
+
+    pub(crate) fn waits_for_host(&self) -> bool {
+        self.state == State::Running && self.code == Code::Waiting
+    }
+
+    pub(crate) fn was_withdrawn(&self) -> bool {
+        self.code == Code::Withdrawn
     }
 
     pub(crate) fn failure(&self) -> Option<&Error> {

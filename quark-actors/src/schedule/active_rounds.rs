@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::rounds::Kind;
 use crate::operation::journal::Journal;
 use crate::operation::{Delivery, Event, Reading};
+use tokio::time::Instant;
 
 #[derive(Default)]
 pub(super) struct ActiveRounds {
@@ -18,6 +19,8 @@ pub(super) struct ActiveRounds {
     /// The actors whose commit under way drops jobs.
     cancelling: watch::Sender<BTreeSet<Text>>,
     are_jobs_closed: AtomicBool,
+    /// When work has last had to wait for other suspects of a crash.
+    suspect_waited: Mutex<Option<Instant>>,
 }
 
 #[derive(Default)]
@@ -101,6 +104,14 @@ impl ActiveRounds {
             jobs.extend(round.job.clone());
         }
         jobs.iter().for_each(|job| job.hand_over());
+    }
+
+    pub(super) fn note_waiting_suspect(&self) {
+        *self.suspect_waited.lock().expect("no panic while locked") = Some(Instant::now());
+    }
+
+    pub(super) fn suspect_waited(&self) -> Option<Instant> {
+        *self.suspect_waited.lock().expect("no panic while locked")
     }
 
     pub(super) fn are_jobs_closed(&self) -> bool {

@@ -8,10 +8,12 @@ use tokio::time::{sleep, timeout};
 use super::job_reads;
 use super::journal_store::JournalStore;
 use super::strangers::Strangers;
+use super::task_log::TaskLog;
 use crate::directory::Mailboxes;
 use crate::haste;
 use crate::operation::journal::{CATCHING_UP, Journal, Thread};
-use crate::operation::{Delivery, Event, State};
+use crate::operation::{Delivery, Event, Run, SLOW_END, State};
+use crate::options::Options;
 use crate::persist::StoreLink;
 use crate::storage::ActorKey;
 
@@ -19,8 +21,8 @@ use crate::storage::ActorKey;
 const JOB_CHECK: Duration = Duration::from_secs(15);
 /// The same once its actor has moved, because wake-ups then go to the new owner; and for a task, whose handles send none.
 const SHORT_JOB_CHECK: Duration = Duration::from_secs(1);
-/// The time after which the code of a cancelled job is reported if it still runs.
-const SLOW_END: Duration = Duration::from_secs(5);
+/// A task whose code has not begun by then is left to other workers.
+const SLOW_BEGINNING: Duration = Duration::from_secs(3);
 /// How long a job that was running in crashes keeps other suspects from running.
 const PROBATION: Duration = Duration::from_secs(60);
 /// A run that has only waited for this long is suspended.
@@ -82,6 +84,7 @@ impl Attendant<'_> {
                 probation,
                 first_step,
                 leaving,
+                self.withdraw_unless_begun(),
                 self.keep_timeout(),
                 self.wind_down(),
                 self.check_job(),
@@ -95,11 +98,18 @@ impl Attendant<'_> {
             () = job.until(|run| !matches!(run.state(), State::Queued | State::Running)) => {}
             () = &mut watch => {}
         }
-        let patience = job.context().options().turn_timeout;
+        let mut patience = job.context().options().turn_timeout;
+        if job.context().is_task() {
+            // The turn of an atomic task has no limit, and its slot must not be lost for that long.
+            patience = patience.min(Options::default().turn_timeout);
+        }
         let (ActorKey { actor_type, actor_id }, method) = (job.work().actor(), job.work().method());
         let ended = async {
             let ended = || job.until(|run| *run.state() != State::Stopping);
-            if self.journal().verdict().is_some() && timeout(SLOW_END, ended()).await.is_err() {
+            if let Some(verdict) = self.journal().verdict()
+                && timeout(SLOW_END, ended()).await.is_err()
+            {
+                TaskLog::of(job).inspect(|log| log.still_runs(&verdict));
                 tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method,
                     "a job was cancelled or has timed out, but its code still runs and keeps its slot; a thread cannot be interrupted");
             }
@@ -123,12 +133,27 @@ impl Attendant<'_> {
         }
     }
 
+    /// The worker then claims nothing until the host has looked at this task.
+    async fn withdraw_unless_begun(&self) {
+        let context = self.job().context();
+        if context.is_task() && !context.options().clock.is_test_clock() {
+            sleep(SLOW_BEGINNING).await;
+            if self.job().read(Run::waits_for_host) {
+                self.job().withdraw(self.mailboxes.late_claim());
+            }
+        }
+    }
+
     async fn keep_timeout(&self) {
         if let Some((deadline, verdict)) = self.job().timeout() {
             let context = self.job().context();
             let timer =
                 context.options().clock.timer(deadline.duration_since(context.now()).unwrap_or_default());
             timer.ring().await;
+            // Its beginning wakes nobody, which would cost each task a change of threads.
+            while self.job().read(Run::waits_for_host) {
+                sleep(GRACE).await;
+            }
             self.journal().set_verdict(verdict);
         }
     }

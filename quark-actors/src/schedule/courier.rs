@@ -16,6 +16,7 @@ use super::journal_store::{JournalStore, STORE_PAUSES};
 use super::new_job::NewJob;
 use super::strangers::Strangers;
 use super::suspects::{LATE, Suspects};
+use super::task_log::TaskLog;
 use super::waiters::Waiters;
 use super::wakeup::{Receivers, Wakeup};
 use super::{job_census, job_reads, reminder_jobs};
@@ -130,7 +131,10 @@ impl Courier<'_> {
         run.on(found, &cx);
         let mut permit = None;
         if *run.state() == State::Claiming {
-            permit = host::silo_data::<Suspects>(self.caller).admit(run.history().crashes, is_job).await?;
+            permit = host::silo_data::<Suspects>(self.caller)
+                .admit(run.history().crashes, is_job)
+                .await
+                .inspect_err(|_| self.active.note_waiting_suspect())?;
             let (rows, claimed) = work.claimed(run.history());
             let is_claimed = match (arrival, claimed.job()) {
                 _ if self.reading.is_outdated() => false,
@@ -223,7 +227,7 @@ impl Courier<'_> {
     /// Waits until the method of a job has ended, or is given up.
     pub(super) async fn attend_job(&self, begun: &mut Begun, make_room: &(dyn Fn() + Sync)) {
         if let Some(store) = &JournalStore::of(&begun.delivery) {
-            store.journal().start_stopwatch(JOB, String::new());
+            store.journal().start_stopwatch(JOB, String::new(), None);
             Attendant { store, link: self.link, mailboxes: self.mailboxes, make_room }
                 .attend(begun.permit.take())
                 .await;
@@ -256,6 +260,10 @@ impl Courier<'_> {
         let job =
             &message.job().filter(|_| has_had_trouble).map(|job| job.id().to_string()).unwrap_or_default();
         let work = ActorWork { job, ..ActorWork::new(activity, actor_type, actor_id, message.method()) };
+        if let State::Recording(ending) | State::Over(ending) = &state {
+            // Before the commit, which a stop may cut off.
+            TaskLog::of(&delivery).inspect(|log| log.ended(ending));
+        }
         if let State::Recording(ending) = &state {
             if let Some(error) = &failure {
                 host::report_failure(self.caller, &work, error, Some(attempt), delivery.read(Run::pause));

@@ -1,6 +1,6 @@
 //! Brings the stored messages and jobs of one type to its actors on this silo, in [rounds](super::round).
 
-use std::sync::atomic::{AtomicI16, Ordering};
+use std::sync::atomic::{AtomicI16, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Once, Weak};
 use std::time::Duration;
 
@@ -57,6 +57,7 @@ pub(crate) struct Dispatcher {
     places: Places,
     /// The course of the jobs that wait for a place, during the view with this version.
     queue: Mutex<(u64, Option<Growth>)>,
+    waiting_tasks: AtomicUsize,
     waiters: Waiters,
     clash: ClashWatch,
     alarm: Arc<Alarm>,
@@ -75,6 +76,7 @@ impl Dispatcher {
             queue: Mutex::default(),
             active: ActiveRounds::default(),
             newest_read: NewestRead::default(),
+            waiting_tasks: AtomicUsize::default(),
             waiters: Waiters::default(),
             clash: ClashWatch::default(),
             alarm,
@@ -183,8 +185,12 @@ impl Dispatcher {
 
     /// Returns false if a task that is claimed here could not run, or might run the wrong function.
     pub(super) fn can_run(&self) -> bool {
-        self.mailboxes.upgrade().is_some_and(|mailboxes| !mailboxes.has_lost_its_loop())
+        self.mailboxes.upgrade().is_some_and(|mailboxes| mailboxes.can_begin_tasks())
             && !self.context.caller().is_some_and(|caller| self.clash.gives_way(caller, self.context.name()))
+    }
+
+    pub(super) fn running_jobs(&self) -> usize {
+        self.active.jobs().iter().filter(|job| job.has_begun() && !job.is_cancelled()).count()
     }
 
     pub(super) fn ids_with_job_rounds(&self) -> HashSet<Text> {
@@ -480,19 +486,40 @@ impl Dispatcher {
     }
 
     pub(crate) fn job_troubles(&self) -> Vec<JobTrouble> {
-        self.trouble_of_places().into_iter().chain(self.slow_jobs()).collect()
+        [self.trouble_of_places(), self.trouble_of_slots(), self.trouble_of_suspects(), self.slow_jobs()]
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    fn trouble(&self, count: u64, cause: JobCause) -> JobTrouble {
+        JobTrouble { actor_type: self.context.name().to_string(), count, cause, ..JobTrouble::default() }
+    }
+
+    /// Takes the number of the tasks that the worker has read, and that have been ready for some time.
+    pub(super) fn set_waiting_tasks(&self, count: usize) {
+        self.waiting_tasks.store(count, Ordering::Relaxed);
+    }
+
+    fn trouble_of_slots(&self) -> Option<JobTrouble> {
+        let (slots, count) = (self.context.task_slots()?, self.waiting_tasks.load(Ordering::Relaxed) as u64);
+        let cause = JobCause::Places { max_jobs: slots.count(), is_stuck: true, is_task: true };
+        (count > 0 && slots.full_since()?.elapsed() >= PATIENCE).then(|| self.trouble(count, cause))
+    }
+
+    fn trouble_of_suspects(&self) -> Option<JobTrouble> {
+        let is_recent = self.context.is_task() && self.active.suspect_waited()?.elapsed() < PATIENCE;
+        is_recent.then(|| self.trouble(1, JobCause::Suspects))
     }
 
     fn trouble_of_places(&self) -> Option<JobTrouble> {
         let (count, now) = (self.waiting_jobs() as u64, Instant::now());
         let is_stuck = self.places.full_since().is_some_and(|since| now >= since + PATIENCE);
         let (_, growth) = *self.queue.lock().expect("no panic while locked");
-        (count > 0 && (is_stuck || growth.is_some_and(|growth| growth.is_growing(now)))).then(|| JobTrouble {
-            actor_type: self.context.name().to_string(),
-            count,
-            cause: JobCause::Places { max_jobs: self.context.operations().max_jobs, is_stuck },
-            ..JobTrouble::default()
-        })
+        let cause =
+            JobCause::Places { max_jobs: self.context.operations().max_jobs, is_stuck, is_task: false };
+        (count > 0 && (is_stuck || growth.is_some_and(|growth| growth.is_growing(now))))
+            .then(|| self.trouble(count, cause))
     }
 
     fn slow_jobs(&self) -> Option<JobTrouble> {

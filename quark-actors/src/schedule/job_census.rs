@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quark_core::metrics::{Backlog, JobCause, JobTrouble};
-use quark_core::{Caller, Result, Text};
+use quark_core::{Caller, Result, Text, View};
 use tokio::time::Instant;
 
 use super::controls::{self, Orders};
@@ -53,6 +53,19 @@ struct Findings {
     troubles: Vec<JobTrouble>,
 }
 
+impl Findings {
+    fn add_types_without_silos(&mut self, view: &View) {
+        let waiting =
+            self.backlogs.iter().filter(|(name, it)| it.waiting_jobs > 0 && view.ring(name).is_empty());
+        self.troubles.extend(waiting.map(|(name, backlog)| JobTrouble {
+            actor_type: name.clone(),
+            count: backlog.waiting_jobs,
+            cause: JobCause::NoWorker,
+            ..JobTrouble::default()
+        }));
+    }
+}
+
 impl JobCensus {
     fn findings(&self) -> MutexGuard<'_, Findings> {
         self.findings.lock().expect("no panic while locked")
@@ -80,7 +93,8 @@ impl JobCensus {
         tokio::time::sleep_until(next.unwrap_or_else(Instant::now)).await;
         self.is_asked_for.store(false, Ordering::Release);
         let began = Instant::now();
-        let findings = count(link).await?;
+        let mut findings = count(link).await?;
+        findings.add_types_without_silos(&caller.view());
         *next = Some(Instant::now() + (PAUSE_FACTOR * began.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE));
         *self.findings() = if is_in_charge() { findings } else { Findings::default() };
         Ok(())

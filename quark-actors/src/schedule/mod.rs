@@ -54,6 +54,7 @@ mod store_client;
 mod strangers;
 mod suspects;
 mod task_clash;
+pub(crate) mod task_log;
 mod waiters;
 mod wakeup;
 pub(crate) mod worker;

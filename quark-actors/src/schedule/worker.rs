@@ -5,11 +5,12 @@
 //!    workers seldom reach for the same task.
 //! 3. **A worker only takes what has no holder.** The owner of a task's id frees the claim of a silo that has ended.
 //! 4. **It needs no wake-up**, because a program that has only the store sends none.
+//! 5. **It keeps only what it can begin.** A task whose code does not begin is released, and none is claimed until the host answers.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use foldhash::HashSet;
 use quark_core::{Caller, Result, Text, host};
@@ -17,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::controls::KnownOrders;
 use super::dispatcher::Dispatcher;
+use super::growth::PATIENCE;
 use super::wakeup::Wakeup;
 use crate::storage::jobs::{FoundTask, JobQuery, JobRow, order_of_tasks};
 use crate::task_slots::TaskSlots;
@@ -54,6 +56,17 @@ pub(crate) fn add(dispatcher: &Arc<Dispatcher>, caller: &Caller) {
     }
 }
 
+/// Returns the names of the tasks that a silo runs at the moment, each with their number. Not a stable interface.
+#[must_use]
+pub fn running_tasks(caller: &Caller) -> Vec<(String, usize)> {
+    let all = host::silo_data::<Tasks>(caller).0.lock().expect("no panic while locked").clone();
+    let counts = all
+        .iter()
+        .filter_map(Weak::upgrade)
+        .map(|one| (one.context().name().to_string(), one.running_jobs()));
+    counts.filter(|(_, count)| *count > 0).collect()
+}
+
 struct Worker {
     /// That of any task: they share the store, the clock and the stop.
     context: Arc<TypeContext>,
@@ -85,6 +98,15 @@ impl Line {
     fn note_rounds(&mut self, dispatcher: &Dispatcher) {
         self.busy = dispatcher.ids_with_job_rounds();
         self.taken.retain(|(id, _)| self.busy.contains(id));
+    }
+
+    /// Younger tasks may be on their way to an idle worker.
+    fn tell_of_waiting(&self, now: SystemTime) {
+        let is_old =
+            |task: &&FoundTask| task.row().start.sent.max(task.row().due().unwrap_or(now)) + PATIENCE <= now;
+        self.dispatcher
+            .upgrade()
+            .inspect(|it| it.set_waiting_tasks(self.ready.iter().filter(is_old).count()));
     }
 
     /// Takes its tasks out of `due`, in their order. Apart from the kept ones, a read has brought at `most` so many of each name.
@@ -149,7 +171,8 @@ impl Worker {
     /// Fills the free slots. Returns true if it has begun a task.
     async fn look(&mut self) -> Result<bool> {
         let view = self.caller.view();
-        if host::is_absent(&self.caller)
+        if self.slots.is_closed()
+            || host::is_absent(&self.caller)
             || view.silo(self.caller.id().as_str()).is_none_or(|own| own.is_draining())
         {
             return Ok(false);
@@ -224,6 +247,7 @@ impl Worker {
         // The lines have taken turns meanwhile.
         for line in &mut self.lines {
             line.fill(&mut due, most, is_kept, is_foreign);
+            line.tell_of_waiting(now);
         }
         Ok(())
     }

@@ -15,7 +15,10 @@ pub(super) fn find(reported: Vec<JobTrouble>) -> Vec<ClusterProblem> {
         };
         merged
             .entry((trouble.cause.reason(), trouble.actor_type.clone(), subject))
-            .and_modify(|first| first.count += trouble.count)
+            .and_modify(|first| match trouble.cause {
+                JobCause::Places { is_task: true, .. } => first.count = first.count.max(trouble.count),
+                _ => first.count += trouble.count,
+            })
             .or_insert(trouble);
     }
     merged.into_values().filter_map(problem).collect()
@@ -53,7 +56,16 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
                 None,
             )
         }
-        JobCause::Places { max_jobs, is_stuck } => {
+        JobCause::Places { max_jobs, is_task: true, .. } => {
+            let reason =
+                format!("all {max_jobs} slots of a worker are taken, and none has become free for a while");
+            (format!("{count} or more jobs of {actor_type} wait, because {reason}"), None)
+        }
+        JobCause::Suspects => {
+            let reason = "they were running when workers crashed; `--pool process` contains a crash";
+            (format!("jobs of {actor_type} run one at a time, because {reason}"), None)
+        }
+        JobCause::Places { max_jobs, is_stuck, .. } => {
             let (jobs, wait) = if count == 1 { ("job", "waits") } else { ("jobs", "wait") };
             let course = if is_stuck { "none has become free for a while" } else { "the queue grows" };
             let reason = format!("all max_jobs={max_jobs} slots of a silo are taken");
@@ -68,7 +80,8 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
             let usual = usual.unwrap_or_default();
             (format!("{step}the job {job} has run for {}{usual}{others}", time(seconds)), None)
         }
-        JobCause::Unknown => return None,
+        // The backlog of their type names them.
+        JobCause::NoWorker | JobCause::Unknown => return None,
     };
     let actor = (!job.is_empty()).then(|| format!("{actor_type}/{actor_id}"));
     Some(ClusterProblem { actor, error, ..ClusterProblem::new(text) })

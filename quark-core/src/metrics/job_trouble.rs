@@ -39,7 +39,17 @@ pub enum JobCause {
     /// The cron of this method has left out so many times, because the job has not ended.
     Skipped { method: String, times: u64 },
     /// They wait for a place of `max_jobs`. Unless no place has become free for a while, their number grows.
-    Places { max_jobs: usize, is_stuck: bool },
+    Places {
+        max_jobs: usize,
+        is_stuck: bool,
+        /// Each worker counts the same tasks then, and only the first of them.
+        #[serde(default)]
+        is_task: bool,
+    },
+    /// No silo runs their type.
+    NoWorker,
+    /// They were running in crashes, and so run one at a time.
+    Suspects,
     /// A growing number waits for this limit.
     Limit { name: String },
     /// A step, or without one the job's own code, has run for these seconds. Its kind usually takes those of `usual`.
@@ -60,6 +70,8 @@ impl JobCause {
             Self::PausedType => "pausedtype",
             Self::Skipped { .. } => "skipped",
             Self::Places { .. } => "places",
+            Self::NoWorker => "noworker",
+            Self::Suspects => "suspects",
             Self::Limit { .. } => "limit",
             Self::Slow { .. } => "slow",
             Self::Unknown => "unknown",

@@ -7,7 +7,9 @@ use std::time::Duration;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use quark_actors::host::{Host, Insight, Job as CoreJob, Settings, TaskSlots, Work};
+use quark_actors::host::{
+    Host, Insight, Job as CoreJob, LateClaims, Occupant, Settings, TaskSlots, TaskThreads, Work,
+};
 use quark_actors::messages::OperationOptions;
 use quark_actors::storage::Store;
 use quark_actors::{ActorType, Clock};
@@ -81,6 +83,8 @@ impl PythonActors {
         (options.store, options.max_state, options.clock) = (store.cloned(), max_state, clock.clone());
         let host = PythonHost {
             start: self.start.clone(),
+            late_claims: is_task.then(|| tasks.late_claims[usize::from(self.is_async)].clone()),
+            task_threads: is_task.then(|| tasks.occupied.clone()),
             is_task,
             mailbox,
             turns,
@@ -116,14 +120,25 @@ fn pools(threads: usize, max_jobs: usize) -> [Arc<Workers<ThreadWork>>; 3] {
 pub(crate) struct TaskPool {
     slots: TaskSlots,
     threads: [Arc<Workers<ThreadWork>>; 3],
+    occupied: TaskThreads,
+    /// Those of `def` tasks, and those of the event loop.
+    late_claims: [LateClaims; 2],
 }
 
 impl TaskPool {
     pub(crate) fn new(max_tasks: usize, clock: &Clock) -> quark_core::Result<Self> {
+        let spare = Settings::default().threads;
         Ok(Self {
             slots: TaskSlots::new(max_tasks, clock)?,
-            threads: pools(Settings::default().threads, max_tasks),
+            threads: pools(spare, max_tasks),
+            occupied: TaskThreads::new(max_tasks + spare),
+            late_claims: Default::default(),
         })
+    }
+
+    /// Returns what outlives the pool's threads.
+    pub(crate) fn watch(&self) -> (TaskSlots, TaskThreads) {
+        (self.slots.clone(), self.occupied.clone())
     }
 }
 
@@ -131,6 +146,8 @@ impl TaskPool {
 pub(crate) struct PythonHost {
     start: Arc<SharedCallable>,
     is_task: bool,
+    late_claims: Option<LateClaims>,
+    task_threads: Option<TaskThreads>,
     /// The event loop, if the class has coroutine functions.
     mailbox: Option<Arc<Mailbox<LoopEvent>>>,
     /// The threads of `def` methods. Interleaved ones and jobs have their own, so that slow ones hold up no turn.
@@ -145,6 +162,7 @@ pub(crate) struct PythonHost {
 enum ThreadWork {
     Start(Arc<SharedCallable>, ActorTask),
     Call(Py<PyAny>),
+    CallOfTask(Py<PyAny>, Box<(TaskThreads, Occupant)>),
 }
 
 /// A job, or the denial of a turn that an interleaved method requested.
@@ -163,13 +181,22 @@ impl PythonHost {
     }
 
     /// Calls a function on one of the class's threads.
-    pub(crate) fn call_on_thread(&self, function: Py<PyAny>, is_interleaved: bool, is_job: bool) {
+    pub(crate) fn call_on_thread(
+        &self,
+        function: Py<PyAny>,
+        is_interleaved: bool,
+        is_job: bool,
+        occupant: Option<Occupant>,
+    ) {
         let pool = match (is_interleaved, is_job) {
             (false, _) => &self.turns,
             (true, false) => &self.interleaved,
             (true, true) => &self.jobs,
         };
-        pool.push(ThreadWork::Call(function));
+        pool.push(match self.task_threads.clone().zip(occupant) {
+            Some(of_task) => ThreadWork::CallOfTask(function, Box::new(of_task)),
+            None => ThreadWork::Call(function),
+        });
     }
 }
 
@@ -205,6 +232,14 @@ impl Host for PythonHost {
         self.mailbox.as_ref().is_some_and(|mailbox| mailbox.is_closed())
     }
 
+    fn late_claims(&self) -> Option<&LateClaims> {
+        self.late_claims.as_ref()
+    }
+
+    fn task_threads(&self) -> Option<&TaskThreads> {
+        self.task_threads.as_ref()
+    }
+
     fn add_stuck(&self, change: isize) {
         self.turns.add_stuck(change);
     }
@@ -221,6 +256,9 @@ fn run_on_thread(work: ThreadWork) {
     let _ = Python::try_attach(|py| {
         let called = match work {
             ThreadWork::Call(function) => call_python(function.bind(py), ()),
+            ThreadWork::CallOfTask(function, of_task) => {
+                return of_task.0.run(of_task.1, || run_on_thread(ThreadWork::Call(function)));
+            }
             ThreadWork::Start(start, task) => {
                 let Some((start, job)) = task.prepare(py, &start) else { return };
                 call_python(start.bind(py), (job,))
@@ -264,4 +302,10 @@ impl ActorTask {
         }
         Some((start.get(py)?, Py::new(py, Job::new(py, self)).ok()?))
     }
+}
+
+/// Has the silos of this process log the events of their tasks on `quark.task`.
+#[pyfunction]
+pub(crate) fn log_tasks(is_verbose: bool) {
+    quark_actors::host::log_tasks(is_verbose);
 }

@@ -8,7 +8,9 @@ use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyCFunction};
 use quark_actors::Timer;
-use quark_actors::host::{Command, Door, Failure, Job as CoreJob, Pending, Then, TurnChanges, Turns, Work};
+use quark_actors::host::{
+    Command, Door, Failure, Job as CoreJob, Occupant, Pending, Then, TurnChanges, Turns, Work,
+};
 use quark_actors::messages::{Operation, OperationKind};
 use quark_actors::storage::transactions;
 use quark_core::host::{self, RequestScope, RetryAdvice};
@@ -216,6 +218,17 @@ impl Job {
         self.with(CoreJob::is_cancelled).unwrap_or(false)
     }
 
+    /// True if the step is a `quark.job` for which nothing waits any longer, or has ended.
+    #[getter]
+    fn is_given_up(&self) -> bool {
+        self.with(CoreJob::is_given_up).unwrap_or(true)
+    }
+
+    /// Precedes the code of a task. Returns false if that must not run.
+    fn begin_code(&self) -> bool {
+        self.with(CoreJob::begin_code).unwrap_or(false)
+    }
+
     /// Raises the error with which the turn was denied, if it was.
     fn check_granted(&self, py: Python<'_>) -> PyResult<()> {
         self.denial.clone().map_or(Ok(()), Err).or_raise(py)
@@ -226,7 +239,7 @@ impl Job {
         self.is_on_thread.store(true, Ordering::Relaxed);
         self.with(|job| {
             job.set_running(false);
-            job.host().call_on_thread(function, self.interleaved, self.is_job);
+            job.host().call_on_thread(function, self.interleaved, self.is_job, Occupant::of(job));
         });
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pyo3::gc::{PyTraverseError, PyVisit};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use quark_actors::host::{SimulatedNetwork, TaskSlots, open_store};
+use quark_actors::host::{SimulatedNetwork, TaskSlots, TaskThreads, open_store, running_tasks};
 use quark_actors::storage::{StorageUrl, Store, StoreOptions};
 use quark_actors::{Clock, jobs};
 use quark_core::host::ProcessGeneration;
@@ -77,6 +77,7 @@ pub(crate) struct SiloOrClient {
     /// Maximum size of an actor's state, in bytes.
     max_state: usize,
     max_tasks: usize,
+    tasks: OnceLock<(TaskSlots, TaskThreads)>,
     /// Placement functions.
     policies: Vec<Arc<PythonPolicy>>,
     is_silo: bool,
@@ -183,6 +184,7 @@ impl SiloOrClient {
             storage,
             custom_store,
             store: OnceLock::new(),
+            tasks: OnceLock::new(),
             max_state,
             max_tasks,
             policies,
@@ -235,6 +237,7 @@ impl SiloOrClient {
         let (network, clock) = simulated.unzip();
         let clock = clock.unwrap_or_default();
         let tasks = TaskPool::new(self.max_tasks, &clock).or_raise(py)?;
+        let _ = self.tasks.set(tasks.watch());
         let actors = self
             .actors
             .iter()
@@ -350,6 +353,28 @@ impl SiloOrClient {
     /// Returns the reason for which `/readyz` fails, if it does.
     fn not_ready_reason(&self, py: Python<'_>) -> PyResult<Option<String>> {
         Ok(self.running(py)?.silo().or_raise(py)?.not_ready_reason())
+    }
+
+    /// Claims no further task, because a stop is about to begin.
+    fn close_tasks(&self) {
+        self.tasks.get().inspect(|(slots, _)| slots.close());
+    }
+
+    /// Returns the names of the tasks that run, each with their number.
+    fn running_tasks(&self, py: Python<'_>) -> Vec<(String, usize)> {
+        self.running(py).map(|running| running_tasks(running.caller())).unwrap_or_default()
+    }
+
+    /// True if a thread still runs a task that was cancelled.
+    #[getter]
+    fn has_lost_threads(&self) -> bool {
+        self.tasks.get().is_some_and(|(_, threads)| threads.outlive_a_task())
+    }
+
+    /// True if tasks that were given up hold all threads.
+    #[getter]
+    fn has_lost_all_threads(&self) -> bool {
+        self.tasks.get().is_some_and(|(_, threads)| threads.are_used_up())
     }
 
     /// Sets or clears a problem of `quark run`, which becomes part of the silo's health.

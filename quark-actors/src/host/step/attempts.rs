@@ -11,6 +11,7 @@ use super::{Next, Report, Round, Shared};
 use crate::host::step_plan::{StepKind, StepPlan};
 use crate::operation::journal::{Entry, EntryKind};
 use crate::operation::{Ending, Event, Run, RunContext, run_context};
+use crate::schedule::task_log::TaskLog;
 use crate::step_failed::StepFailed;
 use crate::storage::ActorKey;
 
@@ -46,7 +47,7 @@ impl Shared {
             self.job().leave();
             self.go_on().await?;
         }
-        self.journal().start_stopwatch(self.number, self.path.to_string());
+        self.journal().start_stopwatch(self.number, self.path.to_string(), self.plan.timeout);
         *self.round.lock().expect("no panic while locked") = Round::Running(Instant::now(), self.now());
         Ok(Some(Next::Run))
     }
@@ -86,6 +87,7 @@ impl Shared {
             Report::Refused(error) => return self.end_with(Err(error.uncaught())).await,
             Report::Failed(error) => self.rules().retry.judge(error),
             Report::TimedOut => {
+                TaskLog::of(self.job()).inspect(|log| log.step_timed_out(&self.path.to_string(), limit));
                 let message =
                     format!("TimeoutError: the attempt took longer than timeout={}", limit.as_secs_f64());
                 Error::new(ErrorKind::Timeout, message)

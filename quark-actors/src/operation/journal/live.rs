@@ -551,10 +551,10 @@ impl Journal {
     }
 
     /// Times an attempt of a step, or the job's own code, which has no name.
-    pub(crate) fn start_stopwatch(&self, step: u64, name: String) {
+    pub(crate) fn start_stopwatch(&self, step: u64, name: String, limit: Option<Duration>) {
         let mut inner = self.lock();
         if inner.open.is_open(step) {
-            inner.stopwatches.start(step, name, Instant::now());
+            inner.stopwatches.start(step, name, limit, Instant::now());
         }
     }
 
@@ -568,9 +568,12 @@ impl Journal {
 
     /// Returns the slowest of what runs far longer than its kind.
     pub(crate) fn slow(&self, method: &str) -> Option<Slow> {
-        let long = self.inner.lock().expect("no panic while locked").stopwatches.long(Instant::now());
+        let (long, overdue): (_, Vec<_>) = {
+            let (inner, now) = (self.inner.lock().expect("no panic while locked"), Instant::now());
+            (inner.stopwatches.long(now), inner.stopwatches.overdue(now).collect())
+        };
         let slow = long.into_iter().filter_map(|(step, time)| self.places.pace().judge(method, step, time));
-        slow.max_by_key(|slow| slow.time)
+        slow.chain(overdue).max_by_key(|slow| slow.time)
     }
 
     /// Waits until the run has a place, which it has given up while it only waited.

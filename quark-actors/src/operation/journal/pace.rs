@@ -27,6 +27,8 @@ struct Stopwatch {
     inner: usize,
     /// During an attempt: the name of the step, and when its own code has last gone on.
     attempt: Option<(String, Instant)>,
+    /// The timeout of that attempt.
+    limit: Option<Duration>,
     longest: Duration,
 }
 
@@ -55,9 +57,9 @@ impl Stopwatches {
         }
     }
 
-    pub(super) fn start(&mut self, number: u64, name: String, now: Instant) {
+    pub(super) fn start(&mut self, number: u64, name: String, limit: Option<Duration>, now: Instant) {
         let watch = self.0.entry(number).or_default();
-        (watch.attempt, watch.longest) = (Some((name, now)), Duration::ZERO);
+        (watch.attempt, watch.limit, watch.longest) = (Some((name, now)), limit, Duration::ZERO);
     }
 
     /// Returns the name, and the longest time for which its own code has run without a break.
@@ -65,6 +67,18 @@ impl Stopwatches {
         let watch = self.0.get_mut(&number)?;
         watch.note(now);
         Some((watch.attempt.take()?.0, watch.longest))
+    }
+
+    /// Returns those that their timeout has not ended, as on a thread.
+    pub(super) fn overdue(&self, now: Instant) -> impl Iterator<Item = Slow> {
+        self.0.values().filter_map(move |watch| {
+            let (step, time) = watch.running(now)?;
+            (time >= watch.limit?.saturating_add(MIN_SLOW)).then(|| Slow {
+                step: step.to_owned(),
+                time,
+                usual: None,
+            })
+        })
     }
 
     /// Returns those that may be slow.
@@ -118,15 +132,27 @@ mod tests {
     fn the_time_of_a_wait_counts_for_nothing_around_it() {
         let (mut watches, began) = (Stopwatches::default(), Instant::now());
         let at = |seconds| began + Duration::from_secs(seconds);
-        watches.start(0, String::new(), at(0));
+        watches.start(0, String::new(), None, at(0));
         watches.open(1, 0, at(2));
-        watches.start(1, "agent".to_owned(), at(2));
+        watches.start(1, "agent".to_owned(), None, at(2));
         watches.open(2, 1, at(5));
         assert_eq!(watches.long(at(1_000)), []);
         watches.close(2, at(1_000));
         assert_eq!(watches.long(at(1_020)), [("agent".to_owned(), Duration::from_secs(20))]);
         watches.close(1, at(1_020));
         assert_eq!(watches.stop(0, at(1_021)), Some((String::new(), Duration::from_secs(2))));
+    }
+
+    #[test]
+    fn a_step_that_outlasts_its_timeout_is_slow_whatever_its_kind_takes() {
+        let (mut watches, began) = (Stopwatches::default(), Instant::now());
+        watches.start(1, "fetch".to_owned(), Some(Duration::from_secs(30)), began);
+        watches.start(2, "export".to_owned(), None, began);
+        let overdue = |seconds| -> Vec<_> {
+            watches.overdue(began + Duration::from_secs(seconds)).map(|slow| slow.step).collect()
+        };
+        assert!(overdue(35).is_empty());
+        assert_eq!(overdue(45), ["fetch"]);
     }
 
     #[test]

@@ -164,3 +164,28 @@ fn a_conflict_is_followed_by_a_pause_only_if_the_method_has_failed_too() {
         assert!(!matches!(trial.run.ending(), Some(Ending::GivenUp(_))));
     }
 }
+
+#[test]
+fn a_task_either_begins_or_is_withdrawn_as_if_it_had_never_been_claimed() {
+    for (events, is_withdrawn) in [
+        ([Event::HostWaits, Event::Withdrawn, Event::CodeBegins], true),
+        ([Event::HostWaits, Event::CodeBegins, Event::Withdrawn], false),
+    ] {
+        let (retry, holder) = (Retry::new(), Holder::default());
+        let now = SystemTime::UNIX_EPOCH + DAY;
+        let cx = Context {
+            retry: &retry,
+            give_up_after: None,
+            keep_keys: DAY,
+            now,
+            chance: 0.0,
+            has_used_key: false,
+        };
+        let mut run = Run::new(OperationKind::Job, History::default());
+        let found = Event::Found { holder, has_crashed: false, is_late: false };
+        [found, Event::Recorded, Event::Begun].into_iter().chain(events).for_each(|event| run.on(event, &cx));
+        assert_eq!(run.began().is_none(), is_withdrawn);
+        assert_eq!(run.ending(), is_withdrawn.then_some(&Ending::Released));
+        assert_eq!(*run.history() == History::default(), is_withdrawn);
+    }
+}

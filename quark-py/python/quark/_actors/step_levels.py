@@ -194,6 +194,13 @@ def state_reads() -> int:
     return 0 if view is None else view.state_reads
 
 
+def running_job() -> "Optional[Job]":
+    """Returns the job to which the running code belongs, also within its steps and turns."""
+    owner = running.get()
+    view = owner.ticket._view if getattr(owner, "ticket", None) is not None else owner
+    return view.job if isinstance(view, View) and view.job.is_job else None
+
+
 def running_task() -> Optional[str]:
     """Returns the name of the task to which the running code belongs, also within its steps and turns."""
     owner = running.get()

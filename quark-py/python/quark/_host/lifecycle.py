@@ -17,7 +17,7 @@ from .._actors.step_levels import with_all_steps
 from .._runtime import logging, requests
 from .._runtime.around import Run
 from .._runtime.contexts import separate
-from .._runtime.errors import InvalidArgumentError, QuarkError, StorageUnavailableError
+from .._runtime.errors import CallCancelledError, InvalidArgumentError, QuarkError, StorageUnavailableError
 from .._runtime.owner import running
 from .._runtime.parts import send_all, send_all_blocking
 from .._runtime.process import Done, has_running_loop
@@ -46,6 +46,8 @@ class Job(Protocol):
     #: True if the called method is a `quark.job`, and if its run was cancelled.
     is_job: bool
     is_cancelled: bool
+    #: True once nothing waits for that run any longer.
+    is_given_up: bool
     #: The names of the exceptions that end a child at once, if its parent has given it a policy.
     given_never: Optional[List[str]]
     #: True in a message, a `quark.job` and a reminder, whose result nobody gets.
@@ -88,6 +90,8 @@ class Job(Protocol):
     def on_thread(self, function: Callable[[], object]) -> None:
         """Calls a function on a thread of the class. It must call `set_running` first."""
     def set_running(self) -> None: ...
+    def begin_code(self) -> bool:
+        """Precedes the code of a task. Returns False if that must not run."""
     def leave_thread(self) -> None:
         """Says that the function on this thread is about to return, so that the next job can wait for the thread."""
     def set_timer(self, method: str, every: float, keep_alive: bool) -> None: ...
@@ -162,6 +166,8 @@ class Runner:
         if request is None:
             return self._begin_hook(job)
         current.set(request)
+        if self._is_task and not job.begin_code():
+            raise CallCancelledError("the task was cancelled or left to another worker before it began")
         method = self._methods.get(request.method_name)
         if method is None and request.reminder is not None and not job.is_job:
             method = turn_method(self._kind, request.method_name)

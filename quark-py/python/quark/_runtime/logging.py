@@ -5,12 +5,13 @@ import math
 import threading
 import time
 import traceback
-from typing import Any, Dict, List, Tuple, Type
+from types import TracebackType
+from typing import Any, Dict, List, Optional, Tuple, Type
 
 from .. import _quark
 
 _LEVELS = {1: logging.ERROR, 2: logging.WARNING, 3: logging.INFO, 4: logging.DEBUG, 5: logging.DEBUG}
-_TARGETS = ("quark.silo", "quark.membership", "quark.link", "quark.handler", "quark.storage")
+_TARGETS = ("quark.silo", "quark.membership", "quark.link", "quark.handler", "quark.storage", "quark.task")
 #: Attributes of every log record. Fields with these names appear only in the message.
 _RESERVED = {"message", "asctime", *vars(logging.makeLogRecord({}))}
 
@@ -107,9 +108,17 @@ def log_failure(name: str, what: str, error: BaseException, text: str, *argument
             _period_start = now
         count = _failures[kind] = _failures.get(kind, 0) + 1
     if count <= _MAX_PER_SECOND:
-        _log(name, text, *arguments, exc_info=error)
+        _log(name, text, *arguments, exc_info=(type(error), error, _from_program(error.__traceback__)))
     else:
         _report_at = _period_start + 1
+
+
+def _from_program(trace: Optional[TracebackType]) -> Optional[TracebackType]:
+    """Leaves out the frames that lead to the program's code, unless the error is Quark's alone."""
+    own = trace
+    while own is not None and str(own.tb_frame.f_globals.get("__name__")).partition(".")[0] in ("quark", "asyncio"):
+        own = own.tb_next
+    return own or trace
 
 
 def log_outage(what: object, error: BaseException) -> None:

@@ -14,6 +14,7 @@ from typing import Any, Callable
 
 from django.db import OperationalError, connections
 
+from .._actors.step_levels import running_job
 from .._runtime import logging
 
 #: The seconds after which a turn fails, and a job says that it waits.
@@ -30,6 +31,10 @@ class Budget:
         self._changed = threading.Condition()
         #: The connections that have a share, each with whether a job uses it.
         self._busy: dict[Any, bool] = {}
+        #: For the busy connections of jobs, their jobs.
+        self._jobs: dict[Any, Any] = {}
+        #: Those among them that were given up at the last look.
+        self._given_up: set[Any] = set()
         #: The others, the longest unused first.
         self._resting: dict[Any, None] = {}
         #: Those that wait, in their order, each with whether it leaves the turns their part.
@@ -50,6 +55,8 @@ class Budget:
                     self._close(next(iter(self._resting)))
                 self._resting.pop(connection, None)
                 self._busy[connection] = is_for_job
+                if is_for_job:
+                    self._jobs[connection] = running_job()
             finally:
                 del self._line[connection]
                 self._changed.notify_all()
@@ -93,9 +100,18 @@ class Budget:
     def rest(self, connection: Any) -> None:
         """Says that its thread does not use it for now, or has closed it."""
         with self._changed:
+            self._jobs.pop(connection, None)
             if self._busy.pop(connection, None) is not None and connection.connection is not None:
                 self._resting[connection] = None
             self._changed.notify_all()
+
+    def is_lost(self) -> bool:
+        """Returns whether the same jobs as at the last look were given up, and hold all shares for jobs."""
+        with self._changed:
+            given_up = {job for job in self._jobs.values() if job is not None and job.is_given_up}
+            held = sum(job in given_up & self._given_up for job in self._jobs.values())
+            self._given_up = given_up
+        return held >= self._for_jobs
 
     def has(self, connection: Any) -> bool:
         """Returns whether its thread is using it."""

@@ -1,5 +1,6 @@
 """Treats Django's connections around each run as Django does around a request, and keeps their number within its budget."""
 
+import asyncio
 import contextlib
 import functools
 import threading
@@ -38,6 +39,12 @@ def renewed(is_job: bool, closes_all: bool = False) -> Iterator[None]:
         finally:
             _thread.is_in_run = False
             _end_run(closes_all)
+
+
+def has_lost_a_database() -> bool:
+    """Returns whether no job will ever get a connection to one of the databases."""
+    with _lock:
+        return any(budget.is_lost() for budget in _budgets.values())
 
 
 def between_steps() -> None:
@@ -103,6 +110,29 @@ def _before_use(connection: Any) -> None:
     if not _budget.is_bound(connection) and connection.autocommit:
         _close_if_broken(connection)
     type(connection).close_if_health_check_failed(connection)
+
+
+def end_queries_with_process() -> None:
+    """PostgreSQL would otherwise finish the query of a process that was killed, and keep its locks until then."""
+    connection_created.connect(_prepare_for_end)
+
+
+def _prepare_for_end(connection: Any, **_: Any) -> None:
+    if _close_if_interrupted not in connection.execute_wrappers:
+        connection.execute_wrappers.insert(0, _close_if_interrupted)
+    if connection.vendor == "postgresql" and connection.autocommit:
+        # Not through Django, whose tools would count the query. Old servers, and some systems, refuse it.
+        with contextlib.suppress(connection.Database.Error), connection.connection.cursor() as cursor:
+            cursor.execute("SET client_connection_check_interval = 1000")
+
+
+def _close_if_interrupted(execute: Callable[..., Any], sql: object, values: object, many: bool, context: Any) -> Any:
+    """The connection is still within that query, so the task's ``finally`` needs another."""
+    try:
+        return execute(sql, values, many, context)
+    except asyncio.CancelledError:
+        context["connection"].close()
+        raise
 
 
 def _close_broken() -> None:

@@ -4,10 +4,13 @@ import contextlib
 from typing import Any, Dict, Iterator
 
 import django
+from django.core import checks
 
 from . import _project, _settings
 
 django.setup()
+# The checks import the URLs, and with them tasks outside of tasks.py. A single worker has them from its command.
+checks.run_checks()
 # Not in the lifespan, where an event loop runs: an import may use the database.
 _options = _project.silo_options()
 _project.check_has_work(_options)

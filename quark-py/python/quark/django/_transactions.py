@@ -76,9 +76,17 @@ class Django:
             return _settings.variables()
         return {}
 
+    def has_lost_all_connections(self) -> bool:
+        """Returns whether jobs that were given up hold all that jobs may have to one database."""
+        return _connections.has_lost_a_database()
+
     def close_connections(self) -> None:
         """Closes those of this thread."""
         connections.close_all()
+
+    def end_queries_with_process(self) -> None:
+        """Prepares a process of the pool."""
+        _connections.end_queries_with_process()
 
     def plain(self, value: Any) -> Any:
         """Turns lazy strings into the text that they have now."""

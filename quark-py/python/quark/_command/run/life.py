@@ -2,9 +2,12 @@
 
 import asyncio
 import contextlib
+import functools
+import logging
 import os
 import signal
 import socket
+import sys
 import threading
 import time
 from types import FrameType
@@ -13,6 +16,7 @@ from typing import Any, Callable, NamedTuple, NoReturn, Optional
 from ..._runtime.errors import NotRunningError
 from ..._silo import local_cluster
 from ..._silo.asyncio_api import Silo
+from ..._tasks import stores
 from .. import output, suggestions
 from ..options import UsageError
 from ..silo import SIGNAL_DEBOUNCE
@@ -25,6 +29,8 @@ STARTED, STOPPING = "READY=1", "STOPPING=1"
 DRAIN = "DRAIN="
 #: Seconds between two looks whether the silo is ready.
 _POLL = 0.02
+#: Seconds between two looks whether it can still run tasks.
+_CHECK = 1.0
 #: The least time that the tasks and threads of the event loop get after the stop, in seconds.
 _LAST_WAIT = 2.0
 
@@ -50,10 +56,11 @@ class Life:
         self._tell, self._supervisor, self._greets = manager.tell, manager.supervisor, manager.greets
         self._types = [getattr(actor, "func", actor).type_name for actor in options["actors"]]
         self._storage = options.get("storage") or "memory://"
+        self.has_lasting_store = not (isinstance(self._storage, str) and self._storage.startswith("memory:"))
         self._tasks = [task.name for task in options["tasks"]]
         self._leave = asyncio.Event()
         self._signalled_at: Optional[float] = None
-        self._has_given_up = False
+        self._has_given_up = self._had_tasks = False
         self._drained_at = 0.0
         try:
             self.silo = Silo.from_env(**options)
@@ -73,6 +80,15 @@ class Life:
         """True if it has given up, and nobody has told it to stop since."""
         return self._has_given_up and self._signalled_at is None
 
+    @property
+    def was_told_to_stop(self) -> bool:
+        return self._signalled_at is not None or self._leave.is_set() and not self._has_given_up
+
+    @property
+    def has_cut_off_tasks(self) -> bool:
+        """True after a stop that has left the code of tasks running, although other workers may have them now."""
+        return self.silo._native.has_lost_threads or self._had_tasks and time.monotonic() >= self._drained_at
+
     async def run(self) -> None:
         """Runs the silo until it is told to stop, or gives up."""
         loop, supervisor = asyncio.get_running_loop(), self._supervisor
@@ -88,7 +104,9 @@ class Life:
             await asyncio.wait([starting, leaving], return_when=asyncio.FIRST_COMPLETED)
             if starting.done():
                 starting.result()
-                await leaving
+                while not (await asyncio.wait([leaving], timeout=_CHECK))[0]:
+                    self._check_threads()
+            self._name_running_tasks()
             if not self.needs_replacement:
                 self._tell(STOPPING)
         finally:
@@ -98,6 +116,24 @@ class Life:
             leaving.cancel()
             self._drained_at = time.monotonic() + self.silo._drain
             await self.silo.stop()
+
+    def _check_threads(self) -> None:
+        """A store in memory would be lost with the process, so then the silo's health must do."""
+        if not self._tasks or not self.has_lasting_store:
+            return
+        if self.silo._native.has_lost_all_threads:
+            self.give_up("tasks that hang hold all threads")
+        elif stores.framework is not None and stores.framework.has_lost_all_connections():
+            self.give_up("tasks that hang hold all connections for jobs")
+
+    def _name_running_tasks(self) -> None:
+        self.silo._native.close_tasks()
+        names = [name if count == 1 else f"{name} ({count})" for name, count in self.silo._native.running_tasks()]
+        self._had_tasks = bool(names)
+        if names:
+            way_out = "; Ctrl-C again ends it now" * (self._signalled_at is not None and sys.stderr.isatty())
+            text = "stopping; waiting up to %g s for %s%s"
+            logging.getLogger("quark.task").info(text, self.silo._drain, ", ".join(names), way_out)
 
     def limit_end_of_loop(self) -> threading.Timer:
         """A function of ``asyncio.to_thread`` must not outlast the drain time: its job may run elsewhere by then."""
@@ -123,6 +159,7 @@ class Life:
     async def _start(self) -> None:
         await self.silo.start()
         with contextlib.suppress(NotRunningError):
+            os.register_at_fork(after_in_child=functools.partial(processes.close_ports, self._ports()))
             # Like /readyz, this does not wait for `min_silos`, because the next silo may be started only afterwards.
             while self.silo._native.not_ready_reason() is not None:
                 await asyncio.sleep(_POLL)
@@ -130,6 +167,11 @@ class Life:
             await self.silo.ready()
             if self._greets:
                 print("\n".join(map(output.printable, self._greeting())), flush=True)
+
+    def _ports(self) -> set[int]:
+        gossip = (one.labels.get("quark.gossip") for one in self.silo.silos() if one.silo_id == self.silo.silo_id)
+        endpoints = filter(None, (self.silo.endpoint, self.silo.http_endpoint, *gossip))
+        return {int(endpoint.rpartition(":")[2]) for endpoint in endpoints}
 
     def _greeting(self) -> list[str]:
         stored = "states" if self._types else "jobs"
@@ -148,6 +190,7 @@ class Life:
     def _signalled(self, number: int, frame: Optional[FrameType]) -> None:
         if self._signalled_at is None:
             self._signalled_at = time.monotonic()
+            self.silo._native.close_tasks()
         elif time.monotonic() - self._signalled_at > SIGNAL_DEBOUNCE:
             os._exit(128 + number)
 

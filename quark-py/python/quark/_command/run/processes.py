@@ -1,11 +1,14 @@
 """How the process of a worker ends, replaces itself, and treats its forks."""
 
 import atexit
+import contextlib
 import os
 import signal
+import socket
 import subprocess
 import sys
-from typing import NoReturn
+from collections.abc import Collection
+from typing import NoReturn, Optional
 
 from .. import output
 
@@ -44,3 +47,27 @@ def give_child_its_signals() -> None:
     signal.set_wakeup_fd(-1)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def close_ports(ports: Collection[int]) -> None:
+    """In a forked child, lets go of the sockets at these ports, which the worker's successor will need."""
+    with contextlib.suppress(OSError), open(os.devnull) as nothing:
+        for descriptor in map(int, os.listdir("/dev/fd")):
+            if _port_of(descriptor) in ports:
+                # The number stays taken, because the native module still has it.
+                os.dup2(nothing.fileno(), descriptor, inheritable=False)
+
+
+def _port_of(descriptor: int) -> Optional[int]:
+    with contextlib.suppress(OSError):
+        timeout = socket.getdefaulttimeout()
+        socket.setdefaulttimeout(None)  # It would change the mode of a socket that the parent still uses.
+        try:
+            end = socket.socket(fileno=descriptor)
+        finally:
+            socket.setdefaulttimeout(timeout)
+        try:
+            return int(end.getsockname()[1]) if end.family in (socket.AF_INET, socket.AF_INET6) else None
+        finally:
+            end.detach()
+    return None

@@ -12,7 +12,7 @@ from typing import Any, List, NamedTuple, Optional
 from ..._tasks import stores
 from .. import output
 from ..options import UsageError
-from . import discovery, logs
+from . import discovery, logs, processes
 from .life import Life, Manager
 from .pool import Pool, child_main, keeper
 from .settings import Launch, Settings
@@ -75,27 +75,41 @@ class Service(NamedTuple):
                 if of_pool is not None:
                     await self._start_pool(life, options, of_pool, pool)
                 settings.tell()
+                logs.follow_tasks({task.name for task in options["tasks"]}, self.verbose)
+                after_loop.push(functools.partial(_check_exit, life))
                 await life.run()
             await lifespans.aclose()
             if life.needs_replacement:
                 after_loop.close()
                 manager.replace()
+            if life.has_cut_off_tasks:
+                if of_pool is not None:
+                    of_pool.close()
+                after_loop.callback(processes.end, 0)
             after_loop.callback(life.limit_end_of_loop().cancel)
             return 0
         return 1  # A lifespan has caught the silo's error.
 
     async def _start_pool(self, life: Life, options: "dict[str, Any]", of_pool: keeper.Keeper, stack: contextlib.ExitStack) -> None:
-        storage = options.get("storage")
-        if storage is None or isinstance(storage, str) and storage.startswith("memory:"):
+        if not life.has_lasting_store:
             raise UsageError("--pool process needs a store that outlasts a process, not one in memory", "quark run")
-        if all(task._definition.method.is_async for task in options["tasks"]):
+        outside = [task.name for task in options["tasks"] if task._definition.method.is_async]
+        if len(outside) == len(options["tasks"]):
             return output.warn("--pool process has no effect, because it runs only `def` tasks")
+        if outside:
+            logs.log.warning("the pool does not contain `async` tasks, nor their steps: %s", ", ".join(outside))
         on_broken = functools.partial(life.give_up, "the keeper of the pool has ended")
         pool = Pool(of_pool, life.silo, options.get("max_tasks") or _DEFAULT_MAX_TASKS, self.max_memory, on_broken)
         stack.callback(pool.close)
         if (problem := await asyncio.to_thread(pool.problem_of_start)) is not None:
             raise OSError(problem)
         life.silo._context.pool = pool.run
+
+
+def _check_exit(life: Life, kind: object, error: Optional[BaseException], trace: object) -> None:
+    """A process manager would take the code 0 for a stop on purpose, and start no other worker."""
+    if isinstance(error, SystemExit) and not error.code and not life.was_told_to_stop:
+        raise SystemExit("the program has called sys.exit() on the event loop, which has ended this worker")
 
 
 def _print_program_error(error: discovery.ProgramError) -> None:

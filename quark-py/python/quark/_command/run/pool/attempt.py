@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import dataclasses
+import logging
 import time
 from collections.abc import Sequence
 from typing import Any, Callable, Optional
@@ -13,6 +14,8 @@ from ...._runtime.event_loop import bridge
 
 #: The seconds between the interruption of a child and its kill.
 GRACE = 2.0
+
+log = logging.getLogger("quark.task")
 
 #: The method of `Job` that ends the run, and its arguments.
 Ending = tuple[str, Sequence[Any]]
@@ -65,14 +68,17 @@ class Attempt:
         self._steps: dict[Any, _Step] = {}
         self._turn: Optional[Job] = None
         self._transaction: Any = None
-        #: The step that has timed out. The rest of the run has no effect then, and the next run goes on from there.
-        self._late: Any = None
+        #: The step that has timed out, or has ended its process. The rest of the run has no effect then, and the next
+        #: run goes on from there.
+        self._lost: Any = None
+        #: What that step gets as the outcome of its attempt.
+        self._report: Any = True
         #: The child has learned from a step that its run is over, as at each suspension.
         self.knows_of_cancellation = False
 
     def call(self, native: Any, name: str, values: Sequence[Any]) -> Any:
         """Calls a method of a native object."""
-        if self._late is not None and name != "fail":
+        if self._lost is not None and name != "fail":
             if name in ("end", "cancel", "advise", "name_cause"):
                 return None
             raise CallCancelledError("a step has timed out, so the task begins again in another process")
@@ -116,30 +122,35 @@ class Attempt:
         """Returns whether the run was cancelled, or one of its steps has timed out."""
         for native, step in list(self._steps.items()):
             began = step.began
-            if self._late is None and step.timeout and began is not None and time.monotonic() > began + step.timeout:
-                self._late = native
-        return self._late is not None or self._job.is_cancelled
+            if self._lost is None and step.timeout and began is not None and time.monotonic() > began + step.timeout:
+                self._lost = native
+        return self._lost is not None or self._job.is_cancelled
 
-    def abandon(self) -> None:
+    def abandon(self, death: str) -> None:
         """Ends what a child that has ended has left open, and with that the calls that wait for it."""
+        running = {native: step for native, step in list(self._steps.items()) if step.began is not None}
+        if running and not self.is_over() and not any(step.has_undo for step in running.values()):
+            # Inner steps come after the one around them.
+            self._lost, self._report = [*running][-1], (f"its process {death}", None, False, None, None)
+            log.warning("%s has a step %r whose process %s", self._runner.actor_type, self._lost.name, death)
         if self._transaction is not None:
             self._transaction.end((None, "its process has ended"))
         if self._turn is not None:
             with contextlib.suppress(RuntimeError):  # It has ended.
                 self._runner.proceed(self._turn.fail("its process has ended", None, True, True))
         for native in list(self._steps):
-            if native is not self._late:
+            if native is not self._lost:
                 native.end()
 
     def end(self, ending: Optional[Ending], death: str) -> Optional[Job]:
         """Ends the run as its child has asked. Without an `ending`, the child has ended first, as `death` says."""
         job = self._job
-        if self._late is not None:
+        if self._lost is not None:
             with contextlib.suppress(QuarkError):
-                self._late.next_blocking(True)
-            self._late.end()
+                self._lost.next_blocking(self._report)
+            self._lost.end()
             job.advise(0)
-            return job.fail("a step has timed out, so its process was replaced")
+            return job.fail("its process was lost in a step")
         if ending is not None:
             following: Optional[Job] = getattr(job, ending[0])(*ending[1])
             return following

@@ -146,7 +146,7 @@ class Child:
         self._death = _described(self._leash.wait())
         self._channel.interrupt()
         if self._attempt is not None:
-            self._attempt.abandon()
+            self._attempt.abandon(self._death)
         self._objects.clear()
         self._ended.set()
 

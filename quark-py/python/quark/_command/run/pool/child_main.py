@@ -19,6 +19,7 @@ from ...._host.registration import runners_of_tasks
 from ...._runtime import process, requests
 from ...._runtime.around import Surroundings
 from ...._silo import environment
+from ...._tasks import stores
 from .. import discovery, logs, processes
 from . import keeper
 from .attempt import Ending
@@ -49,7 +50,10 @@ def main(load: Any, queues: list[str], sockets: list[socket.socket]) -> None:
             process.stores[welcome.silo] = welcome.store
         if "numpy.random" in sys.modules:  # Unlike `random`, it would give all children the same numbers.
             sys.modules["numpy.random"].seed()
-        with _Silo(welcome, load(), queues) as silo:
+        program = load()
+        if stores.framework is not None:
+            stores.framework.end_queries_with_process()
+        with _Silo(welcome, program, queues) as silo:
             signal.signal(keeper.INTERRUPTION, link.interrupt)
             ending = None
             while True:

@@ -1,0 +1,134 @@
+//! One line for each event of a task, for a person who follows a worker's log. Only a program that asks for them gets these lines.
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use quark_core::host::one_line;
+use quark_core::{Error, ErrorKind};
+
+use crate::operation::job::verdicts;
+use crate::operation::{Delivery, Ending, MAX_CRASHES};
+
+const TASK: &str = "quark::task";
+
+/// Set once the lines are wanted. True if that includes those of tasks without trouble.
+static IS_VERBOSE: OnceLock<bool> = OnceLock::new();
+
+/// Has all silos of this process log what goes wrong with their tasks and, if `is_verbose`, also their starts and successes. Not a stable
+/// interface.
+pub fn log_tasks(is_verbose: bool) {
+    let _ = IS_VERBOSE.set(is_verbose);
+}
+
+/// Writes the lines of one run.
+pub(crate) struct TaskLog<'a> {
+    run: &'a Delivery,
+    is_verbose: bool,
+}
+
+impl<'a> TaskLog<'a> {
+    /// Returns `None` if the run gets no lines.
+    pub(crate) fn of(run: &'a Delivery) -> Option<Self> {
+        let is_verbose = *IS_VERBOSE.get()?;
+        (run.context().is_task() && run.is_job()).then_some(Self { run, is_verbose })
+    }
+
+    fn line(&self, what: &str) -> String {
+        format!("{} {what} ({})", self.run.context().name(), self.run.stored_job().id())
+    }
+
+    fn inform(&self, what: impl FnOnce() -> String) {
+        if self.is_verbose {
+            tracing::info!(target: TASK, "{}", self.line(&what()));
+        }
+    }
+
+    fn warn(&self, what: &str) {
+        tracing::warn!(target: TASK, "{}", self.line(what));
+    }
+
+    fn has_steps(&self) -> bool {
+        self.run.read(|run| run.history().has_steps)
+    }
+
+    pub(crate) fn begins(&self) {
+        self.inform(|| if self.has_steps() { "resumed" } else { "started" }.to_owned());
+    }
+
+    pub(crate) fn still_runs(&self, verdict: &Error) {
+        self.warn(&format!("{}; its thread still runs", self.cancellation(verdict)));
+    }
+
+    pub(crate) fn step_timed_out(&self, step: &str, limit: Duration) {
+        self.warn(&format!("has a step {step:?} that timed out after {}", time(limit)));
+    }
+
+    pub(crate) fn ended(&self, ending: &Ending) {
+        let (failure, pause) =
+            self.run.read(|run| (run.failure().map(text_of), run.pause().unwrap_or_default()));
+        match (ending, failure) {
+            (Ending::Done, _) => self.inform(|| format!("done in {}", time(self.run.time_taken()))),
+            (Ending::Suspended(_), _) => self.inform(|| "waits".to_owned()),
+            (Ending::Repeat(_), None) => self.inform(|| format!("runs again in {}", time(pause))),
+            (Ending::Repeat(_), Some(error)) => {
+                let (attempt, most) =
+                    match self.run.read(|run| (run.history().failures, run.history().crashes)) {
+                        (failures, 0) => (failures.max(1), self.run.max_attempts()),
+                        (_, crashes) => (crashes, Some(MAX_CRASHES)),
+                    };
+                let most = most.map(|most| format!(" of {most}")).unwrap_or_default();
+                self.warn(&format!("failed, attempt {attempt}{most}, again in {}: {error}", time(pause)));
+            }
+            (Ending::GivenUp(error), _) => self.given_up(error),
+            (Ending::Released, _) if self.run.read(|run| run.was_withdrawn()) => {
+                self.warn("could not begin here, and is left to the next free worker");
+            }
+            (Ending::Released, _) if !self.run.has_begun() => {}
+            (Ending::Released, Some(error)) => {
+                self.warn(&format!("failed, and runs again to finish its steps with an undo: {error}"));
+            }
+            (Ending::Released, _) if self.has_steps() => {
+                self.warn("was interrupted, and resumes on the next worker")
+            }
+            (Ending::Released, _) => self.warn("was interrupted, and starts over on the next worker"),
+            (Ending::Superseded, _) => {}
+        }
+    }
+
+    fn given_up(&self, error: &Error) {
+        let verdict = self.run.journal().and_then(|journal| journal.verdict());
+        let error = verdict.as_ref().unwrap_or(error);
+        let what = if error.kind() == ErrorKind::Cancelled || verdicts::is_timed_out(error) {
+            self.cancellation(error)
+        } else if self.run.record(&Ending::GivenUp(error.clone())).is_some_and(|record| record.is_problem()) {
+            let (name, id) = (self.run.context().name(), self.run.stored_job().id());
+            let error = text_of(error);
+            return tracing::error!(target: TASK, "{name} failed for good: {error}; retry it with quark jobs retry {id}");
+        } else {
+            format!("ended with {}", text_of(error))
+        };
+        match verdicts::is_timed_out(error) {
+            true => tracing::error!(target: TASK, "{}", self.line(&what)),
+            false => tracing::info!(target: TASK, "{}", self.line(&what)),
+        }
+    }
+
+    fn cancellation(&self, verdict: &Error) -> String {
+        match self.run.time_limit().filter(|_| verdicts::is_timed_out(verdict)) {
+            Some(limit) => format!("timed out after {}", time(limit)),
+            None => "was cancelled".to_owned(),
+        }
+    }
+}
+
+fn text_of(error: &Error) -> String {
+    one_line(error.message())
+}
+
+fn time(time: Duration) -> String {
+    match time.as_secs_f64() {
+        seconds @ ..9.95 => format!("{} s", (10.0 * seconds).round() / 10.0),
+        seconds @ ..120.0 => format!("{seconds:.0} s"),
+        seconds => format!("{:.0} min", seconds / 60.0),
+    }
+}
