@@ -7,7 +7,7 @@ use quark_core::host::one_line;
 use quark_core::{Error, ErrorKind};
 
 use crate::operation::job::verdicts;
-use crate::operation::{Delivery, Ending, MAX_CRASHES};
+use crate::operation::{Delivery, Ending, MAX_CRASHES, Run};
 
 const TASK: &str = "quark::task";
 
@@ -80,7 +80,7 @@ impl<'a> TaskLog<'a> {
                 self.warn(&format!("failed, attempt {attempt}{most}, again in {}: {error}", time(pause)));
             }
             (Ending::GivenUp(error), _) => self.given_up(error),
-            (Ending::Released, _) if self.run.read(|run| run.was_withdrawn()) => {
+            (Ending::Released, _) if self.run.read(Run::was_withdrawn) => {
                 self.warn("could not begin here, and is left to the next free worker");
             }
             (Ending::Released, _) if !self.run.has_begun() => {}
@@ -88,7 +88,7 @@ impl<'a> TaskLog<'a> {
                 self.warn(&format!("failed, and runs again to finish its steps with an undo: {error}"));
             }
             (Ending::Released, _) if self.has_steps() => {
-                self.warn("was interrupted, and resumes on the next worker")
+                self.warn("was interrupted, and resumes on the next worker");
             }
             (Ending::Released, _) => self.warn("was interrupted, and starts over on the next worker"),
             (Ending::Superseded, _) => {}

@@ -33,6 +33,10 @@ _SETTINGS = (
 )
 
 
+class _Default(str):
+    """The value of an option that was not given, so the program may still choose another."""
+
+
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
     sub.add_argument("words", metavar="MODULE", nargs="+", help="a module, a file, or MODULE:NAME")
@@ -52,7 +56,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     ):
         sub.add_argument(option, metavar=value, dest=name, default=variable(f"QUARK_{name.upper()}"), help=text)
     add_cluster(sub)
-    sub.set_defaults(cluster=variable("QUARK_CLUSTER"))
+    sub.set_defaults(cluster=variable("QUARK_CLUSTER") or _Default("quark"))
 
 
 def _size(text: str) -> int:
@@ -74,12 +78,11 @@ def run(options: Options) -> int:
     if options.max_memory is not None and options.pool != "process":
         raise options.refused("--max-memory needs --pool process, because threads share their memory")
     origin = processes.Origin()
-    shared = {name: getattr(options, name) for name in _SETTINGS if getattr(options, name) is not None}
+    shared = {name: value for name in _SETTINGS if (value := getattr(options, name)) is not None and not isinstance(value, _Default)}
     if options.allow_plaintext:
         shared["allow_plaintext"] = "true"
     for name in shared.keys() & NAMES:
         environment.provide(name, shared.pop(name), f"--{name}")
-    options.cluster = options.cluster or "quark"
     is_supervised = options.reload or options.workers > 1
     with contextlib.ExitStack() as stack:
         launch = Launch(environment.origins, [], "" if "silo_id" in shared else new_silo_id())

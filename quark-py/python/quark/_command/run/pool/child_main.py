@@ -86,7 +86,8 @@ class _Silo:
 
     def __enter__(self) -> "_Silo":
         """Lifespans begin on the main thread, as they do in the worker."""
-        self._loop.run_until_complete(asyncio.wait([self._runners, self._life], return_when=asyncio.FIRST_COMPLETED))
+        either: list[asyncio.Future[Any]] = [self._runners, self._life]
+        self._loop.run_until_complete(asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED))
         if self._life.done():
             self._life.result()
         self._thread.start()

@@ -38,9 +38,9 @@ class Link:
         return Channel(end, lambda value: value._number if issubclass(type(value), Remote) else None, object_of)
 
     def _close(self) -> None:
-        for end in (self._door, *self._channels):
+        for close in (self._door.close, *(channel.close for channel in self._channels)):
             with contextlib.suppress(OSError):
-                end.close()
+                close()
 
     def welcome(self) -> Any:
         return self._main.receive()
