@@ -136,7 +136,7 @@ def test_ctrl_c_in_a_turn_ends_the_event_loop_and_fails_the_call():
 
 def test_a_child_forked_by_a_method_ends_with_it(monkeypatch: pytest.MonkeyPatch):
     ended: List[Any] = []
-    monkeypatch.setattr(lifecycle._quark, "is_forked", lambda: True)
+    monkeypatch.setattr(requests, "is_forked", lambda: True)
     monkeypatch.setattr(requests, "exit_child", ended.append)
     silo = BlockingSilo(Shelf, Fragile)
     silo.actor(Shelf, "1").add("apple")

@@ -26,6 +26,7 @@ import warnings
 from typing import Callable, NoReturn, Optional
 
 from .... import _quark
+from ... import output
 
 #: Runs in a new child, with the sockets that the worker has sent for it.
 Main = Callable[[list[socket.socket]], object]
@@ -162,7 +163,7 @@ def keep(orders: socket.socket, worker: int, main: Main) -> NoReturn:
         keeping = _Keeping(orders, main)
         keeping.run(worker)
     except BaseException:
-        traceback.print_exc()
+        print(output.printable_lines(traceback.format_exc()), end="", file=sys.stderr)
     os._exit(0)
 
 
@@ -240,7 +241,7 @@ class _Keeping:
             self._main(sockets)
             code = 0
         except BaseException:
-            traceback.print_exc()
+            print(output.printable_lines(traceback.format_exc()), end="", file=sys.stderr)
         finally:
             flush()
             os._exit(code)
