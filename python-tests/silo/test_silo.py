@@ -4,10 +4,12 @@ import asyncio
 import contextvars
 import logging
 import threading
+import time
 
 import pytest
 import quark
 from support import LIMIT, OwnRedis, until
+from time_limits import keep_waiting
 
 
 def url(name: str) -> str:
@@ -213,3 +215,16 @@ async def test_health_reports_since_when_the_membership_store_is_unavailable(clu
             assert await silo.call("T", "1", "") == b"", "calls go on with the last view"
             redis.start()
             await until("the silo is healthy again", lambda: silo.health.status == "healthy")
+
+
+async def test_a_start_that_is_cancelled_in_the_last_moment_leaves_no_silo(cluster_name):
+    silo = quark.Silo(membership=f"memory://{cluster_name}")
+    starting = asyncio.ensure_future(silo.start())
+    await asyncio.sleep(0)
+    end = time.monotonic() + LIMIT
+    while not silo._native.is_running:  # Without the event loop, which would deliver the result.
+        keep_waiting(end, "the start")
+        time.sleep(0.01)
+    starting.cancel()
+    await asyncio.wait([starting])
+    assert starting.cancelled() and not silo._native.is_running

@@ -23,7 +23,12 @@ class _AsyncMethods(Base):
         logging.install()
         self._context.capture()
         self._loop = bridge().loop()  # For the steps of `def` jobs.
-        await wait_for(self._native.start(bridge()))
+        try:
+            await wait_for(self._native.start(bridge()))
+        except asyncio.CancelledError:
+            if self._native.is_running:  # The cancellation has overtaken the result, so nobody else would stop it.
+                await self.stop()
+            raise
 
     async def stop(self, drain: Seconds = DEFAULT_DRAIN) -> None:
         """Leaves the cluster: notifies its peers, answers received requests and waits for running handlers.
