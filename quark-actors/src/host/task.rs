@@ -20,6 +20,7 @@ use super::runner::{HostSlot, Hosted, TaskOf};
 use super::save_target::SaveTarget;
 use super::steps::Steps;
 use super::task_handle::{TaskHandle, guarded};
+use super::task_threads::Occupant;
 use super::task_threads::TaskThreads;
 use crate::actor::{Answer, Duty, EndReason, Failure, Report, Success, Task};
 use crate::directory::{ActorOf, Cx};
@@ -308,6 +309,14 @@ impl<H: Host> HostTask<H> {
     #[must_use]
     pub fn is_given_up(&self) -> bool {
         self.job().is_some_and(|job| job.is_given_up())
+    }
+
+    /// Returns what needs a thread for it; `None` unless this is the run of a task. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn occupant(&self) -> Option<Occupant> {
+        let (run, context) = (self.job()?, self.slot().context());
+        context.is_task().then(|| Occupant::new(context.name().clone(), self.actor_id().clone(), run))
     }
 
     /// Precedes the code of a task, on its thread. Returns false if that must not run, because another worker may have it by now. Not a

@@ -8,7 +8,6 @@ use std::time::Duration;
 use quark_core::Text;
 use tokio::time::{Instant, timeout};
 
-use super::task::{Host, HostTask};
 use crate::inspect::Insight;
 use crate::operation::{Delivery, SLOW_END};
 
@@ -40,12 +39,8 @@ pub struct Occupant {
 }
 
 impl Occupant {
-    /// Returns `None` unless this is the run of a task.
-    #[must_use]
-    pub fn of<H: Host>(task: &HostTask<H>) -> Option<Self> {
-        let (run, context) = (Arc::downgrade(task.job()?), task.slot().context());
-        let (name, id) = (context.name().clone(), task.actor_id().clone());
-        context.is_task().then_some(Self { task: name, id, run, cancelled: None, line: None })
+    pub(super) fn new(task: Text, id: Text, run: &Arc<Delivery>) -> Self {
+        Self { task, id, run: Arc::downgrade(run), cancelled: None, line: None }
     }
 
     fn is_lost(&self) -> bool {

@@ -8,9 +8,7 @@ use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyCFunction};
 use quark_actors::Timer;
-use quark_actors::host::{
-    Command, Door, Failure, Job as CoreJob, Occupant, Pending, Then, TurnChanges, Turns, Work,
-};
+use quark_actors::host::{Command, Door, Failure, Job as CoreJob, Pending, Then, TurnChanges, Turns, Work};
 use quark_actors::messages::{Operation, OperationKind};
 use quark_actors::storage::transactions;
 use quark_core::host::{self, RequestScope, RetryAdvice};
@@ -239,7 +237,7 @@ impl Job {
         self.is_on_thread.store(true, Ordering::Relaxed);
         self.with(|job| {
             job.set_running(false);
-            job.host().call_on_thread(function, self.interleaved, self.is_job, Occupant::of(job));
+            job.host().call_on_thread(function, self.interleaved, self.is_job, job.occupant());
         });
     }
 
