@@ -17,6 +17,9 @@ __all__ = [
     "check_task_name",
     "check_terms",
     "open_files",
+    "log_tasks",
+    "note_stored_key",
+    "storage_text",
     "Caller",
     "Catalog",
     "CancelHandle",
@@ -337,6 +340,7 @@ class Job:
     is_job: bool
     drops_result: bool
     is_cancelled: bool
+    is_given_up: bool
     is_loan: bool
     reason: Optional[str]
     ticket: Any
@@ -380,6 +384,7 @@ class Job:
     def check_granted(self) -> None: ...
     def on_thread(self, function: Callable[[], object]) -> None: ...
     def set_running(self) -> None: ...
+    def begin_code(self) -> bool: ...
     def leave_thread(self) -> None: ...
     def on_cancel(self, bridge: Bridge, cancel: Callable[[], object]) -> None: ...
     def scope(self, request: Optional[Request]) -> Scope: ...

@@ -39,10 +39,12 @@ class _Parameter(NamedTuple):
     converter: Converter
 
 
-@functools.cache
-def untyped(codec: Codec) -> Converter:
-    """Returns the converter for values whose receiver is unknown."""
+def _new_untyped(codec: Codec) -> Converter:
     return Converter(Any, codec, Role.ARGUMENT)
+
+
+#: Returns the converter for values whose receiver is unknown.
+untyped: Callable[[Codec], Converter] = functools.cache(_new_untyped)
 
 
 class Parameters:

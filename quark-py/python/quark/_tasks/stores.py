@@ -119,18 +119,20 @@ def _of_variables() -> Optional[tuple[str, str]]:
     if url is None:
         return None
     found = url, _quark.variable("QUARK_CLUSTER") or "quark"
-    _compare_with_folder(*found)
+    _compare_once(*found)
     return found
 
 
-@functools.lru_cache(maxsize=16)
 def _compare_with_folder(url: str, cluster: str) -> None:
-    """Warns once if this process has variables that the worker in its folder lacks."""
+    """Warns if this process has variables that the worker in its folder lacks."""
     runs = [run for run in local_cluster.all_runs() if run.storage]
     if runs and not any(local_cluster.is_same(run.storage, url) and run.cluster == cluster for run in runs):
         text = "tasks are started in %s (QUARK_STORAGE, cluster %s), but the worker in this folder has %s (cluster %s)"
         place = _quark.storage_text(local_cluster.file_url(url) or url)
         logging.logger("quark.handler").warning(text, place, cluster, runs[0].storage, runs[0].cluster)
+
+
+_compare_once: Callable[[str, str], None] = functools.lru_cache(maxsize=16)(_compare_with_folder)
 
 
 def _of_folder() -> Optional[tuple[str, str]]:
