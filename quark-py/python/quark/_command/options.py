@@ -204,7 +204,7 @@ def _marked(words: Sequence[str]) -> List[str]:
 
 def _unmarked(options: Options) -> Options:
     for name, value in vars(options).items():
-        if isinstance(value, str):
+        if isinstance(value, str) and value.startswith(_MARK):
             setattr(options, name, value.lstrip(_MARK))
         elif isinstance(value, list):
             setattr(options, name, [v.lstrip(_MARK) if isinstance(v, str) else v for v in value])
