@@ -17,10 +17,11 @@ use crate::interleave::wire;
 use crate::operation::{Operation, Purpose};
 use crate::options::Options;
 use crate::schedule::controls;
-use crate::schedule::declared_crons::{self, DECLARE, DECLARED};
-use crate::schedule::{
-    REMIND, RESUME, WAKE, Wakeup, holders, intake, job_book, job_requests, scanner, worker,
-};
+use crate::schedule::handles::book;
+use crate::schedule::messages::intake;
+use crate::schedule::reminders::declared_crons::{self, DECLARE, DECLARED};
+use crate::schedule::runs::holders;
+use crate::schedule::{REMIND, RESUME, WAKE, Wakeup, job_requests, scanner, worker};
 use crate::settings::OperationOptions;
 use crate::storage::health::StoreHealth;
 use crate::storage::measured::MeasuredStore;
@@ -124,7 +125,7 @@ impl<H: Host> ActorType<H> {
             intake::ENQUEUE | intake::START | intake::SCHEDULE => {
                 return context.spawn(take_in(directory.clone(), request));
             }
-            job_book::ASK => {
+            book::ASK => {
                 return context.spawn(job_requests::answer(hosted.dispatcher().clone(), request));
             }
             following::FOLLOW => return self.follow(request),

@@ -34,8 +34,9 @@ use crate::messages::ListedMessage;
 use crate::operation::QueuedMessage;
 use crate::persist::StoreLink;
 pub use crate::schedule::LimitUsage;
-pub use crate::schedule::forgetting::Erasure;
-use crate::schedule::{Wakeup, conversion, job_census, job_reads};
+pub use crate::schedule::jobs::forgetting::Erasure;
+use crate::schedule::jobs::{conversion, reads};
+use crate::schedule::{Wakeup, job_census};
 use crate::settings::OperationOptions;
 use crate::storage::jobs::JobCount;
 use crate::storage::queues::{Queue, QueueSummary};
@@ -222,7 +223,7 @@ impl Catalog {
     /// Ends the alarm about a job that has failed or left an undo in doubt.
     pub async fn dismiss(&self, id: &JobId) -> Result<()> {
         conversion::check_is_done(&self.link).await?;
-        let job = job_reads::load_known(&self.link, id).await?.filter(|job| job.row().state.is_problem);
+        let job = reads::load_known(&self.link, id).await?.filter(|job| job.row().state.is_problem);
         if let Some(job) = job
             && self
                 .link

@@ -37,7 +37,7 @@ pub use crate::letter::Letter;
 pub use crate::operation::{Operation, OperationKind};
 pub use crate::retry::{Retry, RetryLater};
 pub use crate::rust_actors::operations::{Addressee, Enqueue, InOperation};
-use crate::schedule::intake;
+use crate::schedule::messages::intake;
 pub use crate::settings::{OperationOptions, Parameter};
 pub use crate::storage::queues::MessageId;
 

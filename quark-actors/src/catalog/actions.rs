@@ -15,8 +15,9 @@ use crate::operation::job::{StoredJob, cause_of};
 use crate::operation::journal::{Entry, EntryKind};
 use crate::persist::StoreLink;
 use crate::rows::Rows;
-use crate::schedule::job_retries::Family;
-use crate::schedule::{StoreClient, job_reads, job_retries};
+use crate::schedule::StoreClient;
+use crate::schedule::jobs::retries::Family;
+use crate::schedule::jobs::{reads, retries};
 use crate::settings::OperationOptions;
 
 /// The number of jobs that are dealt with at once, so that their commits can share a batch.
@@ -77,7 +78,7 @@ impl<'a> Batch<'a> {
 
     async fn apply_to(&self, id: &JobId, mut retries: Option<u32>) -> Result<Option<Skipped>> {
         loop {
-            let Some(job) = job_reads::load_known(self.link, id).await? else {
+            let Some(job) = reads::load_known(self.link, id).await? else {
                 return Ok(Some("is not known".to_owned()));
             };
             if *retries.get_or_insert(job.row().state.retries) != job.row().state.retries {
@@ -104,11 +105,11 @@ impl<'a> Batch<'a> {
         let (mut parents, until) =
             (vec![parent.clone()], self.link.now().await?.shown + OperationOptions::default().keep_jobs);
         while let Some(parent) = parents.pop() {
-            let entries = job_reads::entries(self.link, &parent).await?;
+            let entries = reads::entries(self.link, &parent).await?;
             let children: Vec<_> = entries.of_kind(EntryKind::Begun).filter_map(Entry::child).collect();
             for child in children {
                 let Some(child) =
-                    job_reads::load(self.link, &child).await?.filter(|it| it.status() != JobStatus::Done)
+                    reads::load(self.link, &child).await?.filter(|it| it.status() != JobStatus::Done)
                 else {
                     continue;
                 };
@@ -123,7 +124,7 @@ impl<'a> Batch<'a> {
 
     async fn obstacle_to_new_job(&self, job: &StoredJob) -> Result<Option<&'static str>> {
         if !self.is_forced && job.record().check_retry(false).is_ok() {
-            let Family { has_undone_child, has_done_child } = job_retries::family(self.link, job).await?;
+            let Family { has_undone_child, has_done_child } = retries::family(self.link, job).await?;
             if !has_undone_child {
                 return Ok(Some("can be retried, which repeats no step; --force runs it again anyway"));
             }
@@ -152,7 +153,7 @@ impl<'a> Batch<'a> {
             _ if record.body.parent.is_some() => "is a child, which follows its parent",
             Action::Retry if record.has_sent_undos => "has sent undos, so it can only be run again",
             Action::Retry => {
-                return match job_retries::check(self.link, job, self.is_forced).await {
+                return match retries::check(self.link, job, self.is_forced).await {
                     Ok(()) => Ok(Ok(job.rows(vec![job.retried()]))),
                     Err(error) if error.kind() == ErrorKind::Overloaded => {
                         Ok(Err("has a child that is still ending".into()))
@@ -169,7 +170,7 @@ impl<'a> Batch<'a> {
             Action::RunAgain => match self.obstacle_to_new_job(job).await? {
                 Some(obstacle) => obstacle,
                 None => {
-                    let entries = job_reads::entries(self.link, job.id()).await?;
+                    let entries = reads::entries(self.link, job.id()).await?;
                     return Ok(Ok(job.run_again(&entries, now, kept_until)));
                 }
             },

@@ -12,9 +12,10 @@ use super::selection::{Filter, Selection};
 use crate::clock::Clock;
 use crate::jobs::{JobId, JobInfo};
 use crate::persist::StoreLink;
+use crate::schedule::LimitUsage;
 use crate::schedule::controls::{self, Orders, Secrets};
-use crate::schedule::forgetting::{self, Erasure};
-use crate::schedule::{LimitUsage, conversion, job_pauses};
+use crate::schedule::jobs::forgetting::{self, Erasure};
+use crate::schedule::jobs::{conversion, pauses};
 use crate::storage::{ActorKey, Store, to_millis};
 
 /// The time that a silo's read of the orders may take.
@@ -88,7 +89,7 @@ impl Admin {
 
     /// The same for one job. A step that runs goes on to its end.
     pub async fn set_job_paused(&self, job: &JobId, is_paused: bool) -> Result<bool> {
-        let is_changed = job_pauses::set(self.link().await?, job, is_paused).await?;
+        let is_changed = pauses::set(self.link().await?, job, is_paused).await?;
         self.announce().await?;
         tokio::time::sleep(controls::INTERVAL + READING).await;
         Ok(is_changed)
@@ -96,14 +97,14 @@ impl Admin {
 
     /// Returns the paused types with the times of their pauses in Unix milliseconds, and the paused jobs.
     pub async fn paused(&self) -> Result<(BTreeMap<String, i64>, Vec<JobInfo>)> {
-        let jobs = job_pauses::all(self.link().await?).await?;
+        let jobs = pauses::all(self.link().await?).await?;
         let infos = jobs.iter().map(|job| JobInfo::of(&job.record())).collect();
         Ok((controls::read::<Orders>(&self.link).await?.paused, infos))
     }
 
     /// Ends the time for which a job waits. Returns the name of the wait.
     pub async fn end_wait(&self, job: &JobId, step: Option<&str>) -> Result<String> {
-        let name = job_pauses::end_wait(self.link().await?, job, step).await?;
+        let name = pauses::end_wait(self.link().await?, job, step).await?;
         self.announce().await.map(|()| name)
     }
 

@@ -10,7 +10,8 @@ use crate::cron::Cron;
 use crate::limit::LIMITS;
 use crate::persist::StoreLink;
 use crate::rows::Rows;
-use crate::schedule::{LimitUsage, declared_crons, reminder_jobs};
+use crate::schedule::LimitUsage;
+use crate::schedule::reminders::{cron_jobs, declared_crons};
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::{ActorKey, Reminder, ReminderChange, ReminderStore, Store, to_millis};
 
@@ -65,7 +66,7 @@ pub(super) async fn all(
 async fn described(link: &StoreLink, actor: &ActorKey, reminder: &Reminder) -> Result<Schedule> {
     let (cron, every) = (Cron::describe(&reminder.method), reminder.every.unwrap_or_default());
     let method = Cron::split(&reminder.method).map_or("", |(_, method)| method);
-    let open = reminder_jobs::open_job(link, actor, method, &reminder.name).await?;
+    let open = cron_jobs::open_job(link, actor, method, &reminder.name).await?;
     Ok(Schedule {
         actor_type: actor.actor_type.to_string(),
         actor_id: actor.actor_id.to_string(),
@@ -91,7 +92,7 @@ pub(super) async fn run_now(store: &dyn Store, link: &StoreLink, actor: &ActorKe
             return Err(Error::invalid("name", name, &problem));
         };
         let method = Cron::split(&reminder.method).map_or("", |(_, method)| method);
-        if let Some((job, _)) = reminder_jobs::open_job(link, actor, method, &reminder.name).await? {
+        if let Some((job, _)) = cron_jobs::open_job(link, actor, method, &reminder.name).await? {
             return Err(Error::invalid("name", name, &format!("its last job {job} has not ended")));
         }
         let is_unchanged = Condition::ReminderDue { name: reminder.name.clone(), due: reminder.due };

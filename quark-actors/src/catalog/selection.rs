@@ -10,7 +10,7 @@ use quark_core::{Result, Text};
 use crate::jobs::{JobId, JobInfo, JobStatus};
 use crate::operation::job::StoredJob;
 use crate::persist::{JobPages, StoreLink};
-use crate::schedule::{conversion, job_reads};
+use crate::schedule::jobs::{conversion, reads};
 use crate::storage::jobs::{JobClass, JobCursor, JobQuery, JobRow, Stage};
 use crate::storage::queues::MessageId;
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
@@ -145,8 +145,7 @@ impl Selection {
         }
         let mut found = Vec::new();
         for some in jobs.chunks(PAGE.1) {
-            let whole =
-                try_join_all(some.iter().map(|job| job_reads::load(link, job.id())).collect::<Vec<_>>());
+            let whole = try_join_all(some.iter().map(|job| reads::load(link, job.id())).collect::<Vec<_>>());
             found.extend(
                 whole.await?.iter().flatten().filter(|job| filter.has(job.row())).map(Selected::from),
             );

@@ -7,7 +7,8 @@ use quark_core::{ErrorKind, Result};
 
 use crate::jobs::{JobId, JobInfo, Jobs, StepInfo};
 use crate::persist::StoreLink;
-use crate::schedule::{job_book, job_retries};
+use crate::schedule::handles::book;
+use crate::schedule::jobs::retries;
 
 /// A job with its values and steps.
 #[derive(Clone, Debug)]
@@ -39,14 +40,14 @@ pub struct Story {
 impl Story {
     pub(super) async fn read(link: &StoreLink, id: JobId) -> Result<Self> {
         let steps = Jobs::through(link.clone()).job(id.clone()).steps().await?;
-        let job = job_book::find(link, &id).await?.into_job();
+        let job = book::find(link, &id).await?.into_job();
         let (record, body) = (job.record(), job.body());
         let mut obstacle = record.check_retry(false).err().map(|error| error.message().to_owned());
-        if obstacle.is_none() && job_retries::family(link, &job).await?.has_undone_child {
+        if obstacle.is_none() && retries::family(link, &job).await?.has_undone_child {
             obstacle = Some("has a child that has sent undos, so it can only be run again".to_owned());
         }
         let needs_force = obstacle.is_none()
-            && job_retries::check(link, &job, false)
+            && retries::check(link, &job, false)
                 .await
                 .is_err_and(|error| error.kind() == ErrorKind::InvalidArgument);
         Ok(Self {

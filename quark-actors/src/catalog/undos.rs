@@ -11,7 +11,7 @@ use crate::jobs::JobStatus;
 use crate::operation::job::StoredJob;
 use crate::operation::journal::{Entry, EntryKind};
 use crate::persist::{Pages, StoreLink};
-use crate::schedule::job_reads;
+use crate::schedule::jobs::reads;
 use crate::storage::ActorKey;
 use crate::storage::jobs::Stage;
 use crate::storage::queues::Queue;
@@ -44,7 +44,7 @@ impl<'a> UndoChecks<'a> {
             if !record.doubts.is_empty() && !is_forced {
                 return Ok(Some("has a step with an unknown outcome; check it, and then use --force"));
             }
-            let entries = job_reads::entries(self.link, job.id()).await?;
+            let entries = reads::entries(self.link, job.id()).await?;
             if job.status() == JobStatus::Done && !entries.undos().is_empty() && !is_forced {
                 return Ok(Some(
                     "has a child that has succeeded, and was not undone; reverse its steps, and then use --force",
@@ -64,7 +64,7 @@ impl<'a> UndoChecks<'a> {
                     continue;
                 }
                 let has_succeeded = entries.delivered(&step).is_some_and(|end| end.outcome().is_ok());
-                match job_reads::load(self.link, &child).await? {
+                match reads::load(self.link, &child).await? {
                     None if has_succeeded && !is_forced => {
                         return Ok(Some(
                             "has a child that has succeeded, and is forgotten; check what it did, and then use --force",
@@ -92,8 +92,8 @@ impl<'a> UndoChecks<'a> {
     }
 
     async fn unhandled(&self, receiver: &ActorKey) -> Result<HashSet<Queue>> {
-        let mut jobs = job_reads::open_rows(self.link, receiver).await?;
-        jobs.extend(job_reads::rows_of(self.link, receiver, Stage::Ended).await?);
+        let mut jobs = reads::open_rows(self.link, receiver).await?;
+        jobs.extend(reads::rows_of(self.link, receiver, Stage::Ended).await?);
         // The successor of an undo that was run again may have come between the two reads.
         let read: HashSet<_> = jobs.iter().map(|row| row.id.to_string()).collect();
         jobs.retain(|row| {

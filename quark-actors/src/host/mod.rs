@@ -51,7 +51,7 @@ pub use crate::persist::StoredState;
 pub use crate::refusal::is_refusal;
 pub use crate::reminder::DueCall;
 #[doc(hidden)]
-pub use crate::schedule::task_log::log_tasks;
+pub use crate::schedule::runs::task_log::log_tasks;
 #[doc(hidden)]
 pub use crate::schedule::worker::running_tasks;
 pub use crate::sets::Sets;

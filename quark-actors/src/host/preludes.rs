@@ -14,7 +14,8 @@ use crate::directory::Begun;
 use crate::operation::Purpose;
 use crate::operation::keys::KeyedAttempt;
 use crate::persist::StoreLink;
-use crate::schedule::{DueWork, ReminderRun, declared_crons};
+use crate::schedule::reminders::declared_crons;
+use crate::schedule::{DueWork, ReminderRun};
 use crate::turn_changes::TurnChanges;
 
 /// Checks that the actor has not given up a task while it waited for the store. Its object would be outdated.

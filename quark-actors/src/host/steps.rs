@@ -14,7 +14,8 @@ use crate::operation::Delivery;
 use crate::operation::journal::{Journal, Level, StepPath};
 use crate::persist::StoredState;
 use crate::rows::Rows;
-use crate::schedule::{JournalStore, limits};
+use crate::schedule::JournalStore;
+use crate::schedule::limits::keeper;
 use crate::type_context::silo_ended;
 
 /// The actor of a job, whatever its host.
@@ -62,7 +63,7 @@ impl Steps {
         }
         plan.check()?;
         let caller = self.job().context().caller().ok_or_else(silo_ended)?;
-        plan.limit.iter().try_for_each(|limit| limits::define(caller, limit))?;
+        plan.limit.iter().try_for_each(|limit| keeper::define(caller, limit))?;
         let child = plan.child.take().map(|letter| child_of(self.job(), letter, plan)).transpose()?;
         let (number, path) = self.journal().begin(self.level, &plan.name, plan.takes_none())?;
         if plan.holds_thread {

@@ -33,7 +33,7 @@ use crate::persist::StoredState;
 use crate::reminder::DueCall;
 use crate::rows::Rows;
 use crate::schedule::ReminderRun;
-use crate::schedule::task_log::TaskLog;
+use crate::schedule::runs::task_log::TaskLog;
 use crate::settings::{OperationOptions, SILENCE_TIMEOUT};
 use crate::step_failed::StepFailed;
 use crate::storage::queues::MessageId;

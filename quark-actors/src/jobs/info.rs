@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::operation::job::{JobRecord, JobStatus};
 use crate::operation::journal::{Entries, Entry, EntryKind, Mark, StepPath};
-use crate::schedule::job_book::JournalRow;
+use crate::schedule::handles::book::JournalRow;
 use crate::step_failed::StepFailed;
 use crate::storage::{ActorKey, to_millis};
 

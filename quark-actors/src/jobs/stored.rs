@@ -12,7 +12,7 @@ use quark_core::{Error, Result, Text};
 use super::{JobId, JobStatus};
 use crate::operation::job::{Move, OldQueues, PortableJob};
 use crate::persist::{JobPages, StoreLink};
-use crate::schedule::{conversion, job_reads};
+use crate::schedule::jobs::{conversion, reads};
 use crate::storage::jobs::{JobCursor, JobQuery, JobRow};
 use crate::storage::queues::{Queue, StoredMessage};
 use crate::storage::{ActorKey, Store};
@@ -47,11 +47,7 @@ impl StoredJobs {
 
     /// Fails while silos of an earlier release can use the store. They would not see the jobs that are imported.
     async fn check_format(&self) -> Result<()> {
-        if job_reads::has_rows(&self.link).await? {
-            Ok(())
-        } else {
-            conversion::check_is_done(&self.link).await
-        }
+        if reads::has_rows(&self.link).await? { Ok(()) } else { conversion::check_is_done(&self.link).await }
     }
 
     /// Returns the next jobs of a type, or of all if that is empty, and where the next page begins. The jobs of an actor come in their
@@ -61,7 +57,7 @@ impl StoredJobs {
         actor_type: Text,
         after: Option<JobCursor>,
     ) -> Result<(Vec<ExportedJob>, Option<JobCursor>)> {
-        if after.is_none() && !job_reads::has_rows(&self.link).await? {
+        if after.is_none() && !reads::has_rows(&self.link).await? {
             return Ok((Vec::new(), None));
         }
         let query = JobQuery::OfActors { actor_type, id_prefix: Text::default() };
@@ -127,7 +123,7 @@ impl StoredJobs {
     /// The export has also brought back the limits, with places that a job which stays has given up since.
     async fn free_places(&self, id: &JobId, exported: &PortableJob) -> Result<()> {
         if exported.has_asked_limit() {
-            let lost = exported.places_lost(id, &job_reads::entries(&self.link, id).await?);
+            let lost = exported.places_lost(id, &reads::entries(&self.link, id).await?);
             if !lost.is_empty() {
                 self.link.commit_rows(id.actor().clone(), lost.into()).await?;
             }
@@ -137,8 +133,8 @@ impl StoredJobs {
 
     /// Has a job look again that waits for another state of this actor, because a tool has changed that.
     pub async fn wake_watcher(&self, actor: ActorKey) -> Result<()> {
-        if job_reads::has_rows(&self.link).await?
-            && let Some(wake) = job_reads::end_of_watch(&self.link, &actor).await?
+        if reads::has_rows(&self.link).await?
+            && let Some(wake) = reads::end_of_watch(&self.link, &actor).await?
         {
             self.link.commit_rows(actor, vec![wake].into()).await?;
         }
@@ -147,12 +143,12 @@ impl StoredJobs {
 
     /// Its entries are read after its row. If it runs meanwhile, the export has more steps than its row says, which is harmless.
     async fn exported(&self, row: &JobRow) -> Result<Option<ExportedJob>> {
-        let (job, now) = (job_reads::load(&self.link, &row.id).await?, self.link.now().await?.shown);
+        let (job, now) = (reads::load(&self.link, &row.id).await?, self.link.now().await?.shown);
         let Some(job) = job.filter(|job| job.is_known(now) || job.replaced_by().is_some()) else {
             return Ok(None);
         };
         let mut entries = Vec::new();
-        job_reads::each_entry(&self.link, job.id(), 0, |_, sent, entry| entries.push((sent, entry))).await?;
+        reads::each_entry(&self.link, job.id(), 0, |_, sent, entry| entries.push((sent, entry))).await?;
         let data = PortableJob::new(&job, entries).encode_to_vec().into();
         Ok(Some(ExportedJob {
             id: row.id.clone(),

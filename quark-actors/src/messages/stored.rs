@@ -11,7 +11,8 @@ use quark_core::{Caller, Result, Text};
 use crate::operation::{QueuedMessage, StoredWork};
 use crate::persist::{JobPages, StoreLink};
 use crate::rows::Rows;
-use crate::schedule::{Wakeup, conversion, job_reads};
+use crate::schedule::Wakeup;
+use crate::schedule::jobs::{conversion, reads};
 use crate::storage::jobs::{JobCursor, JobId, JobQuery, Stage};
 use crate::storage::queues::{MessageId, Queue, QueueSummary};
 use crate::storage::{ActorKey, PARTITIONS, Store};
@@ -337,7 +338,7 @@ impl Listing {
             if before < *most_waiting { wanted.push(&row.id) } else { self.left_out += 1 }
         }
         let jobs =
-            try_join_all(wanted.into_iter().map(|id| job_reads::load(&self.store, id)).collect::<Vec<_>>())
+            try_join_all(wanted.into_iter().map(|id| reads::load(&self.store, id)).collect::<Vec<_>>())
                 .await?;
         self.jobs = page.get(JOBS - 1).map(|last| JobPlace { after: Some(last.into()), ..place });
         let open = jobs.into_iter().flatten().filter(|job| !job.status().has_ended());

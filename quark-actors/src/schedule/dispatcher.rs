@@ -1,4 +1,4 @@
-//! Brings the stored messages and jobs of one type to its actors on this silo, in [rounds](super::round).
+//! Brings the stored messages and jobs of one type to its actors on this silo, in [rounds](crate::schedule::runs::round).
 
 use std::sync::atomic::{AtomicI16, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Once, Weak};
@@ -13,20 +13,22 @@ use quark_core::{Caller, Delivered, Request, Result, Text, host};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-use super::active_rounds::ActiveRounds;
 use super::controls::{KnownOrders, Orders};
-use super::courier::Courier;
-use super::dropped_jobs::Dropped;
 use super::growth::{Growth, PATIENCE};
-use super::holders::{Answer, Question};
-use super::new_job::NewJob;
-use super::round::Round;
-use super::rounds::{Kind, Next, Rounds, Source};
-use super::strangers::Strangers;
+use super::jobs::dropped::Dropped;
+use super::jobs::new_job::NewJob;
+use super::jobs::{erasures, order, reads};
+use super::messages::due_queues;
+use super::runs::active_rounds::ActiveRounds;
+use super::runs::courier::Courier;
+use super::runs::holders::{Answer, Question};
+use super::runs::round::Round;
+use super::runs::rounds::{Kind, Next, Rounds, Source};
+use super::runs::strangers::Strangers;
+use super::runs::waiters::Waiters;
+use super::scanner;
 use super::task_clash::ClashWatch;
-use super::waiters::Waiters;
 use super::wakeup::{NewestRead, Receivers, Wakeup};
-use super::{due_queues, erasures, job_order, job_reads, scanner};
 use crate::clock::{Alarm, WorkGuard};
 use crate::directory::Mailboxes;
 use crate::operation::Run;
@@ -377,9 +379,9 @@ impl Dispatcher {
     /// Adds what a commit means for the jobs in the store.
     async fn complete(&self, actor: &ActorKey, drops_jobs: bool, draft: &mut Draft) -> Result<Dropped> {
         let (deletes, ends_watch, rows) = (draft.deletes(), draft.ends_watch(), draft.rows_mut());
-        job_order::arrange(&self.context, actor, deletes, rows).await?;
+        order::arrange(&self.context, actor, deletes, rows).await?;
         if ends_watch {
-            rows.extend(job_reads::end_of_watch(self.context.link()?, actor).await?);
+            rows.extend(reads::end_of_watch(self.context.link()?, actor).await?);
         }
         if !drops_jobs {
             return Ok(Dropped::default());
@@ -442,7 +444,7 @@ impl Dispatcher {
         self.active.is_engaged(Kind::Messages, id)
     }
 
-    /// Answers [`HOLDS`](super::holders::HOLDS).
+    /// Answers [`HOLDS`](crate::schedule::runs::holders::HOLDS).
     pub(crate) fn answer_holds(&self, request: &Request) -> Bytes {
         let is_job = Question::decode(request.payload().clone()).unwrap_or_default().is_about_job;
         // The owner of a task gets its wake-ups, and passes them on by asking.

@@ -11,8 +11,9 @@ use quark_core::{Caller, Result, Text, View};
 use tokio::time::Instant;
 
 use super::controls::{self, Orders};
-use super::intake::{MESSAGES, partition_id};
-use super::{declared_crons, job_pauses, reminder_jobs};
+use super::jobs::pauses;
+use super::messages::intake::{MESSAGES, partition_id};
+use super::reminders::{cron_jobs, declared_crons};
 use crate::operation::job::{JobId, StoredJob, has_failed};
 use crate::persist::StoreLink;
 use crate::storage::ActorKey;
@@ -39,7 +40,7 @@ pub(crate) fn announce(caller: &Caller) {
 }
 
 #[derive(Default)]
-pub(super) struct JobCensus {
+pub(crate) struct JobCensus {
     findings: Mutex<Findings>,
     /// Locked during a count. It has the time from which the next may begin.
     counting: tokio::sync::Mutex<Option<Instant>>,
@@ -131,7 +132,7 @@ async fn count(link: &StoreLink) -> Result<Findings> {
     }
     findings
         .troubles
-        .extend(job_pauses::all(link).await?.iter().map(|job| trouble(job.id(), 1, JobCause::Paused)));
+        .extend(pauses::all(link).await?.iter().map(|job| trouble(job.id(), 1, JobCause::Paused)));
     Ok(findings)
 }
 
@@ -145,8 +146,7 @@ async fn skipping_crons(link: &StoreLink, actor_type: &str) -> Result<Vec<JobTro
     let query = JobQuery::OfActor(ActorKey::new(actor_type, declared_crons::ACTOR_ID), Stage::Ordered);
     let mut troubles = Vec::new();
     for row in link.find_jobs(query, None, MAX_CRONS).await? {
-        let (method, times) =
-            (row.start.method.to_string(), reminder_jobs::skipped_times(link, &row.id).await?);
+        let (method, times) = (row.start.method.to_string(), cron_jobs::skipped_times(link, &row.id).await?);
         troubles.extend((times > 0).then(|| trouble(&row.id, 1, JobCause::Skipped { method, times })));
     }
     Ok(troubles)

@@ -9,10 +9,11 @@ use quark_core::host::{CallKey, RequestScope};
 use quark_core::{Error, ErrorKind, Request, Result};
 
 use super::dispatcher::Dispatcher;
-use super::job_book::{self, Answer, Question, Topic};
-use super::job_client::{HOLD, JobClient};
+use super::handles::book::{self, Answer, Question, Topic};
+use super::handles::client::{HOLD, JobClient};
+use super::job_census;
+use super::messages::intake;
 use super::wakeup::Wakeup;
-use super::{intake, job_census};
 use crate::letter::Letter;
 use crate::long_poll::hold_time;
 use crate::operation::job::{JobId, JobRecord, JobStatus};
@@ -21,7 +22,7 @@ use crate::type_context::{TypeContext, silo_ended};
 /// A call of a job is told this long before its deadline that the job goes on.
 const ANSWER_TIME: Duration = Duration::from_millis(300);
 
-/// Handles [`ASK`](job_book::ASK).
+/// Handles [`ASK`](book::ASK).
 pub(crate) async fn answer(dispatcher: Arc<Dispatcher>, mut request: Request) {
     let answered = tokio::select! {
         biased;
@@ -48,7 +49,7 @@ async fn answer_question(dispatcher: &Arc<Dispatcher>, request: &Request) -> Res
     let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, dispatcher.work());
     let mut answer = match &waiter {
         Some(waiter) if waiter.is_open() => Answer::default(),
-        _ => job_book::answer(link, &actor, &question, &wake).await?,
+        _ => book::answer(link, &actor, &question, &wake).await?,
     };
     let status = answer.jobs.first().map(JobRecord::status);
     // It may be another one, which runs in its place.
@@ -63,9 +64,7 @@ async fn answer_question(dispatcher: &Arc<Dispatcher>, request: &Request) -> Res
         if let Ok(record) = tokio::time::timeout(hold_time(request, HOLD), waiter.wait()).await {
             answer = match record {
                 Some(record) => Answer { jobs: vec![record.shortened(true)], ..Answer::default() },
-                None => {
-                    job_book::answer(link, &actor, &Question { is_known: false, ..question }, &wake).await?
-                }
+                None => book::answer(link, &actor, &Question { is_known: false, ..question }, &wake).await?,
             };
         }
     } else if let Some(job) = found.filter(|_| question.topic() == Topic::Cancel) {

@@ -18,14 +18,16 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, sleep_until};
 
 use super::controls::KnownOrders;
-use super::due_queues::{CLOCK_TOLERANCE, DueQueues, INTERVAL};
-use super::due_reminders::DueReminders;
-use super::intake::{self, ENQUEUE, MESSAGES, SCHEDULE, START, partition_id};
-use super::job_book::{self, ASK, Question, Topic};
+use super::handles::book::{self, ASK, Question, Topic};
 use super::job_census::CHANGED;
-use super::reminder_calls::{CompletedCall, ReminderCalls};
+use super::jobs::conversion;
+use super::limits::keeper;
+use super::messages::due_queues::{CLOCK_TOLERANCE, DueQueues, INTERVAL};
+use super::messages::intake::{self, ENQUEUE, MESSAGES, SCHEDULE, START, partition_id};
+use super::messages::{admission, census};
+use super::reminders::calls::{CompletedCall, ReminderCalls};
+use super::reminders::due::DueReminders;
 use super::wakeup::Wakeup;
-use super::{admission, census, conversion, limits};
 use crate::clock::{Alarm, Clock, Poller, WorkGuard};
 use crate::persist::StoreLink;
 use crate::settings::OperationOptions;
@@ -70,7 +72,7 @@ pub(crate) fn add_to(silo: SiloBuilder, context: &TypeContext) -> SiloBuilder {
         let mut silo = silo.actors(REMINDERS, handler(false));
         if link.has_queues() {
             silo = silo.internal_actors(MESSAGES, |silo| silo.actors(MESSAGES, handler(true)));
-            silo = limits::add_to(silo, link, &clock);
+            silo = keeper::add_to(silo, link, &clock);
             let link = link.clone();
             silo = silo.before_joining(move |lookout| Box::pin(conversion::before_joining(link, lookout)));
         }
@@ -113,7 +115,7 @@ impl Shared {
         let unreadable = |_| Error::new(ErrorKind::Protocol, "the question about a job cannot be read");
         let question = Question::decode(request.payload().clone()).map_err(unreadable)?;
         let actor = ActorKey::new(&*question.actor_type, &*question.actor_id);
-        let answer = job_book::answer(&self.link, &actor, &question, wake).await?;
+        let answer = book::answer(&self.link, &actor, &question, wake).await?;
         if question.topic() == Topic::Outcome
             && !answer.jobs.first().is_some_and(|job| job.status().has_ended())
         {

@@ -16,7 +16,7 @@ use super::draft::{Draft, Stored};
 use super::line::{Content, Line, Verdict};
 use crate::collection_rows::{Index, MapKey};
 use crate::persist::StoreLink;
-use crate::schedule::job_reads;
+use crate::schedule::jobs::reads;
 use crate::storage::commit::{Commit, Found};
 use crate::storage::{ActorKey, Store, no_items};
 
@@ -100,7 +100,7 @@ impl Import {
             }
             let has_commit: Vec<_> = plans.iter().map(|plan| plan.commit.is_some()).collect();
             let mut commits: Vec<_> = plans.iter_mut().filter_map(|plan| plan.commit.take()).collect();
-            job_reads::wake_watchers(&StoreLink::for_tool(&self.store), &mut commits).await?;
+            reads::wake_watchers(&StoreLink::for_tool(&self.store), &mut commits).await?;
             let mut commits = commits.into_iter();
             let sent: Vec<_> =
                 has_commit.into_iter().map(|has| self.send(has.then(|| commits.next()).flatten())).collect();

@@ -11,7 +11,7 @@ use super::{Next, Report, Round, Shared};
 use crate::host::step_plan::{StepKind, StepPlan};
 use crate::operation::journal::{Entry, EntryKind};
 use crate::operation::{Ending, Event, Run, RunContext, run_context};
-use crate::schedule::task_log::TaskLog;
+use crate::schedule::runs::task_log::TaskLog;
 use crate::step_failed::StepFailed;
 use crate::storage::ActorKey;
 

@@ -1,0 +1,288 @@
+//! Answers questions about jobs from the store, for silos and for tools. It needs no actor.
+
+use bytes::Bytes;
+use prost::Message;
+use quark_core::{Error, ErrorKind, Result};
+
+use crate::operation::QueuedMessage;
+use crate::operation::job::{JobId, JobRecord, JobStatus, OpenJobs, StoredJob};
+use crate::operation::journal::Entry;
+use crate::persist::{JobPages, StoreLink};
+pub(crate) use crate::schedule::jobs::signals::Signal;
+use crate::schedule::jobs::{lines, reads, retries, signals};
+use crate::schedule::wakeup::Wake;
+use crate::storage::jobs::{JobClass, JobCursor, JobQuery, Stage};
+use crate::storage::queues::Queue;
+use crate::storage::{ActorKey, from_millis, to_millis};
+use crate::terms::IfExists;
+
+/// The method of a [`Question`].
+pub(crate) const ASK: &str = "quark.job";
+/// The most jobs in an answer, the most entries or messages that are read for one, and the size at which it ends.
+const PAGE: (usize, usize, usize) = (100, 1_000, 1 << 20);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub(crate) enum Topic {
+    Status = 0,
+    /// The same with the result. A silo holds the answer back for a while if the job has not ended.
+    Outcome = 1,
+    Steps = 2,
+    Cancel = 3,
+    Retry = 4,
+    /// The newest job of a method.
+    Last = 5,
+    /// The jobs of the actor's type; of all types if that is empty.
+    List = 6,
+    Signal = 7,
+    /// The oldest job that has not ended, and has no verdict.
+    Oldest = 8,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Question {
+    #[prost(enumeration = "Topic", tag = "1")]
+    pub(crate) topic: i32,
+    /// The id of the job's message, or the name of the method.
+    #[prost(string, tag = "2")]
+    pub(crate) subject: String,
+    /// From the answer before.
+    #[prost(message, optional, tag = "3")]
+    pub(crate) after: Option<Cursor>,
+    #[prost(enumeration = "JobStatus", optional, tag = "4")]
+    pub(crate) status: Option<i32>,
+    /// For an outcome: the job need not be looked for, because it was there a moment ago.
+    #[prost(bool, tag = "5")]
+    pub(crate) is_known: bool,
+    /// For a retry: also if the job is older than its keys.
+    #[prost(bool, tag = "6")]
+    pub(crate) is_forced: bool,
+    /// The actor, for a silo that stands in for its own.
+    #[prost(string, tag = "7")]
+    pub(crate) actor_type: String,
+    #[prost(string, tag = "8")]
+    pub(crate) actor_id: String,
+    #[prost(message, optional, tag = "9")]
+    pub(crate) signal: Option<Signal>,
+}
+
+/// Clients send it back as they have got it. Those of Quark 0.2.0 would drop a further field.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Cursor {
+    /// The id of the last job.
+    #[prost(string, tag = "1")]
+    job: String,
+    /// Its stage, and its time in Unix milliseconds.
+    #[prost(string, tag = "2")]
+    stage: String,
+    #[prost(string, tag = "3")]
+    since: String,
+    /// Its number, or the position of the last entry.
+    #[prost(uint64, optional, tag = "4")]
+    position: Option<u64>,
+}
+
+impl Cursor {
+    fn of(job: &JobCursor) -> Self {
+        let (stage, since) = (job.stage.as_str().to_owned(), to_millis(job.since).to_string());
+        Self { job: job.id.to_string(), stage, since, position: Some(job.number) }
+    }
+
+    fn job(&self) -> Option<JobCursor> {
+        let (stage, since) = (Stage::named(&self.stage)?, from_millis(self.since.parse().ok()?));
+        Some(JobCursor { id: self.job.parse().ok()?, stage, number: self.position?, since, due: None })
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Answer {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) jobs: Vec<JobRecord>,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) rows: Vec<JournalRow>,
+    /// Absent after the last page.
+    #[prost(message, optional, tag = "3")]
+    pub(crate) next: Option<Cursor>,
+    /// False for a job that has ended without the signal, and from a silo of Quark 0.2.0, which takes that question for another.
+    #[prost(bool, tag = "4")]
+    pub(crate) has_signal: bool,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct JournalRow {
+    /// In Unix milliseconds.
+    #[prost(int64, tag = "1")]
+    pub(crate) stored: i64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(crate) entry: Bytes,
+}
+
+/// A job where it was found.
+pub(crate) enum Found {
+    Row(StoredJob),
+    /// It has no row yet: its transaction has just committed, or it waits behind messages.
+    Message(StoredJob),
+}
+
+impl Found {
+    pub(crate) fn into_job(self) -> StoredJob {
+        let (Self::Row(job) | Self::Message(job)) = self;
+        job
+    }
+}
+
+/// # Errors
+/// `INVALID_ARGUMENT` for a job that is not known, or cannot be retried; those of the store.
+pub(crate) async fn answer(
+    link: &StoreLink,
+    actor: &ActorKey,
+    question: &Question,
+    wake: Wake<'_>,
+) -> Result<Answer> {
+    let (topic, has_result) = (question.topic(), question.topic() == Topic::Outcome);
+    let one = |job: Option<StoredJob>| {
+        let jobs = job.map(|job| job.record().shortened(has_result)).into_iter().collect();
+        Answer { jobs, ..Answer::default() }
+    };
+    let id = match topic {
+        Topic::Last => return Ok(one(last(link, actor, &question.subject).await?)),
+        Topic::Oldest => return Ok(one(signals::oldest(link, actor, wake).await?)),
+        Topic::List => return list(link, actor, question).await,
+        _ => JobId::new(actor.clone(), question.subject.parse()?),
+    };
+    let mut job = match topic {
+        Topic::Outcome if question.is_known => return Ok(one(reads::load_known(link, &id).await?)),
+        _ => match find(link, &id).await? {
+            Found::Message(_) if matches!(topic, Topic::Cancel | Topic::Signal) => {
+                let what = if topic == Topic::Cancel { "be cancelled" } else { "take a signal" };
+                let message = format!("the job {id} has not reached its actor yet, so it cannot {what}");
+                return Err(Error::new(ErrorKind::Overloaded, message));
+            }
+            found => found.into_job(),
+        },
+    };
+    match topic {
+        Topic::Steps => {
+            let steps = steps(link, job.id(), question).await?;
+            return Ok(Answer { jobs: one(Some(job)).jobs, ..steps });
+        }
+        Topic::Signal => {
+            let (job, has_signal) =
+                signals::send(link, job, &question.signal.clone().unwrap_or_default(), wake).await?;
+            return Ok(Answer { has_signal, ..one(job) });
+        }
+        Topic::Cancel if !job.status().has_ended() => {
+            // An arrival may turn out to lead to another job.
+            while OpenJobs::is_arrival(job.row())
+                && job.row().verdict.is_none()
+                && job.body().if_exists() != IfExists::Queue
+            {
+                lines::catch_up(link, actor, wake).await?;
+                job = find(link, job.id()).await?.into_job();
+            }
+            link.commit_rows(actor.clone(), vec![job.cancelled("was cancelled")].into()).await?;
+        }
+        Topic::Retry => retry(link, &job, question.is_forced).await?,
+        _ => {}
+    }
+    Ok(one(Some(job)))
+}
+
+async fn retry(link: &StoreLink, job: &StoredJob, is_forced: bool) -> Result<()> {
+    // The request may be a repetition.
+    if job.retried_after().is_some() {
+        return Ok(());
+    }
+    let now = link.now().await?.shown;
+    if job.status() == JobStatus::Waiting && (is_forced || !job.history().has_outlived_keys(now)) {
+        // If the job has changed meanwhile, it has just looked again.
+        return link.commit_rows(job.actor().clone(), job.hurried(now)).await.map(drop);
+    }
+    retries::check(link, job, is_forced).await?;
+    if link.commit_rows(job.actor().clone(), job.rows(vec![job.retried()])).await? {
+        return Ok(());
+    }
+    // Somebody else has retried it meanwhile, run it again, or dismissed it.
+    let newer = find(link, job.id()).await?.into_job();
+    let is_retried = newer.row().state.retries != job.row().state.retries;
+    if is_retried { Ok(()) } else { Box::pin(retry(link, &newer, is_forced)).await }
+}
+
+/// # Errors
+/// `INVALID_ARGUMENT` if the job is not known; those of the store.
+pub(crate) async fn find(link: &StoreLink, id: &JobId) -> Result<Found> {
+    if let Some(job) = reads::load_known(link, id).await? {
+        return Ok(Found::Row(job));
+    }
+    let handed = link.handed_in(id.actor().clone(), id.message()).await?;
+    let message = match handed {
+        Some(message) => Some(QueuedMessage::new(id.actor().clone(), Queue::TRANSACTIONS, message)),
+        None => {
+            own_messages(link, id.actor()).await?.into_iter().find(|message| message.id() == id.message())
+        }
+    };
+    if let Some(message) = &message {
+        return Ok(Found::Message(message.into()));
+    }
+    // It may have got its row meanwhile.
+    reads::load_known(link, id).await?.map(Found::Row).ok_or_else(|| {
+        let problem = "no such job is known: it has ended more than keep_jobs ago, had neither a handle nor steps, was forgotten, or was never committed";
+        Error::invalid("id", id.to_string(), problem)
+    })
+}
+
+/// Returns the first of the messages that an actor has sent to itself. Its jobs wait among them until the earlier ones are handled.
+async fn own_messages(link: &StoreLink, actor: &ActorKey) -> Result<Vec<QueuedMessage>> {
+    let page = link.read_queue(actor.clone(), Queue::of(actor), None, PAGE.1).await?;
+    Ok(page.into_iter().map(|(_, row)| QueuedMessage::new(actor.clone(), Queue::of(actor), row)).collect())
+}
+
+async fn steps(link: &StoreLink, id: &JobId, question: &Question) -> Result<Answer> {
+    let after = question.after.as_ref().and_then(|after| after.position).unwrap_or_default();
+    let (mut answer, mut size) = (Answer::default(), 0);
+    for (position, stored) in link.read_entries(id.clone(), after, PAGE.1).await? {
+        let row = JournalRow {
+            stored: to_millis(stored.sent),
+            entry: Entry::of_stored(stored)?.encode_to_vec().into(),
+        };
+        size += row.entry.len();
+        if size > PAGE.2 && answer.next.is_some() {
+            break;
+        }
+        answer.next = Some(Cursor { position: Some(position), ..Cursor::default() });
+        answer.rows.push(row);
+    }
+    Ok(answer)
+}
+
+async fn last(link: &StoreLink, actor: &ActorKey, method: &str) -> Result<Option<StoredJob>> {
+    // In the order in which a job passes them.
+    if let Some(message) = own_messages(link, actor).await?.iter().rfind(|message| message.method() == method)
+    {
+        return Ok(Some(message.into()));
+    }
+    let now = link.now().await?.shown;
+    for stage in [Stage::Delayed, Stage::Ordered, Stage::Ended] {
+        let jobs =
+            reads::rows_of(link, actor, stage).await?.into_iter().filter(|row| row.start.method == method);
+        if let Some(job) = jobs.map(StoredJob::listed).rfind(|job| job.is_known(now)) {
+            return Ok(Some(job));
+        }
+    }
+    Ok(None)
+}
+
+async fn list(link: &StoreLink, any: &ActorKey, question: &Question) -> Result<Answer> {
+    let actor_type = any.actor_type.clone();
+    let query = match question.status.map(|_| JobClass::Status(question.status())) {
+        Some(class) => {
+            JobQuery::Newest { class, actor_type: Some(actor_type).filter(|name| !name.is_empty()) }
+        }
+        None => JobQuery::OfActors { actor_type, id_prefix: "".into() },
+    };
+    let after = question.after.as_ref().and_then(Cursor::job);
+    let page = JobPages::of(link, query).after(after).next(PAGE.0).await?.unwrap_or_default();
+    let (next, now) = (page.get(PAGE.0 - 1).map(|last| Cursor::of(&last.into())), link.now().await?.shown);
+    let known = page.into_iter().map(StoredJob::listed).filter(|job| job.is_known(now));
+    Ok(Answer { jobs: known.map(|job| job.record()).collect(), next, ..Answer::default() })
+}

@@ -1,0 +1,5 @@
+//! What the handles of jobs ask, through a silo or in the store itself.
+
+pub(crate) mod book;
+pub(crate) mod client;
+pub(crate) mod store_client;

@@ -1,0 +1,81 @@
+//! The scanner's look at jobs: wakes the actors whose jobs are due soon, and forgets the jobs whose time is over.
+
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use futures_util::future::{join_all, try_join_all};
+use quark_core::{Caller, Result};
+
+use crate::operation::job::StoredJob;
+use crate::persist::{JobPages, StoreLink};
+use crate::schedule::controls::KnownOrders;
+use crate::schedule::wakeup::Wakeup;
+use crate::storage::commit::RowChange;
+use crate::storage::jobs::{JobChange, JobClass, JobQuery, JobRow, JobStatus, Stage};
+
+/// The number of jobs that are read, and woken, at a time.
+const PAGE: usize = 1_000;
+
+/// `until` is the latest time that counts as soon.
+pub(crate) async fn look(
+    caller: &Caller,
+    link: &StoreLink,
+    partitions: Vec<u16>,
+    now: SystemTime,
+    until: SystemTime,
+) -> Result<()> {
+    let orders = KnownOrders::of(caller);
+    let mut pages = JobPages::of(link, JobQuery::Due { partitions, until });
+    while let Some(page) = pages.next(PAGE).await? {
+        let (ended, mut open): (Vec<_>, Vec<_>) =
+            page.into_iter().partition(|row| row.state.stage() == Stage::Ended);
+        open.retain(|row| {
+            row.verdict.is_some() || orders.is_paused(&row.id.actor().actor_type) != Some(true)
+        });
+        wake(caller, &open).await;
+        let forgotten = ended.into_iter().filter(|row| row.due() <= Some(now)).map(|row| {
+            let (actor, forget) = (row.id.actor().clone(), RowChange::job(&row.id, JobChange::Forget));
+            link.commit_rows(actor, StoredJob::listed(row).rows(vec![forget]))
+        });
+        try_join_all(forgotten.collect::<Vec<_>>()).await?;
+    }
+    Ok(())
+}
+
+/// Ends the pauses that have begun after `time`, which the store's clock has not reached again since it was set back. Unless
+/// `looks_at_all`, it looks only at the jobs that were also started after that time.
+pub(crate) async fn end_stale_pauses(
+    caller: &Caller,
+    link: &StoreLink,
+    time: SystemTime,
+    looks_at_all: bool,
+) -> Result<()> {
+    let query = JobQuery::Newest { class: JobClass::Status(JobStatus::Waiting), actor_type: None };
+    let (mut pages, mut size) = (JobPages::of(link, query), if looks_at_all { PAGE } else { 1 });
+    while let Some(page) = pages.next(size).await?.filter(|page| looks_at_all || page[0].since() > time) {
+        for job in page.into_iter().map(StoredJob::listed) {
+            if let Some(rows) = job.unpaused_after(time)
+                && link.commit_rows(job.actor().clone(), rows).await?
+            {
+                wake(caller, std::slice::from_ref(job.row())).await;
+            }
+        }
+        size = PAGE;
+    }
+    Ok(())
+}
+
+async fn wake(caller: &Caller, jobs: &[JobRow]) {
+    let wakeup = |row: &JobRow| match row.verdict > Some(row.state.news_read) {
+        true => Wakeup::Verdicts,
+        // Only a task with a holder is due here, and its owner must see that it still runs.
+        false if row.start.is_task => Wakeup::Jobs,
+        false => Wakeup::of_due(&row.start, row.state.is_delayed),
+    };
+    let receivers: BTreeMap<_, _> =
+        jobs.iter().map(|row| ((row.id.actor(), wakeup(row).encode()), wakeup(row))).collect();
+    let calls = receivers
+        .into_iter()
+        .filter_map(|((actor, _), wakeup)| Some(wakeup.call(caller, actor.clone())?.into_future()));
+    join_all(calls.collect::<Vec<_>>()).await;
+}

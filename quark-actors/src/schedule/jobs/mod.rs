@@ -1,0 +1,14 @@
+//! What happens to stored jobs outside of their runs. Anybody who has the store may do it.
+
+pub(crate) mod conversion;
+pub(crate) mod dropped;
+pub(crate) mod due;
+pub(crate) mod erasures;
+pub(crate) mod forgetting;
+pub(crate) mod lines;
+pub(crate) mod new_job;
+pub(crate) mod order;
+pub(crate) mod pauses;
+pub(crate) mod reads;
+pub(crate) mod retries;
+pub(crate) mod signals;

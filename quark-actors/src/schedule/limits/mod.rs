@@ -1,0 +1,5 @@
+//! Limits across the cluster: who has a slot, and who is next.
+
+pub(crate) mod keeper;
+pub(crate) mod places;
+pub(crate) mod usage;

@@ -1,0 +1,42 @@
+//! Admits the messages that transactions of applications have handed in, and wakes their receivers.
+
+use std::time::Duration;
+
+use quark_core::{Caller, View};
+use tokio::time::{Instant, sleep};
+
+use super::intake::MESSAGES;
+use crate::clock::WorkGuard;
+use crate::persist::StoreLink;
+use crate::schedule::wakeup::Wakeup;
+
+/// The pause after a look that has found nothing.
+const INTERVAL: Duration = Duration::from_millis(50);
+/// The pause after one that has failed. The silos that are not in charge look this often, too, in case the one that is hangs.
+const LONG_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs until the silo stops. The scanner makes up for wake-ups that a crash loses.
+pub(crate) async fn run(caller: Caller, link: StoreLink) {
+    let mut has_failed = false;
+    while caller.is_running() {
+        let admitted = link.admit().await;
+        if let (false, Err(error)) = (std::mem::replace(&mut has_failed, admitted.is_err()), &admitted) {
+            tracing::warn!(target: quark_core::HANDLER, %error, "messages from transactions cannot be read");
+        }
+        let (receivers, looked) = (admitted.unwrap_or_default(), Instant::now());
+        let pause = if receivers.is_empty() { INTERVAL } else { INTERVAL / 10 };
+        receivers.into_iter().for_each(|actor| Wakeup::Messages.send(&caller, actor, WorkGuard::default()));
+        sleep(pause).await;
+        while looked.elapsed() < LONG_INTERVAL
+            && caller.is_running()
+            && (has_failed || !is_in_charge(&caller, &caller.view()))
+        {
+            sleep(4 * INTERVAL).await;
+        }
+    }
+}
+
+/// That is the first silo. The store lets silos that admit at once take turns.
+fn is_in_charge(caller: &Caller, view: &View) -> bool {
+    view.ring(MESSAGES).silos().min_by_key(|id| id.as_str()) == Some(caller.id())
+}

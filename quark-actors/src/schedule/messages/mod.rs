@@ -1,0 +1,6 @@
+//! How messages come in from outside of actors, and how their queues are found and counted.
+
+pub(crate) mod admission;
+pub(crate) mod census;
+pub(crate) mod due_queues;
+pub(crate) mod intake;

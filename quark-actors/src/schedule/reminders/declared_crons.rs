@@ -1,0 +1,194 @@
+//! The cron reminders that a type declares, instead of setting them in a turn. They belong to its actor with the id `cron`.
+//!
+//! 1. That actor's silo stores them when all silos of the type declare the same. So they change once in a deploy, at its end.
+//! 2. One that comes due on a silo which does not declare its method is dropped. So a type without any needs no look at the store.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use quark_core::host::Activity;
+use quark_core::{Caller, Error, ErrorKind, Result, SiloInfo};
+
+use crate::clock::{Alarm, Poller};
+use crate::persist::StoreLink;
+use crate::reminder::Schedule;
+use crate::storage::commit::RowChange;
+use crate::storage::queues::StoredKey;
+use crate::storage::{ActorKey, from_millis, to_millis};
+use crate::turn_changes::TurnChanges;
+use crate::type_context::TypeContext;
+use quark_core::Text;
+
+/// Asks a silo for its [`declaration`].
+pub(crate) const DECLARED: &str = "quark.declared";
+/// Has the actor store the reminders, in a turn of Quark's own. The payload is the declaration.
+pub(crate) const DECLARE: &str = "quark.declare";
+pub(crate) const ACTOR_ID: &str = "cron";
+/// Begins the names of the reminders. They are stored, so this is frozen.
+const PREFIX: &str = "quark.cron:";
+/// The time between two looks at the store, where a deletion of the actor may have removed them.
+const INTERVAL: Duration = Duration::from_secs(10);
+/// How long the time of the last run is kept after the next one is due.
+const RUN_LIFETIME: Duration = Duration::from_secs(30 * 24 * 3600);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns all that this silo declares for the type, to compare it.
+pub(crate) fn declaration(context: &TypeContext) -> Bytes {
+    let lines = context.operations().crons.iter().map(|(method, cron)| format!("{}\n", cron.before(method)));
+    lines.collect::<String>().into()
+}
+
+/// Returns the changes of the turn [`DECLARE`].
+///
+/// # Errors
+/// `CONFLICT` if the actor has moved to a silo with another declaration.
+pub(crate) fn changes(context: &TypeContext, agreed: &[u8]) -> Result<TurnChanges> {
+    if declaration(context) != agreed {
+        return Err(Error::new(ErrorKind::Conflict, "the actor's silo declares other cron times"));
+    }
+    let mut changes = TurnChanges::default();
+    for (method, cron) in &context.operations().crons {
+        changes.remind(method.clone(), Schedule::from(cron.clone()).name(name_of(method)))?;
+    }
+    Ok(changes)
+}
+
+/// Returns the name of the reminder that is declared for a method.
+pub(crate) fn name_of(method: &str) -> Text {
+    format!("{PREFIX}{method}").into()
+}
+
+/// Returns the name of any reminder as people get it.
+pub(crate) fn shown(name: &str) -> &str {
+    name.strip_prefix(PREFIX).unwrap_or(name)
+}
+
+/// Returns the change that notes the beginning of a run, if the reminder is a declared one.
+pub(crate) fn note_of_run(name: &str, now: SystemTime, next: Option<SystemTime>) -> Option<RowChange> {
+    let next = next.filter(|_| name.starts_with(PREFIX))?;
+    let body = to_millis(now).to_string().into();
+    Some(RowChange::Key(StoredKey { name: run_key(name), until: next + RUN_LIFETIME, body }))
+}
+
+/// Reads that.
+pub(crate) async fn last_run(link: &StoreLink, actor: &ActorKey, name: &str) -> Result<Option<SystemTime>> {
+    let key =
+        if name.starts_with(PREFIX) { link.load_key(actor.clone(), run_key(name)).await? } else { None };
+    Ok(key.and_then(|key| String::from_utf8_lossy(&key.body).parse().ok()).map(from_millis))
+}
+
+/// It is stored, so its form is frozen.
+fn run_key(name: &str) -> Text {
+    format!("quark.ran\n{name}").into()
+}
+
+/// Returns true for the name of a reminder that another program has declared, and this one does not.
+pub(crate) fn is_withdrawn(context: &TypeContext, name: &str) -> bool {
+    name.strip_prefix(PREFIX).is_some_and(|method| !context.operations().crons.contains_key(method))
+}
+
+/// Keeps the declared reminders of a type stored, until its silo stops.
+pub(crate) fn keep(context: &Arc<TypeContext>, caller: &Caller) {
+    if context.operations().crons.is_empty() {
+        return;
+    }
+    context.operations().crons.values().for_each(|cron| context.check_meaning(cron));
+    let clock = &context.options().clock;
+    let alarm = Alarm::new(clock.clone());
+    let keeper = Arc::new(Keeper { context: context.clone(), caller: caller.clone(), alarm });
+    clock.add_poller(Arc::downgrade(&(keeper.clone() as Arc<dyn Poller>)));
+    keeper.request_poll(None);
+    context.spawn(async move {
+        tokio::select! {
+            () = keeper.context.stop_begins() => {}
+            () = keeper.run() => {}
+        }
+        keeper.alarm.end();
+    });
+}
+
+struct Keeper {
+    context: Arc<TypeContext>,
+    caller: Caller,
+    /// Has a test clock wait for a look before it moves.
+    alarm: Arc<Alarm>,
+}
+
+impl Poller for Keeper {
+    fn request_poll(&self, partition: Option<u16>) {
+        if partition.is_none() {
+            self.alarm.set(self.alarm.now());
+        }
+    }
+}
+
+impl Keeper {
+    async fn run(&self) {
+        let (mut views, mut pause, actor_type) = (self.caller.watch(), INTERVAL, self.context.name());
+        loop {
+            tokio::select! {
+                _ = self.alarm.wait() => {}
+                changed = views.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(pause) => {}
+            }
+            let _work = self.alarm.work();
+            let error = self.look().await.err();
+            // One failure is usual while silos come and go.
+            if error.is_none() || pause == RETRY_DELAY {
+                self.context.report_work(Activity::Reminder, ACTOR_ID, DECLARE, error.as_ref());
+            }
+            pause = if error.is_some() { RETRY_DELAY } else { INTERVAL };
+            if let Some(error) = error {
+                tracing::debug!(target: quark_core::HANDLER, %actor_type, %error, "cron times cannot be stored");
+            }
+        }
+    }
+
+    async fn look(&self) -> Result<()> {
+        let (actor_type, own) = (self.context.name(), declaration(&self.context));
+        if !self.caller.owns(actor_type, ACTOR_ID).unwrap_or(false) || self.are_stored().await? {
+            return Ok(());
+        }
+        let view = self.caller.view();
+        let silos: Vec<_> = view.ring(actor_type).silos().filter_map(|id| view.silo(id.as_str())).collect();
+        let agree = try_join_all(silos.iter().map(|silo| self.agrees(silo, &own))).await?;
+        let Some(other) = agree.iter().position(|agrees| !agrees) else {
+            return self.caller.call((actor_type.clone(), ACTOR_ID), DECLARE, own).await.map(drop);
+        };
+        if self.context.is_first_warning(DECLARE) {
+            tracing::warn!(target: quark_core::HANDLER, %actor_type, differs = %silos[other].silo_id,
+                "new cron times take effect when all silos of the type have them");
+        }
+        Ok(())
+    }
+
+    async fn are_stored(&self) -> Result<bool> {
+        let store = self.context.options().store.as_ref().and_then(|store| store.reminders());
+        let (Some(store), actor) = (store, self.context.key(&ACTOR_ID.into())) else { return Ok(true) };
+        for (method, cron) in &self.context.operations().crons {
+            let stored = store.load_reminder(actor.clone(), format!("{PREFIX}{method}").into()).await?;
+            if stored.is_none_or(|stored| stored.method != cron.before(method)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn agrees(&self, silo: &SiloInfo, own: &Bytes) -> Result<bool> {
+        let question = self.caller.call((self.context.name().clone(), ACTOR_ID), DECLARED, Bytes::new());
+        // A silo of a static list stays a member when it has ended, and need not run the type.
+        let is_listed = silo.protocol_version.is_none();
+        match question.to_silo(silo.silo_id.clone()).timeout(ASK_TIMEOUT).await {
+            Ok(answer) => Ok(answer == own),
+            Err(error) => match error.kind() {
+                ErrorKind::Unreachable | ErrorKind::NoHandler if is_listed => Ok(true),
+                // It is of an earlier version.
+                ErrorKind::InvalidArgument => Ok(false),
+                _ => Err(error),
+            },
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! The rounds in which one actor's messages and jobs run, and what stays with each run.
+
+pub(crate) mod active_rounds;
+pub(crate) mod attendant;
+pub(crate) mod cancelled_jobs;
+pub(crate) mod courier;
+pub(crate) mod holders;
+pub(crate) mod journal_store;
+pub(crate) mod round;
+pub(crate) mod rounds;
+pub(crate) mod strangers;
+pub(crate) mod suspects;
+pub(crate) mod task_log;
+pub(crate) mod waiters;

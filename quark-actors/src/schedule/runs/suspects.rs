@@ -1,0 +1,61 @@
+//! Reminders, messages and jobs that may be what kills their silo.
+//!
+//! A crash takes all running reminders with it. So a reminder that was running in two crashes runs alone among such suspects, and
+//! only then do further crashes count against it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quark_core::{Error, ErrorKind, Result};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::operation::MAX_CRASHES;
+
+/// Work that is overdue by more than this may have been running in a silo that then died.
+pub(crate) const LATE: Duration = Duration::from_secs(2);
+/// The number of crashes from which a reminder is a suspect.
+const SUSPECT_FROM: u32 = 2;
+/// Each further crash lets the other suspects go first for this long.
+const HEAD_START: Duration = Duration::from_millis(200);
+/// How long a suspect holds the turn of its actor while it waits.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The right of one suspect of a silo to run.
+pub(crate) struct Suspects(Arc<Semaphore>);
+
+impl Default for Suspects {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(1)))
+    }
+}
+
+impl Suspects {
+    /// Waits until work with this number of crashes may run. A suspect gets a permit, to keep until its turn has ended.
+    /// A job lets all other suspects go first: it may outlast its permit, and their crashes would then count against it.
+    ///
+    /// # Errors
+    /// `OVERLOADED` if other suspects take long.
+    pub(crate) async fn admit(&self, crashes: u32, is_job: bool) -> Result<Option<OwnedSemaphorePermit>> {
+        let Some(further) = crashes.checked_sub(SUSPECT_FROM) else { return Ok(None) };
+        let further = if is_job { further + MAX_CRASHES } else { further };
+        tokio::time::sleep(HEAD_START * further.min(10)).await;
+        let permit = tokio::time::timeout(PATIENCE, self.0.clone().acquire_owned()).await;
+        let busy = |_| Error::new(ErrorKind::Overloaded, "it waits for others that were running in crashes");
+        permit.map(Result::ok).map_err(busy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_suspect_job_waits_for_a_message_that_was_in_more_crashes() {
+        let suspects = Suspects::default();
+        let (job, message) =
+            tokio::join!(suspects.admit(SUSPECT_FROM, true), suspects.admit(MAX_CRASHES - 1, false));
+        assert!(message.is_ok_and(|permit| permit.is_some()));
+        assert!(job.is_err_and(|error| error.kind() == ErrorKind::Overloaded));
+        assert!(suspects.admit(SUSPECT_FROM - 1, true).await.is_ok_and(|permit| permit.is_none()));
+    }
+}
