@@ -32,12 +32,13 @@ pub use self::totals::Totals;
 use crate::jobs::JobId;
 use crate::messages::ListedMessage;
 use crate::operation::QueuedMessage;
+use crate::operation::job::Change;
 use crate::persist::StoreLink;
 pub use crate::schedule::LimitUsage;
 pub use crate::schedule::jobs::forgetting::Erasure;
+use crate::schedule::jobs::lines::{self, Applied};
 use crate::schedule::jobs::{conversion, reads};
 use crate::schedule::{Wakeup, job_census};
-use crate::settings::OperationOptions;
 use crate::storage::jobs::JobCount;
 use crate::storage::queues::{Queue, QueueSummary};
 use crate::storage::{ActorKey, PARTITIONS, Store, to_millis};
@@ -223,15 +224,8 @@ impl Catalog {
     /// Ends the alarm about a job that has failed or left an undo in doubt.
     pub async fn dismiss(&self, id: &JobId) -> Result<()> {
         conversion::check_is_done(&self.link).await?;
-        let job = reads::load_known(&self.link, id).await?.filter(|job| job.row().state.is_problem);
-        if let Some(job) = job
-            && self
-                .link
-                .commit_rows(
-                    id.actor().clone(),
-                    job.dismissed(self.link.now().await?.shown + OperationOptions::default().keep_jobs),
-                )
-                .await?
+        if let Some(job) = reads::load_known(&self.link, id).await?
+            && lines::apply(&self.link, &job, Change::Dismiss, &|_, _| ()).await? == Applied::Stored
         {
             return Ok(());
         }

@@ -22,6 +22,7 @@
 //! ```
 
 mod info;
+mod signal;
 #[doc(hidden)]
 pub mod stored;
 
@@ -32,24 +33,25 @@ use bytes::Bytes;
 use quark_core::host::{self, CallKey, RequestScope};
 use quark_core::{Actor, BoxFuture, Caller, Error, ErrorKind, Result, Text};
 use serde::Serialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 pub use self::info::{JobInfo, StepInfo};
+pub use self::signal::Signal;
 use crate::clock::Clock;
 use crate::codec::encode;
 use crate::host::Command;
 use crate::letter::Letter;
 pub use crate::operation::job::{JobId, JobStatus};
-use crate::operation::journal::StepPath;
 use crate::persist::StoreLink;
 use crate::rust_actors::turn::Turn;
-use crate::schedule::handles::book::{Cursor, Question, Signal, Topic};
+use crate::schedule::handles::book::{Cursor, Question, Topic};
+#[doc(hidden)]
+pub use crate::schedule::handles::store_client::Request;
 use crate::schedule::messages::intake;
 use crate::schedule::{JobClient, StoreClient};
 pub use crate::step_failed::JobError;
-use crate::storage::queues::MessageId;
-use crate::storage::{ActorKey, Store, StoreOptions};
+use crate::storage::{ActorKey, Store};
 pub use crate::terms::IfExists;
 
 /// For this long after its start, a job cannot have expired, so a wait for its result need not look for it.
@@ -102,12 +104,29 @@ impl IntoFuture for Starting {
             }
             // The job of a key may be so old that it is no longer known.
             let (is_new, timeout) = (key.is_none(), timeout.or(jobs.timeout));
-            let id = match &jobs.client {
+            let (jobs, id) = match &jobs.client {
                 JobClient::Silos(caller) => {
-                    let letter = letter.for_key(key.as_ref()).seal(None, caller)?;
-                    intake::start(caller, letter, key.unwrap_or_else(CallKey::made), timeout).await?
+                    let (letter, key) = (letter.for_key(key.as_ref()), key.unwrap_or_else(CallKey::made));
+                    let (sealed, view) = (letter.clone().seal(None, caller)?, caller.view());
+                    let has_silo =
+                        [&sealed.to().actor_type, intake::MESSAGES].iter().any(|name| view.has_actors(name));
+                    let started = match has_silo || jobs.store.is_none() {
+                        true => intake::start(caller, sealed, key.clone(), timeout).await,
+                        false => Err(Error::new(ErrorKind::NoSilo, "no silo runs")),
+                    };
+                    match (started, &jobs.store) {
+                        (Err(error), Some(store)) if error.kind() == ErrorKind::NoSilo => {
+                            let (store, key) = (store.telling(caller), Some(key));
+                            let id = store.start(letter, key, timeout).await?;
+                            (Jobs::with(JobClient::Store(store)), id)
+                        }
+                        (started, _) => (jobs, started?),
+                    }
                 }
-                JobClient::Store(client) => client.start(letter, key, timeout).await?,
+                JobClient::Store(client) => {
+                    let id = client.start(letter, key, timeout).await?;
+                    (jobs, id)
+                }
             };
             Ok(JobHandle { started: is_new.then(Instant::now), ..jobs.job(id) })
         })
@@ -118,6 +137,8 @@ impl IntoFuture for Starting {
 #[derive(Clone)]
 pub struct Jobs {
     client: JobClient,
+    /// Takes the starts for which there is no silo.
+    store: Option<StoreClient>,
     timeout: Option<Duration>,
 }
 
@@ -125,7 +146,17 @@ impl Jobs {
     /// Asks the silos of each job's type, through a silo or a client.
     #[must_use]
     pub fn of(caller: &Caller) -> Self {
-        Self { client: JobClient::Silos(caller.clone()), timeout: None }
+        Self::with(JobClient::Silos(caller.clone()))
+    }
+
+    fn with(client: JobClient) -> Self {
+        Self { client, store: None, timeout: None }
+    }
+
+    /// Has starts use the jobs [in a store](Self::in_store) while no silo can take them. Their handles then use that too.
+    #[must_use]
+    pub fn or_in_store(self, jobs: &Self) -> Self {
+        Self { store: jobs.in_store_only().ok().cloned(), ..self }
     }
 
     /// Uses the store itself, also while no silo runs. Workers notice a change of a task within a second, and silos that of
@@ -136,7 +167,7 @@ impl Jobs {
     }
 
     pub(crate) fn through(link: StoreLink) -> Self {
-        Self { client: JobClient::Store(StoreClient::new(link, None)), timeout: None }
+        Self::with(JobClient::Store(StoreClient::new(link, None)))
     }
 
     /// Same as [`in_store`](Self::in_store) for a host: with the clock of a test, and with a silo of this store that tells the cluster of
@@ -144,10 +175,7 @@ impl Jobs {
     #[doc(hidden)]
     #[must_use]
     pub fn in_store_with(store: &Arc<dyn Store>, clock: Clock, silo: Option<Caller>) -> Self {
-        Self {
-            client: JobClient::Store(StoreClient::new(StoreLink::for_tool(store).on_clock(clock), silo)),
-            timeout: None,
-        }
+        Self::with(JobClient::Store(StoreClient::new(StoreLink::for_tool(store).on_clock(clock), silo)))
     }
 
     /// Starts a job or a [task](Letter::task) from outside of turns, when awaited, and returns its handle once it is stored.
@@ -157,19 +185,22 @@ impl Jobs {
         Starting { jobs: self.clone(), letter, key: None, timeout: None, is_in_turn }
     }
 
-    /// Stores a message or, under this id, a job, after the commit of a transaction on another database. Not a stable interface.
+    /// Stores what a transaction on another database has sent, after its commit. Not a stable interface.
     ///
     /// # Errors
     /// Those of [`start`](Self::start).
     #[doc(hidden)]
-    pub async fn store_as(
-        &self,
-        letter: Letter,
-        id: MessageId,
-        is_job: bool,
-        key: Option<String>,
-    ) -> Result<()> {
-        self.in_store_only()?.store_as(letter, id, is_job, key.map(CallKey::given)).await
+    pub async fn store_all(&self, requests: Vec<Request>) -> Result<()> {
+        self.in_store_only()?.store_all(requests).await
+    }
+
+    /// Stores the signals that committed transactions have sent to a task and an id, as silos do soon after. Not a stable interface.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[doc(hidden)]
+    pub async fn take_in_signals(&self, task: &str, id: &str) -> Result<()> {
+        self.in_store_only()?.take_in_signals(&ActorKey::new(task, id)).await
     }
 
     fn in_store_only(&self) -> Result<&StoreClient> {
@@ -192,18 +223,34 @@ impl Jobs {
     /// # Errors
     /// Those of a handle.
     pub async fn signal_task_encoded(&self, task: &str, id: &str, name: &str, value: Bytes) -> Result<bool> {
-        host::check_call(task, id, "")?;
-        let (signal, question) =
-            (signal(name, value)?, Question { topic: Topic::Oldest as i32, ..Question::default() });
+        self.send_to_task(task, id, Signal::encoded(name, value)).await
+    }
+
+    /// The same for a signal that may have a key.
+    ///
+    /// # Errors
+    /// Those of a handle.
+    pub async fn send_to_task(&self, task: &str, id: &str, signal: Signal) -> Result<bool> {
+        let signal = signal.sealed()?;
         // In two requests, so that the repetition of one cannot reach the next job.
-        while let Some(job) =
-            self.client.ask(&ActorKey::new(task, id), &question, self.timeout).await?.jobs.pop()
-        {
-            if self.client.signal(&job.id.parse()?, signal.clone(), self.timeout).await?.is_none() {
+        while let Some(job) = self.oldest(task, id).await? {
+            if self.client.signal(&job, signal.clone(), self.timeout).await?.is_none() {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// Returns the job that a signal for a task and an id reaches. Not a stable interface.
+    ///
+    /// # Errors
+    /// Those of a handle.
+    #[doc(hidden)]
+    pub async fn oldest(&self, task: &str, id: &str) -> Result<Option<JobId>> {
+        host::check_call(task, id, "")?;
+        let question = Question { topic: Topic::Oldest as i32, ..Question::default() };
+        let found = self.client.ask(&ActorKey::new(task, id), &question, self.timeout).await?.jobs.pop();
+        found.map(|job| job.id.parse()).transpose()
     }
 
     /// Sets the time limit of each question, except for that about a result. Default 30 s, configurable.
@@ -348,16 +395,22 @@ impl JobHandle {
         self.jobs.client.about(&self.id, Topic::Cancel, self.jobs.timeout).await.map(drop)
     }
 
-    /// Stores a value with the job, which its wait for the [signal](crate::steps::signal) of this name gets, now or later. The first value
-    /// counts. It fails with `INVALID_ARGUMENT` if the job has ended.
+    /// Stores a value with the job, which its wait for the [signal](crate::steps::signal) of this name gets, now or later. Further values are
+    /// kept for [`next_signal`](crate::steps::next_signal). It fails with `INVALID_ARGUMENT` if the job has ended.
     pub async fn signal(&self, name: &str, value: impl Serialize) -> Result<()> {
         self.signal_encoded(name, encode("value", &value)?).await
     }
 
     /// The same with a value in JSON.
     pub async fn signal_encoded(&self, name: &str, value: Bytes) -> Result<()> {
-        let Some(ended) = self.jobs.client.signal(&self.id, signal(name, value)?, self.jobs.timeout).await?
-        else {
+        self.send(Signal::encoded(name, value)).await
+    }
+
+    /// The same for a signal that may have a key.
+    pub async fn send(&self, signal: Signal) -> Result<()> {
+        let signal = signal.sealed()?;
+        let name = signal.name().to_owned();
+        let Some(ended) = self.jobs.client.signal(&self.id, signal, self.jobs.timeout).await? else {
             return Ok(());
         };
         let status = if ended.status().has_ended() { ended.status().as_str() } else { "forgotten" };
@@ -368,7 +421,7 @@ impl JobHandle {
         ))
     }
 
-    /// Lets a job that has failed resume, at the steps that have failed. It cannot if it is a child or has sent undos. It needs `force` if
+    /// Lets a job that has failed or timed out resume, at the steps that have failed. It cannot if it is a child or has sent undos. It needs `force` if
     /// it would repeat a call whose key has ended, or has a child that cannot be retried. A job that waits looks again at once.
     pub async fn retry(&self, force: bool) -> Result<()> {
         let question = Question { is_forced: force, ..self.question(Topic::Retry) };
@@ -384,23 +437,4 @@ impl JobHandle {
     fn question(&self, topic: Topic) -> Question {
         Question { topic: topic as i32, subject: self.id.message().to_string(), ..Question::default() }
     }
-}
-
-/// # Errors
-/// `INVALID_ARGUMENT` or `PAYLOAD_TOO_LARGE` if no wait could get it.
-fn signal(name: &str, value: Bytes) -> Result<Signal> {
-    StepPath::default().with(name)?;
-    let limit = StoreOptions::default().max_state;
-    if value.len() > limit {
-        let message =
-            format!("the value of the signal {name:?} has {} bytes, the limit is {limit}", value.len());
-        return Err(Error::new(ErrorKind::PayloadTooLarge, message));
-    }
-    serde_json::from_slice::<IgnoredAny>(&value).map_err(|error| {
-        Error::new(
-            ErrorKind::InvalidArgument,
-            format!("the value of the signal {name:?} is not JSON: {error}"),
-        )
-    })?;
-    Ok(Signal { name: name.to_owned(), value, request: MessageId::random().to_string() })
 }

@@ -9,9 +9,11 @@ use quark_core::{Actor, Call, Caller, Delivered, Error, ErrorKind, Result, Text,
 use serde::Serialize;
 
 use crate::reminder::DueCall;
-use crate::storage::queues::StoredKey;
+use crate::storage::commit::RowChange;
+use crate::storage::jobs::{JobChange, JobId, JobStart, NewJob};
+use crate::storage::queues::{MessageId, Queue, StoredKey, StoredMessage};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
-use crate::terms::{IfExists, TASK_METHOD, Terms, made_id};
+use crate::terms::{IfExists, TASK_METHOD, Terms, id_made_of, is_made_id, made_id};
 use crate::typed_calls::{JSON, encode_stored_arguments};
 
 /// A message that is yet to be enqueued: the receiver, a method and its arguments.
@@ -107,6 +109,14 @@ impl Letter {
     pub(crate) fn for_key(mut self, key: Option<&CallKey>) -> Self {
         if let Some(key) = key.filter(|_| self.lacks_id) {
             self.to.actor_id = made_id(Some(key.text()));
+        }
+        self
+    }
+
+    /// The same for a task whose job gets this id.
+    pub(crate) fn for_job(mut self, job: MessageId) -> Self {
+        if self.lacks_id {
+            self.to.actor_id = id_made_of(job);
         }
         self
     }
@@ -308,6 +318,45 @@ impl StartKey {
 impl Body {
     pub(crate) fn is_task(&self) -> bool {
         self.terms.as_ref().is_some_and(|terms| terms.is_task)
+    }
+
+    /// Returns the change by which a commit sends it to any actor. A task is a row at once, and all else waits in a queue.
+    pub(crate) fn posted(&self, to: ActorKey, id: MessageId, sender: Queue) -> RowChange {
+        if self.is_task() {
+            return self.requested(&JobId::new(to, id), sender);
+        }
+        let message = StoredMessage::with_id(id, sender.clone(), self.encode_to_vec().into());
+        RowChange::Append { to, queue: sender, message }
+    }
+
+    /// Returns the change that starts a job without a look at the others. Unless its terms concern none of them, and need no time, it is
+    /// an *arrival*: a delayed row that is due at once.
+    pub(crate) fn requested(&self, id: &JobId, sender: Queue) -> RowChange {
+        let is_alone = self.is_task() && is_made_id(&id.actor().actor_id) && self.delay().is_zero();
+        let start = self.start(sender, SystemTime::UNIX_EPOCH);
+        RowChange::job(
+            id,
+            JobChange::Start(self.new_job(start, (!is_alone).then_some(SystemTime::UNIX_EPOCH))),
+        )
+    }
+
+    /// Returns what the row of its job has of it.
+    pub(crate) fn start(&self, sender: Queue, sent: SystemTime) -> JobStart {
+        JobStart {
+            sender,
+            sent,
+            method: (&self.method).into(),
+            encoding: (&self.encoding).into(),
+            parent: self.parent.as_ref().map(|parent| (&parent.job).into()).unwrap_or_default(),
+            priority: self.priority(),
+            is_task: self.is_task(),
+        }
+    }
+
+    pub(crate) fn new_job(&self, start: JobStart, delayed_until: Option<SystemTime>) -> NewJob {
+        let rest =
+            Self { method: String::new(), encoding: String::new(), arguments: Bytes::new(), ..self.clone() };
+        NewJob { start, arguments: self.arguments.clone(), body: rest.encode_to_vec().into(), delayed_until }
     }
 
     pub(crate) fn priority(&self) -> i16 {

@@ -47,6 +47,7 @@ mod haste;
 pub mod host;
 mod inspect;
 mod interleave;
+mod job_policy;
 pub mod jobs;
 mod key_reader;
 mod letter;

@@ -8,6 +8,8 @@ use crate::storage::{ActorKey, escape_name};
 
 /// The type under which the store keeps limits. Each key is an actor of it.
 pub(crate) const LIMITS: &str = "quark.limit";
+/// How long a slot waits for a job that cannot run.
+pub(crate) const OFFER: Duration = Duration::from_secs(5);
 const LONGEST: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// Limits how many attempts of steps run at once, and how many begin within some time, across the cluster. Steps wait in order.

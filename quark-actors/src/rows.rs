@@ -10,7 +10,8 @@ use crate::collection_rows::ItemChanges;
 use crate::letter::{Body, OutgoingMessage};
 use crate::storage::ActorKey;
 use crate::storage::commit::{Condition, RowChange};
-use crate::storage::queues::{MessageId, Queue, StoredMessage};
+use crate::storage::jobs::JobChange;
+use crate::storage::queues::{MessageId, Queue};
 use crate::storage::transactions::Transaction;
 
 /// The most messages that a turn may enqueue, and their size in bytes.
@@ -183,9 +184,9 @@ impl Rows {
         letter: &OutgoingMessage,
         sender: Queue,
     ) -> Result<MessageId> {
-        let message = StoredMessage::with_id(id, sender.clone(), letter.body.encode_to_vec().into());
-        self.make_room(1, message.body.len())?;
-        self.push(RowChange::Append { to: letter.to(), queue: sender, message });
+        let change = letter.body.posted(letter.to(), id, sender);
+        self.make_room(1, change.bytes())?;
+        self.push(change);
         Ok(id)
     }
 
@@ -197,7 +198,11 @@ impl Rows {
         self.make_room(0, instead.encoded_len())?;
         let found =
             self.0.iter_mut().flat_map(|lists| &mut lists.changes).rev().find_map(|change| match change {
-                RowChange::Append { message, .. } if message.id == id => Some(message),
+                RowChange::Append { message, .. } if message.id == id => Some(&mut message.body),
+                RowChange::Job(job, change) if job.message() == id => match &mut **change {
+                    JobChange::Start(job) => Some(&mut job.body),
+                    _ => None,
+                },
                 _ => None,
             });
         let late = || {
@@ -206,9 +211,9 @@ impl Rows {
                 "on_error: the message is stored already, or its turn is over",
             )
         };
-        let message = found.ok_or_else(late)?;
-        let body = Body::decode(message.body.clone()).map_err(|_| late())?;
-        message.body = Body { on_error: Some(Box::new(instead)), ..body }.encode_to_vec().into();
+        let stored = found.ok_or_else(late)?;
+        let body = Body::decode(stored.clone()).map_err(|_| late())?;
+        *stored = Body { on_error: Some(Box::new(instead)), ..body }.encode_to_vec().into();
         Ok(())
     }
 
@@ -226,12 +231,12 @@ impl Rows {
         Ok(())
     }
 
-    /// Drops all changes but the new messages for other actors than this one.
+    /// Drops all changes but the new messages and tasks for other actors than this one.
     pub(crate) fn keep_messages_to_others(&mut self, actor_type: &str, actor_id: &str) {
         let is_other = |to: &ActorKey| &*to.actor_type != actor_type || &*to.actor_id != actor_id;
         if let Some(lists) = &mut self.0 {
             (lists.items, lists.cancellations) = Default::default();
-            lists.changes.retain(|change| matches!(change, RowChange::Append { to, .. } if is_other(to)));
+            lists.changes.retain(|change| change.adds_work() && change.receiver().is_some_and(is_other));
         }
     }
 

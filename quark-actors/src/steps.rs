@@ -42,7 +42,7 @@
 
 pub use crate::limit::Limit;
 pub use crate::rust_actors::steps::{
-    CurrentStep, Step, call_step, child_step, current_step, is_replaying, signal, sleep, sleep_until, step,
-    turn_step, until,
+    CurrentStep, Step, call_step, child_step, current_step, is_replaying, next_signal, signal, sleep,
+    sleep_until, step, turn_step, until,
 };
 pub use crate::step_failed::StepFailed;

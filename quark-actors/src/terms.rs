@@ -59,6 +59,9 @@ pub(crate) struct Terms {
     pub(crate) retry: Option<StoredRetry>,
     #[prost(uint64, optional, tag = "6")]
     timeout_ms: Option<u64>,
+    /// Its id follows from the key of its start, and its row stands for that key.
+    #[prost(bool, tag = "7")]
+    pub(crate) is_own_key: bool,
 }
 
 /// Rounds up, so that nothing happens early.
@@ -108,7 +111,12 @@ impl Terms {
 pub(crate) fn made_id(key: Option<&str>) -> Text {
     let number =
         key.map_or_else(|| MessageId::ascending().0, |key| u128::from_be_bytes(Md5::digest(key).into()));
-    format!("{MADE}{:016x}", number >> 64).into()
+    id_made_of(MessageId(number))
+}
+
+/// The same for a task whose job has this id.
+pub(crate) fn id_made_of(job: MessageId) -> Text {
+    format!("{MADE}{:016x}", job.0 >> 64).into()
 }
 
 pub(crate) fn is_made_id(id: &str) -> bool {

@@ -12,7 +12,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::cron::Cron;
-use crate::letter::Body;
+use crate::job_policy::JobPolicy;
+use crate::letter::{Body, Letter};
 use crate::options::Options;
 use crate::persist::{Policy, Signature, StoreLink};
 use crate::settings::OperationOptions;
@@ -134,6 +135,15 @@ impl TypeContext {
 
     pub(crate) fn is_task(&self) -> bool {
         self.task_slots().is_some()
+    }
+
+    pub(crate) fn job_policy(&self) -> &'static JobPolicy {
+        JobPolicy::of(self.is_task())
+    }
+
+    /// Marks a letter to this type as the start of a task if it is one.
+    pub(crate) fn addressed(&self, letter: Letter) -> Letter {
+        if self.is_task() { letter.with_terms(|terms| terms.is_task = true) } else { letter }
     }
 
     pub(crate) fn policy(&self) -> &Policy {

@@ -53,6 +53,9 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(actors::steps::check_limit, module)?)?;
     module.add_class::<actors::steps::OpenStep>()?;
     module.add_class::<actors::steps::Steps>()?;
+    module.add_function(wrap_pyfunction!(actors::jobs::check_signal, module)?)?;
+    module.add_function(wrap_pyfunction!(actors::jobs::job_id, module)?)?;
+    module.add_function(wrap_pyfunction!(actors::jobs::actor_of_job, module)?)?;
     module.add_function(wrap_pyfunction!(actors::steps::waiting_time, module)?)?;
     module.add_function(wrap_pyfunction!(actors::steps::checked_time, module)?)?;
     module.add_function(wrap_pyfunction!(values::times::check_cron, module)?)?;

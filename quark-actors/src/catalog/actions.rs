@@ -2,8 +2,9 @@
 //!
 //! 1. **Each job has a commit of its own, which names its version.** So a repetition, or a second operator, finds nothing left to do.
 //! 2. **An action is for the try that the operator has seen**, and not for one that a retry has begun since.
-//! 3. **A job is either retried or run again.** The commit that starts the new job closes the old one for both.
+//! 3. **The jobs of one line are handled one by one, in the order in which they are given.**
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use futures_util::future::try_join_all;
@@ -11,16 +12,15 @@ use quark_core::{Error, ErrorKind, Result};
 
 use super::undos::UndoChecks;
 use crate::jobs::{JobId, JobStatus};
-use crate::operation::job::{StoredJob, cause_of};
+use crate::operation::job::{Change, Command, StoredJob, cause_of};
 use crate::operation::journal::{Entry, EntryKind};
 use crate::persist::StoreLink;
 use crate::rows::Rows;
-use crate::schedule::StoreClient;
+use crate::schedule::jobs::lines::{self, Found};
 use crate::schedule::jobs::retries::Family;
 use crate::schedule::jobs::{reads, retries};
-use crate::settings::OperationOptions;
 
-/// The number of jobs that are dealt with at once, so that their commits can share a batch.
+/// The number of lines that are dealt with at once, so that their commits can share a batch.
 const AT_ONCE: usize = 128;
 const HAS_CHANGED: &str = "was changed by somebody else meanwhile";
 
@@ -53,6 +53,8 @@ impl FromStr for Action {
 
 /// The reason why a job is skipped. It goes on from "the job", and is the same for all jobs with this reason.
 type Skipped = String;
+/// A job, with its retries as the operator has seen them.
+type Target = (JobId, Option<u32>);
 
 pub(super) struct Batch<'a> {
     link: &'a StoreLink,
@@ -66,20 +68,44 @@ impl<'a> Batch<'a> {
         Self { link, action, is_forced, undos: UndoChecks::new(link) }
     }
 
-    /// Takes jobs, each with its retries as the operator has seen them.
-    pub(super) async fn apply(&self, jobs: &[(JobId, Option<u32>)]) -> Result<Vec<Option<Skipped>>> {
-        let mut outcomes = Vec::new();
-        for some in jobs.chunks(AT_ONCE) {
-            let each = some.iter().map(|(id, retries)| self.apply_to(id, *retries));
-            outcomes.extend(try_join_all(each.collect::<Vec<_>>()).await?);
+    pub(super) async fn apply(&self, jobs: &[Target]) -> Result<Vec<Option<Skipped>>> {
+        let mut by_line = BTreeMap::<_, Vec<_>>::new();
+        jobs.iter()
+            .enumerate()
+            .for_each(|(place, job)| by_line.entry(job.0.actor()).or_default().push((place, job)));
+        let mut outcomes = vec![None; jobs.len()];
+        for some in Vec::from_iter(by_line.into_values()).chunks(AT_ONCE) {
+            let each = some.iter().map(|line| self.apply_in_order(line));
+            for (place, outcome) in try_join_all(each.collect::<Vec<_>>()).await?.into_iter().flatten() {
+                outcomes[place] = outcome;
+            }
         }
         Ok(outcomes)
     }
 
-    async fn apply_to(&self, id: &JobId, mut retries: Option<u32>) -> Result<Option<Skipped>> {
+    async fn apply_in_order(&self, jobs: &[(usize, &Target)]) -> Result<Vec<(usize, Option<Skipped>)>> {
+        let mut outcomes = Vec::new();
+        for (place, (id, retries)) in jobs {
+            outcomes.push((*place, self.apply_to(id, *retries, outcomes.is_empty()).await?));
+        }
+        Ok(outcomes)
+    }
+
+    /// The first job of a line takes in the arrivals for all.
+    async fn apply_to(
+        &self,
+        id: &JobId,
+        mut retries: Option<u32>,
+        is_first: bool,
+    ) -> Result<Option<Skipped>> {
+        let (link, wake) = (self.link, &|_, _| ());
         loop {
-            let Some(job) = reads::load_known(self.link, id).await? else {
-                return Ok(Some("is not known".to_owned()));
+            let found =
+                if is_first { lines::load(link, id, wake).await? } else { lines::look_up(link, id).await? };
+            let job = match found {
+                Some(Found::Row(job)) => job,
+                Some(Found::Message(_)) => return Ok(Some("has not reached its actor yet".to_owned())),
+                None => return Ok(Some("is not known".to_owned())),
             };
             if *retries.get_or_insert(job.row().state.retries) != job.row().state.retries {
                 return Ok(Some(HAS_CHANGED.to_owned()));
@@ -88,12 +114,11 @@ impl<'a> Batch<'a> {
                 Ok(rows) => rows,
                 Err(reason) => return Ok(Some(reason)),
             };
-            if self.link.commit_rows(job.actor().clone(), rows).await? {
-                if self.action == Action::Cancel {
-                    StoreClient::new(self.link.clone(), None).end_cancelled(job.id()).await?;
-                }
-                if self.action == Action::RunAgain {
-                    self.dismiss_children(job.id()).await?;
+            if link.commit_rows(job.actor().clone(), rows).await? {
+                match self.action {
+                    Action::Cancel => lines::end_cancelled(link, job.id(), wake).await?,
+                    Action::RunAgain => self.dismiss_children(job.id()).await?,
+                    Action::Retry | Action::Dismiss => {}
                 }
                 return Ok(None);
             }
@@ -102,8 +127,7 @@ impl<'a> Batch<'a> {
 
     /// The new job has children of its own.
     async fn dismiss_children(&self, parent: &JobId) -> Result<()> {
-        let (mut parents, until) =
-            (vec![parent.clone()], self.link.now().await?.shown + OperationOptions::default().keep_jobs);
+        let mut parents = vec![parent.clone()];
         while let Some(parent) = parents.pop() {
             let entries = reads::entries(self.link, &parent).await?;
             let children: Vec<_> = entries.of_kind(EntryKind::Begun).filter_map(Entry::child).collect();
@@ -113,9 +137,7 @@ impl<'a> Batch<'a> {
                 else {
                     continue;
                 };
-                if child.row().state.is_problem {
-                    self.link.commit_rows(child.actor().clone(), child.dismissed(until)).await?;
-                }
+                lines::apply(self.link, &child, Change::Dismiss, &|_, _| ()).await?;
                 parents.push(child.id().clone());
             }
         }
@@ -135,46 +157,42 @@ impl<'a> Batch<'a> {
         self.undos.obstacle(job, self.is_forced).await
     }
 
+    async fn obstacle_to_retry(&self, job: &StoredJob) -> Result<Option<Skipped>> {
+        match retries::check(self.link, job, self.is_forced).await {
+            Ok(()) => Ok(None),
+            Err(error) if error.kind() == ErrorKind::Overloaded => {
+                Ok(Some("has a child that is still ending".into()))
+            }
+            Err(error) if error.kind() == ErrorKind::InvalidArgument => {
+                let problem = error.message().split_once("\": ").map_or(error.message(), |(_, rest)| rest);
+                Ok(Some(cause_of(problem, "")))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The line knows what the job itself allows. What its family does takes further reads.
     async fn plan(&self, job: &StoredJob) -> Result<std::result::Result<Rows, Skipped>> {
-        let (record, status, now) = (job.record(), job.status(), self.link.now().await?.shown);
-        let kept_until = now + OperationOptions::default().keep_jobs;
-        let reason = match self.action {
-            Action::Cancel if status.has_ended() => "has ended already",
-            Action::Cancel if job.row().verdict.is_some() => "is cancelled already",
-            Action::Cancel if job.row().start.sender.has_undos() && !self.is_forced => {
-                "is the undo of another job; --force cancels it anyway"
+        let is_forced = self.is_forced;
+        let entries;
+        let change = match self.action {
+            Action::Cancel => Change::Cancel { is_forced },
+            Action::Dismiss => Change::Dismiss,
+            Action::Retry => Change::Retry,
+            Action::RunAgain => {
+                entries = reads::entries(self.link, job.id()).await?;
+                Change::RunAgain { entries: &entries, is_forced }
             }
-            Action::Cancel => return Ok(Ok(job.rows(vec![job.cancelled("was cancelled")]))),
-            Action::Dismiss if job.row().state.is_problem => return Ok(Ok(job.dismissed(kept_until))),
-            Action::Dismiss => "is no problem, or is dismissed already",
-            _ if !status.has_ended() => "has not ended",
-            _ if status == JobStatus::Done => "has succeeded",
-            _ if !record.run_again_as.is_empty() => "was run again already",
-            _ if record.body.parent.is_some() => "is a child, which follows its parent",
-            Action::Retry if record.has_sent_undos => "has sent undos, so it can only be run again",
-            Action::Retry => {
-                return match retries::check(self.link, job, self.is_forced).await {
-                    Ok(()) => Ok(Ok(job.rows(vec![job.retried()]))),
-                    Err(error) if error.kind() == ErrorKind::Overloaded => {
-                        Ok(Err("has a child that is still ending".into()))
-                    }
-                    Err(error) if error.kind() == ErrorKind::InvalidArgument => {
-                        let problem =
-                            error.message().split_once("\": ").map_or(error.message(), |(_, rest)| rest);
-                        Ok(Err(cause_of(problem, "")))
-                    }
-                    Err(error) => Err(error),
-                };
-            }
-            Action::RunAgain if job.may_lack_arguments() => "has no stored arguments",
-            Action::RunAgain => match self.obstacle_to_new_job(job).await? {
-                Some(obstacle) => obstacle,
-                None => {
-                    let entries = reads::entries(self.link, job.id()).await?;
-                    return Ok(Ok(job.run_again(&entries, now, kept_until)));
-                }
-            },
         };
-        Ok(Err(reason.to_owned()))
+        let rows = match lines::plan(self.link, job, &Command::Change(change)).await? {
+            Ok((rows, _)) => rows,
+            Err(skipped) => return Ok(Err(skipped.words().to_owned())),
+        };
+        let obstacle = match self.action {
+            Action::Retry => self.obstacle_to_retry(job).await?,
+            Action::RunAgain => self.obstacle_to_new_job(job).await?.map(str::to_owned),
+            Action::Cancel | Action::Dismiss => None,
+        };
+        Ok(obstacle.map_or(Ok(rows), Err))
     }
 }

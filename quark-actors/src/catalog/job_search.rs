@@ -155,9 +155,7 @@ impl Findings<'_> {
         let queries = match self.search.actors.is_whole {
             true => {
                 let actor = ActorKey::new(actor_type, id);
-                [Stage::Delayed, Stage::Ordered, Stage::Ended]
-                    .map(|stage| JobQuery::OfActor(actor.clone(), stage))
-                    .into()
+                Stage::ALL.map(|stage| JobQuery::OfActor(actor.clone(), stage)).into()
             }
             false => vec![JobQuery::OfActors { actor_type, id_prefix: id }],
         };

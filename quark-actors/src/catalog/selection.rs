@@ -41,6 +41,8 @@ pub struct Filter {
     pub cause: String,
     /// The arguments are read too.
     pub needs_arguments: bool,
+    /// No job that fits throughout may be missed, as for an action. Open jobs are then read by their ids, past all that have ended.
+    pub must_be_complete: bool,
 }
 
 impl Filter {
@@ -58,8 +60,13 @@ impl Filter {
         let actor_type = Some(Text::from(&*self.actor_type)).filter(|name| !name.is_empty());
         if self.is_whole_id && actor_type.is_some() {
             let actor = ActorKey::new(&*self.actor_type, &*self.id_prefix);
-            let stages = [Stage::Delayed, Stage::Ordered, Stage::Ended];
+            let stages = Stage::ALL;
             return stages.map(|stage| (JobQuery::OfActor(actor.clone(), stage), None)).into();
+        }
+        if self.must_be_complete && self.statuses.iter().any(|status| !status.has_ended()) {
+            let id_prefix = actor_type.as_ref().map(|_| Text::from(&*self.id_prefix)).unwrap_or_default();
+            return [(JobQuery::OfActors { actor_type: actor_type.unwrap_or_default(), id_prefix }, None)]
+                .into();
         }
         let classes: Vec<_> = match &self.statuses[..] {
             _ if self.only_problems => vec![JobClass::Problem],
@@ -85,6 +92,8 @@ pub struct Selected {
     pub job: JobInfo,
     /// How often it was retried. An action names that, and so does nothing to a later try.
     pub retries: u32,
+    /// Orders the jobs of one actor.
+    pub number: u64,
     /// Its error without what differs from job to job, or empty.
     pub cause: String,
     /// It has sent undos.
@@ -99,6 +108,7 @@ impl From<&StoredJob> for Selected {
         Self {
             job: JobInfo::of(&record),
             retries: job.row().state.retries,
+            number: job.row().number,
             cause: job.cause(),
             is_undone: record.has_sent_undos,
             arguments: (body.encoding.clone(), body.arguments.clone()),
@@ -106,7 +116,7 @@ impl From<&StoredJob> for Selected {
     }
 }
 
-/// It is no snapshot: a job whose status changes meanwhile may come twice, or not at all.
+/// It is no snapshot: a job whose status changes meanwhile may come twice or, unless it [must be complete](Filter::must_be_complete), not at all.
 pub struct Selection {
     link: StoreLink,
     filter: Filter,

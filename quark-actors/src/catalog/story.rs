@@ -6,8 +6,9 @@ use bytes::Bytes;
 use quark_core::{ErrorKind, Result};
 
 use crate::jobs::{JobId, JobInfo, Jobs, StepInfo};
+use crate::operation::job::Phase;
 use crate::persist::StoreLink;
-use crate::schedule::handles::book;
+use crate::schedule::jobs::lines;
 use crate::schedule::jobs::retries;
 
 /// A job with its values and steps.
@@ -40,7 +41,7 @@ pub struct Story {
 impl Story {
     pub(super) async fn read(link: &StoreLink, id: JobId) -> Result<Self> {
         let steps = Jobs::through(link.clone()).job(id.clone()).steps().await?;
-        let job = book::find(link, &id).await?.into_job();
+        let job = lines::find(link, &id).await?.into_job();
         let (record, body) = (job.record(), job.body());
         let mut obstacle = record.check_retry(false).err().map(|error| error.message().to_owned());
         if obstacle.is_none() && retries::family(link, &job).await?.has_undone_child {
@@ -54,11 +55,7 @@ impl Story {
             is_problem: job.row().state.is_problem,
             is_undo: job.row().start.sender.has_undos(),
             priority: job.row().start.priority,
-            delayed_until: job
-                .row()
-                .state
-                .wakes
-                .filter(|wakes| job.row().state.is_delayed && *wakes > SystemTime::UNIX_EPOCH),
+            delayed_until: job.row().state.wakes.filter(|_| Phase::of(job.row()) == Phase::Delayed),
             steps,
             job: JobInfo::of(&record),
             encoding: body.encoding.clone(),

@@ -221,7 +221,13 @@ impl Step {
     #[must_use]
     pub fn ended_at(&self) -> Option<SystemTime> {
         let (this, is_signal) = (&self.0, matches!(self.0.plan.kind, StepKind::Signal(_)));
-        this.journal().entries(|all| all.end_of(&this.path, is_signal)).filter(|time| *time <= this.now())
+        let end = |all: &Entries| {
+            all.end_of(
+                &this.path,
+                all.signal_for(&this.path, this.plan.signal.as_deref()).filter(|_| is_signal),
+            )
+        };
+        this.journal().entries(end).filter(|time| *time <= this.now())
     }
 
     /// Gives the step up, as dropping it does.

@@ -7,7 +7,7 @@ use quark_core::{Error, Result};
 
 use crate::letter::Letter;
 use crate::limit::Limit;
-use crate::operation::journal::{Thread, Wait};
+use crate::operation::journal::{StepPath, Thread, Wait};
 use crate::retry::Retry;
 
 /// What a step does.
@@ -28,7 +28,7 @@ pub enum StepKind {
     SleepUntil(SystemTime),
     /// Waits until a condition is true, or for this time.
     Until(Option<Duration>),
-    /// Waits until the job has the signal with the name of the step, or for this time.
+    /// Waits until the job has the signal with the name of the step or of [`StepPlan::signal`], or for this time.
     Signal(Option<Duration>),
 }
 
@@ -51,6 +51,8 @@ pub struct StepPlan {
     pub limit: Option<Limit>,
     /// The job that a [child](StepKind::Child) starts.
     pub child: Option<Letter>,
+    /// A wait for a [signal](StepKind::Signal) takes the oldest one of this name that no such wait has taken.
+    pub signal: Option<String>,
     /// The job blocks a thread while this waits.
     pub holds_thread: bool,
     /// A thread waits for this step, and must not for long. So the job is suspended as soon as it only waits.
@@ -77,6 +79,7 @@ impl StepPlan {
             has_undo,
             limit,
             child,
+            signal: None,
             holds_thread,
             frees_thread: false,
             spares_undos,
@@ -97,6 +100,12 @@ impl StepPlan {
                 "is a child, which cannot be given a function as `never`; give that policy to the job itself";
             return Err(Error::invalid("step", &self.name, problem));
         }
+        if let Some(signal) = &self.signal {
+            if !matches!(self.kind, StepKind::Signal(_)) {
+                return Err(Error::invalid("signal", signal, "is only for a wait for a signal"));
+            }
+            StepPath::check_name("signal", signal)?;
+        }
         self.retry.as_ref().map_or(Ok(()), Retry::check)
     }
 
@@ -107,7 +116,9 @@ impl StepPlan {
             (false, true) => Thread::Kept,
             (false, false) => Thread::None,
         };
-        Wait { until, seen: None, thread, failure: None }
+        let signal = matches!(self.kind, StepKind::Signal(_))
+            .then(|| self.signal.as_ref().unwrap_or(&self.name).clone());
+        Wait { until, seen: None, thread, failure: None, signal }
     }
 
     /// Returns the reason why it can contain no other step.

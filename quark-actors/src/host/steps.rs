@@ -107,6 +107,12 @@ impl Steps {
         self.journal().name_cause(step);
     }
 
+    /// Says that the job's code has started its own task and id from a transaction. The end of this run then does not count as
+    /// unfinished work for that start.
+    pub fn note_own_start(&self) {
+        self.job().note_own_start();
+    }
+
     /// Says that a task which has taken steps was cancelled, or is left behind. What it does not come to then is not skipped.
     pub fn lose_branch(&self) {
         self.journal().excuse_all();

@@ -10,7 +10,6 @@ use super::save_target::SaveTarget;
 use crate::actor::{Answer, Success};
 use crate::letter::{Letter, OutgoingMessage};
 use crate::operation::Delivery;
-use crate::persist::StoreLink;
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::transactions::Transaction;
 use crate::storage::{ActorKey, no_transactions};
@@ -133,7 +132,7 @@ impl TaskHandle {
     }
 
     pub(super) fn join(&self, changes: &mut TurnChanges, transaction: Transaction) -> Result<()> {
-        if !self.target.context().link().is_ok_and(StoreLink::has_transactions) {
+        if !self.target.context().link().is_ok_and(|link| link.transactions().is_some()) {
             return Err(no_transactions());
         }
         self.target.check_may_join().inspect_err(|_| self.job.iter().for_each(|job| job.leave()))?;

@@ -47,6 +47,10 @@ pub struct JobInfo {
     pub run_again_as: Option<String>,
     /// The reverse. Lists leave it out.
     pub run_again_of: Option<String>,
+    /// It is cancelled because it has not ended within its timeout.
+    pub has_timed_out: bool,
+    /// The names of the signals that no wait has read, as of the end of its last run.
+    pub unread_signals: Vec<String>,
 }
 
 impl JobInfo {
@@ -77,6 +81,8 @@ impl JobInfo {
             is_paused: job.is_paused,
             run_again_as: Some(job.run_again_as.clone()).filter(|id| !id.is_empty()),
             run_again_of: Some(job.body.run_again_of.clone()).filter(|id| !id.is_empty()),
+            has_timed_out: job.has_timed_out(),
+            unread_signals: job.unread_signals.clone(),
         }
     }
 }

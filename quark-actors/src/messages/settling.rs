@@ -154,7 +154,12 @@ async fn check_no_job_has_failed(store: &dyn JobStore, now: SystemTime) -> Resul
     let problems =
         store.find_jobs(JobQuery::Newest { class: JobClass::Problem, actor_type: None }, None, ALL).await?;
     let known = problems.into_iter().map(StoredJob::listed).filter(|job| job.is_known(now));
-    let Some(job) = known.map(|job| job.record()).find(|job| !job.is_told) else { return Ok(()) };
+    let Some(job) = known
+        .map(|job| job.record())
+        .find(|job| !job.is_told && (!job.has_timed_out() || !job.doubts.is_empty()))
+    else {
+        return Ok(());
+    };
     let doubts =
         job.doubts.first().map(|step| format!("; nobody knows whether its step {step:?} has taken effect"));
     let error = job.outcome().err().map(|error| error.message().to_owned());

@@ -87,6 +87,7 @@ pub(crate) struct Delivery {
     overdue: OnceLock<Error>,
     /// That was known when the last turn ended, which has stored it.
     has_result_in_turn: AtomicBool,
+    has_started_itself: AtomicBool,
     stop_calls: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// The method of a job was told to end.
     is_interrupted: AtomicBool,
@@ -122,6 +123,7 @@ impl Delivery {
             result,
             overdue: OnceLock::new(),
             has_result_in_turn: AtomicBool::new(false),
+            has_started_itself: AtomicBool::new(false),
             stop_calls,
             is_interrupted,
             can_be_interrupted,
@@ -226,7 +228,9 @@ impl Delivery {
 
     /// The arguments of a task may fit the next worker, as during a deploy.
     fn is_awaited_and_new(&self) -> bool {
-        self.work.body().is_tracked && !self.context.is_task() && !self.read(|run| run.history().has_steps)
+        self.work.body().is_tracked
+            && !self.context.job_policy().runs_anywhere()
+            && !self.read(|run| run.history().has_steps)
     }
 
     /// Returns true for an error of work that a stop has cut off, or whose calls find no silo because this is the last one.
@@ -271,12 +275,22 @@ impl Delivery {
 
     fn rows_of_job(&self, job: &StoredJob, journal: &Journal, ending: &Ending, remark: &str) -> Rows {
         let undecided = journal.undecided();
-        if let Some(end) = self.job_end(ending, None, |end| end.rows_beside(&undecided, remark)) {
+        let news = Some(journal.news_seen());
+        if let Some(end) =
+            self.job_end(ending, None, |end| JobEnd { news, ..end }.rows_beside(&undecided, remark))
+        {
             return self.with_skipped(journal, end);
         }
         let (history, rest) = (self.read(|run| run.history().clone()), self.rest.get().map(|rest| &**rest));
         let (is_paused, resumption) = (journal.is_paused(), journal.entries(Entries::next_pause));
-        let mut rows = job.interrupted(ending, &history, journal.news(), rest, is_paused);
+        let mut rows = job.interrupted(
+            ending,
+            &history,
+            journal.news(),
+            rest,
+            is_paused,
+            journal.entries(Entries::unread_signals),
+        );
         if is_paused {
             rows.require(job.journal().lacks(resumption.key(), resumption.number()));
         }
@@ -356,8 +370,19 @@ impl Delivery {
                 entries,
                 outcome,
                 dismissal: dismissal.max(entries.dismissal()),
+                news: None,
             })
         }))
+    }
+
+    /// Records that the job's code has started its own task and id.
+    pub(crate) fn note_own_start(&self) {
+        self.has_started_itself.store(true, Ordering::Release);
+    }
+
+    /// Returns true if arrivals must meet the job before it ends. One that it has sent itself would then end their chain.
+    pub(crate) fn ends_after_arrivals(&self) -> bool {
+        self.stored_job().may_meet_arrivals() && !self.has_started_itself.load(Ordering::Acquire)
     }
 
     /// Returns the next undos that do not fit into the ending commit, with the entry that counts them.
@@ -628,7 +653,7 @@ impl Delivery {
     pub(crate) fn hand_over(&self) {
         let goes_on = self.journal.as_ref().is_some_and(|journal| journal.leave_at_first_step())
             && self.read(|run| *run.state() == State::Running)
-            && (self.context.is_task() || !self.can_be_interrupted.load(Ordering::SeqCst));
+            && (self.context.job_policy().runs_anywhere() || !self.can_be_interrupted.load(Ordering::SeqCst));
         if goes_on {
             self.journal.iter().for_each(|journal| journal.doubt(false));
         } else {
@@ -646,7 +671,7 @@ impl Delivery {
 
     /// Ends a [hand-over](Self::hand_over) that waits for the method, because that turns out to be ready to end early.
     pub(crate) fn hurry_hand_over(&self) {
-        if !self.context.is_task()
+        if !self.context.job_policy().runs_anywhere()
             && self.journal.as_ref().is_some_and(|journal| journal.leaves_at_first_step())
         {
             self.leave();

@@ -15,7 +15,7 @@ use crate::persist::Moment;
 use crate::rows::Rows;
 use crate::settings::OperationOptions;
 use crate::storage::commit::{Condition, RowChange};
-use crate::storage::queues::StoredKey;
+use crate::storage::queues::{MessageId, StoredKey};
 use crate::storage::whole_millis;
 use crate::type_context::TypeContext;
 
@@ -168,6 +168,16 @@ impl KeyedAttempt {
         let again = if stored.is_held_by_job() { StoredKey::removed("quark.\n".into()) } else { stored };
         Ok(Some((answer, vec![RowChange::Key(again)].into())))
     }
+}
+
+/// Returns the job that the start with this key has led to. `seal_10` in the schema of PostgreSQL writes the keys of transactions, with
+/// names that no silo creates, and with the id at the beginning.
+pub(crate) fn job_of(key: &StoredKey) -> Option<MessageId> {
+    if key.name.starts_with("quark.sql ") {
+        return Some(MessageId(u128::from_be_bytes(*key.body.first_chunk()?)));
+    }
+    let remembered = Remembered::decode(key.body.clone()).ok().filter(|remembered| remembered.is_message)?;
+    std::str::from_utf8(&remembered.reply).ok()?.parse().ok()
 }
 
 pub(crate) fn row_name(method: &str, key: &CallKey) -> Text {

@@ -164,9 +164,8 @@ pub(super) fn method_of(body: &Body) -> &str {
 pub(super) fn on_error(body: &Body, error: &Error) -> Option<RowChange> {
     let instead = body.on_error.as_ref()?;
     let body = Body { cause: Some(StoredError::from(error)), ..*instead.body.clone() };
-    let message = StoredMessage::new(Queue::OUTSIDE, body.encode_to_vec().into());
     // It is in no order with other messages, and must not wait behind one that fails.
-    Some(RowChange::Append { to: instead.to(), queue: Queue::OUTSIDE, message })
+    Some(body.posted(instead.to(), MessageId::random(), Queue::OUTSIDE))
 }
 
 /// Returns the change that keeps a message or a job for an operator.

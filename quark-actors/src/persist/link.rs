@@ -12,7 +12,7 @@ use crate::clock::Clock;
 use crate::reminder::ReminderOp;
 use crate::rows::Rows;
 use crate::storage::commit::{
-    Commit, Condition, Found, FoundWithKeys, Outcome, RecordChange, RowChange, StateChange,
+    Commit, Condition, Found, FoundWithKeys, Outcome, RecordChange, RowChange, StateChange, TransactionStore,
 };
 use crate::storage::jobs::{
     FoundTask, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, StoredEntry, WholeJob,
@@ -165,14 +165,8 @@ impl StoreLink {
         self.committer.has_queues()
     }
 
-    pub(crate) fn has_transactions(&self) -> bool {
-        self.committer.transactions().is_some()
-    }
-
-    /// See [`TransactionStore::admit`](crate::storage::commit::TransactionStore::admit).
-    pub(crate) async fn admit(&self) -> Result<Vec<ActorKey>> {
-        let Some(store) = self.committer.transactions() else { return Ok(Vec::new()) };
-        if store.has_intake().await? { store.admit(None).await } else { Ok(Vec::new()) }
+    pub(crate) fn transactions(&self) -> Option<&dyn TransactionStore> {
+        self.committer.transactions()
     }
 
     /// Admits all that transactions have handed in for an actor. Returns true if there was something.

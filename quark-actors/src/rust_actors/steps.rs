@@ -294,7 +294,15 @@ fn wait<S>(
     name: impl Into<String>,
     kind: StepKind,
 ) -> impl FnOnce() -> Result<OpenStep> + Send + 'static {
-    let (of_job, mut plan) = (job.job_steps().map(JobSteps::steps), StepPlan::new(name, kind));
+    planned_wait(job, StepPlan::new(name, kind))
+}
+
+#[track_caller]
+fn planned_wait<S>(
+    job: &Beside<S>,
+    mut plan: StepPlan,
+) -> impl FnOnce() -> Result<OpenStep> + Send + 'static {
+    let of_job = job.job_steps().map(JobSteps::steps);
     plan.place = Location::caller().to_string();
     move || begin(&of_job?, plan)
 }
@@ -364,7 +372,28 @@ pub fn signal<T: DeserializeOwned, S>(
     name: impl Into<String>,
     timeout: Option<Duration>,
 ) -> BoxFuture<'static, Result<Option<T>>> {
-    let begin = wait(job, name, StepKind::Signal(timeout));
+    receive(wait(job, name, StepKind::Signal(timeout)))
+}
+
+/// Same as [`signal`], but takes the oldest signal with the name `signal` that no such wait has taken. So a loop gets each in turn.
+///
+/// # Errors
+/// Those of [`signal`].
+#[track_caller]
+pub fn next_signal<T: DeserializeOwned, S>(
+    job: &Beside<S>,
+    name: impl Into<String>,
+    signal: impl Into<String>,
+    timeout: Option<Duration>,
+) -> BoxFuture<'static, Result<Option<T>>> {
+    let mut plan = StepPlan::new(name, StepKind::Signal(timeout));
+    plan.signal = Some(signal.into());
+    receive(planned_wait(job, plan))
+}
+
+fn receive<T: DeserializeOwned>(
+    begin: impl FnOnce() -> Result<OpenStep> + Send + 'static,
+) -> BoxFuture<'static, Result<Option<T>>> {
     Box::pin(async move {
         let (mut open, mut report) = (begin()?, Report::Nothing);
         loop {

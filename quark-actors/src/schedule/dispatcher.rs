@@ -69,8 +69,11 @@ impl Dispatcher {
     pub(crate) fn new(context: Arc<TypeContext>, mailboxes: Weak<dyn Mailboxes>) -> Arc<Self> {
         let alarm = Alarm::new(context.options().clock.clone());
         // The owner of a task has rounds for it that need no slot.
-        let jobs =
-            context.operations().max_jobs.saturating_add(if context.is_task() { MAX_ROUNDS } else { 0 });
+        let jobs = context.operations().max_jobs.saturating_add(if context.job_policy().runs_anywhere() {
+            MAX_ROUNDS
+        } else {
+            0
+        });
         Arc::new(Self {
             places: Places::new(&context, alarm.clone()),
             rounds: [MAX_ROUNDS, jobs, MAX_ROUNDS, MAX_ROUNDS]
@@ -136,7 +139,7 @@ impl Dispatcher {
     pub(crate) fn wake(self: &Arc<Self>, id: Text, wakeup: Wakeup) {
         let priority = if let Wakeup::Ranked(priority) = wakeup { priority } else { 0 };
         let (kind, source) = match wakeup {
-            Wakeup::Ready if self.context.is_task() => return self.wake_worker(&id),
+            Wakeup::Ready if self.context.job_policy().runs_anywhere() => return self.wake_worker(&id),
             Wakeup::Messages => (Kind::Messages, Source::Store),
             Wakeup::Carried(message) => (Kind::Messages, Source::Wakeups(vec![message])),
             Wakeup::Jobs | Wakeup::Ranked(_) | Wakeup::Ready => (Kind::Jobs, Source::Store),
@@ -255,7 +258,7 @@ impl Dispatcher {
                 alarm,
                 actor,
                 reading,
-                needs_ownership: !context.is_task()
+                needs_ownership: !context.job_policy().runs_anywhere()
                     || kind != Kind::Delays && !matches!(source, Source::Task(..)),
             };
             let step_aside = || {
@@ -448,7 +451,7 @@ impl Dispatcher {
     pub(crate) fn answer_holds(&self, request: &Request) -> Bytes {
         let is_job = Question::decode(request.payload().clone()).unwrap_or_default().is_about_job;
         // The owner of a task gets its wake-ups, and passes them on by asking.
-        if is_job && self.context.is_task() {
+        if is_job && self.context.job_policy().runs_anywhere() {
             self.note_news(&request.envelope().actor_id);
         }
         let holds = self
@@ -510,7 +513,8 @@ impl Dispatcher {
     }
 
     fn trouble_of_suspects(&self) -> Option<JobTrouble> {
-        let is_recent = self.context.is_task() && self.active.suspect_waited()?.elapsed() < PATIENCE;
+        let is_recent =
+            self.context.job_policy().runs_anywhere() && self.active.suspect_waited()?.elapsed() < PATIENCE;
         is_recent.then(|| self.trouble(1, JobCause::Suspects))
     }
 

@@ -14,7 +14,7 @@ use super::controls::{self, Orders};
 use super::jobs::pauses;
 use super::messages::intake::{MESSAGES, partition_id};
 use super::reminders::{cron_jobs, declared_crons};
-use crate::operation::job::{JobId, StoredJob, has_failed};
+use crate::operation::job::{JobId, StoredJob};
 use crate::persist::StoreLink;
 use crate::storage::ActorKey;
 use crate::storage::jobs::{JobClass, JobCount, JobQuery, Stage};
@@ -163,8 +163,7 @@ async fn problems(link: &StoreLink, actor_type: &Text, count: u64) -> Result<(u6
     let doubt = doubtful
         .first()
         .map(|job| trouble(job.id(), in_doubt, JobCause::Doubt { steps: job.record().doubts }));
-    let failed: Vec<_> =
-        known.iter().filter(|job| has_failed(job.status(), &job.row().start.sender)).collect();
+    let failed: Vec<_> = known.iter().filter(|job| job.record().has_failed()).collect();
     let (causes, mut counts) =
         (failed.iter().map(|job| job.cause()).collect::<Vec<_>>(), BTreeMap::<_, u64>::new());
     causes.iter().for_each(|cause| *counts.entry(cause).or_default() += 1);

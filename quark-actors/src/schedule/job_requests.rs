@@ -96,8 +96,7 @@ pub(crate) async fn call(context: Arc<TypeContext>, mut request: Request) {
             envelope.payload.clone(),
             context.options().encoding.clone(),
         );
-        let letter = if context.is_task() { letter.with_terms(|terms| terms.is_task = true) } else { letter };
-        let letter = letter.in_scope(RequestScope::of(&request)).seal(None, caller)?;
+        let letter = context.addressed(letter).in_scope(RequestScope::of(&request)).seal(None, caller)?;
         // The first silo that has had this call may have started the job.
         let is_new = key.is_made();
         let job = intake::start(caller, letter, key, Some(request.time_left())).await?;

@@ -81,7 +81,7 @@ pub(crate) fn add_to(silo: SiloBuilder, context: &TypeContext) -> SiloBuilder {
             clock.add_poller(Arc::downgrade(&(shared.clone() as Arc<dyn Poller>)));
             // At once, so that a test clock waits for the first look.
             shared.request_poll(None);
-            if shared.link.has_transactions() {
+            if shared.link.transactions().is_some() {
                 tokio::spawn(admission::run(caller.clone(), shared.link.clone()));
             }
             let (ended, calls) = mpsc::unbounded_channel();

@@ -20,7 +20,7 @@ use super::items::{Generation, ItemStore, ItemWrite};
 use super::jobs::{Effect, JobChange, JobCondition, JobId, JobStore};
 use super::options::check_length;
 use super::queues::{MessageId, Progress, Queue, QueueStore, StoredKey, StoredMessage};
-use super::transactions::Transaction;
+use super::transactions::{HandedSignal, Transaction};
 use super::{ActorKey, Record, ReminderChange, Tag};
 
 /// The shortest time for which a store keeps a tombstone.
@@ -254,7 +254,7 @@ impl RowChange {
     }
 
     /// Returns the actor of a change that may be for another than the commit's own.
-    pub(super) fn receiver(&self) -> Option<&ActorKey> {
+    pub(crate) fn receiver(&self) -> Option<&ActorKey> {
         match self {
             Self::Append { to, .. } => Some(to),
             Self::Job(id, _) => Some(id.actor()),
@@ -263,7 +263,7 @@ impl RowChange {
     }
 
     /// Returns true if it appends a message, or starts a job.
-    fn adds_work(&self) -> bool {
+    pub(crate) fn adds_work(&self) -> bool {
         match self {
             Self::Job(_, change) => matches!(**change, JobChange::Start(_)),
             _ => matches!(self, Self::Append { .. }),
@@ -424,7 +424,7 @@ pub trait CommitStore: Send + Sync + 'static {
 
 /// The part of a store that works with the [transactions](super::transactions) of applications.
 pub trait TransactionStore: Send + Sync {
-    /// Returns true if the intake has a message.
+    /// Returns true if the intake has a message or a signal.
     fn has_intake(&self) -> BoxFuture<'static, Result<bool>>;
 
     /// Moves the oldest messages of the intake, or `only` those for one actor, to the queues [`Queue::TRANSACTIONS`]. Returns their
@@ -433,6 +433,12 @@ pub trait TransactionStore: Send + Sync {
 
     /// Returns a message that is in the intake, or in that queue of its receiver.
     fn handed_in(&self, actor: ActorKey, id: MessageId) -> BoxFuture<'static, Result<Option<StoredMessage>>>;
+
+    /// Returns the oldest signals of the intake, or `only` those for one actor.
+    fn signals(&self, only: Option<ActorKey>) -> BoxFuture<'static, Result<Vec<HandedSignal>>>;
+
+    /// Removes them.
+    fn remove_signals(&self, signals: Vec<HandedSignal>) -> BoxFuture<'static, Result<()>>;
 
     /// Has a commit join a transaction. Returns false if the store has refused it. Errors are those of
     /// [`CommitStore::commit`].

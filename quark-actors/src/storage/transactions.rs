@@ -6,8 +6,37 @@
 
 use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 use tokio::sync::oneshot;
+
+use super::ActorKey;
+
+/// A signal that a transaction has handed in. It waits in an intake of its own, which silos of Quark 0.3.0 do not read.
+pub struct HandedSignal {
+    actor: ActorKey,
+    place: i64,
+    body: Bytes,
+}
+
+impl HandedSignal {
+    pub(super) fn new(actor: ActorKey, place: i64, body: Bytes) -> Self {
+        Self { actor, place, body }
+    }
+
+    pub(super) fn place(&self) -> i64 {
+        self.place
+    }
+
+    pub(crate) fn actor(&self) -> &ActorKey {
+        &self.actor
+    }
+
+    /// Opaque to the store.
+    pub(crate) fn body(&self) -> &Bytes {
+        &self.body
+    }
+}
 
 /// The error with which a host's transaction has ended.
 pub struct SqlError {

@@ -1,17 +1,18 @@
 """One transaction with your own tables, for psycopg 3 and asyncpg. The silos' ``storage`` must be the same database.
 
-:func:`enqueue` and :func:`start` send work from your transaction. :func:`atomic` makes your SQL part of a turn.
+:func:`enqueue`, :func:`start` and :func:`signal` send work from your transaction. :func:`atomic` makes your SQL part of a turn.
 """
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterator, overload
+from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterator, Optional, overload
 
 from ._runtime.errors import InvalidArgumentError
 from ._sql import savepoints, turns
 from ._sql.outbox import Message, without_transaction
 from ._sql.statements import Statement
 from ._sql.turns import Function
+from ._tasks import signalling
 
 if TYPE_CHECKING:
     from psycopg import Connection
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 
     _Parameters = ParamSpec("_Parameters")
 
-__all__ = ["atomic", "connection", "enqueue", "start"]
+__all__ = ["atomic", "connection", "enqueue", "signal", "start"]
 
 _PROBE = Statement("SELECT 1")
 
@@ -56,6 +57,22 @@ def start(connection: Any, method: Callable[..., Any], /, *values: Any, **names:
     return _send(connection, Message(method, values, names, has_handle=True))
 
 
+@overload
+def signal(  # type: ignore[overload-overlap]  # pyright: ignore[reportOverlappingOverload]
+    connection: "Connection[Any]", to: object, name: str, value: object = True, *, idempotency_key: Optional[str] = None
+) -> bool: ...
+@overload
+def signal(connection: object, to: object, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> Awaitable[bool]: ...
+
+
+def signal(connection: Any, to: object, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> Any:
+    """Signals a job if the connection's transaction commits: ``await quark.sql.signal(connection, buy.using(id=7), "paid")``.
+
+    ``to`` is a task with an id, a handle, or the id of a job. Returns whether there is such a job that has not ended.
+    """
+    return _send(connection, *signalling.for_connection(to, name, value, idempotency_key))
+
+
 def atomic(pool: Any) -> Callable[[Function], Function]:
     """Runs a method of an actor, a task or the function of a step in a transaction on a :func:`connection` of the pool. Its turn is stored in that transaction.
 
@@ -76,7 +93,7 @@ def _kind(value: Any) -> str:
     return next((name for name in names if name.startswith(("psycopg.", "psycopg_pool.", "asyncpg."))), type(value).__name__)
 
 
-def _send(connection: Any, message: Message) -> Any:
+def _send(connection: Any, message: Any, *cluster: str) -> Any:
     kind = _kind(connection)
     if kind in ("asyncpg.Connection", "asyncpg.PoolConnectionProxy"):
         is_alone = not connection.is_in_transaction()
@@ -87,8 +104,8 @@ def _send(connection: Any, message: Message) -> Any:
     if is_alone:
         raise without_transaction("put it in `with connection.transaction()`")
     if kind == "psycopg.Connection":
-        return message.send(functools.partial(_execute, connection))
-    return message.send_async(functools.partial(_execute_async, connection))
+        return message.send(functools.partial(_execute, connection), *cluster)
+    return message.send_async(functools.partial(_execute_async, connection), *cluster)
 
 
 def _execute(connection: Any, statement: Statement) -> Any:

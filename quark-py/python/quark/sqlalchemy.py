@@ -1,12 +1,12 @@
 """One transaction with your own tables, for SQLAlchemy 2. The silos' ``storage`` must be the same database.
 
-:func:`enqueue` and :func:`start` send work from your transaction. :func:`atomic` makes your SQL part of a turn.
+:func:`enqueue`, :func:`start` and :func:`signal` send work from your transaction. :func:`atomic` makes your SQL part of a turn.
 """
 
 import contextlib
 import functools
 import inspect
-from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterator, Union, overload
+from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterator, Optional, Union, overload
 
 from sqlalchemy import Connection, Engine, event, literal_column, select, text
 from sqlalchemy import inspect as inspect_mapped
@@ -18,6 +18,7 @@ from ._sql import stand_in, turns, writes
 from ._sql.outbox import Message, without_transaction
 from ._sql.statements import Statement
 from ._sql.turns import Function
+from ._tasks import signalling
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     _Blocking = Union[Session, Connection, scoped_session[Any]]
     _Async = Union[AsyncSession, AsyncConnection, async_scoped_session[Any]]
 
-__all__ = ["atomic", "enqueue", "session", "start"]
+__all__ = ["atomic", "enqueue", "session", "signal", "start"]
 
 
 @overload
@@ -58,6 +59,20 @@ def start(session: Any, method: Callable[..., Any], /, *values: Any, **names: An
     return _send(session, Message(method, values, names, has_handle=True))
 
 
+@overload
+def signal(session: "_Blocking", to: object, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> bool: ...
+@overload
+def signal(session: "_Async", to: object, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> Awaitable[bool]: ...
+
+
+def signal(session: Any, to: object, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> Any:
+    """Signals a job if the transaction commits: ``quark.sqlalchemy.signal(session, buy.using(id=7), "paid")``.
+
+    ``to`` is a task with an id, a handle, or the id of a job. Returns whether there is such a job that has not ended.
+    """
+    return _send(session, *signalling.for_connection(to, name, value, idempotency_key))
+
+
 def atomic(sessions: Any) -> Callable[[Function], Function]:
     """Runs a method of an actor, a task or the function of a step in a transaction of a new :func:`session`. Its turn is stored in that transaction.
 
@@ -72,13 +87,13 @@ def session() -> Any:
     return turns.given_by(_begin, "quark.sqlalchemy.session")
 
 
-def _send(session: Any, message: Message) -> Any:
+def _send(session: Any, message: Any, *cluster: str) -> Any:
     if isinstance(session, (Session, scoped_session, Connection)):
-        return message.send(functools.partial(_execute, session))
+        return message.send(functools.partial(_execute, session), *cluster)
     session = session() if type(session).__name__ == "async_scoped_session" else session
     if not inspect.iscoroutinefunction(getattr(session, "run_sync", None)):
         raise TypeError(f"session: must be a session or a connection of SQLAlchemy, not {type(session).__name__}")
-    return message.send_async(functools.partial(session.run_sync, _execute))
+    return message.send_async(functools.partial(session.run_sync, _execute), *cluster)
 
 
 def _execute(session: Any, statement: Statement) -> Any:

@@ -193,7 +193,7 @@ class Cluster:
             clock.cluster.set(None)
         self._network.close()
         store = stand_in.store_of(self._name)
-        if store is not None and (stores := sys.modules.get(f"{__package__}._tasks.stores")) is not None:
+        if store is not None and (stores := sys.modules.get(f"{__package__}._silo.stores")) is not None:
             stores.close(store[0])
         stand_in.remove(self._name)
         left = self._running()

@@ -62,6 +62,7 @@ pub(crate) fn settings(given: &Bound<'_, PyDict>) -> PyResult<Settings> {
             "retry_policy" => operations.retry_policy = retry_policy::convert(&value)?,
             "jobs" => operations.jobs = texts()?,
             "secrets" => operations.secrets = texts()?,
+            "failure_task" => operations.on_failure = value.extract::<Option<String>>()?.map(Into::into),
             "job_timeouts" => {
                 for (job, timeout) in value.extract::<Vec<(String, Bound<'_, PyAny>)>>()? {
                     operations.job_timeouts.insert(job.into(), args::time_span("timeout", &timeout)?);

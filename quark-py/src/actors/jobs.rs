@@ -7,7 +7,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
 use quark_actors::Clock;
 use quark_actors::host::SimulatedNetwork;
-use quark_actors::jobs::{self, JobInfo, StepInfo};
+use quark_actors::jobs::{self, JobId, JobInfo, Request, Signal, StepInfo};
 use quark_actors::storage::{self, StorageUrl, StoreOptions};
 use quark_core::{Result, host};
 
@@ -34,7 +34,15 @@ pub(crate) fn ask<'py, T: Send + 'static>(
 
 pub(crate) fn job_row(py: Python<'_>, job: JobInfo) -> PyResult<Py<PyAny>> {
     let JobInfo { id, method, status, sent, began, ended, attempts, error, parent, doubts, .. } = job;
-    let further = (job.waits_for, job.retry_at, job.is_paused, job.run_again_as, job.run_again_of);
+    let further = (
+        job.waits_for,
+        job.retry_at,
+        job.is_paused,
+        job.run_again_as,
+        job.run_again_of,
+        job.has_timed_out,
+        PyTuple::new(py, job.unread_signals)?,
+    );
     let doubts = PyTuple::new(py, doubts)?;
     (id, method, status.as_str(), sent, began, ended, attempts, error, parent, doubts, further)
         .into_py_any(py)
@@ -52,6 +60,33 @@ fn rows<T>(
     row: fn(Python<'_>, T) -> PyResult<Py<PyAny>>,
 ) -> PyResult<Py<PyAny>> {
     all.into_iter().map(|one| row(py, one)).collect::<PyResult<Vec<_>>>()?.into_py_any(py)
+}
+
+/// The name, the value in JSON, and the key.
+type SignalFields<'py> = (Bound<'py, PyAny>, Vec<u8>, Option<Bound<'py, PyAny>>);
+
+fn signal_of((name, value, key): SignalFields<'_>) -> PyResult<Signal> {
+    let signal = Signal::encoded(args::text("name", &name)?, value);
+    let key = key.map(|key| args::text("idempotency_key", &key)).transpose()?;
+    Ok(key.into_iter().fold(signal, Signal::idempotency_key))
+}
+
+#[pyfunction]
+pub(crate) fn check_signal(py: Python<'_>, signal: SignalFields<'_>) -> PyResult<()> {
+    signal_of(signal)?.check().or_raise(py)
+}
+
+/// Returns the id of a job. A task without an id of its own gets one from that of the message.
+#[pyfunction]
+pub(crate) fn job_id(py: Python<'_>, actor_type: &str, actor_id: &str, message: &str) -> PyResult<String> {
+    Ok(Request::job_id(actor_type, actor_id, message.parse().or_raise(py)?).to_string())
+}
+
+/// Returns the type and the id of its actor.
+#[pyfunction]
+pub(crate) fn actor_of_job(id: &Bound<'_, PyAny>) -> PyResult<(String, String)> {
+    let id: JobId = args::text("id", id)?.parse().or_raise(id.py())?;
+    Ok((id.actor().actor_type.to_string(), id.actor().actor_id.to_string()))
 }
 
 /// Returns the number of stores in SQLite that may have their file open.
@@ -109,41 +144,66 @@ impl Jobs {
         ask(py, bridge, started, |py, job| JobHandle(job).into_py_any(py))
     }
 
-    /// Stores a message or, under this id, a job. Blocks.
-    #[pyo3(signature = (message, id, is_job, idempotency_key))]
-    fn store_as<'py>(
+    /// Has starts use this store while no silo can take them.
+    #[pyo3(signature = (store))]
+    fn or_in_store(&self, store: Option<&Self>) -> Self {
+        Self(store.map_or_else(|| self.0.clone(), |store| self.0.clone().or_in_store(&store.0)))
+    }
+
+    /// Stores what a transaction has sent: each message with its id, whether that was given out, and its key. Blocks.
+    fn store_all<'py>(
         &self,
         py: Python<'py>,
-        message: LetterFields<'py>,
-        id: &str,
-        is_job: bool,
-        idempotency_key: Option<String>,
+        requests: Vec<(LetterFields<'py>, String, bool, Option<String>)>,
     ) -> Reply<'py> {
-        let (all, letter, id) =
-            (self.0.clone(), operations::letter(message, None)?, id.parse().or_raise(py)?);
-        ask(py, None, async move { all.store_as(letter, id, is_job, idempotency_key).await }, |py, ()| {
-            Ok(py.None())
-        })
+        let request = |(message, id, has_handle, key): (_, String, _, _)| {
+            Ok(Request::new(operations::letter(message, None)?, id.parse().or_raise(py)?, has_handle, key))
+        };
+        let (all, requests) = (self.0.clone(), requests.into_iter().map(request).collect::<PyResult<_>>()?);
+        ask(py, None, async move { all.store_all(requests).await }, |py, ()| Ok(py.None()))
     }
 
     /// Returns whether the task has a job with this id that has not ended.
-    #[pyo3(signature = (bridge, task, id, name, value))]
+    #[pyo3(signature = (bridge, task, id, signal))]
     fn signal_task<'py>(
         &self,
         py: Python<'py>,
         bridge: Option<&Bound<'py, Bridge>>,
         task: String,
         id: String,
-        name: &Bound<'py, PyAny>,
-        value: Vec<u8>,
+        signal: SignalFields<'py>,
     ) -> Reply<'py> {
-        let (all, name) = (self.0.clone(), args::text("name", name)?);
-        ask(
-            py,
-            bridge,
-            async move { all.signal_task_encoded(&task, &id, &name, value.into()).await },
-            |py, has_job| has_job.into_py_any(py),
-        )
+        let (all, signal) = (self.0.clone(), signal_of(signal)?);
+        ask(py, bridge, async move { all.send_to_task(&task, &id, signal).await }, |py, has_job| {
+            has_job.into_py_any(py)
+        })
+    }
+
+    /// Returns the id of that job, or None.
+    #[pyo3(signature = (bridge, task, id))]
+    fn oldest<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        task: String,
+        id: String,
+    ) -> Reply<'py> {
+        let all = self.0.clone();
+        ask(py, bridge, async move { all.oldest(&task, &id).await }, |py, job| {
+            job.map(|job| job.to_string()).into_py_any(py)
+        })
+    }
+
+    #[pyo3(signature = (bridge, task, id))]
+    fn take_in_signals<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        task: String,
+        id: String,
+    ) -> Reply<'py> {
+        let all = self.0.clone();
+        ask(py, bridge, async move { all.take_in_signals(&task, &id).await }, |py, ()| Ok(py.None()))
     }
 
     fn job(&self, id: &Bound<'_, PyAny>) -> PyResult<JobHandle> {
@@ -243,16 +303,15 @@ impl JobHandle {
         })
     }
 
-    #[pyo3(signature = (bridge, name, value))]
+    #[pyo3(signature = (bridge, signal))]
     fn signal<'py>(
         &self,
         py: Python<'py>,
         bridge: Option<&Bound<'py, Bridge>>,
-        name: &Bound<'py, PyAny>,
-        value: Vec<u8>,
+        signal: SignalFields<'py>,
     ) -> Reply<'py> {
-        let (job, name) = (self.0.clone(), args::text("name", name)?);
-        ask(py, bridge, async move { job.signal_encoded(&name, value.into()).await }, |py, ()| Ok(py.None()))
+        let (job, signal) = (self.0.clone(), signal_of(signal)?);
+        ask(py, bridge, async move { job.send(signal).await }, |py, ()| Ok(py.None()))
     }
 
     #[pyo3(signature = (bridge, force))]

@@ -33,6 +33,7 @@ pub(crate) struct Plan<'py> {
     child: Option<LetterFields<'py>>,
     /// What the child's trace continues.
     origin: Option<CallOrigin<'py>>,
+    signal: Option<Bound<'py, PyAny>>,
 }
 
 /// Reads a `quark.Limit`.
@@ -77,6 +78,7 @@ impl Plan<'_> {
         let limits = self.limits.iter().map(limit).collect::<PyResult<Vec<_>>>()?;
         (plan.has_undo, plan.limit) = (self.has_undo, limits.into_iter().reduce(Limit::also));
         plan.child = self.child.map(|child| letter(child, inherited(self.origin.as_ref()))).transpose()?;
+        plan.signal = self.signal.map(|signal| args::text("signal", &signal)).transpose()?;
         Ok(plan)
     }
 }
@@ -118,6 +120,10 @@ impl Steps {
 
     fn lose_branch(&self) {
         self.0.lose_branch();
+    }
+
+    fn note_own_start(&self) {
+        self.0.note_own_start();
     }
 
     fn name_cause(&self, step: String) {

@@ -14,8 +14,8 @@ use crate::actors::jobs::{job_row, open_for_program};
 use crate::base::errors::OrRaise as _;
 use crate::commands::state_command::Store;
 
-/// The job, its retries, its cause, whether it has sent undos, the encoding, and the arguments.
-type SelectedRow<'py> = (Py<PyAny>, u32, String, bool, String, Bound<'py, PyBytes>);
+/// The job, its retries, its cause, whether it has sent undos, its number, the encoding, and the arguments.
+type SelectedRow<'py> = (Py<PyAny>, u32, String, bool, u64, String, Bound<'py, PyBytes>);
 
 /// The types with the times of their pauses in Unix milliseconds, and the jobs.
 type Paused = (BTreeMap<String, i64>, Vec<Py<PyAny>>);
@@ -32,6 +32,7 @@ struct Conditions {
     error: String,
     cause: String,
     needs_arguments: bool,
+    must_be_complete: bool,
 }
 
 fn json(value: &impl serde::Serialize) -> String {
@@ -80,6 +81,7 @@ impl Admin {
             error: conditions.error,
             cause: conditions.cause,
             needs_arguments: conditions.needs_arguments,
+            must_be_complete: conditions.must_be_complete,
         };
         Ok(Selection(Arc::new(self.0.select(filter).into())))
     }
@@ -173,8 +175,8 @@ impl Selection {
     fn next<'py>(&self, py: Python<'py>) -> PyResult<Option<Vec<SelectedRow<'py>>>> {
         let selection = self.0.clone();
         let page = Store::run(py, async move { selection.lock().await.next().await })?;
-        let row = |Selected { job, retries, cause, is_undone, arguments: (encoding, arguments) }| {
-            Ok((job_row(py, job)?, retries, cause, is_undone, encoding, PyBytes::new(py, &arguments)))
+        let row = |Selected { job, retries, cause, is_undone, number, arguments: (encoding, arguments) }| {
+            Ok((job_row(py, job)?, retries, cause, is_undone, number, encoding, PyBytes::new(py, &arguments)))
         };
         page.map(|page| page.into_iter().map(row).collect()).transpose()
     }

@@ -23,7 +23,7 @@ impl Shared {
         }
         self.check_may_run().await?;
         if let Some(limit) = &self.plan.limit {
-            Box::pin(self.wait_for_place(limit)).await?;
+            Box::pin(self.wait_for_slots(limit)).await?;
         }
         self.outwait_errors().await;
         self.go_on().await?;
@@ -136,6 +136,8 @@ impl Shared {
         let undo = self.undo.lock().expect("no panic while locked").take().filter(|_| outcome.is_ok());
         let number = self.journal().entries(|entries| entries.number(&self.path, EntryKind::Wait));
         let entry = Entry::with_outcome(&self.path, EntryKind::Outcome, outcome).with_number(number);
+        let entry = entry
+            .with_signal(self.plan.signal.as_ref().and_then(|_| self.journal().offered_signal(self.number)));
         self.store(
             undo.into_iter().fold(entry, |entry, undo| entry.with_undo(undo, self.journal().next_undo())),
             Vec::new(),

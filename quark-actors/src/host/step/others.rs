@@ -9,8 +9,8 @@ use quark_core::Result;
 use super::{Next, Round, Shared};
 use crate::clock::{Clock, OneTime};
 use crate::host::child;
-use crate::limit::Limit;
-use crate::operation::job::PlaceEventKind;
+use crate::limit::{Limit, OFFER};
+use crate::operation::job::{PlaceEventKind, Standing, verdicts};
 use crate::operation::journal::{Activity, Entries, Entry, EntryKind};
 use crate::rows::Rows;
 use crate::step_failed::JobError;
@@ -22,7 +22,7 @@ impl Shared {
         self.check_may_run().await?;
         if let Some(child) = self.child.clone().filter(|_| self.entry(EntryKind::Begun).is_none()) {
             if let Some(limit) = &self.plan.limit {
-                self.wait_for_place(limit).await?;
+                self.wait_for_slots(limit).await?;
             }
             self.outwait_errors().await;
             self.go_on().await?;
@@ -30,6 +30,9 @@ impl Shared {
             let (entry, start) = child::started(self.job(), &self.path, child, self.plan.has_undo);
             self.store(entry, start).await?;
             self.tell_of_beginning();
+        }
+        if let Some(retries) = self.entry(EntryKind::Delivered).and_then(|entry| entry.retry_after_slot()) {
+            self.retry_child(retries).await?;
         }
         let delivered = self.wait_for(|all| all.delivered(&self.path).cloned()).await?;
         self.free_place();
@@ -44,13 +47,27 @@ impl Shared {
         Ok(None)
     }
 
+    /// Each run does so until the outcome has come, and the child takes it once.
+    async fn retry_child(&self, retries: u32) -> Result<()> {
+        let Some(child) = self.entry(EntryKind::Begun).and_then(|begun| begun.child()) else { return Ok(()) };
+        if let Some(limit) = self.plan.limit.as_ref().filter(|_| self.journal().verdict().is_none()) {
+            self.wait_for_slots(limit).await?;
+        }
+        let mut rows = self.job().stored_job().rows(vec![verdicts::retried(&child, retries)]);
+        rows.extend(
+            self.journal().verdict().map(|_| verdicts::cancelled(&child, "was cancelled with its parent")),
+        );
+        self.steps.store().commit(rows).await.map(|()| self.tell_of_beginning())
+    }
+
     /// Returns `None` if the time has run out. A signal that was sent later does not count, however late the job resumes.
     pub(super) async fn wait_for_signal(&self, timeout: Option<Duration>) -> Result<Option<Next>> {
         let (journal, store) = (self.journal(), self.steps.store());
-        let find = |all: &Entries| all.signal(self.path.name()).cloned();
-        let mut end =
-            self.entry(EntryKind::Wait).filter(|wait| wait.count() == 0).and_then(|wait| wait.due());
-        if journal.entries(find).is_none() {
+        let look = |end, may_wait| {
+            journal.signal_or_wait(self.number, self.plan.wait(end), self.plan.signal.is_some(), may_wait)
+        };
+        let mut end = journal.entries(|all| all.wait(&self.path).and_then(Entry::due));
+        if look(end, false).is_none() {
             end = self.end_of_wait(timeout.map(|time| self.now() + time.min(Clock::MAX_ADVANCE))).await?;
             self.warn_of_effects(end);
         }
@@ -60,17 +77,16 @@ impl Shared {
                 self.go_on().await?;
             }
             if left == Some(Duration::ZERO) {
+                store.until_answered(|| store.take_in_signals()).await?;
                 store.until_answered(|| store.take_news()).await?;
-                // A run that has left meanwhile takes no news.
                 self.go_on().await?;
-                break journal.entries(find);
+                break look(end, false);
             }
-            if journal.entries(find).is_none() {
+            if look(end, false).is_none() {
                 self.check_is_needed().await?;
             }
             let timer = left.map(|left| self.clock().timer(left));
-            let wait = self.plan.wait(end);
-            if let Some(signal) = journal.find_or_wait(self.number, wait, find) {
+            if let Some(signal) = look(end, true) {
                 break Some(signal);
             }
             tokio::select! {
@@ -80,14 +96,26 @@ impl Shared {
             }
             journal.set_activity(self.number, Activity::Works);
         };
-        let Some(signal) = signal.filter(|signal| end.is_none() || signal.due() <= end) else {
-            return self.end_with(Ok(Bytes::new())).await.map(|()| None);
-        };
+        let Some(signal) = signal else { return self.end_with(Ok(Bytes::new())).await.map(|()| None) };
         *self.round.lock().expect("no panic while locked") = Round::Converting;
-        Ok(Some(Next::Convert(JSON.to_owned(), signal.outcome()?)))
+        Ok(Some(Next::Convert(JSON.to_owned(), signal.value().clone())))
     }
 
-    pub(super) async fn wait_for_place(&self, limit: &Limit) -> Result<()> {
+    /// Waits until the step has both the slot of its limit and that of its silo. It keeps the first only while it can expect the second.
+    pub(super) async fn wait_for_slots(&self, limit: &Limit) -> Result<()> {
+        loop {
+            self.wait_for_place(limit).await?;
+            let mut ready = std::pin::pin!(self.go_on());
+            if let Ok(ready) = tokio::time::timeout(OFFER, &mut ready).await {
+                return ready;
+            }
+            self.steps.store().return_place(&self.path);
+            ready.await?;
+        }
+    }
+
+    async fn wait_for_place(&self, limit: &Limit) -> Result<()> {
+        let find = |all: &Entries| all.place_of(&self.path).filter(|(_, is_granted)| *is_granted).map(drop);
         self.journal().decided(&self.path).await;
         // An earlier run may have asked, in another program.
         match self.journal().entries(|all| all.place_of(&self.path).map(|(asked, has)| (asked.clone(), has)))
@@ -103,10 +131,37 @@ impl Shared {
             self.go_on().await?;
             let number = self.journal().entries(|all| all.number(&self.path, EntryKind::Asked)) + 1;
             let asked = Entry::of_request(&self.path, number, limit);
-            let told = self.job().stored_job().journal().told(&asked, PlaceEventKind::Ask, Some(limit));
-            self.store(asked, vec![told]).await?;
+            let standing = self.standing();
+            let is_returning = standing.is_returning;
+            self.store(asked.clone(), vec![self.job().stored_job().journal().asked(&asked, limit, standing)])
+                .await?;
+            // If it rested at once, another job would take the silo's slot, and the same would begin again.
+            let granted = async {
+                while is_returning && self.journal().entries(find).is_none() {
+                    self.journal().new_entry(self.number).await;
+                }
+            };
+            let _ = tokio::time::timeout(OFFER / 5, granted).await;
         }
-        self.wait_for(|all| all.place_of(&self.path).filter(|(_, is_granted)| *is_granted).map(drop)).await
+        self.wait_for(find).await
+    }
+
+    fn standing(&self) -> Standing {
+        let job = self.job().stored_job();
+        let relatives =
+            job.body().parent.iter().flat_map(|parent| parent.ancestors.iter().chain([&parent.job]));
+        Standing {
+            is_returning: self.entry(EntryKind::Freed).is_some_and(|freed| freed.is_returned_slot()),
+            child: self
+                .child
+                .as_ref()
+                .map(|child| child::id_of(self.job(), &self.path, child).to_string())
+                .unwrap_or_default(),
+            family: relatives
+                .cloned()
+                .chain(job.body().parent.as_ref().map(|_| job.id().to_string()))
+                .collect(),
+        }
     }
 
     /// Tells a limit with a rate from when on an attempt counts.

@@ -25,7 +25,8 @@ impl Shared {
             let number = self.entry(EntryKind::Wait).map_or(0, |earlier| earlier.number() + 1);
             // Rounded up, so that it never ends early.
             let end = end.map(|end| end.min(*NEVER) + Duration::from_micros(999));
-            self.store(Entry::new(&self.path, EntryKind::Wait, end).with_number(number), Vec::new()).await?;
+            let wait = Entry::new(&self.path, EntryKind::Wait, end).with_number(number);
+            self.store(wait.with_signal(self.plan.signal.clone()), Vec::new()).await?;
         }
         Ok(self.entry(EntryKind::Wait).and_then(|entry| entry.due()))
     }

@@ -1,4 +1,8 @@
-//! The rows that end a job.
+//! The rows that end a job, whoever asks for that. They free its key and its slots, cancel its children, and tell its parent.
+//!
+//! 1. **A job that has failed is a *problem*, and so is a task that has timed out**, unless it is a child: then its parent reports it.
+//!    A step with an undo whose outcome is unknown always is.
+//! 2. **A run ends its job only if it has seen all news**, so that no signal is dropped in silence.
 
 use std::time::Duration;
 
@@ -7,9 +11,10 @@ use prost::Message as _;
 use quark_core::{ErrorKind, Result, host};
 
 use super::progress::{JobProgress, new_version};
-use super::record::{JobRecord, has_failed};
+use super::record::JobRecord;
 use super::stored::StoredJob;
 use super::verdicts::{self, children_cancelled};
+use crate::job_policy::Retention;
 use crate::letter::{Body, StoredError};
 use crate::operation::history::History;
 use crate::operation::journal::{Dismissal, Entries, Entry, EntryKind, JournalRows, StepPath};
@@ -17,18 +22,18 @@ use crate::operation::message;
 use crate::refusal::is_refusal;
 use crate::rows::Rows;
 use crate::step_failed::{JobError, StepFailed};
-use crate::storage::commit::RowChange;
-use crate::storage::jobs::{JobChange, JobStatus};
+use crate::storage::commit::{Condition, RowChange};
+use crate::storage::jobs::{JobChange, JobCondition, JobStatus};
 use crate::storage::queues::{MessageId, Queue, StoredMessage};
 use crate::storage::{ActorKey, NEVER, to_millis};
+use crate::terms::{TASK_METHOD, Terms, id_made_of};
 use crate::type_context::TypeContext;
+use crate::typed_calls::JSON;
 
 /// The method that is told of the end, if the actor has it.
 pub(crate) const ON_JOB_END: &str = "on_job_end";
 /// The most undos in one commit, and the size after which it takes no further one.
 const UNDOS: (usize, usize) = (1_000, 2 << 20);
-/// A child that can be retried keeps its row for this much longer than it is known, so that a retry which has just found it arrives.
-const RETRY_GRACE: Duration = Duration::from_secs(600);
 const PARENT_HAS_ENDED: &str = "was cancelled, because its parent has ended";
 
 fn has_hook(context: &TypeContext) -> bool {
@@ -68,6 +73,8 @@ pub(crate) struct JobEnd<'a> {
     pub(crate) outcome: &'a Result<Bytes>,
     /// The stored one, or what the same commit does to its actor.
     pub(crate) dismissal: Option<Dismissal>,
+    /// The news that the entries are known to have. `None` if the ending must not depend on that, as in a turn.
+    pub(crate) news: Option<u64>,
 }
 
 impl JobEnd<'_> {
@@ -110,7 +117,10 @@ impl JobEnd<'_> {
         // A deletion that has come meanwhile must get no hook, and an erasure no key or message.
         let unknown =
             self.entries.dismissal().max(Some(Dismissal::Cancelled)).map_or(0, |how| how as u32 + 1);
-        rows.require(job.journal().lacks(EntryKind::Dismissed.key(&StepPath::default()), unknown));
+        rows.require(match self.news {
+            Some(news) => Condition::Job(JobCondition::News(job.id().message(), news)),
+            None => job.journal().lacks(EntryKind::Dismissed.key(&StepPath::default()), unknown),
+        });
         let failure =
             self.outcome.as_ref().err().filter(|error| error.kind() != ErrorKind::Cancelled && !is_erased);
         let instead = failure.and_then(|error| message::on_error(job.body(), error));
@@ -137,6 +147,7 @@ impl JobEnd<'_> {
         rows.extend(self.for_parent(&ended));
         rows.extend(instead);
         rows.extend(self.hook(&ended));
+        rows.extend(self.on_failure(&ended).filter(|_| !is_erased));
         rows
     }
 
@@ -163,7 +174,10 @@ impl JobEnd<'_> {
     /// Logs an ending that needs an operator. Returns true if the job's row says so.
     pub(crate) fn report(&self) -> bool {
         let (ActorKey { actor_type, actor_id }, method) = (self.job.actor(), self.job.method());
-        if self.outcome.is_ok() && self.entries.doubts(true).is_empty() {
+        if self.outcome.is_ok()
+            && self.entries.doubts(true).is_empty()
+            && self.entries.unread_signals().is_empty()
+        {
             return false;
         }
         let Some(record) = self.record() else {
@@ -175,44 +189,55 @@ impl JobEnd<'_> {
         let (id, error) = (&record.id, record.cause().map(|error| host::one_line(&error)));
         if !record.doubts.is_empty() {
             tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, steps = ?record.doubts, "a job has ended, and nobody knows whether these steps with an undo have taken effect; see `quark jobs show`");
-        } else if record.is_problem() {
-            tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, "a job has failed; see `quark jobs show`");
-        } else if self.context.is_task() && record.cause().is_some_and(|cause| verdicts::is_timed_out(&cause))
-        {
+        } else if record.is_problem && record.has_timed_out() {
             let last_failure = Some(record.history.problem.as_str()).filter(|last| !last.is_empty());
-            tracing::error!(target: quark_core::HANDLER, %id, error, last_failure, "a task has timed out, and is not repeated");
+            tracing::error!(target: quark_core::HANDLER, %id, error, last_failure, "a task has timed out; see `quark jobs show`");
+        } else if record.is_problem {
+            tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, "a job has failed; see `quark jobs show`");
         } else if self.outcome.is_err() {
             tracing::debug!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, "a job has ended without success");
         }
-        record.is_problem()
+        record.warn_of_unread_signals();
+        record.is_problem
     }
 
     /// Returns the job as its ending leaves it.
     fn ended(&self) -> StoredJob {
-        let (body, status, now) = (self.job.body(), status_of(self.outcome), self.context.now());
-        let kept_until = (now + self.context.operations().keep_jobs + Duration::from_secs(1)).min(*NEVER);
-        let may_be_retried = body.parent.is_some() && status.may_be_retried();
-        // Every task has a handle, and few of those are used.
-        let has_listener = if body.is_task() { body.parent.is_some() } else { body.is_tracked };
-        let doubts = self.entries.doubts(self.outcome.is_ok());
-        let has_failed = has_failed(status, &self.job.row().start.sender);
-        // A task that has failed stays until it is retried or dismissed.
-        let kept_until = Some(kept_until).filter(|_| !body.is_task() || !has_failed);
-        let progress = JobProgress {
-            wakes: kept_until
-                .map(|until| to_millis(if may_be_retried { until + RETRY_GRACE } else { until })),
-            kept_until: kept_until.map(to_millis),
+        let (job, status, now) = (self.job, status_of(self.outcome), self.context.now());
+        let (body, policy, options) = (job.body(), job.policy(), self.context.operations());
+        let has_listener = body.parent.is_some() || body.is_tracked && policy.trusts_handles;
+        let mut progress = JobProgress {
             ended: Some(to_millis(now)),
             error: self.outcome.as_ref().err().map(StoredError::from),
-            is_problem: has_failed || !doubts.is_empty(),
-            doubts,
+            doubts: self.entries.doubts(self.outcome.is_ok()),
+            unread_signals: self.entries.unread_signals(),
             has_sent_undos: self.outcome.is_err() && !self.entries.undos().is_empty(),
-            is_told: has_listener || body.on_error.is_some() || has_hook(self.context),
-            retries_done: self.job.progress().retries,
+            is_told: has_listener
+                || body.on_error.is_some()
+                || has_hook(self.context)
+                || options.on_failure.is_some(),
+            retries_done: job.progress().retries,
             holds_key_again: false,
-            ..self.job.progress().due(status, &self.final_history())
+            was_delayed_until: job.progress().wakes.filter(|_| job.progress().is_delayed),
+            ..job.progress().due(status, &self.final_history())
         };
-        self.job.with(progress, new_version(), self.outcome.clone().unwrap_or_default())
+        let has_timed_out = self.outcome.as_ref().is_err_and(verdicts::is_timed_out);
+        let is_owed = job.row().start.sender.has_undos() && self.outcome.is_err();
+        let is_alarming = status == JobStatus::Failed || is_owed || has_timed_out && policy.alarms_at_timeout;
+        progress.is_problem = is_alarming && body.parent.is_none() || !progress.doubts.is_empty();
+
+        let after = |time: Duration| Some(to_millis((now + time + Duration::from_secs(1)).min(*NEVER)));
+        let is_own_key = body.terms.as_ref().is_some_and(|terms| terms.is_own_key);
+        let kept = if is_own_key { options.keep_jobs.max(options.keep_keys) } else { options.keep_jobs };
+        (progress.wakes, progress.kept_until) = (after(kept), after(options.keep_jobs));
+        if progress.is_problem && policy.retention == Retention::UntilDismissed {
+            (progress.wakes, progress.kept_until, progress.keep_ms) =
+                (None, None, Some(kept.as_millis() as u64));
+        } else if body.parent.is_some() && status.may_be_retried() {
+            // Its expiry asks the parent.
+            progress.kept_until = None;
+        }
+        job.with(progress, new_version(), self.outcome.clone().unwrap_or_default())
     }
 
     fn final_history(&self) -> History {
@@ -273,13 +298,35 @@ impl JobEnd<'_> {
         Some(self.message(self.job.actor().clone(), MessageId::random(), &body))
     }
 
+    /// Its id follows from the try, so that each end has one, also in a store that was restored.
+    fn on_failure(&self, ended: &StoredJob) -> Option<RowChange> {
+        let (task, record) = (self.context.operations().on_failure.as_ref()?, ended.record());
+        let cause =
+            record.cause().filter(|_| ended.status() != JobStatus::Cancelled || record.has_timed_out())?;
+        let error = match &*record.history.problem {
+            last if record.has_timed_out() && !last.is_empty() => {
+                format!("the job {}; its last error: {last}", cause.message())
+            }
+            _ if record.has_timed_out() => format!("the job {}", cause.message()),
+            _ => cause.message().to_owned(),
+        };
+        let id =
+            self.job.journal().id_of(&format!("failure {}", ended.row().state.retries), &StepPath::default());
+        let mut terms = Terms::default();
+        terms.is_task = true;
+        let body = Body {
+            method: TASK_METHOD.to_owned(),
+            arguments: serde_json::to_vec(&[record.id, error]).ok()?.into(),
+            encoding: JSON.to_owned(),
+            is_tracked: true,
+            terms: Some(Box::new(terms)),
+            ..self.job.body().in_same_trace()
+        };
+        Some(body.posted(ActorKey::new(task.clone(), id_made_of(id)), id, Queue::of(self.job.actor())))
+    }
+
     /// The messages of an ending have a queue of their own, so that they keep their order, and outlive a deletion.
     fn message(&self, to: ActorKey, id: MessageId, body: &Body) -> RowChange {
-        let queue = Queue::undos(self.job.id().message());
-        RowChange::Append {
-            to,
-            message: StoredMessage::with_id(id, queue.clone(), body.encode_to_vec().into()),
-            queue,
-        }
+        body.posted(to, id, Queue::undos(self.job.id().message()))
     }
 }

@@ -6,11 +6,13 @@
 //! 3. **The ending commit holds all that the job owes**: its last undos, and what its parent, its children and its limits are told.
 //! 4. **A job with a handle, a parent, a timeout or steps is remembered.** Any other is forgotten by its ending.
 //! 5. **What appends to another actor and may be sent again requires that its entry is absent**, so that it is stored once.
+//! 6. **[`Line`] owns all that happens to a job outside of its run, and [`JobEnd`] its end**, whoever asks for that.
 
 mod cause;
+mod command;
 mod ending;
+mod line;
 mod old_queues;
-mod open_jobs;
 mod place_event;
 mod portable;
 mod progress;
@@ -19,12 +21,13 @@ mod stored;
 pub(crate) mod verdicts;
 
 pub(crate) use self::cause::cause_of;
+pub(crate) use self::command::{Change, Command, Skipped};
 pub(crate) use self::ending::{JobEnd, ON_JOB_END, is_remembered, places_freed};
+pub(crate) use self::line::Line;
 pub(crate) use self::old_queues::{Move, OldQueues};
-pub(crate) use self::open_jobs::OpenJobs;
-pub(crate) use self::place_event::{PlaceEvent, PlaceEventKind};
+pub(crate) use self::place_event::{PlaceEvent, PlaceEventKind, Standing};
 pub(crate) use self::portable::PortableJob;
 pub(crate) use self::progress::JobProgress;
-pub(crate) use self::record::{JobRecord, has_failed};
-pub(crate) use self::stored::StoredJob;
+pub(crate) use self::record::JobRecord;
+pub(crate) use self::stored::{Phase, StoredJob};
 pub use crate::storage::jobs::{JobId, JobStatus};

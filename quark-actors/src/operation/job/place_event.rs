@@ -44,6 +44,26 @@ pub(crate) struct PlaceEvent {
     /// The limits that the step needs after this one.
     #[prost(message, repeated, tag = "22")]
     further: Vec<Demand>,
+    /// Only a request has it.
+    #[prost(message, optional, tag = "23")]
+    pub(crate) standing: Option<Standing>,
+    /// The step has the slots of other limits already.
+    #[prost(bool, tag = "24")]
+    pub(crate) is_passed_on: bool,
+}
+
+/// What may let a request pass others.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Standing {
+    /// It has had its turn, and its job could not come to use it.
+    #[prost(bool, tag = "1")]
+    pub(crate) is_returning: bool,
+    /// The job for which the step holds the slot, if it is a child.
+    #[prost(string, tag = "2")]
+    pub(crate) child: String,
+    /// If its own job is a child: that, and its ancestors.
+    #[prost(string, repeated, tag = "3")]
+    pub(crate) family: Vec<String>,
 }
 
 impl PlaceEvent {
@@ -54,6 +74,10 @@ impl PlaceEvent {
         Self { ticket, kind: kind as i32, numbers, cost, further: demands.collect(), ..Self::default() }
     }
 
+    pub(crate) fn is_returning(&self) -> bool {
+        self.standing.as_ref().is_some_and(|standing| standing.is_returning)
+    }
+
     pub(crate) fn next_limit(&self) -> Option<&str> {
         self.further.first().map(|next| next.limit.as_str())
     }
@@ -61,7 +85,13 @@ impl PlaceEvent {
     /// Returns it as the next limit gets it.
     pub(crate) fn passed_on(&self) -> Self {
         let next = Self::new(self.ticket.clone(), self.kind(), self.further.clone());
-        Self { job: self.job.clone(), grant: self.grant.clone(), ..next }
+        Self {
+            job: self.job.clone(),
+            grant: self.grant.clone(),
+            standing: self.standing.clone(),
+            is_passed_on: true,
+            ..next
+        }
     }
 
     pub(crate) fn sent_to(&self, limit: &str) -> RowChange {

@@ -1,12 +1,13 @@
 //! All that changes in the row of a job. It is stored, so its form is frozen.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use prost::Message;
 
 use crate::letter::StoredError;
 use crate::operation::history::History;
 use crate::operation::journal::Rest;
+use crate::settings::OperationOptions;
 use crate::storage::jobs::{JobState, JobStatus};
 use crate::storage::{NEVER, from_millis, to_millis};
 
@@ -81,9 +82,21 @@ pub(crate) struct JobProgress {
     /// It has ended in Quark 0.2.0, which has not kept them.
     #[prost(bool, tag = "26")]
     pub(super) may_lack_arguments: bool,
-    /// When a start has last replaced a far later time. Further replacements count their delays from then.
+    /// Replacements count their delays from then.
     #[prost(int64, optional, tag = "27")]
     pub(super) rescheduled: Option<i64>,
+    /// The longest of those delays.
+    #[prost(uint64, optional, tag = "28")]
+    pub(super) longest_delay_ms: Option<u64>,
+    /// It has ended while it was delayed until then.
+    #[prost(int64, optional, tag = "29")]
+    pub(super) was_delayed_until: Option<i64>,
+    /// For a problem that stays until it is dismissed: the `keep_jobs` that follows.
+    #[prost(uint64, optional, tag = "30")]
+    pub(super) keep_ms: Option<u64>,
+    /// As of the end of its last run; see [`Entries::unread_signals`](crate::operation::journal::Entries::unread_signals).
+    #[prost(string, repeated, tag = "31")]
+    pub(super) unread_signals: Vec<String>,
 }
 
 /// The time between a failure and the next attempt.
@@ -150,9 +163,16 @@ impl JobProgress {
         }
     }
 
-    pub(super) fn dismissed(&self, until: SystemTime) -> Self {
-        let [wakes, kept_until] = [self.wakes, self.kept_until].map(|time| time.or(Some(to_millis(until))));
-        Self { is_problem: false, wakes, kept_until, ..self.clone() }
+    /// Returns it without the alarm. A job that was kept for that gets its time from now on.
+    pub(super) fn dismissed(&self, now: SystemTime) -> Self {
+        let keep = self.keep_ms.map_or_else(|| OperationOptions::default().keep_jobs, Duration::from_millis);
+        let until = Some(to_millis((now + keep).min(*NEVER))).filter(|_| self.wakes.is_none());
+        Self {
+            is_problem: false,
+            wakes: self.wakes.or(until),
+            kept_until: self.kept_until.or(until),
+            ..self.clone()
+        }
     }
 
     /// Returns true if its pause keeps it from being due. A delayed job joins the order first.

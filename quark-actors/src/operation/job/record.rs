@@ -5,6 +5,7 @@ use prost::Message;
 use quark_core::{Error, Result};
 
 use super::progress::{JobProgress, Pause};
+use super::verdicts;
 use crate::letter::{Body, StoredError};
 use crate::operation::history::History;
 use crate::operation::journal::Rest;
@@ -55,6 +56,11 @@ pub(crate) struct JobRecord {
     pub(crate) is_paused: bool,
     #[prost(string, tag = "31")]
     pub(crate) run_again_as: String,
+    /// It needs an operator.
+    #[prost(bool, tag = "32")]
+    pub(crate) is_problem: bool,
+    #[prost(string, repeated, tag = "33")]
+    pub(crate) unread_signals: Vec<String>,
 }
 
 impl JobRecord {
@@ -76,6 +82,8 @@ impl JobRecord {
             waits_for: progress.waits_for.clone(),
             is_paused: progress.is_paused && !has_ended,
             run_again_as: progress.run_again_as.clone(),
+            is_problem: progress.is_problem,
+            unread_signals: progress.unread_signals.clone(),
             pause: progress
                 .retry_at
                 .map(|until| Pause { until, failure: progress.history.problem.clone() })
@@ -118,9 +126,10 @@ impl JobRecord {
         let (status, parent) = (self.status(), self.body.parent.as_ref());
         let problem = match parent {
             _ if status != JobStatus::Failed
+                && !self.has_timed_out()
                 && !(status == JobStatus::Cancelled && is_by_parent && parent.is_some()) =>
             {
-                format!("is {}, and only a job that has failed can be retried", status.as_str())
+                format!("is {}, and only a job that has failed or timed out can be retried", status.as_str())
             }
             _ if !self.run_again_as.is_empty() => format!("was run again as {}", self.run_again_as),
             _ if self.has_sent_undos => {
@@ -132,12 +141,23 @@ impl JobRecord {
         Err(Error::invalid("id", &self.id, &problem))
     }
 
-    pub(crate) fn is_problem(&self) -> bool {
-        has_failed(self.status(), &Queue::named(self.sender.as_str())) || !self.doubts.is_empty()
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.cause().is_some_and(|cause| verdicts::is_timed_out(&cause))
     }
-}
 
-/// Returns true if an operator must see to a job from this sender. An undo is still owed when it is refused or cancelled.
-pub(crate) fn has_failed(status: JobStatus, sender: &Queue) -> bool {
-    status == JobStatus::Failed || sender.has_undos() && status.has_ended() && status != JobStatus::Done
+    /// Returns true if it has failed or timed out. An undo is still owed when it is refused or cancelled.
+    pub(crate) fn has_failed(&self) -> bool {
+        let (status, is_undo) = (self.status(), Queue::named(self.sender.as_str()).has_undos());
+        status == JobStatus::Failed
+            || self.has_timed_out()
+            || is_undo && status.has_ended() && status != JobStatus::Done
+    }
+
+    /// Follows its end.
+    pub(crate) fn warn_of_unread_signals(&self) {
+        if !self.unread_signals.is_empty() {
+            tracing::warn!(target: quark_core::HANDLER, id = self.id, status = self.status().as_str(), signals = ?self.unread_signals,
+                "a job has ended with signals that no wait has read");
+        }
+    }
 }

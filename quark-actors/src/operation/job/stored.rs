@@ -1,7 +1,7 @@
 //! A job as it was read from its row, and the rows that change it. They require that it still has that version.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -11,6 +11,7 @@ use super::cause::cause_of;
 use super::progress::{JobProgress, Pause, new_version};
 use super::record::JobRecord;
 use super::verdicts::{self, cancellation};
+use crate::job_policy::JobPolicy;
 use crate::letter::{Body, Parent, StartKey};
 use crate::operation::history::History;
 use crate::operation::journal::{Dismissal, Entries, Entry, JournalRows, News, Rest, StepPath};
@@ -19,11 +20,35 @@ use crate::rows::Rows;
 use crate::step_failed::JobError;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{
-    JobChange, JobCondition, JobId, JobRow, JobStart, JobState, JobStatus, NewJob, WholeJob,
+    JobChange, JobCondition, JobId, JobRow, JobState, JobStatus, NewJob, Stage, WholeJob,
 };
 use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
-use crate::terms::IfExists;
+use crate::terms::is_made_id;
+
+/// How far a job has come in its line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// Its sender could not look at the other jobs, so its terms are yet to be applied.
+    Arrived,
+    Delayed,
+    Ordered,
+    Ended,
+    /// It only leads to the job that runs in its place.
+    Alias,
+}
+
+impl Phase {
+    pub(crate) fn of(JobRow { state, .. }: &JobRow) -> Self {
+        match state.stage() {
+            Stage::Delayed if state.wakes == Some(SystemTime::UNIX_EPOCH) => Self::Arrived,
+            Stage::Delayed => Self::Delayed,
+            Stage::Ordered => Self::Ordered,
+            Stage::Ended if state.replaced_by.is_empty() => Self::Ended,
+            Stage::Ended => Self::Alias,
+        }
+    }
+}
 
 /// Its parts are large, and it passes through many futures. So they are on the heap.
 #[derive(Clone)]
@@ -40,15 +65,7 @@ pub(crate) struct StoredJob {
 impl StoredJob {
     /// Returns a job that is yet to be [started](Self::started). Without a delay, the epoch as `sent` stands for the time of that commit.
     pub(crate) fn new(id: JobId, sender: Queue, sent: SystemTime, body: Body) -> Self {
-        let start = JobStart {
-            sender,
-            sent,
-            method: (&body.method).into(),
-            encoding: (&body.encoding).into(),
-            parent: body.parent.as_ref().map(|parent| (&parent.job).into()).unwrap_or_default(),
-            priority: body.priority(),
-            is_task: body.is_task(),
-        };
+        let start = body.start(sender, sent);
         let mut state = JobState::default();
         if !body.delay().is_zero() {
             (state.is_delayed, state.wakes) = (true, Some((sent + body.delay()).min(*NEVER)));
@@ -153,6 +170,33 @@ impl StoredJob {
         Some(&self.progress.replaced_by).filter(|id| !id.is_empty())?.parse().ok()
     }
 
+    /// Returns the job that may need this one beyond its own time: the target of an alias, or the parent that may retry it.
+    pub(crate) fn kept_for(&self) -> Option<JobId> {
+        let parent =
+            || self.body.parent.as_ref().filter(|_| self.status().may_be_retried())?.job.parse().ok();
+        self.replaced_by().or_else(parent)
+    }
+
+    pub(crate) fn policy(&self) -> &'static JobPolicy {
+        JobPolicy::of(self.row.start.is_task)
+    }
+
+    /// Returns true for a child and for an undo, which stand for nothing but themselves.
+    pub(super) fn is_owed(&self) -> bool {
+        !self.row.start.parent.is_empty() || self.row.start.sender.has_undos()
+    }
+
+    /// Returns true for an arrival, and for a job beside which there may be some.
+    pub(crate) fn may_meet_arrivals(&self) -> bool {
+        Phase::of(&self.row) == Phase::Arrived
+            || self.row.start.is_task && !is_made_id(&self.actor().actor_id)
+    }
+
+    /// Returns true if its last run has stored no ending, so that nobody knows what that has done.
+    pub(crate) fn has_lost_run(&self) -> bool {
+        self.read_up_to.is_none()
+    }
+
     /// Returns true if no run has read the entry at this position. After a crash, any may have been read.
     pub(crate) fn is_unread(&self, position: u64) -> bool {
         self.read_up_to.is_some_and(|read| position > read)
@@ -215,15 +259,7 @@ impl StoredJob {
     }
 
     pub(super) fn new_job(&self) -> NewJob {
-        let rest = Body {
-            method: String::new(),
-            encoding: String::new(),
-            arguments: Bytes::new(),
-            ..self.body().clone()
-        };
-        let (start, arguments) = (self.row.start.clone(), self.body.arguments.clone());
-        let delayed_until = self.row.state.wakes.filter(|_| self.row.state.is_delayed);
-        NewJob { start, arguments, body: rest.encode_to_vec().into(), delayed_until }
+        self.body.new_job(self.row.start.clone(), self.row.state.wakes.filter(|_| self.row.state.is_delayed))
     }
 
     pub(super) fn is_absent(&self) -> Condition {
@@ -270,6 +306,7 @@ impl StoredJob {
         news: News,
         rest: Option<&Rest>,
         is_paused: bool,
+        unread_signals: Vec<String>,
     ) -> Rows {
         let waiting = || self.progress.due(JobStatus::Waiting, history);
         let progress = match ending {
@@ -297,6 +334,7 @@ impl StoredJob {
             news_read: news.count,
             read_up_to: news.position,
             is_paused,
+            unread_signals,
             ..progress
         })
     }
@@ -343,11 +381,6 @@ impl StoredJob {
         RowChange::job(self.id(), JobChange::Tell { entry, retries: Some(self.progress.retries) })
     }
 
-    /// Returns the change that takes back its end. The rest is [left to its silo](Self::retried_after).
-    pub(crate) fn retried(&self) -> RowChange {
-        RowChange::job(self.id(), JobChange::Retry { retries: self.progress.retries, version: new_version() })
-    }
-
     /// Returns what tells its parent that it is erased. The parent may just be retrying it, and would wait for ever.
     pub(crate) fn outcome_of_lost_retry(&self) -> Option<RowChange> {
         let parent = self.body.parent.as_ref().filter(|_| self.status().may_be_retried())?;
@@ -387,6 +420,13 @@ impl StoredJob {
         rows
     }
 
+    /// Returns the rows that keep it as it is, but let no run begin that has read it before.
+    pub(crate) fn looking_again(&self) -> Rows {
+        let mut rows = self.replaced(&self.progress);
+        rows.push(RowChange::job(self.id(), JobChange::Wake));
+        rows
+    }
+
     pub(crate) fn made_due(&self) -> Rows {
         self.replaced(&self.progress.due(JobStatus::Queued, self.history()))
     }
@@ -401,30 +441,6 @@ impl StoredJob {
         if let Some(wait) = wait {
             rows.extend([self.journal().removed(wait.key()), self.journal().added(&wait.due_at(now))]);
         }
-        rows
-    }
-
-    /// Returns the rows that end the alarm about it. A task that was kept for that is forgotten at `until`.
-    pub(crate) fn dismissed(&self, until: SystemTime) -> Rows {
-        self.replaced(&self.progress.dismissed(until))
-    }
-
-    /// Returns the rows that dismiss it, and start a new job with its arguments and signals. The new id follows from the old one, so that
-    /// the steps have the same ids if this is repeated in a store that was restored.
-    pub(crate) fn run_again(&self, entries: &Entries, now: SystemTime, until: SystemTime) -> Rows {
-        let run_again_of = self.id().to_string();
-        let mut body = Body { key: None, is_tracked: true, run_again_of, ..self.body().clone() };
-        if let Some(terms) = &mut body.terms {
-            terms.set_delay(Duration::ZERO);
-            terms.set_if_exists(IfExists::Queue);
-        }
-        let id = self.journal().id_of("again", &StepPath::default());
-        let sender = Some(self.row.start.sender.clone()).filter(Queue::has_undos).unwrap_or(Queue::OUTSIDE);
-        let new = Self::new(JobId::new(self.actor().clone(), id), sender, now, body);
-        let mut rows = self
-            .replaced(&JobProgress { run_again_as: new.id().to_string(), ..self.progress.dismissed(until) });
-        rows.extend(new.started());
-        rows.extend(entries.signals().map(|signal| new.journal().news(signal)));
         rows
     }
 
@@ -456,7 +472,7 @@ impl StoredJob {
         RowChange::job(self.id(), JobChange::Update { state: self.row.state.clone(), result })
     }
 
-    fn replaced(&self, progress: &JobProgress) -> Rows {
+    pub(super) fn replaced(&self, progress: &JobProgress) -> Rows {
         self.rows(vec![self.update(progress, new_version())])
     }
 

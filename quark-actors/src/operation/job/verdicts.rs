@@ -1,8 +1,9 @@
-//! The changes with which others end a job, or erase it.
+//! The changes with which others end a job, retry it or erase it.
 
 use bytes::Bytes;
 use quark_core::{Error, ErrorKind};
 
+use super::progress::new_version;
 use crate::operation::journal::{Dismissal, Entries, Entry, EntryKind, JournalRows};
 use crate::storage::commit::RowChange;
 use crate::storage::jobs::{JobChange, JobId};
@@ -15,6 +16,11 @@ pub(crate) fn cancellation(how: &str) -> Error {
 
 pub(crate) fn cancelled(job: &JobId, how: &str) -> RowChange {
     JournalRows::of(job).news(&Entry::of_verdict(cancellation(how)))
+}
+
+/// Takes back the end of a job that has had so many retries.
+pub(crate) fn retried(job: &JobId, retries: u32) -> RowChange {
+    RowChange::job(job, JobChange::Retry { retries, version: new_version() })
 }
 
 /// Cancels the children that have not ended.
@@ -49,6 +55,7 @@ pub(crate) fn erased(job: &JobId, entries: &Entries) -> Vec<RowChange> {
     own.into_iter().chain(children.flat_map(|child| dismissed(&child, Dismissal::Erased))).collect()
 }
 
+/// It is stored as the reason of a verdict, so it is frozen.
 const TIMED_OUT: &str = "was cancelled, because it has not ended within timeout=";
 
 /// Returns the verdict of a job that has outlasted its timeout.
@@ -57,5 +64,5 @@ pub(crate) fn timed_out(timeout: std::time::Duration) -> Error {
 }
 
 pub(crate) fn is_timed_out(error: &Error) -> bool {
-    error.message().contains(TIMED_OUT)
+    error.kind() == ErrorKind::Cancelled && error.message().starts_with(TIMED_OUT)
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, Result, Text};
 
+use super::signals::{Signal, Signals, name_in};
 use crate::letter::{OutgoingMessage, StoredError};
 use crate::limit::Limit;
 use crate::operation::history::History;
@@ -17,6 +18,8 @@ use crate::storage::jobs::{EntryKey, JobId, StoredEntry};
 use crate::storage::{from_millis, to_millis};
 
 const MAX_NAME: usize = 1_024;
+/// The most names of unread signals that a job shows.
+const MAX_NAMED: usize = 20;
 
 /// The name of a step behind those of its outer steps, a line for each. The default stands for the job itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -28,11 +31,17 @@ impl StepPath {
     /// # Errors
     /// `INVALID_ARGUMENT` if the name cannot be used.
     pub(crate) fn with(&self, name: &str) -> Result<Self> {
+        Self::check_name("name", name)?;
+        Ok(Self(if self.0.is_empty() { name.into() } else { format!("{}\n{name}", self.0).into() }))
+    }
+
+    /// Checks the name of a step or a signal.
+    pub(crate) fn check_name(argument: &str, name: &str) -> Result<()> {
         if !(1..=MAX_NAME).contains(&name.len()) || name.contains(char::is_control) {
             let problem = format!("must have 1 to {MAX_NAME} bytes, and no control characters");
-            return Err(Error::invalid("name", name, &problem));
+            return Err(Error::invalid(argument, name, &problem));
         }
-        Ok(Self(if self.0.is_empty() { name.into() } else { format!("{}\n{name}", self.0).into() }))
+        Ok(())
     }
 
     /// Reverses [`as_str`](Self::as_str).
@@ -78,21 +87,24 @@ pub(crate) enum EntryKind {
     /// No entry: one of a later release, or the first row of a journal in 0.2.0, whose value is the job's message.
     Head = 0,
     /// A wait has begun, and ends at `time`, if at all. With a `count` of 1 it is yet to begin again. Its outcome has the same number.
+    /// `other` is the signal that it names, if any.
     Wait = 1,
     /// A call is about to be made, whose key is kept until `time`.
     Call = 2,
     /// This number of attempts has failed, and the next is due at `time`.
     Attempt = 3,
-    /// The value or the error with which a step has ended, and the undo of a value.
+    /// The value or the error with which a step has ended, and the undo of a value. `other` is the id of a signal that it has taken.
     Outcome = 4,
     /// A step with an undo is about to run, or the child `other` was started.
     Begun = 5,
     /// The outcome of that child, in the encoding `other`, with twice its retries as the number. With an odd number, the child was
-    /// retried, and its outcome is yet to come. With a `count` of 1, a child that has failed may have taken effect.
+    /// retried, and its outcome is yet to come; with a `count` of 1, the step retries it once it has its slot. With an even number and a
+    /// `count` of 1, a child that has failed may have taken effect.
     Delivered = 6,
     /// The step has asked the limit `other` for the place with this number.
     Asked = 7,
     Granted = 8,
+    /// With a `count` of 1, the job could not come to use it, and its next request goes first.
     Freed = 9,
     /// For the job: it ends with this error, once its steps with an undo have.
     Verdict = 10,
@@ -105,7 +117,8 @@ pub(crate) enum EntryKind {
     Handled = 13,
     /// For the job, beside its verdict: its number is a [`Dismissal`].
     Dismissed = 14,
-    /// For the job: the `value` of a signal in JSON, sent at `time` by the request `other`. Its path is its name, and no step.
+    /// For the job: the `value` of a signal in JSON, sent at `time` by the request `other`. Its path is its id, and no step. The first of
+    /// a name is also stored under that alone, where Quark 0.3.0 finds it.
     Signal = 15,
     /// For the job: an operator has paused it or, with an even number, resumed it.
     Pause = 16,
@@ -247,14 +260,22 @@ impl Entry {
         Self { count, ..Self::with_outcome(&StepPath::default(), EntryKind::Verdict, Err(error)) }
     }
 
-    /// # Errors
-    /// `INVALID_ARGUMENT` if the name cannot be used.
-    pub(crate) fn of_signal(name: &str, value: Bytes, sent: SystemTime, request: String) -> Result<Self> {
-        Ok(Self {
-            value,
-            other: request,
-            ..Self::new(&StepPath::default().with(name)?, EntryKind::Signal, Some(sent))
+    pub(super) fn of_signal(signal: &Signal) -> [Self; 2] {
+        [signal.id(), signal.name().to_owned()].map(|path| Self {
+            value: signal.value().clone(),
+            other: signal.request().to_owned(),
+            ..Self::new(&StepPath::stored(path), EntryKind::Signal, Some(signal.sent()))
         })
+    }
+
+    /// Returns the name of the signal that this entry is.
+    pub(super) fn signal_name(&self) -> Option<&str> {
+        (self.kind() == EntryKind::Signal).then(|| name_in(&self.path))
+    }
+
+    /// Gives a wait the name of its signal, or an outcome the id of the one that it has taken.
+    pub(crate) fn with_signal(self, signal: Option<String>) -> Self {
+        Self { other: signal.unwrap_or_default(), ..self }
     }
 
     pub(crate) fn of_dismissal(how: Dismissal) -> Self {
@@ -262,8 +283,27 @@ impl Entry {
     }
 
     /// Returns what takes the place of a child's outcome when the child is retried after so many retries.
-    pub(crate) fn of_retried_child(path: &StepPath, retries: u32) -> Self {
-        Self::new(path, EntryKind::Delivered, None).with_number(2 * retries + 1)
+    pub(crate) fn of_retried_child(path: &StepPath, retries: u32, needs_slot: bool) -> Self {
+        Self {
+            count: needs_slot.into(),
+            number: 2 * retries + 1,
+            ..Self::new(path, EntryKind::Delivered, None)
+        }
+    }
+
+    /// Returns the retries so far of a child that its step is to retry once it has its slot.
+    pub(crate) fn retry_after_slot(&self) -> Option<u32> {
+        (self.kind() == EntryKind::Delivered && self.number % 2 == 1 && self.count == 1)
+            .then_some(self.number / 2)
+    }
+
+    /// Returns what gives up a slot that its job could not come to use.
+    pub(super) fn of_returned_slot(asked: &Self) -> Self {
+        Self { count: 1, ..Self::of_place(&asked.path(), EntryKind::Freed, asked.number, "") }
+    }
+
+    pub(crate) fn is_returned_slot(&self) -> bool {
+        self.kind() == EntryKind::Freed && self.count == 1
     }
 
     pub(crate) fn of_child(path: &StepPath, outcome: Result<Bytes>, encoding: &str, retries: u32) -> Self {
@@ -422,8 +462,7 @@ impl Entry {
 pub(crate) struct Entries {
     steps: BTreeMap<StepPath, Vec<Entry>>,
     of_job: Vec<Entry>,
-    /// By their names.
-    signals: BTreeMap<String, Entry>,
+    signals: Signals,
     /// The steps with an undo that have begun, and have no outcome.
     unsettled: BTreeSet<StepPath>,
     /// The steps that have asked for a place, and have not given it up.
@@ -439,9 +478,16 @@ pub(crate) struct Entries {
 
 impl Entries {
     pub(crate) fn add(&mut self, entry: Entry) {
-        if entry.kind() == EntryKind::Signal {
-            self.signals.entry(entry.path.clone()).or_insert(entry);
-            return;
+        match entry.kind() {
+            EntryKind::Signal => {
+                let sent = entry.due().unwrap_or(SystemTime::UNIX_EPOCH);
+                return self
+                    .signals
+                    .add(Signal::of_request(name_in(&entry.path), entry.value, entry.other).sent_at(sent));
+            }
+            EntryKind::Wait if !entry.other.is_empty() => self.signals.add_queue(&entry.other),
+            EntryKind::Outcome if !entry.other.is_empty() => self.signals.take(&entry.other),
+            _ => {}
         }
         let path = entry.path();
         let is_outdated =
@@ -511,12 +557,27 @@ impl Entries {
         self.get(path, EntryKind::Delivered).filter(|entry| entry.number % 2 == 0)
     }
 
-    pub(crate) fn signal(&self, name: &str) -> Option<&Entry> {
-        self.signals.get(name)
+    pub(crate) fn signals(&self) -> &Signals {
+        &self.signals
     }
 
-    pub(crate) fn signals(&self) -> impl Iterator<Item = &Entry> {
-        self.signals.values()
+    /// Returns the names of the signals of which no wait has read any, or of which the waits that take them in turn have left some.
+    pub(crate) fn unread_signals(&self) -> Vec<String> {
+        let was_read = |name: &str| {
+            let mut outcomes =
+                self.of_kind(EntryKind::Outcome).filter(|it| it.path.rsplit('\n').next() == Some(name));
+            outcomes.any(|outcome| outcome.other.is_empty() && outcome.outcome() != Ok(Bytes::new()))
+        };
+        self.signals.unread(was_read).take(MAX_NAMED).cloned().collect()
+    }
+
+    /// Returns the signal that a wait has got, or would get now. `queue` is the signal that it names.
+    pub(crate) fn signal_for(&self, path: &StepPath, queue: Option<&str>) -> Option<&Signal> {
+        match (queue, self.get(path, EntryKind::Outcome)) {
+            (None, _) => self.signals.first(path.name()),
+            (Some(_), Some(outcome)) => self.signals.with_id(&outcome.other),
+            (Some(name), None) => self.signals.untaken(name).next(),
+        }
     }
 
     /// Returns true for a step whose child was started, and has not ended. It keeps its place of a limit beyond its run.
@@ -655,8 +716,8 @@ impl Entries {
 
     /// Returns the time at which a step has got its outcome, its signal or its child's result, or its wait ends. The epoch stands for
     /// one that is not known, but has passed.
-    pub(crate) fn end_of(&self, path: &StepPath, is_signal: bool) -> Option<SystemTime> {
-        let signal = self.signal(path.name()).filter(|_| is_signal).and_then(Entry::due);
+    pub(crate) fn end_of(&self, path: &StepPath, signal: Option<&Signal>) -> Option<SystemTime> {
+        let signal = signal.map(Signal::sent);
         let child = self.delivered(path).map(|entry| from_millis(entry.ended.unwrap_or_default()));
         let time = [signal, child, self.wait(path).and_then(Entry::due)].into_iter().flatten().min();
         // A condition has become true before its timeout, if at all.

@@ -13,6 +13,7 @@ use super::entries::{Entries, Entry, EntryKind, Mark, StepPath};
 use super::open_steps::{Activity, Level, OpenSteps, Rest, Wait};
 use super::pace::{Slow, Stopwatches};
 use super::places::Places;
+use super::signals::{Signal, name_in};
 use super::way::{Cancellation, Way};
 use crate::clock::WorkGuard;
 use crate::operation::watched::Watched;
@@ -82,6 +83,10 @@ struct Inner {
     /// See [`Journal::name_cause`].
     causes: Vec<String>,
     news: News,
+    /// The count of the last read, of which a run that has left takes only the signals and what concerns the whole job.
+    news_seen: u64,
+    /// The ids of the signals that open steps are about to take.
+    offered_signals: Vec<(u64, String)>,
     /// The store may have entries that are not here.
     is_unsure: bool,
     verdict: Option<Error>,
@@ -350,6 +355,12 @@ impl Journal {
         self.lock().news
     }
 
+    /// Returns the count of the news of which the entries have all that the end of the job needs.
+    pub(crate) fn news_seen(&self) -> u64 {
+        let inner = self.lock();
+        inner.news_seen.max(inner.news.count)
+    }
+
     /// Has `read` look for news, unless another look has begun since this call. Returns what it returns; true without it.
     pub(crate) async fn read_news(&self, read: impl Future<Output = Result<bool>>) -> Result<bool> {
         let begun = self.reads.load(Ordering::Acquire);
@@ -369,14 +380,19 @@ impl Journal {
     pub(crate) fn take_news(&self, entries: Vec<Entry>, read: Option<News>) {
         self.change(|inner| {
             let is_running = self.stage.get() < Stage::Left;
-            for entry in entries.into_iter().filter(|entry| is_running || entry.path().depth() == 0) {
+            for entry in entries {
                 let path = entry.path();
-                if entry.kind() == EntryKind::Signal {
-                    inner.open.wake_named(path.name());
+                if let Some(name) = entry.signal_name() {
+                    if is_running {
+                        inner.open.wake_for_signal(name);
+                    }
+                    inner.entries.add(entry);
+                } else if is_running || path.depth() == 0 {
+                    inner.entries.add(entry);
+                    inner.open.wake(&path).inspect(|signal| signal.notify_one());
                 }
-                inner.entries.add(entry);
-                inner.open.wake(&path).inspect(|signal| signal.notify_one());
             }
+            inner.news_seen = read.map_or(inner.news_seen, |read| read.count);
             inner.verdict = inner.verdict.take().or(inner.entries.verdict());
             inner.news = read.filter(|_| is_running).unwrap_or(inner.news);
         });
@@ -524,6 +540,42 @@ impl Journal {
         })
     }
 
+    /// The same for the signal of a wait, which counts only if it was sent by the wait's end. Unless `may_wait`, it only looks.
+    /// With `takes_it`, no other such wait gets that signal.
+    pub(crate) fn signal_or_wait(
+        &self,
+        step: u64,
+        wait: Wait,
+        takes_it: bool,
+        may_wait: bool,
+    ) -> Option<Signal> {
+        self.change(|inner| {
+            let (name, all) = (wait.signal.as_deref().unwrap_or_default(), inner.entries.signals());
+            let is_free = |signal: &&Signal| {
+                let id = signal.id();
+                !inner.offered_signals.iter().any(|(other, offered)| *other != step && *offered == id)
+                    && !inner.undecided.values().flatten().any(|entry| entry.other() == id)
+            };
+            let is_in_time = |signal: &&Signal| wait.until.is_none_or(|end| signal.sent() <= end);
+            let found = if takes_it { all.untaken(name).find(is_free) } else { all.first(name) };
+            let found = found.filter(is_in_time).cloned();
+            match &found {
+                Some(signal) if takes_it => {
+                    inner.offered_signals.retain(|(other, _)| *other != step);
+                    inner.offered_signals.push((step, signal.id()));
+                }
+                None if may_wait => inner.open.set_activity(step, Activity::Waits(wait)),
+                _ => {}
+            }
+            found
+        })
+    }
+
+    /// Returns the id of the signal that a step is about to take.
+    pub(crate) fn offered_signal(&self, step: u64) -> Option<String> {
+        self.lock().offered_signals.iter().find(|(other, _)| *other == step).map(|(_, id)| id.clone())
+    }
+
     pub(crate) fn end_attempt(&self, step: u64, path: &StepPath, has_succeeded: bool) {
         self.change(|inner| {
             inner.open.end_attempt(step);
@@ -546,6 +598,9 @@ impl Journal {
     pub(crate) fn end(&self, step: u64) {
         self.change(|inner| {
             inner.open.end(step);
+            for (_, id) in inner.offered_signals.extract_if(.., |(other, _)| *other == step) {
+                inner.open.wake_for_signal(name_in(&id));
+            }
             inner.stopwatches.close(step, Instant::now());
         });
     }

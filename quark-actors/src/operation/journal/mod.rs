@@ -17,6 +17,7 @@ mod pace;
 mod places;
 mod retry;
 mod rows;
+mod signals;
 mod way;
 
 pub(crate) use self::entries::{Dismissal, Entries, Entry, EntryKind, Mark, StepPath};
@@ -26,4 +27,5 @@ pub(crate) use self::pace::Slow;
 pub(crate) use self::places::Places;
 pub(crate) use self::retry::Retrial;
 pub(crate) use self::rows::{JournalRows, state_digest};
+pub(crate) use self::signals::{MAX_UNREAD, Signal};
 pub(crate) use self::way::{CATCHING_UP, Cancellation};

@@ -44,6 +44,8 @@ pub(crate) struct Wait {
     pub(crate) thread: Thread,
     /// For the pause of a step: the error of its last attempt.
     pub(crate) failure: Option<String>,
+    /// The name of the signal that ends it.
+    pub(crate) signal: Option<String>,
 }
 
 /// What a wait means for a thread of the program.
@@ -224,10 +226,12 @@ impl OpenSteps {
         self.signal(number)
     }
 
-    /// The same for the steps with this name, at any depth, because a signal has come.
-    pub(super) fn wake_named(&mut self, name: &str) {
-        let named: Vec<_> = self.numbers.keys().filter(|path| path.name() == name).cloned().collect();
-        named.iter().filter_map(|path| self.wake(path)).for_each(|signal| signal.notify_one());
+    /// The same for the steps that wait for the signal with this name.
+    pub(super) fn wake_for_signal(&mut self, name: &str) {
+        let waits = |step: &&Step| matches!(&step.activity, Activity::Waits(wait) if wait.signal.as_deref() == Some(name));
+        let paths: Vec<_> =
+            self.steps.values().map(|step| &**step).filter(waits).map(|step| step.path.clone()).collect();
+        paths.iter().filter_map(|path| self.wake(path)).for_each(|signal| signal.notify_one());
     }
 
     fn update(&mut self, number: u64) {
@@ -346,7 +350,13 @@ mod tests {
         let (inner, path) = open.begin(open.level_of(outer), "approved", None).unwrap();
         open.set_activity(
             inner,
-            Activity::Waits(Wait { until: None, seen: Some(None), thread: Thread::None, failure: None }),
+            Activity::Waits(Wait {
+                until: None,
+                seen: Some(None),
+                thread: Thread::None,
+                failure: None,
+                signal: None,
+            }),
         );
         assert_eq!((path.to_string().as_str(), open.is_working()), ("agent/approved", false));
         open.end_watches();

@@ -3,9 +3,10 @@
 use quark_core::Text;
 
 use super::entries::{Entry, EntryKind, StepPath};
+use super::signals::Signal;
 use crate::limit::Limit;
 use crate::operation::digest;
-use crate::operation::job::{PlaceEvent, PlaceEventKind};
+use crate::operation::job::{PlaceEvent, PlaceEventKind, Standing};
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{EntryKey, JobChange, JobCondition, JobId};
 use crate::storage::queues::MessageId;
@@ -38,6 +39,10 @@ impl<'a> JournalRows<'a> {
         RowChange::job(self.0, JobChange::Tell { entry: entry.stored(), retries: None })
     }
 
+    pub(crate) fn signalled(self, signal: &Signal) -> [RowChange; 2] {
+        Entry::of_signal(signal).map(|entry| self.news(&entry))
+    }
+
     pub(crate) fn removed(self, key: EntryKey) -> RowChange {
         RowChange::job(self.0, JobChange::Remove(key))
     }
@@ -57,17 +62,32 @@ impl<'a> JournalRows<'a> {
         self.id_of("child", path)
     }
 
-    /// Returns what a limit is told about the place of an entry.
+    /// Returns the name by which limits know the place of an entry.
+    pub(crate) fn ticket(self, place: &Entry) -> String {
+        self.id_of(&format!("place {}", place.number()), &place.path()).to_string()
+    }
+
+    /// Returns what a limit is told about that place.
     pub(crate) fn told(self, place: &Entry, kind: PlaceEventKind, limit: Option<&Limit>) -> RowChange {
-        let ticket = self.id_of(&format!("place {}", place.number()), &place.path());
-        let demands = limit.filter(|limit| place.is_request_for(limit)).map(Limit::demands);
-        let mut event = PlaceEvent::new(ticket.to_string(), kind, demands.unwrap_or_default());
-        if kind == PlaceEventKind::Ask {
-            event.job = self.0.to_string();
-            event.grant =
-                Some(Entry::of_place(&place.path(), EntryKind::Granted, place.number(), place.other()));
-        }
+        self.event(place, kind, limit).sent_to(place.other())
+    }
+
+    /// Returns the request for it.
+    pub(crate) fn asked(self, place: &Entry, limit: &Limit, standing: Standing) -> RowChange {
+        let mut event = self.event(place, PlaceEventKind::Ask, Some(limit));
+        (event.job, event.standing) = (self.0.to_string(), Some(standing));
+        event.grant = Some(Entry::of_place(&place.path(), EntryKind::Granted, place.number(), place.other()));
         event.sent_to(place.other())
+    }
+
+    fn event(self, place: &Entry, kind: PlaceEventKind, limit: Option<&Limit>) -> PlaceEvent {
+        let demands = limit.filter(|limit| place.is_request_for(limit)).map(Limit::demands);
+        PlaceEvent::new(self.ticket(place), kind, demands.unwrap_or_default())
+    }
+
+    /// Same as [`freed`](Self::freed) for a place that was granted to a job which could not come to use it.
+    pub(crate) fn returned(self, asked: &Entry, may_be_used: bool) -> (Entry, RowChange) {
+        (Entry::of_returned_slot(asked), self.freed(asked, may_be_used, None).1)
     }
 
     /// Returns the entry that gives a place up, and what tells its limit.

@@ -2,23 +2,20 @@
 
 use bytes::Bytes;
 use prost::Message;
-use quark_core::{Error, ErrorKind, Result};
+use quark_core::Result;
 
-use crate::operation::QueuedMessage;
-use crate::operation::job::{JobId, JobRecord, JobStatus, OpenJobs, StoredJob};
-use crate::operation::journal::Entry;
+use crate::operation::job::{Change, JobId, JobRecord, JobStatus, StoredJob};
+use crate::operation::journal::{Entry, Signal};
 use crate::persist::{JobPages, StoreLink};
-pub(crate) use crate::schedule::jobs::signals::Signal;
-use crate::schedule::jobs::{lines, reads, retries, signals};
+use crate::schedule::jobs::lines::{self, Applied};
+use crate::schedule::jobs::{reads, retries, signals};
 use crate::schedule::wakeup::Wake;
 use crate::storage::jobs::{JobClass, JobCursor, JobQuery, Stage};
-use crate::storage::queues::Queue;
 use crate::storage::{ActorKey, from_millis, to_millis};
-use crate::terms::IfExists;
 
 /// The method of a [`Question`].
 pub(crate) const ASK: &str = "quark.job";
-/// The most jobs in an answer, the most entries or messages that are read for one, and the size at which it ends.
+/// The most jobs in an answer, the most entries that are read for one, and the size at which it ends.
 const PAGE: (usize, usize, usize) = (100, 1_000, 1 << 20);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -117,20 +114,6 @@ pub(crate) struct JournalRow {
     pub(crate) entry: Bytes,
 }
 
-/// A job where it was found.
-pub(crate) enum Found {
-    Row(StoredJob),
-    /// It has no row yet: its transaction has just committed, or it waits behind messages.
-    Message(StoredJob),
-}
-
-impl Found {
-    pub(crate) fn into_job(self) -> StoredJob {
-        let (Self::Row(job) | Self::Message(job)) = self;
-        job
-    }
-}
-
 /// # Errors
 /// `INVALID_ARGUMENT` for a job that is not known, or cannot be retried; those of the store.
 pub(crate) async fn answer(
@@ -150,91 +133,51 @@ pub(crate) async fn answer(
         Topic::List => return list(link, actor, question).await,
         _ => JobId::new(actor.clone(), question.subject.parse()?),
     };
-    let mut job = match topic {
-        Topic::Outcome if question.is_known => return Ok(one(reads::load_known(link, &id).await?)),
-        _ => match find(link, &id).await? {
-            Found::Message(_) if matches!(topic, Topic::Cancel | Topic::Signal) => {
-                let what = if topic == Topic::Cancel { "be cancelled" } else { "take a signal" };
-                let message = format!("the job {id} has not reached its actor yet, so it cannot {what}");
-                return Err(Error::new(ErrorKind::Overloaded, message));
-            }
-            found => found.into_job(),
-        },
-    };
-    match topic {
+    Ok(match topic {
+        Topic::Outcome if question.is_known => one(reads::load_known(link, &id).await?),
         Topic::Steps => {
+            let job = lines::find(link, &id).await?.into_job();
             let steps = steps(link, job.id(), question).await?;
-            return Ok(Answer { jobs: one(Some(job)).jobs, ..steps });
+            Answer { jobs: one(Some(job)).jobs, ..steps }
         }
         Topic::Signal => {
             let (job, has_signal) =
-                signals::send(link, job, &question.signal.clone().unwrap_or_default(), wake).await?;
-            return Ok(Answer { has_signal, ..one(job) });
+                signals::send(link, &id, question.signal.clone().unwrap_or_default(), wake).await?;
+            Answer { has_signal, ..one(Some(job)) }
         }
-        Topic::Cancel if !job.status().has_ended() => {
-            // An arrival may turn out to lead to another job.
-            while OpenJobs::is_arrival(job.row())
-                && job.row().verdict.is_none()
-                && job.body().if_exists() != IfExists::Queue
+        Topic::Cancel => loop {
+            let job = lines::load(link, &id, wake).await?.ok_or_else(|| lines::unknown(&id))?.into_row()?;
+            // Whoever has asked tells the job's silo.
+            if lines::apply(link, &job, Change::Cancel { is_forced: true }, &|_, _| ()).await?
+                != Applied::Outdated
             {
-                lines::catch_up(link, actor, wake).await?;
-                job = find(link, job.id()).await?.into_job();
+                break one(Some(job));
             }
-            link.commit_rows(actor.clone(), vec![job.cancelled("was cancelled")].into()).await?;
-        }
-        Topic::Retry => retry(link, &job, question.is_forced).await?,
-        _ => {}
-    }
-    Ok(one(Some(job)))
-}
-
-async fn retry(link: &StoreLink, job: &StoredJob, is_forced: bool) -> Result<()> {
-    // The request may be a repetition.
-    if job.retried_after().is_some() {
-        return Ok(());
-    }
-    let now = link.now().await?.shown;
-    if job.status() == JobStatus::Waiting && (is_forced || !job.history().has_outlived_keys(now)) {
-        // If the job has changed meanwhile, it has just looked again.
-        return link.commit_rows(job.actor().clone(), job.hurried(now)).await.map(drop);
-    }
-    retries::check(link, job, is_forced).await?;
-    if link.commit_rows(job.actor().clone(), job.rows(vec![job.retried()])).await? {
-        return Ok(());
-    }
-    // Somebody else has retried it meanwhile, run it again, or dismissed it.
-    let newer = find(link, job.id()).await?.into_job();
-    let is_retried = newer.row().state.retries != job.row().state.retries;
-    if is_retried { Ok(()) } else { Box::pin(retry(link, &newer, is_forced)).await }
-}
-
-/// # Errors
-/// `INVALID_ARGUMENT` if the job is not known; those of the store.
-pub(crate) async fn find(link: &StoreLink, id: &JobId) -> Result<Found> {
-    if let Some(job) = reads::load_known(link, id).await? {
-        return Ok(Found::Row(job));
-    }
-    let handed = link.handed_in(id.actor().clone(), id.message()).await?;
-    let message = match handed {
-        Some(message) => Some(QueuedMessage::new(id.actor().clone(), Queue::TRANSACTIONS, message)),
-        None => {
-            own_messages(link, id.actor()).await?.into_iter().find(|message| message.id() == id.message())
-        }
-    };
-    if let Some(message) = &message {
-        return Ok(Found::Message(message.into()));
-    }
-    // It may have got its row meanwhile.
-    reads::load_known(link, id).await?.map(Found::Row).ok_or_else(|| {
-        let problem = "no such job is known: it has ended more than keep_jobs ago, had neither a handle nor steps, was forgotten, or was never committed";
-        Error::invalid("id", id.to_string(), problem)
+        },
+        Topic::Retry => one(Some(retry(link, &id, question.is_forced, wake).await?)),
+        _ => one(Some(lines::find(link, &id).await?.into_job())),
     })
 }
 
-/// Returns the first of the messages that an actor has sent to itself. Its jobs wait among them until the earlier ones are handled.
-async fn own_messages(link: &StoreLink, actor: &ActorKey) -> Result<Vec<QueuedMessage>> {
-    let page = link.read_queue(actor.clone(), Queue::of(actor), None, PAGE.1).await?;
-    Ok(page.into_iter().map(|(_, row)| QueuedMessage::new(actor.clone(), Queue::of(actor), row)).collect())
+/// Returns the job as it was before.
+async fn retry(link: &StoreLink, id: &JobId, is_forced: bool, wake: Wake<'_>) -> Result<StoredJob> {
+    let mut tried = None;
+    loop {
+        let job = lines::load(link, id, wake).await?.ok_or_else(|| lines::unknown(id))?.into_job();
+        let (count, now) = (job.row().state.retries, link.now().await?.shown);
+        // The request may be a repetition, or somebody else has retried it meanwhile.
+        if job.retried_after().is_some() || *tried.get_or_insert(count) != count {
+            return Ok(job);
+        }
+        if job.status() == JobStatus::Waiting && (is_forced || !job.history().has_outlived_keys(now)) {
+            // If the job has changed meanwhile, it has just looked again.
+            return link.commit_rows(job.actor().clone(), job.hurried(now)).await.map(|_| job);
+        }
+        retries::check(link, &job, is_forced).await?;
+        if lines::apply(link, &job, Change::Retry, &|_, _| ()).await? != Applied::Outdated {
+            return Ok(job);
+        }
+    }
 }
 
 async fn steps(link: &StoreLink, id: &JobId, question: &Question) -> Result<Answer> {
@@ -257,12 +200,13 @@ async fn steps(link: &StoreLink, id: &JobId, question: &Question) -> Result<Answ
 
 async fn last(link: &StoreLink, actor: &ActorKey, method: &str) -> Result<Option<StoredJob>> {
     // In the order in which a job passes them.
-    if let Some(message) = own_messages(link, actor).await?.iter().rfind(|message| message.method() == method)
+    if let Some(message) =
+        lines::own_messages(link, actor).await?.iter().rfind(|message| message.method() == method)
     {
         return Ok(Some(message.into()));
     }
     let now = link.now().await?.shown;
-    for stage in [Stage::Delayed, Stage::Ordered, Stage::Ended] {
+    for stage in Stage::ALL {
         let jobs =
             reads::rows_of(link, actor, stage).await?.into_iter().filter(|row| row.start.method == method);
         if let Some(job) = jobs.map(StoredJob::listed).rfind(|job| job.is_known(now)) {

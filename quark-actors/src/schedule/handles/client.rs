@@ -8,9 +8,10 @@ use quark_core::host::CallKey;
 use quark_core::{Actor, Caller, Error, ErrorKind, MAX_TIMEOUT, Result};
 use tokio::time::Instant;
 
-use super::book::{ASK, Answer, Question, Signal, Topic};
+use super::book::{ASK, Answer, Question, Topic};
 use super::store_client::StoreClient;
 use crate::operation::job::{JobId, JobRecord};
+use crate::operation::journal::Signal;
 use crate::schedule::messages::intake;
 use crate::schedule::wakeup::is_unknown;
 use crate::storage::ActorKey;

@@ -1,9 +1,11 @@
 //! Starts jobs and asks about them in the store itself, for a program that is no member of the cluster, or must not depend on one.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use quark_core::host::{self, CallKey};
 use quark_core::{Caller, Delivered, Error, ErrorKind, Result, TransportConfig, View};
 use tokio::sync::OnceCell;
@@ -11,19 +13,79 @@ use tokio::time::{Instant, sleep};
 
 use super::book::{self, Answer, Question, Topic};
 use crate::clock::WorkGuard;
-use crate::letter::{Letter, OutgoingMessage};
+use crate::letter::{Body, Letter, OutgoingMessage};
 use crate::operation::job::{JobId, StoredJob};
 use crate::persist::StoreLink;
-use crate::schedule::jobs::{conversion, lines, reads};
+use crate::rows::Rows;
+use crate::schedule::jobs::{conversion, lines, reads, signals};
 use crate::schedule::messages::intake::{self, Incoming};
-use crate::schedule::runs::cancelled_jobs;
 use crate::schedule::runs::journal_store::STORE_PAUSES;
 use crate::schedule::wakeup::Wakeup;
 use crate::settings::OperationOptions;
 use crate::storage::ActorKey;
+use crate::storage::jobs::JobChange;
 use crate::storage::queues::{MessageId, Queue};
-use crate::terms::IfExists;
-use crate::type_context::TypeContext;
+use crate::terms::{IfExists, id_made_of};
+
+/// The most requests in one commit, and the size after which it takes no further one.
+const BATCH: (usize, usize) = (10_000, 8 << 20);
+const LINES_AT_ONCE: usize = 64;
+
+/// A message or a start from a transaction on another database. Not a stable interface.
+pub struct Request {
+    letter: Letter,
+    id: MessageId,
+    has_handle: bool,
+    key: Option<CallKey>,
+}
+
+impl Request {
+    /// With `has_handle`, the transaction has given out `id` as that of the job. A repeated key must have the same one.
+    #[must_use]
+    pub fn new(letter: Letter, id: MessageId, has_handle: bool, key: Option<String>) -> Self {
+        Self { letter, id, has_handle, key: key.map(CallKey::given) }
+    }
+
+    /// Returns the id that the job of such a request gets. `actor_id` is empty for a task without one.
+    #[must_use]
+    pub fn job_id(actor_type: &str, actor_id: &str, id: MessageId) -> JobId {
+        JobId::new(
+            ActorKey::new(actor_type, if actor_id.is_empty() { id_made_of(id) } else { actor_id.into() }),
+            id,
+        )
+    }
+}
+
+/// The requests of one commit.
+#[derive(Default)]
+struct Batch {
+    rows: Rows,
+    bytes: usize,
+    /// The actor of the first, to which the commit belongs.
+    first: Option<ActorKey>,
+    /// Those that get arrivals.
+    lines: BTreeSet<ActorKey>,
+    keyed: BTreeMap<JobId, Body>,
+}
+
+impl Batch {
+    fn add(&mut self, id: &JobId, body: &Body, is_job: bool) {
+        let change = match is_job {
+            true => body.requested(id, Queue::OUTSIDE),
+            false => body.posted(id.actor().clone(), id.message(), Queue::OUTSIDE),
+        };
+        if matches!(change.as_job(), Some((_, JobChange::Start(job))) if job.delayed_until.is_some()) {
+            self.lines.insert(id.actor().clone());
+        }
+        self.first.get_or_insert_with(|| id.actor().clone());
+        self.bytes += change.bytes();
+        self.rows.push(change);
+    }
+
+    fn is_full(&self) -> bool {
+        self.rows.changes().len() >= BATCH.0 || self.bytes >= BATCH.1
+    }
+}
 
 #[derive(Clone)]
 pub(crate) struct StoreClient {
@@ -39,11 +101,20 @@ impl StoreClient {
         Self { link, is_converted: Arc::default(), caller }
     }
 
+    /// Returns it with a silo or a client that tells the cluster of changes.
+    pub(crate) fn telling(&self, caller: &Caller) -> Self {
+        Self { caller: Some(caller.clone()), ..self.clone() }
+    }
+
     pub(crate) async fn ask(&self, actor: &ActorKey, question: &Question) -> Result<Answer> {
         self.check_format().await?;
         let answer = book::answer(&self.link, actor, question, &|to, wakeup| self.wake(to, wakeup)).await?;
         match (question.topic(), answer.jobs.first()) {
-            (Topic::Cancel, Some(job)) => self.end_cancelled(&job.id.parse()?).await?,
+            (Topic::Cancel, Some(job)) => {
+                lines::end_cancelled(&self.link, &job.id.parse()?, &|to, wakeup| self.wake(to, wakeup))
+                    .await?;
+                self.wake(actor.clone(), Wakeup::Verdicts);
+            }
             (Topic::Retry, _) => self.wake(actor.clone(), Wakeup::Jobs),
             _ => {}
         }
@@ -94,59 +165,81 @@ impl StoreClient {
         }
     }
 
-    /// Stores what a transaction on another database has sent. It has told others the `id` of a job, which a repeated key gets again.
-    pub(crate) async fn store_as(
-        &self,
-        letter: Letter,
-        id: MessageId,
-        is_job: bool,
-        key: Option<CallKey>,
-    ) -> Result<()> {
+    /// Stores what a transaction on another database has sent, in one commit. Only a message with a key needs one of its own.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` for a request that is refused, after the others are stored; those of the store.
+    pub(crate) async fn store_all(&self, requests: Vec<Request>) -> Result<()> {
         self.check_format().await?;
-        let defaults = TransportConfig::default();
-        let (mut letter, link) =
-            (letter.seal_within(None, &View::default(), defaults.max_payload)?, &self.link);
-        let (id, wake) = (JobId::new(letter.to(), id), &|to, wakeup| self.wake(to, wakeup));
-        if !is_job {
-            let (key, is_job) =
-                (key.unwrap_or_else(CallKey::made), letter.body.terms.is_some().then_some(true));
-            let incoming = Incoming {
-                to: letter.to(),
-                body: *letter.body,
-                key,
-                is_job,
-                time_left: defaults.default_timeout,
-            };
-            return incoming
-                .store(link, &OperationOptions::default(), |_, _| (), |_| (), wake)
-                .await
-                .map(drop);
-        }
-        letter.body.is_tracked = true;
-        let job = StoredJob::new(id.clone(), Queue::OUTSIDE, link.now().await?.shown, *letter.body);
-        loop {
-            if let Some(first) = reads::load(link, &id).await? {
-                // A later start may have replaced the arguments.
-                let differs = first.body().arguments != job.body().arguments
-                    && first.body().if_exists() != IfExists::Replace;
-                return match key.filter(|_| differs) {
-                    Some(key) => {
-                        let problem = format!("was used for {} with other arguments", job.body().method);
-                        Err(Error::invalid("idempotency_key", key.text(), &problem))
-                    }
-                    None => Ok(()),
-                };
+        let (mut batch, mut refusal) = (Batch::default(), None);
+        for request in requests {
+            match self.add(&mut batch, request).await {
+                Err(error) if error.kind() == ErrorKind::StorageUnavailable => return Err(error),
+                added => refusal = refusal.or(added.err()),
             }
-            let (rows, _) = lines::plan(link, &job, true, wake).await?;
-            if lines::commit(link, id.actor(), rows, None, wake).await? {
-                return Ok(());
+            if batch.is_full() {
+                self.commit(std::mem::take(&mut batch)).await?;
             }
         }
+        self.commit(batch).await?;
+        refusal.map_or(Ok(()), Err)
+    }
+
+    async fn add(&self, batch: &mut Batch, Request { letter, id, has_handle, key }: Request) -> Result<()> {
+        let (defaults, wake) = (TransportConfig::default(), &|to, wakeup| self.wake(to, wakeup));
+        let letter = letter.for_job(id).seal_within(None, &View::default(), defaults.max_payload)?;
+        let (id, mut body) = (JobId::new(letter.to(), id), *letter.body);
+        let is_job = has_handle || body.terms.is_some();
+        if let Some(key) = key {
+            key.check()?;
+            if !has_handle {
+                self.commit(std::mem::take(batch)).await?;
+                let (to, time_left) = (id.actor().clone(), defaults.default_timeout);
+                let incoming = Incoming { to, body, key, is_job: is_job.then_some(true), time_left };
+                return incoming
+                    .store(&self.link, &OperationOptions::default(), |_, _| (), |_| (), wake)
+                    .await
+                    .map(drop);
+            }
+            // A repeated key has the id of its first job, whose arguments a later start may have replaced.
+            let stored = reads::load(&self.link, &id).await?;
+            let first = stored.as_ref().map(StoredJob::body).or(batch.keyed.get(&id));
+            if let Some(first) = first {
+                let is_alias = stored.as_ref().is_some_and(|job| job.replaced_by().is_some());
+                if first.arguments == body.arguments || first.if_exists() == IfExists::Replace || is_alias {
+                    return Ok(());
+                }
+                let problem = format!("was used for {} with other arguments", body.method);
+                return Err(Error::invalid("idempotency_key", key.text(), &problem));
+            }
+            body.terms.get_or_insert_default().is_own_key = true;
+            batch.keyed.insert(id.clone(), body.clone());
+        }
+        body.is_tracked |= has_handle;
+        batch.add(&id, &body, is_job);
+        Ok(())
+    }
+
+    /// No silo may be there to take the arrivals in, and operators should see what they have come to.
+    async fn commit(&self, Batch { rows, first, lines, .. }: Batch) -> Result<()> {
+        let (Some(actor), wake) = (first, &|to, wakeup| self.wake(to, wakeup)) else { return Ok(()) };
+        lines::commit(&self.link, &actor, rows, None, wake).await?;
+        for some in Vec::from_iter(lines).chunks(LINES_AT_ONCE) {
+            // Silos make up for what fails here.
+            join_all(some.iter().map(|line| lines::take_in(&self.link, line, wake)).collect::<Vec<_>>())
+                .await;
+        }
+        Ok(())
+    }
+
+    /// Stores the signals that committed transactions have sent to the jobs of an actor.
+    pub(crate) async fn take_in_signals(&self, actor: &ActorKey) -> Result<()> {
+        signals::take_in(&self.link, Some(actor), &|to, wakeup| self.wake(to, wakeup)).await
     }
 
     /// Returns the arguments of a job, and its priority.
     pub(crate) async fn start_values(&self, id: &JobId) -> Result<(Bytes, i16)> {
-        let job = book::find(&self.link, id).await?.into_job();
+        let job = lines::find(&self.link, id).await?.into_job();
         Ok((job.body().arguments.clone(), job.row().start.priority))
     }
 
@@ -167,24 +260,8 @@ impl StoreClient {
             return intake::job_in(&reply, letter, key);
         }
         let job = StoredJob::new(id.clone(), Queue::OUTSIDE, link.now().await?.shown, body);
-        let (rows, _) = lines::plan(link, &job, false, wake).await?;
+        let (rows, _) = lines::plan_start(link, &job, false, wake).await?;
         lines::commit(link, id.actor(), rows, None, wake).await.map(|_| id.clone())
-    }
-
-    /// Ends a task that was cancelled before its first run, since no worker may be there to. Any other job is left to its silo.
-    pub(crate) async fn end_cancelled(&self, id: &JobId) -> Result<()> {
-        let (actor, wake) = (id.actor(), &|to, wakeup| self.wake(to, wakeup));
-        let job = reads::load(&self.link, id)
-            .await?
-            .filter(|job| job.body().is_task() && StoredJob::ends_at_once(job.row()));
-        let context = TypeContext::stand_in(actor.actor_type.clone(), self.link.clone());
-        if let Some(job) = job
-            && let Some((rows, _)) = cancelled_jobs::ending(&context, &job).await?
-        {
-            lines::commit(&self.link, actor, rows, None, wake).await?;
-        }
-        wake(actor.clone(), Wakeup::Verdicts);
-        Ok(())
     }
 
     async fn check_format(&self) -> Result<()> {

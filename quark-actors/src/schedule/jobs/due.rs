@@ -6,12 +6,12 @@ use std::time::SystemTime;
 use futures_util::future::{join_all, try_join_all};
 use quark_core::{Caller, Result};
 
-use crate::operation::job::StoredJob;
+use super::{lines, reads};
+use crate::operation::job::{Change, StoredJob};
 use crate::persist::{JobPages, StoreLink};
 use crate::schedule::controls::KnownOrders;
 use crate::schedule::wakeup::Wakeup;
-use crate::storage::commit::RowChange;
-use crate::storage::jobs::{JobChange, JobClass, JobQuery, JobRow, JobStatus, Stage};
+use crate::storage::jobs::{JobClass, JobQuery, JobRow, JobStatus, Stage};
 
 /// The number of jobs that are read, and woken, at a time.
 const PAGE: usize = 1_000;
@@ -33,13 +33,19 @@ pub(crate) async fn look(
             row.verdict.is_some() || orders.is_paused(&row.id.actor().actor_type) != Some(true)
         });
         wake(caller, &open).await;
-        let forgotten = ended.into_iter().filter(|row| row.due() <= Some(now)).map(|row| {
-            let (actor, forget) = (row.id.actor().clone(), RowChange::job(&row.id, JobChange::Forget));
-            link.commit_rows(actor, StoredJob::listed(row).rows(vec![forget]))
-        });
-        try_join_all(forgotten.collect::<Vec<_>>()).await?;
+        let expired = ended.into_iter().filter(|row| row.due() <= Some(now)).map(|row| expire(link, row));
+        try_join_all(expired.collect::<Vec<_>>()).await?;
     }
     Ok(())
+}
+
+async fn expire(link: &StoreLink, row: JobRow) -> Result<()> {
+    let job = StoredJob::listed(row);
+    let other = match job.kept_for() {
+        Some(id) => reads::load(link, &id).await?,
+        None => None,
+    };
+    lines::apply(link, &job, Change::Expire(other.as_ref().map(StoredJob::row)), &|_, _| ()).await.map(drop)
 }
 
 /// Ends the pauses that have begun after `time`, which the store's clock has not reached again since it was set back. Unless

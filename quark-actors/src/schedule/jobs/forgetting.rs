@@ -3,18 +3,19 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use quark_core::{Error, Result};
+use quark_core::{Error, Result, Text};
 use serde::Serialize;
 
 use super::dropped::Dropped;
-use super::{erasures, reads};
+use super::{erasures, lines, reads, signals};
 use crate::operation::QueuedMessage;
-use crate::operation::job::{JobId, ON_JOB_END, verdicts};
+use crate::operation::job::{Change, JobId, ON_JOB_END, StoredJob};
 use crate::operation::journal::{Dismissal, Entry, EntryKind};
+use crate::operation::keys;
 use crate::persist::{Pages, StoreLink};
 use crate::rows::Rows;
 use crate::schedule::controls::{self, Orders};
-use crate::schedule::runs::cancelled_jobs;
+use crate::schedule::wakeup::Wake;
 use crate::storage::commit::{RowChange, StateChange};
 use crate::storage::items::{ItemWrite, MAX_ITEM_KEY, Span};
 use crate::storage::jobs::{JobRow, Stage};
@@ -24,6 +25,8 @@ use crate::type_context::TypeContext;
 
 /// The number of messages or items that one commit removes.
 const PAGE: usize = 1_000;
+/// Silos hear of an erasure through the orders.
+const NOBODY: Wake<'static> = &|_, _| ();
 const IS_OWED: &str =
     "is the undo of another job, and has not succeeded; let it run, or retry or dismiss it if it has failed";
 
@@ -44,6 +47,7 @@ pub(crate) async fn actor(link: &StoreLink, actor: &ActorKey, only_looks: bool) 
     loop {
         if !only_looks {
             link.admit_for(actor).await?;
+            signals::take_in(link, Some(actor), NOBODY).await?;
         }
         let (head, mut queues) =
             (link.read(actor.clone()).await?.head(), link.queues_of(actor, usize::MAX).await?);
@@ -106,7 +110,17 @@ pub(crate) async fn actor(link: &StoreLink, actor: &ActorKey, only_looks: bool) 
 /// The same for one job.
 pub(crate) async fn job(link: &StoreLink, id: &JobId, only_looks: bool) -> Result<Erasure> {
     let mut erasure = Erasure::default();
-    let Some(job) = reads::load(link, id).await? else { return Ok(erasure) };
+    let found = match only_looks {
+        true => lines::look_up(link, id).await?,
+        false => {
+            signals::take_in(link, Some(id.actor()), NOBODY).await?;
+            lines::load(link, id, NOBODY).await?
+        }
+    };
+    // The row of a job whose time is over may still be there.
+    let job = if let Some(found) = found { Some(found.into_row()?) } else { reads::load(link, id).await? };
+    let Some(job) = job else { return Ok(erasure) };
+    let id = job.id();
     let refused = |problem: &str| Err(Error::invalid("id", id.to_string(), problem));
     if let Some(parent) = &job.body().parent
         && reads::load(link, &parent.job.parse()?).await?.is_some()
@@ -120,11 +134,36 @@ pub(crate) async fn job(link: &StoreLink, id: &JobId, only_looks: bool) -> Resul
         return refused(IS_OWED);
     }
     add_families(link, vec![id.clone()], &mut HashSet::new(), &mut erasure.jobs).await?;
+    let keys = keys_of(link, &job).await?;
+    erasure.keys = keys.len();
     if !only_looks {
-        link.commit_rows(id.actor().clone(), verdicts::dismissed(id, Dismissal::Erased).into()).await?;
+        lines::apply(link, &job, Change::Erase(&keys), NOBODY).await?;
         controls::announce(link).await?;
     }
     Ok(erasure)
+}
+
+/// Returns the names of the keys that lead to a job, or to an alias of it. An actor has too many other keys to read them all.
+async fn keys_of(link: &StoreLink, job: &StoredJob) -> Result<Vec<Text>> {
+    let (actor, mut ids) = (job.actor(), vec![job.id().message()]);
+    let mut names: Vec<_> = job.body().key.iter().map(|key| key.held().name).collect();
+    if job.may_meet_arrivals() {
+        let ended = reads::rows_of(link, actor, Stage::Ended).await?.into_iter().map(StoredJob::listed);
+        ids.extend(
+            ended
+                .filter(|row| row.replaced_by().as_ref() == Some(job.id()))
+                .map(|alias| alias.id().message()),
+        );
+        names = link.all_key_names(actor).await?;
+    }
+    let mut found = Vec::new();
+    for name in names {
+        let key = link.load_key(actor.clone(), name).await?;
+        found.extend(
+            key.filter(|key| keys::job_of(key).is_some_and(|id| ids.contains(&id))).map(|key| key.name),
+        );
+    }
+    Ok(found)
 }
 
 async fn has_dead_undo(link: &StoreLink, actor: &ActorKey) -> Result<bool> {
@@ -153,14 +192,14 @@ pub(crate) async fn finish(link: &StoreLink, jobs: Vec<JobId>) -> Result<Vec<Job
         if reads::load(link, &id).await?.is_none() {
             continue;
         }
-        erasures::carry_out(link, id.actor(), &|_, _| ()).await?;
+        erasures::carry_out(link, id.actor(), NOBODY).await?;
         if let Some(job) = reads::load(link, &id).await?.filter(|job| job.history().claim.is_none()) {
             let entries = reads::entries(link, &id).await?;
             let context = TypeContext::stand_in(id.actor().actor_type.clone(), link.clone());
             if !job.status().has_ended()
                 && entries.dismissal() == Some(Dismissal::Erased)
                 && entries.is_settled()
-                && let Some((rows, _)) = cancelled_jobs::ending(&context, &job).await?
+                && let Some((rows, _)) = lines::ending(&context, &job).await?
             {
                 link.commit_rows(id.actor().clone(), rows).await?;
             }

@@ -1,71 +1,204 @@
-//! Starts a job on its terms, and lets delayed jobs join the order. [`OpenJobs`] has the rules. Anybody who has the store may do this.
+//! Loads the [line](Line) of an actor, finds a job in it, and commits what a command makes of it.
+//!
+//! A command first has the line take in its arrivals. The job of a task without a chosen id has none to meet, and is spared that read.
 
 use std::time::SystemTime;
 
-use quark_core::Result;
+use quark_core::{Error, ErrorKind, Result};
 
 use super::reads;
-use crate::operation::job::{JobId, OpenJobs, StoredJob};
+use crate::operation::QueuedMessage;
+use crate::operation::job::{Change, Command, JobEnd, JobId, JobRecord, Line, Phase, Skipped, StoredJob};
 use crate::persist::StoreLink;
 use crate::rows::Rows;
 use crate::schedule::wakeup::{Receivers, Wake, Wakeup};
 use crate::storage::ActorKey;
 use crate::storage::jobs::Stage;
-use crate::terms::{IfExists, is_made_id};
+use crate::storage::queues::Queue;
+use crate::terms::IfExists;
+use crate::type_context::TypeContext;
 
-/// The most jobs that one commit lets join, and the size of arguments after which it takes no further one.
-const AT_ONCE: (usize, usize) = (100, 1 << 20);
+/// The most messages of an actor to itself among which a job is looked for.
+const MAX_OWN_MESSAGES: usize = 1_000;
 
-/// Returns the rows that start a job, and the job that will run. If they are refused, the plan must be made again. `is_known` if somebody
-/// has the job's id already.
-pub(crate) async fn plan(
-    link: &StoreLink,
-    job: &StoredJob,
-    is_known: bool,
-    wake: Wake<'_>,
-) -> Result<(Rows, JobId)> {
-    let may_meet = job.body().if_exists() != IfExists::Queue;
-    // What a transaction has started with this id goes first, although no worker may have seen it.
-    if may_meet || job.body().is_task() && !is_made_id(&job.actor().actor_id) {
-        catch_up(link, job.actor(), wake).await?;
-    }
-    if !may_meet {
-        return Ok((job.started().into(), job.id().clone()));
-    }
-    let mut open = OpenJobs::new(reads::open_rows(link, job.actor()).await?, link.now().await?.shown);
-    let runs = open.add(job, is_known);
-    Ok((open.into_rows(), runs))
+/// A job where it was found.
+pub(crate) enum Found {
+    Row(StoredJob),
+    /// The job of an actor that has no row yet: its transaction has just committed, or it waits behind messages.
+    Message(StoredJob),
 }
 
-/// Applies the terms of an actor's arrivals, and lets its jobs join that are due. Returns the time at which the next is.
-pub(crate) async fn catch_up(
+impl Found {
+    pub(crate) fn into_job(self) -> StoredJob {
+        let (Self::Row(job) | Self::Message(job)) = self;
+        job
+    }
+
+    /// # Errors
+    /// `OVERLOADED` for a message, which takes no command yet.
+    pub(crate) fn into_row(self) -> Result<StoredJob> {
+        match self {
+            Self::Row(job) => Ok(job),
+            Self::Message(job) => Err(Error::new(
+                ErrorKind::Overloaded,
+                format!("the job {} has not reached its actor yet", job.id()),
+            )),
+        }
+    }
+}
+
+/// What has become of a command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Applied {
+    Stored,
+    Skipped(Skipped),
+    /// The job has changed since it was read.
+    Outdated,
+}
+
+/// Finds a job, or the one that runs in its place. It writes nothing.
+pub(crate) async fn look_up(link: &StoreLink, id: &JobId) -> Result<Option<Found>> {
+    if let Some(job) = reads::load_known(link, id).await? {
+        return Ok(Some(Found::Row(job)));
+    }
+    let message = match link.handed_in(id.actor().clone(), id.message()).await? {
+        Some(message) => Some(QueuedMessage::new(id.actor().clone(), Queue::TRANSACTIONS, message)),
+        None => {
+            own_messages(link, id.actor()).await?.into_iter().find(|message| message.id() == id.message())
+        }
+    };
+    match &message {
+        Some(message) => Ok(Some(Found::Message(message.into()))),
+        // It may have got its row meanwhile.
+        None => Ok(reads::load_known(link, id).await?.map(Found::Row)),
+    }
+}
+
+/// The same for a job that must be there.
+///
+/// # Errors
+/// `INVALID_ARGUMENT` if the job is not known; those of the store.
+pub(crate) async fn find(link: &StoreLink, id: &JobId) -> Result<Found> {
+    look_up(link, id).await?.ok_or_else(|| unknown(id))
+}
+
+pub(crate) fn unknown(id: &JobId) -> Error {
+    let problem = "no such job is known: it has ended more than keep_jobs ago, had neither a handle nor steps, was forgotten, or was never committed";
+    Error::invalid("id", id.to_string(), problem)
+}
+
+/// Same as [`look_up`] for a command. An arrival may turn out to lead to another job.
+pub(crate) async fn load(link: &StoreLink, id: &JobId, wake: Wake<'_>) -> Result<Option<Found>> {
+    match look_up(link, id).await? {
+        Some(Found::Row(job)) if job.may_meet_arrivals() => {
+            take_in(link, id.actor(), wake).await?;
+            look_up(link, id).await
+        }
+        found => Ok(found),
+    }
+}
+
+/// Returns the first of the messages that an actor has sent to itself. Its jobs wait among them until the earlier ones are handled.
+pub(crate) async fn own_messages(link: &StoreLink, actor: &ActorKey) -> Result<Vec<QueuedMessage>> {
+    let page = link.read_queue(actor.clone(), Queue::of(actor), None, MAX_OWN_MESSAGES).await?;
+    Ok(page.into_iter().map(|(_, row)| QueuedMessage::new(actor.clone(), Queue::of(actor), row)).collect())
+}
+
+/// Admits the arrivals of a line, and lets its jobs join that are due. Returns the time at which the next is.
+pub(crate) async fn take_in(
     link: &StoreLink,
     actor: &ActorKey,
     wake: Wake<'_>,
 ) -> Result<Option<SystemTime>> {
     loop {
-        let (mut rows, now) = (reads::rows_of(link, actor, Stage::Delayed).await?, link.now().await?.shown);
-        if rows.iter().any(OpenJobs::is_arrival) {
+        let mut rows = reads::rows_of(link, actor, Stage::Delayed).await?;
+        if rows.iter().any(|row| Phase::of(row) == Phase::Arrived) {
             rows = reads::open_rows(link, actor).await?;
         }
-        let (mut open, mut count, mut bytes, mut joined) = (OpenJobs::new(rows, now), 0, 0, None);
-        while let Some(row) = open.first_due().filter(|_| count < AT_ONCE.0 && bytes < AT_ONCE.1).cloned() {
-            count += 1;
-            if !OpenJobs::is_arrival(&row) {
-                joined.get_or_insert(Wakeup::of_due(&row.start, false));
-                open.join(&row.id);
-            } else if let Some(arrival) = reads::load(link, &row.id).await? {
-                bytes += arrival.body().arguments.len();
-                open.admit(&arrival);
-            } else {
-                break;
-            }
+        let now = link.now().await?.shown;
+        let mut line = Line::new(rows, now);
+        while let Some(id) = line.next_arrival()
+            && let Some(arrival) = reads::load(link, &id).await?
+        {
+            drop(line.apply(&arrival, &Command::Admit));
         }
-        let (next, is_done) = (open.next_due(), open.first_due().is_none());
-        if count == 0 || commit(link, actor, open.into_rows(), joined, wake).await? && is_done {
+        let (next, (rows, joined)) = (line.next_due(), line.into_rows());
+        let joined = joined.map(|job| Wakeup::of_due(&job, false));
+        let is_stored = rows.is_empty() || commit(link, actor, rows, joined, wake).await?;
+        if is_stored && next.is_none_or(|next| next > now) {
             return Ok(next);
         }
     }
+}
+
+/// Returns the rows of a command and the job that it has come to, or why it does nothing. If the rows are refused, ask again.
+pub(crate) async fn plan(
+    link: &StoreLink,
+    job: &StoredJob,
+    command: &Command<'_>,
+) -> Result<std::result::Result<(Rows, JobId), Skipped>> {
+    let rows = reads::rows_at(link, job.actor(), command.stages(job)).await?;
+    let mut line = Line::new(rows, link.now().await?.shown);
+    Ok(line.apply(job, command).map(|id| (line.into_rows().0, id)))
+}
+
+/// The same for a start, whose rows its caller commits with a key or a message.
+pub(crate) async fn plan_start(
+    link: &StoreLink,
+    job: &StoredJob,
+    is_known: bool,
+    wake: Wake<'_>,
+) -> Result<(Rows, JobId)> {
+    if job.may_meet_arrivals() || job.body().if_exists() != IfExists::Queue {
+        take_in(link, job.actor(), wake).await?;
+    }
+    let planned = plan(link, job, &Command::Start { is_known }).await?;
+    planned.map_err(|skipped| Error::new(ErrorKind::Internal, skipped.words()))
+}
+
+/// Commits the change of a job that was [loaded](load).
+pub(crate) async fn apply(
+    link: &StoreLink,
+    job: &StoredJob,
+    change: Change<'_>,
+    wake: Wake<'_>,
+) -> Result<Applied> {
+    Ok(match plan(link, job, &Command::Change(change)).await? {
+        Ok((rows, _)) => match commit(link, job.actor(), rows, None, wake).await? {
+            true => Applied::Stored,
+            false => Applied::Outdated,
+        },
+        Err(skipped) => Applied::Skipped(skipped),
+    })
+}
+
+/// Returns the rows that end a job with a verdict without a run, and what those get who wait for it; `None` if it has no verdict.
+pub(crate) async fn ending(
+    context: &TypeContext,
+    job: &StoredJob,
+) -> Result<Option<(Rows, Option<JobRecord>)>> {
+    let link = context.link()?;
+    // A job is kept by the store's clock, which a new silo may not have read yet.
+    link.now().await?;
+    let entries = &reads::entries(link, job.id()).await?;
+    Ok(entries.verdict().map(|verdict| {
+        let (history, outcome, dismissal) = (job.history(), &Err(verdict), entries.dismissal());
+        let end = JobEnd { context, job, history, entries, outcome, dismissal, news: None };
+        (end.rows(""), end.record())
+    }))
+}
+
+/// Ends a task that was cancelled before its first run, since no worker may be there to. Any other job is left to its silo.
+pub(crate) async fn end_cancelled(link: &StoreLink, id: &JobId, wake: Wake<'_>) -> Result<()> {
+    let job = reads::load(link, id).await?;
+    let context = TypeContext::stand_in(id.actor().actor_type.clone(), link.clone());
+    if let Some(job) = job.filter(|job| job.policy().runs_anywhere() && StoredJob::ends_at_once(job.row()))
+        && let Some((rows, record)) = ending(&context, &job).await?
+        && commit(link, id.actor(), rows, None, wake).await?
+    {
+        record.inspect(JobRecord::warn_of_unread_signals);
+    }
+    Ok(())
 }
 
 /// Commits rows, and wakes those whom they concern. Returns false if they are refused.

@@ -57,7 +57,7 @@ pub(crate) async fn moved(link: &StoreLink, message: &QueuedMessage, wake: Wake<
     let (job, mut rows) = (StoredJob::from(message), message.rows_at(true, vec![message.removal()]));
     if message.is_fresh() {
         // A transaction has got the id of its message.
-        rows.append(lines::plan(link, &job, *message.queue() == Queue::TRANSACTIONS, wake).await?.0);
+        rows.append(lines::plan_start(link, &job, *message.queue() == Queue::TRANSACTIONS, wake).await?.0);
     } else if reads::load(link, job.id()).await?.is_none() {
         rows.append(job.started_with(message.history()));
     }

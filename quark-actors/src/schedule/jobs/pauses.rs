@@ -7,13 +7,12 @@
 
 use quark_core::{Error, ErrorKind, Result};
 
-use super::reads;
+use super::{lines, reads};
 use crate::operation::job::{JobId, StoredJob};
 use crate::operation::journal::Entry;
 use crate::persist::StoreLink;
 use crate::rows::Rows;
 use crate::schedule::controls::{self, PausedJobs};
-use crate::schedule::handles::book::{self, Found};
 
 /// Pauses or resumes a job. Returns false if that changes nothing.
 pub(crate) async fn set(link: &StoreLink, id: &JobId, is_paused: bool) -> Result<bool> {
@@ -128,13 +127,11 @@ pub(crate) async fn end_wait(link: &StoreLink, id: &JobId, step: Option<&str>) -
 }
 
 async fn open_job(link: &StoreLink, id: &JobId) -> Result<StoredJob> {
-    match book::find(link, id).await? {
-        Found::Row(job) if job.status().has_ended() => {
-            Err(Error::invalid("id", id.to_string(), &format!("has ended as {}", job.status().as_str())))
+    let job = lines::load(link, id, &|_, _| ()).await?.ok_or_else(|| lines::unknown(id))?.into_row()?;
+    match job.status() {
+        status if status.has_ended() => {
+            Err(Error::invalid("id", id.to_string(), &format!("has ended as {}", status.as_str())))
         }
-        Found::Row(job) => Ok(job),
-        Found::Message(_) => {
-            Err(Error::new(ErrorKind::Overloaded, format!("the job {id} has not reached its actor yet")))
-        }
+        _ => Ok(job),
     }
 }

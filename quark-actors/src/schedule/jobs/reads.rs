@@ -41,13 +41,21 @@ pub(crate) async fn rows_of(link: &StoreLink, actor: &ActorKey, stage: Stage) ->
 
 /// Returns the jobs of an actor that have not ended: the delayed ones, and then its order.
 pub(crate) async fn open_rows(link: &StoreLink, actor: &ActorKey) -> Result<Vec<JobRow>> {
-    let mut delayed = rows_of(link, actor, Stage::Delayed).await?;
-    let ordered = rows_of(link, actor, Stage::Ordered).await?;
-    if !delayed.is_empty() {
-        let joined: HashSet<_> = ordered.iter().map(|row| row.id.message()).collect();
-        delayed.retain(|row| !joined.contains(&row.id.message()));
+    rows_at(link, actor, &Stage::OPEN).await
+}
+
+/// Returns its jobs at these stages. One that passes from one to the next meanwhile is there once.
+pub(crate) async fn rows_at(link: &StoreLink, actor: &ActorKey, stages: &[Stage]) -> Result<Vec<JobRow>> {
+    let mut all = Vec::<JobRow>::new();
+    for stage in stages {
+        let later = rows_of(link, actor, *stage).await?;
+        if !all.is_empty() {
+            let passed: HashSet<_> = later.iter().map(|row| row.id.message()).collect();
+            all.retain(|row| !passed.contains(&row.id.message()));
+        }
+        all.extend(later);
     }
-    Ok([delayed, ordered].concat())
+    Ok(all)
 }
 
 /// Returns the change that has a job look again which waits for another state of this actor.

@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use quark_core::{Error, ErrorKind, Result};
 
 use super::reads;
-use crate::operation::job::{JobId, StoredJob};
+use crate::operation::job::{JobId, StoredJob, verdicts};
 use crate::operation::journal::{Entries, Entry, EntryKind, Retrial, StepPath};
 use crate::persist::StoreLink;
 use crate::rows::Rows;
@@ -126,10 +126,10 @@ pub(crate) async fn carried_out(
 fn retried(parent: &StoredJob, entries: &Entries, Child { step, id, row }: &Child) -> Vec<RowChange> {
     let outcome = match row.as_ref().map(|row| (row, row.record())) {
         Some((row, record)) if record.check_retry(true).is_ok() => {
-            return vec![
-                parent.journal().added(&Entry::of_retried_child(step, row.row().state.retries)),
-                row.retried(),
-            ];
+            let (retries, needs_slot) =
+                (row.row().state.retries, entries.get(step, EntryKind::Asked).is_some());
+            let note = parent.journal().added(&Entry::of_retried_child(step, retries, needs_slot));
+            return [note].into_iter().chain((!needs_slot).then(|| verdicts::retried(id, retries))).collect();
         }
         Some((row, _)) if !row.status().has_ended() => return Vec::new(),
         Some((row, record)) => {

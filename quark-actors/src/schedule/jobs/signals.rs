@@ -1,60 +1,122 @@
-//! Stores a signal with a job, and finds the job that a signal for an id reaches.
+//! Stores signals with their jobs: those that are sent directly, and those that transactions have handed in.
+//!
+//! A transaction must lock no job, so it leaves a request. Anybody may store that with the job, and removes it afterwards. The job takes
+//! each request once, so nothing is lost or doubled if that is cut off, or done by two at a time.
 
-use bytes::Bytes;
-use prost::Message;
-use quark_core::Result;
+use std::collections::BTreeMap;
 
-use super::{lines, order, reads};
+use futures_util::future::try_join_all;
+use prost::Message as _;
+use quark_core::{Error, ErrorKind, Result};
+
+use super::lines::{self, Applied, Found};
+use super::{order, reads};
 use crate::operation::QueuedMessage;
-use crate::operation::job::{OpenJobs, StoredJob};
-use crate::operation::journal::Entry;
+use crate::operation::job::{Change, JobId, Skipped, StoredJob};
+use crate::operation::journal::{MAX_UNREAD, Signal};
 use crate::persist::StoreLink;
 use crate::schedule::wakeup::Wake;
 use crate::storage::ActorKey;
-use crate::storage::jobs::JobRow;
+use crate::storage::transactions::HandedSignal;
 
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct Signal {
-    #[prost(string, tag = "1")]
-    pub(crate) name: String,
-    /// In JSON.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub(crate) value: Bytes,
-    /// Random, and the same if the request is repeated.
-    #[prost(string, tag = "3")]
-    pub(crate) request: String,
-}
-
-/// Returns the job as it was last read, and false if it has ended before the signal.
+/// Stores a signal after those of committed transactions. Returns the job, and false if that has ended without the signal.
+///
+/// # Errors
+/// `INVALID_ARGUMENT` if the job is not known, or the key has had another value; `OVERLOADED` if the job can take it only later.
 pub(crate) async fn send(
     link: &StoreLink,
-    job: StoredJob,
+    id: &JobId,
+    signal: Signal,
+    wake: Wake<'_>,
+) -> Result<(StoredJob, bool)> {
+    take_in(link, Some(id.actor()), wake).await?;
+    let signal = signal.sent_at(link.now().await?.shown);
+    store(link, id, &signal, wake).await?.ok_or_else(|| lines::unknown(id))
+}
+
+/// Returns `None` if the job is not known.
+async fn store(
+    link: &StoreLink,
+    id: &JobId,
     signal: &Signal,
     wake: Wake<'_>,
-) -> Result<(Option<StoredJob>, bool)> {
-    let Signal { name, value, request } = signal;
-    let entry = Entry::of_signal(name, value.clone(), link.now().await?.shown, request.clone())?;
-    let mut found = Some(job);
-    while let Some(job) = found.as_ref().filter(|job| !job.status().has_ended()) {
-        // An arrival may turn out to lead to another job.
-        if OpenJobs::is_arrival(job.row()) && job.row().verdict.is_none() {
-            lines::catch_up(link, job.actor(), wake).await?;
-        } else if lines::commit(link, job.actor(), job.rows(vec![job.journal().news(&entry)]), None, wake)
+) -> Result<Option<(StoredJob, bool)>> {
+    let name = signal.name();
+    loop {
+        let Some(job) = lines::load(link, id, wake).await?.map(Found::into_row).transpose()? else {
+            return Ok(None);
+        };
+        // The request may be a repetition of one that has come before the end.
+        let needs_entries = job.status().has_ended() || signal.needs_entries(job.row().news);
+        let entries = if needs_entries { Some(reads::entries(link, job.id()).await?) } else { None };
+        let has_signal = match lines::apply(link, &job, Change::Signal(signal, entries.as_ref()), wake)
             .await?
         {
-            return Ok((found, true));
-        }
-        found = reads::load_known(link, job.id()).await?;
+            Applied::Outdated => continue,
+            Applied::Stored | Applied::Skipped(Skipped::HasSignal { is_same: true }) => true,
+            Applied::Skipped(Skipped::HasSignal { is_same: false }) => {
+                let message = format!(
+                    "idempotency_key: was used for the signal {name:?} to the job {id} with another value"
+                );
+                return Err(Error::new(ErrorKind::InvalidArgument, message));
+            }
+            Applied::Skipped(Skipped::IsFull { is_queue: true }) => {
+                let message =
+                    format!("the job {id} has {MAX_UNREAD} unread signals {name:?}, which is the limit");
+                return Err(Error::new(ErrorKind::Overloaded, message).with_retryable(false));
+            }
+            Applied::Skipped(Skipped::IsFull { is_queue: false }) => {
+                tracing::warn!(target: quark_core::HANDLER, %id, signal = name, limit = MAX_UNREAD,
+                    "a signal is dropped, because its job has too many of this name, and has no wait that takes one after another");
+                true
+            }
+            Applied::Skipped(_) => false,
+        };
+        return Ok(Some((job, has_signal)));
     }
-    let Some(job) = found else { return Ok((None, false)) };
-    let is_repetition =
-        reads::entries(link, job.id()).await?.signal(name).is_some_and(|stored| stored.other() == request);
-    Ok((Some(job), is_repetition))
+}
+
+/// Stores the signals that transactions have handed in: all, or `only` those for one line.
+pub(crate) async fn take_in(link: &StoreLink, only: Option<&ActorKey>, wake: Wake<'_>) -> Result<()> {
+    while take_in_page(link, only, wake).await? {}
+    Ok(())
+}
+
+/// The same for the oldest ones. Returns false if there were none.
+pub(crate) async fn take_in_page(link: &StoreLink, only: Option<&ActorKey>, wake: Wake<'_>) -> Result<bool> {
+    let Some(store) = link.transactions() else { return Ok(false) };
+    let page = store.signals(only.cloned()).await?;
+    if page.is_empty() {
+        return Ok(false);
+    }
+    let mut by_line = BTreeMap::<_, Vec<_>>::new();
+    page.iter().for_each(|handed| by_line.entry(handed.actor()).or_default().push(handed));
+    let each = by_line.into_values().map(|signals| store_in_order(link, signals, wake));
+    try_join_all(each.collect::<Vec<_>>()).await?;
+    store.remove_signals(page).await.map(|()| true)
+}
+
+async fn store_in_order(link: &StoreLink, signals: Vec<&HandedSignal>, wake: Wake<'_>) -> Result<()> {
+    for handed in signals {
+        let signal = Signal::decode(handed.body().clone()).unwrap_or_default();
+        let Some(id) = signal.job().map(|job| JobId::new(handed.actor().clone(), job)) else { continue };
+        let problem = match store(link, &id, &signal, wake).await {
+            Ok(Some((_, true))) => continue,
+            Ok(_) => "the job has ended".to_owned(),
+            // Neither would pass with a repetition, and other signals wait behind this one.
+            Err(error) if matches!(error.kind(), ErrorKind::InvalidArgument | ErrorKind::HandlerFailed) => {
+                error.message().to_owned()
+            }
+            Err(error) => return Err(error),
+        };
+        tracing::warn!(target: quark_core::HANDLER, %id, signal = signal.name(), problem, "the signal of a transaction has reached nobody");
+    }
+    Ok(())
 }
 
 /// Returns the oldest job of a task and an id that has not ended, and has no verdict.
 pub(crate) async fn oldest(link: &StoreLink, actor: &ActorKey, wake: Wake<'_>) -> Result<Option<StoredJob>> {
-    // A turn starts a task by a message, which its owner may not have read yet.
+    // A turn of Quark 0.3.0 has started a task by a message, which its owner may not have read yet.
     for listed in
         link.queues_of(actor, usize::MAX).await?.into_iter().filter(|listed| listed.queue.is_for_turns())
     {
@@ -65,7 +127,7 @@ pub(crate) async fn oldest(link: &StoreLink, actor: &ActorKey, wake: Wake<'_>) -
             }
         }
     }
-    lines::catch_up(link, actor, wake).await?;
+    lines::take_in(link, actor, wake).await?;
     let open = reads::open_rows(link, actor).await?.into_iter().filter(|row| row.verdict.is_none());
-    Ok(open.min_by_key(|row: &JobRow| (row.state.is_delayed, row.number)).map(StoredJob::listed))
+    Ok(open.min_by_key(|row| (row.state.is_delayed, row.number)).map(StoredJob::listed))
 }

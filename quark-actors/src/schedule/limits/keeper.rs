@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use prost::Message as _;
 use quark_core::metrics::{JobCause, JobTrouble};
 use quark_core::{Caller, Error, Handler, Request, Result, SiloBuilder, Text, host};
@@ -16,6 +17,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::offers;
 use super::places::Places;
 use crate::clock::{Alarm, Clock, WorkGuard};
 use crate::limit::{LIMITS, Limit, Numbers, shown};
@@ -164,12 +166,14 @@ impl Keeper {
         // The tag first, because a commit of others that comes between the reads changes it.
         let found = self.link.read(actor.clone()).await?;
         let (events, waiting) =
-            (self.page(actor, Queue::EVENTS).await?, self.page(actor, Queue::ASKING).await?);
+            (self.read(actor, Queue::EVENTS, PAGE).await?, self.read(actor, Queue::ASKING, PAGE).await?);
         let (tag, now) = (found.head().map(|head| head.tag), self.link.now().await?.shown);
         let stored = found.into_record().map(|record| record.data);
         let mut places: Places =
             stored.as_ref().and_then(|data| serde_json::from_slice(data).ok()).unwrap_or_default();
-        let (mut changes, has_more, is_line_read) = (Vec::new(), events.len() >= PAGE, waiting.len() < PAGE);
+        let (mut changes, has_more, mut is_line_read) =
+            (Vec::new(), events.len() >= PAGE, waiting.len() < PAGE);
+        let (mut new, mut withdrawn) = (Vec::new(), HashSet::new());
         let length = self.line_length(&actor.actor_id, waiting.len());
         let mut line: Vec<_> = waiting.into_iter().map(|(_, event)| event).collect();
         let is_doubted = self.doubted.lock().expect("no panic while locked").contains(&actor.actor_id);
@@ -179,7 +183,11 @@ impl Keeper {
             changes.extend(places.hear(&event));
             let Ok(ticket) = event.ticket.parse() else { continue };
             match event.kind() {
+                PlaceEventKind::Ask if places.can_lend_to(&event, to_millis(now)) => {
+                    changes.extend(places.grant(&event, now));
+                }
                 PlaceEventKind::Ask => {
+                    places.expect(&event);
                     let message = StoredMessage::new(Queue::ASKING, event.encode_to_vec().into());
                     let progress = Progress { due: *NEVER, ..Progress::default() };
                     changes.push(RowChange::Append {
@@ -187,7 +195,7 @@ impl Keeper {
                         queue: Queue::ASKING,
                         message: StoredMessage { id: ticket, progress, ..message },
                     });
-                    line.extend(is_line_read.then_some(event));
+                    if is_line_read { line.push(event) } else { new.push(event) }
                 }
                 PlaceEventKind::Numbers => {}
                 PlaceEventKind::Begun => places.begun(&event.ticket, to_millis(now)),
@@ -200,18 +208,27 @@ impl Keeper {
                         to_wake +=
                             2 * usize::from(line.first().is_some_and(|first| first.ticket == event.ticket));
                         line.retain(|other| other.ticket != event.ticket);
+                        withdrawn.insert(event.ticket);
                     }
                 }
             }
         }
-        let mut line = line.into_iter().peekable();
-        while let Some(asked) = line.next_if(|asked| places.has_room(asked.cost, to_millis(now))) {
-            changes.extend(asked.ticket.parse().map(|id| RowChange::Remove { queue: Queue::ASKING, id }));
-            changes.extend(places.grant(&asked));
+        if !is_line_read && places.may_favour(to_millis(now)) {
+            let all = self.read(actor, Queue::ASKING, usize::MAX).await?.into_iter().map(|(_, asked)| asked);
+            (line, is_line_read) =
+                (all.chain(new).filter(|asked| !withdrawn.contains(&asked.ticket)).collect(), true);
         }
-        let has_room = places.has_room(line.peek().and_then(|first| first.cost), to_millis(now));
-        let is_awaited = line.peek().is_some() || !is_line_read;
-        let next_jobs = line.take(to_wake).filter_map(|asked| asked.job.parse::<JobId>().ok());
+        while let Some(asked) = places.take_next(&mut line, to_millis(now)) {
+            changes.extend(asked.ticket.parse().map(|id| RowChange::Remove { queue: Queue::ASKING, id }));
+            changes.extend(places.grant(&asked, now));
+        }
+        if is_line_read {
+            places.expect_only(&line);
+        }
+        let has_room = line.is_empty() && places.has_room(None, to_millis(now));
+        let is_awaited = !line.is_empty() || !is_line_read;
+        self.take_back_offers(caller, &mut places, is_awaited, now).await?;
+        let next_jobs = line.iter().take(to_wake).filter_map(|asked| asked.job.parse::<JobId>().ok());
         changes.extend(next_jobs.map(|job| RowChange::job(&job, JobChange::Wake)));
         let next = if has_more || has_room && is_awaited { Some(now) } else { places.next_time(is_awaited) };
         let is_unused = places.is_unused() && !is_awaited;
@@ -246,16 +263,39 @@ impl Keeper {
         Ok(next.map(|next| next.duration_since(now).unwrap_or_default()))
     }
 
+    /// Each has a commit of its own, with its job. The limit hears of it as of any slot that is given up.
+    async fn take_back_offers(
+        &self,
+        caller: &Caller,
+        places: &mut Places,
+        is_awaited: bool,
+        now: SystemTime,
+    ) -> Result<()> {
+        let (due, wake) = (places.due_offers(is_awaited, to_millis(now)), |to, wakeup: Wakeup| {
+            wakeup.send(caller, to, self.alarm.work());
+        });
+        let each = due.iter().map(|(ticket, job)| offers::take_back(&self.link, job, ticket, &wake));
+        for ((ticket, _), pause) in due.iter().zip(try_join_all(each.collect::<Vec<_>>()).await?) {
+            places.look_again(ticket, pause.map(|pause| now + pause));
+        }
+        Ok(())
+    }
+
     /// Returns the least number of requests that wait. Beyond the page that was read, it is what this silo has seen come and go.
     fn line_length(&self, id: &Text, read: usize) -> usize {
         let lines = self.lines.lock().expect("no panic while locked");
         lines.get(id).filter(|_| read >= PAGE).map_or(0, Growth::length).max(read)
     }
 
-    /// Reads the first rows of a queue; fewer than a page only if these are all.
-    async fn page(&self, actor: &ActorKey, queue: Queue) -> Result<Vec<(MessageId, PlaceEvent)>> {
+    /// Reads the first rows of a queue; fewer than `enough` only if these are all.
+    async fn read(
+        &self,
+        actor: &ActorKey,
+        queue: Queue,
+        enough: usize,
+    ) -> Result<Vec<(MessageId, PlaceEvent)>> {
         let (mut rows, mut pages) = (Vec::new(), Pages::of(&self.link, actor, queue));
-        while rows.len() < PAGE
+        while rows.len() < enough
             && let Some(page) = pages.next(PAGE).await?
         {
             rows.extend(

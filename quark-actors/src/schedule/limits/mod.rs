@@ -1,5 +1,6 @@
 //! Limits across the cluster: who has a slot, and who is next.
 
 pub(crate) mod keeper;
+mod offers;
 pub(crate) mod places;
 pub(crate) mod usage;

@@ -2,17 +2,22 @@
 //!
 //! A step with several limits tells only the first. Each limit that has a place for it passes its request on to the next, and the last
 //! one answers the job. All later events take the same way, so none overtakes the request.
+//!
+//! Requests are served in order, with two exceptions:
+//!
+//! 1. **A slot that is held for a child is lent to one of its descendants at a time**, so a family never waits for itself.
+//! 2. **A request goes first whose job has had an [offer](super::offers), and could not come to use it.**
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
-use crate::limit::Numbers;
-use crate::operation::job::{PlaceEvent, PlaceEventKind};
+use crate::limit::{Numbers, OFFER};
+use crate::operation::job::{JobId, PlaceEvent, PlaceEventKind};
 use crate::operation::journal::JournalRows;
 use crate::storage::commit::RowChange;
-use crate::storage::from_millis;
+use crate::storage::{from_millis, to_millis};
 
 /// The times of beginnings are rounded up to this part of `per`, so that a high rate needs little room.
 const PARTS: i64 = 200;
@@ -34,6 +39,21 @@ pub(crate) struct Places {
     /// The limits to which their requests were passed on.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     next_limits: BTreeMap<String, String>,
+    /// The children for which they are held.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    children: BTreeMap<String, String>,
+    /// For those that are borrowed: the ticket of the lender.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    loans: BTreeMap<String, String>,
+    /// When their jobs are to be looked at, each with true if it also has the slots of other limits.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    offers: BTreeMap<String, (i64, bool)>,
+    /// The lenders for which a request may wait.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    wanted: BTreeSet<String>,
+    /// A request may wait that goes first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_returning: bool,
 }
 
 impl Places {
@@ -46,13 +66,88 @@ impl Places {
         self.next_limits.get(&event.ticket).map(|next| event.passed_on().sent_to(next))
     }
 
+    /// Returns true if a new request can borrow a slot at once, for which no other waits.
+    pub(crate) fn can_lend_to(&mut self, asked: &PlaceEvent, now: i64) -> bool {
+        self.free_lender(asked).is_some_and(|lender| !self.wanted.contains(lender))
+            && self.has_rate_for(asked.cost, now)
+    }
+
+    /// Notes a request that waits.
+    pub(crate) fn expect(&mut self, asked: &PlaceEvent) {
+        self.has_returning |= asked.is_returning();
+        self.wanted.extend(self.lenders(asked).cloned().collect::<Vec<_>>());
+    }
+
+    /// The same for all that wait.
+    pub(crate) fn expect_only(&mut self, line: &[PlaceEvent]) {
+        (self.has_returning, self.wanted) = Default::default();
+        line.iter().for_each(|asked| self.expect(asked));
+    }
+
+    /// Returns true if a request anywhere in the line may get a slot now.
+    pub(crate) fn may_favour(&mut self, now: i64) -> bool {
+        self.has_returning && self.has_room(None, now)
+            || self.wanted.iter().any(|lender| !self.is_lent(lender)) && self.has_rate_for(None, now)
+    }
+
+    /// Takes the request out of the line that gets a slot next, if any does now.
+    pub(crate) fn take_next(&mut self, line: &mut Vec<PlaceEvent>, now: i64) -> Option<PlaceEvent> {
+        let borrower = line.iter().position(|asked| self.free_lender(asked).is_some());
+        let borrower = borrower.filter(|place| self.has_rate_for(line[*place].cost, now));
+        let first = line.iter().position(PlaceEvent::is_returning).unwrap_or(0);
+        let place = borrower.or_else(|| self.has_room(line.get(first)?.cost, now).then_some(first))?;
+        Some(line.remove(place))
+    }
+
+    /// Iterates over the slots that are held for the job of a request, or for an ancestor of it.
+    fn lenders(&self, asked: &PlaceEvent) -> impl Iterator<Item = &String> {
+        let family = asked.standing.as_ref().map_or(&[][..], |standing| &standing.family);
+        let children =
+            self.children.iter().take_while(|_| !family.is_empty() && self.numbers.at_once.is_some());
+        children.filter(|(_, child)| family.contains(child)).map(|(ticket, _)| ticket)
+    }
+
+    fn free_lender(&self, asked: &PlaceEvent) -> Option<&String> {
+        self.lenders(asked).find(|lender| !self.is_lent(lender))
+    }
+
+    fn is_lent(&self, ticket: &str) -> bool {
+        self.loans.values().any(|lender| lender == ticket)
+    }
+
+    /// Returns the tickets and the jobs whose offers are to be looked at.
+    pub(crate) fn due_offers(&self, is_awaited: bool, now: i64) -> Vec<(String, JobId)> {
+        let due = self.watched_offers(is_awaited).filter(|(_, time)| *time <= now);
+        due.filter_map(|(ticket, _)| Some((ticket.clone(), self.jobs.get(ticket)?.parse().ok()?))).collect()
+    }
+
+    /// Only the first limit of a step would know whether others wait for its slots.
+    fn watched_offers(&self, is_awaited: bool) -> impl Iterator<Item = (&String, i64)> {
+        let watched = self.offers.iter().filter(move |(_, (_, has_others))| is_awaited || *has_others);
+        watched.map(|(ticket, (time, _))| (ticket, *time))
+    }
+
+    /// Sets the time of the next look at an offer, or ends them.
+    pub(crate) fn look_again(&mut self, ticket: &str, time: Option<SystemTime>) {
+        match time.zip(self.offers.get_mut(ticket)) {
+            Some((time, offer)) => offer.0 = to_millis(time),
+            None => drop(self.offers.remove(ticket)),
+        }
+    }
+
     /// Gives a request its place. Returns what tells its job, or asks its next limit.
-    pub(crate) fn grant(&mut self, asked: &PlaceEvent) -> Option<RowChange> {
-        let (job, grant) = asked.job.parse().ok().zip(asked.grant.as_ref())?;
-        self.taken.insert(asked.ticket.clone(), false);
-        self.jobs.insert(asked.ticket.clone(), asked.job.clone());
-        self.costs.extend(asked.cost.map(|cost| (asked.ticket.clone(), cost)));
-        let Some(next) = asked.next_limit() else { return Some(JournalRows::of(&job).news(grant)) };
+    pub(crate) fn grant(&mut self, asked: &PlaceEvent, now: SystemTime) -> Option<RowChange> {
+        let ((job, grant), ticket) = (asked.job.parse().ok().zip(asked.grant.as_ref())?, &asked.ticket);
+        self.loans.extend(self.free_lender(asked).map(|lender| (ticket.clone(), lender.clone())));
+        let child = asked.standing.as_ref().map(|standing| &standing.child).filter(|child| !child.is_empty());
+        self.children.extend(child.map(|child| (ticket.clone(), child.clone())));
+        self.taken.insert(ticket.clone(), false);
+        self.jobs.insert(ticket.clone(), asked.job.clone());
+        self.costs.extend(asked.cost.map(|cost| (ticket.clone(), cost)));
+        let Some(next) = asked.next_limit() else {
+            self.offers.insert(ticket.clone(), (to_millis(now + OFFER), asked.is_passed_on));
+            return Some(JournalRows::of(&job).news(grant));
+        };
         self.next_limits.insert(asked.ticket.clone(), next.to_owned());
         Some(asked.passed_on().sent_to(next))
     }
@@ -72,6 +167,13 @@ impl Places {
         self.costs.remove(ticket);
         self.jobs.remove(ticket);
         self.next_limits.remove(ticket);
+        self.children.remove(ticket);
+        self.offers.remove(ticket);
+        self.wanted.remove(ticket);
+        // Whoever has borrowed from it has the slot in its place.
+        let (lender, borrower) =
+            (self.loans.remove(ticket), self.loans.extract_if(.., |_, lender| lender == ticket).next());
+        self.loans.extend(borrower.zip(lender).map(|((borrower, _), lender)| (borrower, lender)));
         self.taken.remove(ticket).is_some()
     }
 
@@ -84,7 +186,7 @@ impl Places {
     }
 
     pub(crate) fn holding(&self) -> usize {
-        self.taken.len()
+        self.taken.len().saturating_sub(self.loans.len())
     }
 
     pub(crate) fn holders(&self) -> impl Iterator<Item = &String> {
@@ -99,21 +201,25 @@ impl Places {
         beginning.map(|(ticket, _)| self.cost_of(ticket)).chain(self.beginnings.values().copied()).sum()
     }
 
-    /// A cost above the whole rate, as after a deploy that lowers it, has room when nothing else counts.
     pub(crate) fn has_room(&mut self, cost: Option<u32>, now: i64) -> bool {
-        let (Numbers { at_once, rate, .. }, used) = (self.numbers, self.used(now));
-        at_once.is_none_or(|most| self.taken.len() < most as usize)
-            && rate.is_none_or(|most| used <= u64::from(most.saturating_sub(cost.unwrap_or(1))))
+        self.has_rate_for(cost, now) && self.numbers.at_once.is_none_or(|most| self.holding() < most as usize)
+    }
+
+    /// A cost above the whole rate, as after a deploy that lowers it, has room when nothing else counts.
+    fn has_rate_for(&mut self, cost: Option<u32>, now: i64) -> bool {
+        let used = self.used(now);
+        self.numbers.rate.is_none_or(|most| used <= u64::from(most.saturating_sub(cost.unwrap_or(1))))
     }
 
     pub(crate) fn is_unused(&self) -> bool {
         self.taken.is_empty() && self.beginnings.is_empty()
     }
 
-    /// Returns the time at which a request may find room or, if none waits, the state can be deleted.
+    /// Returns the time at which an offer is to be looked at, a request may find room or, if none waits, the state can be deleted.
     pub(crate) fn next_time(&self, is_awaited: bool) -> Option<SystemTime> {
         let time =
             if is_awaited { self.beginnings.keys().next() } else { self.beginnings.keys().next_back() };
-        time.map(|time| from_millis(time + self.numbers.per_ms))
+        let offers = self.watched_offers(is_awaited).map(|(_, time)| time);
+        time.map(|time| time + self.numbers.per_ms).into_iter().chain(offers).min().map(from_millis)
     }
 }

@@ -1,13 +1,14 @@
-//! Admits the messages that transactions of applications have handed in, and wakes their receivers.
+//! Admits the messages and signals that transactions of applications have handed in, and wakes their receivers.
 
 use std::time::Duration;
 
-use quark_core::{Caller, View};
+use quark_core::{Caller, Result, View};
 use tokio::time::{Instant, sleep};
 
 use super::intake::MESSAGES;
 use crate::clock::WorkGuard;
 use crate::persist::StoreLink;
+use crate::schedule::jobs::signals;
 use crate::schedule::wakeup::Wakeup;
 
 /// The pause after a look that has found nothing.
@@ -19,14 +20,12 @@ const LONG_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) async fn run(caller: Caller, link: StoreLink) {
     let mut has_failed = false;
     while caller.is_running() {
-        let admitted = link.admit().await;
+        let admitted = admit(&caller, &link).await;
         if let (false, Err(error)) = (std::mem::replace(&mut has_failed, admitted.is_err()), &admitted) {
             tracing::warn!(target: quark_core::HANDLER, %error, "messages from transactions cannot be read");
         }
-        let (receivers, looked) = (admitted.unwrap_or_default(), Instant::now());
-        let pause = if receivers.is_empty() { INTERVAL } else { INTERVAL / 10 };
-        receivers.into_iter().for_each(|actor| Wakeup::Messages.send(&caller, actor, WorkGuard::default()));
-        sleep(pause).await;
+        let looked = Instant::now();
+        sleep(if admitted == Ok(true) { INTERVAL / 10 } else { INTERVAL }).await;
         while looked.elapsed() < LONG_INTERVAL
             && caller.is_running()
             && (has_failed || !is_in_charge(&caller, &caller.view()))
@@ -34,6 +33,17 @@ pub(crate) async fn run(caller: Caller, link: StoreLink) {
             sleep(4 * INTERVAL).await;
         }
     }
+}
+
+/// Returns true if there was something.
+async fn admit(caller: &Caller, link: &StoreLink) -> Result<bool> {
+    let Some(store) = link.transactions() else { return Ok(false) };
+    if !store.has_intake().await? {
+        return Ok(false);
+    }
+    let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, WorkGuard::default());
+    store.admit(None).await?.into_iter().for_each(|actor| wake(actor, Wakeup::Messages));
+    signals::take_in_page(link, None, &wake).await.map(|_| true)
 }
 
 /// That is the first silo. The store lets silos that admit at once take turns.

@@ -243,7 +243,7 @@ impl Incoming {
                 }
                 return Ok(outcome.is_stored().then_some(reply));
             }
-            let (rows, runs) = lines::plan(link, &job, false, wake).await?;
+            let (rows, runs) = lines::plan_start(link, &job, false, wake).await?;
             (work, reply) = (rows, reply_for(runs.message()));
         } else {
             let message =

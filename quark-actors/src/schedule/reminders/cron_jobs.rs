@@ -20,7 +20,7 @@ use crate::reminder::DueCall;
 use crate::rows::Rows;
 use crate::schedule::jobs::{order, reads};
 use crate::storage::commit::{Condition, RowChange};
-use crate::storage::jobs::{JobId, Stage};
+use crate::storage::jobs::JobId;
 use crate::storage::queues::{MessageId, Queue, StoredKey};
 use crate::storage::{ActorKey, Reminder};
 use crate::turn_changes::TurnChanges;
@@ -105,11 +105,8 @@ fn new_job(
     call: &DueCall,
 ) -> Result<Rows> {
     let to = (actor.actor_type.clone(), actor.actor_id.clone());
-    let mut letter = Letter::encoded(to, method, reminder.arguments.clone(), reminder.encoding.clone());
-    if context.is_task() {
-        letter = letter.with_terms(|terms| terms.is_task = true);
-    }
-    let mut letter = letter.seal(Some(actor), context.caller().ok_or_else(silo_ended)?)?;
+    let letter = Letter::encoded(to, method, reminder.arguments.clone(), reminder.encoding.clone());
+    let mut letter = context.addressed(letter).seal(Some(actor), context.caller().ok_or_else(silo_ended)?)?;
     letter.body.due_call = Some(Box::new(StoredDueCall::from(call)));
     let mut rows = Rows::default();
     // A store that was restored repeats a time of a cron under the same id. Other reminders may be set for one time twice.
@@ -186,7 +183,7 @@ async fn last_job(
             return Ok(Some(job));
         }
     }
-    let mut rows = reads::rows_of(link, actor, Stage::Ordered).await?;
+    let mut rows = reads::open_rows(link, actor).await?;
     rows.retain(|row| row.start.sender == own);
     // Only its body names the reminder, which may have had another method before.
     rows.sort_by_key(|row| row.start.method != method);

@@ -12,23 +12,14 @@ use crate::directory::Mailboxes;
 use crate::haste;
 use crate::operation::journal::{CATCHING_UP, Journal, Thread};
 use crate::operation::{Delivery, Event, Run, SLOW_END, State};
-use crate::options::Options;
 use crate::persist::StoreLink;
 use crate::schedule::jobs::reads;
 use crate::storage::ActorKey;
 
-/// The longest time until a running job looks whether it still has its claim, and has news. A wake-up has it look at once.
-const JOB_CHECK: Duration = Duration::from_secs(15);
-/// The same once its actor has moved, because wake-ups then go to the new owner; and for a task, whose handles send none.
+/// The longest time until a running job looks for news once its actor has moved, because wake-ups then go to the new owner.
 const SHORT_JOB_CHECK: Duration = Duration::from_secs(1);
-/// A task whose code has not begun by then is left to other workers.
-const SLOW_BEGINNING: Duration = Duration::from_secs(3);
 /// How long a job that was running in crashes keeps other suspects from running.
 const PROBATION: Duration = Duration::from_secs(60);
-/// A run that has only waited for this long is suspended.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// The same for a task. It resumes on any free worker after a suspension, but only on its own before that.
-const TASK_PATIENCE: Duration = Duration::from_secs(1);
 /// The real time that the other branches of a run have to begin a step, before it counts as one that only waits.
 const GRACE: Duration = Duration::from_millis(20);
 /// The real time for which a test clock waits for the first step of a job, and after which a first step that is not stored yet is noted
@@ -98,11 +89,7 @@ impl Attendant<'_> {
             () = job.until(|run| !matches!(run.state(), State::Queued | State::Running)) => {}
             () = &mut watch => {}
         }
-        let mut patience = job.context().options().turn_timeout;
-        if job.context().is_task() {
-            // The turn of an atomic task has no limit, and its slot must not be lost for that long.
-            patience = patience.min(Options::default().turn_timeout);
-        }
+        let patience = job.context().options().turn_timeout.min(job.context().job_policy().longest_ending);
         let (ActorKey { actor_type, actor_id }, method) = (job.work().actor(), job.work().method());
         let ended = async {
             let ended = || job.until(|run| *run.state() != State::Stopping);
@@ -136,8 +123,10 @@ impl Attendant<'_> {
     /// The worker then claims nothing until the host has looked at this task.
     async fn withdraw_unless_begun(&self) {
         let context = self.job().context();
-        if context.is_task() && !context.options().clock.is_test_clock() {
-            sleep(SLOW_BEGINNING).await;
+        if let Some(time) =
+            context.job_policy().longest_beginning.filter(|_| !context.options().clock.is_test_clock())
+        {
+            sleep(time).await;
             if self.job().read(Run::waits_for_host) {
                 self.job().withdraw(self.mailboxes.late_claim());
             }
@@ -211,8 +200,7 @@ impl Attendant<'_> {
             // A job that has come to its wait has not ended the silo. If this is not stored, its suspension says the same.
             drop(self.link.commit_rows(job.work().actor().clone(), job.held_after(Event::Rested)).await);
         }
-        let (waits, patience) =
-            (self.journal().rest(), haste::wait(if context.is_task() { TASK_PATIENCE } else { PATIENCE }));
+        let (waits, patience) = (self.journal().rest(), haste::wait(context.job_policy().rest));
         // Another thread of the job may be between two steps, and would not wake it.
         let has_branches = self.journal().has_branches();
         let may_be_long = waits.until.is_none_or(|until| until > context.now() + patience);
@@ -251,10 +239,9 @@ impl Attendant<'_> {
     async fn check_job(&self) {
         let mut has_warned = false;
         loop {
-            let may_miss_news = self.journal().leaves_at_first_step() || self.job().context().is_task();
-            let _work =
-                timeout(if may_miss_news { SHORT_JOB_CHECK } else { JOB_CHECK }, self.journal().doubted())
-                    .await;
+            let usual = self.job().context().job_policy().news_interval;
+            let interval = if self.journal().leaves_at_first_step() { SHORT_JOB_CHECK } else { usual };
+            let _work = timeout(interval, self.journal().doubted()).await;
             if Box::pin(self.store.take_news()).await != Ok(false) {
                 continue;
             }

@@ -5,11 +5,9 @@ use quark_core::Result;
 
 use super::courier::Courier;
 use crate::operation::job::verdicts::children_cancelled;
-use crate::operation::job::{JobEnd, JobRecord, StoredJob};
-use crate::rows::Rows;
-use crate::schedule::jobs::reads;
+use crate::operation::job::{JobRecord, StoredJob};
+use crate::schedule::jobs::{lines, reads};
 use crate::storage::jobs::JobRow;
-use crate::type_context::TypeContext;
 
 /// The number of jobs that are dealt with at once.
 const AT_ONCE: usize = 64;
@@ -34,26 +32,12 @@ pub(crate) async fn carry_out(courier: &Courier<'_>) -> Result<bool> {
 
 /// Ends a job that [needs no run](StoredJob::ends_at_once) for that.
 pub(crate) async fn end(courier: &Courier<'_>, job: &StoredJob) -> Result<()> {
-    match ending(courier.context, job).await? {
-        Some((rows, record)) => courier.commit_ending(rows, job.id().message(), record).await.map(drop),
-        None => Ok(()),
+    if let Some((rows, record)) = lines::ending(courier.context, job).await?
+        && courier.commit_ending(rows, job.id().message(), record.clone()).await?
+    {
+        record.inspect(JobRecord::warn_of_unread_signals);
     }
-}
-
-/// Returns the rows of that end, and what those get who wait for it; `None` if the job has no verdict.
-pub(crate) async fn ending(
-    context: &TypeContext,
-    job: &StoredJob,
-) -> Result<Option<(Rows, Option<JobRecord>)>> {
-    let link = context.link()?;
-    // A job is kept by the store's clock, which a new silo may not have read yet.
-    link.now().await?;
-    let entries = &reads::entries(link, job.id()).await?;
-    Ok(entries.verdict().map(|verdict| {
-        let (history, outcome) = (job.history(), &Err(verdict));
-        let end = JobEnd { context, job, history, entries, outcome, dismissal: entries.dismissal() };
-        (end.rows(""), end.record())
-    }))
+    Ok(())
 }
 
 async fn pass_on(courier: &Courier<'_>, job: &StoredJob) -> Result<()> {

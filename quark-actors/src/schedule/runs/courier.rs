@@ -29,7 +29,7 @@ use crate::rows::Rows;
 use crate::schedule::controls::KnownOrders;
 use crate::schedule::job_census;
 use crate::schedule::jobs::new_job::NewJob;
-use crate::schedule::jobs::reads;
+use crate::schedule::jobs::{lines, reads};
 use crate::schedule::reminders::cron_jobs;
 use crate::schedule::wakeup::{Receivers, Wakeup};
 use crate::storage::ActorKey;
@@ -235,7 +235,7 @@ impl Courier<'_> {
                 .await;
             let is_done = begun.delivery.read(|run| run.ending() == Some(&Ending::Done));
             store.journal().stop_stopwatch(JOB, begun.delivery.work().method(), is_done);
-            if self.context.is_task() {
+            if self.context.job_policy().runs_anywhere() {
                 // The claim of the next task can share a commit with this one's ending.
                 store.journal().give_up_place();
                 make_room();
@@ -318,6 +318,10 @@ impl Courier<'_> {
         let mut pause = STORE_PAUSES.0;
         loop {
             let commit = async {
+                if ends_job && delivery.ends_after_arrivals() {
+                    Box::pin(lines::take_in(self.link, &self.actor, &|to, wakeup| self.wake(to, wakeup)))
+                        .await?;
+                }
                 match JournalStore::of(delivery) {
                     Some(store)
                         if delivery.first_undos().is_some()
@@ -332,12 +336,14 @@ impl Courier<'_> {
                     _ => store(delivery.rows_for(&ending)).await,
                 }
             };
-            let dismissal = || delivery.journal().and_then(|journal| journal.entries(Entries::dismissal));
-            let known = dismissal();
+            let news = || {
+                delivery.journal().map(|journal| (journal.news_seen(), journal.entries(Entries::dismissal)))
+            };
+            let known = news();
             let mut result = commit.await;
             if let (Ok(false), true, Some(store)) = (&result, ends_job, JournalStore::of(delivery)) {
                 match Box::pin(store.take_news()).await {
-                    Ok(true) if dismissal() > known => continue,
+                    Ok(true) if news() != known => continue,
                     read => result = read.map(|_| false),
                 }
             }

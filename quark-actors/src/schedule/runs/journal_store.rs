@@ -13,7 +13,7 @@ use crate::operation::journal::{Entries, Entry, EntryKind, Journal, News, StepPa
 use crate::operation::{Delivery, Event, Run};
 use crate::persist::{MAX_DRIFT, StoredState};
 use crate::rows::Rows;
-use crate::schedule::jobs::reads;
+use crate::schedule::jobs::{reads, signals};
 use crate::schedule::wakeup::{Receivers, Wakeup};
 use crate::storage::commit::{Outcome, RowChange};
 use crate::storage::jobs::EntryKey;
@@ -142,6 +142,26 @@ impl JournalStore {
         {
             self.add(entry, vec![told]);
         }
+    }
+
+    /// The same for a place that it could not come to use.
+    pub(crate) fn return_place(&self, path: &StepPath) {
+        let returned = self
+            .journal
+            .entries(|all| all.place_of(path).map(|(asked, _)| self.row().journal().returned(asked, false)));
+        if let Some((entry, told)) =
+            returned.filter(|_| !self.job.is_cancelled() && !self.job.read(Run::has_finished))
+        {
+            self.add(entry, vec![told]);
+        }
+    }
+
+    /// Stores the signals that committed transactions have sent to the job.
+    pub(crate) async fn take_in_signals(&self) -> Result<()> {
+        let context = self.job.context();
+        let caller = context.caller().ok_or_else(silo_ended)?;
+        let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, self.journal.work());
+        signals::take_in(context.link()?, Some(self.row().actor()), &wake).await
     }
 
     /// Takes what others have told the job. Returns false if the run has lost its claim.

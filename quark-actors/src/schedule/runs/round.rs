@@ -26,7 +26,6 @@ use crate::schedule::jobs::{erasures, lines, order, pauses, reads, retries};
 use crate::schedule::wakeup::{NewestRead, Wakeup};
 use crate::storage::jobs::{FoundTask, JobRow};
 use crate::storage::queues::{DueMessages, PageSize, Queue, StoredMessage};
-use crate::terms::is_made_id;
 
 /// The most that a round reads. It leaves half of the mailbox to calls.
 const PAGE: PageSize = PageSize { queues: 64, each: 32, bytes: 256 << 10 };
@@ -279,9 +278,11 @@ impl Round<'_> {
 
     async fn end_delays(&self) -> Result<Next> {
         let Courier { link, actor, context, .. } = &self.courier;
-        let next = lines::catch_up(link, actor, &|to, wakeup| self.courier.wake(to, wakeup)).await?;
+        let next = lines::take_in(link, actor, &|to, wakeup| self.courier.wake(to, wakeup)).await?;
         // The workers keep the times of tasks.
-        Ok(next.filter(|_| !context.is_task()).map_or(Next::Nothing, |due| self.at(due, context.now())))
+        Ok(next
+            .filter(|_| !context.job_policy().runs_anywhere())
+            .map_or(Next::Nothing, |due| self.at(due, context.now())))
     }
 
     /// A last turn ends a job with its claim, so only the actor's last owner knows whether its method still runs there.
@@ -320,25 +321,26 @@ impl Round<'_> {
             return self.courier.commit(rows).await.map(|_| Next::Again);
         }
         let (Some(due), now) = (job.row().due(), link.now().await?.shown) else { return Ok(Next::Nothing) };
-        let is_task = job.row().start.is_task && self.courier.context.is_task();
-        let gives_way = (self.gives_way)(job.row().start.priority) && !is_task;
+        let is_for_workers =
+            job.policy().runs_anywhere() && self.courier.context.job_policy().runs_anywhere();
+        let gives_way = (self.gives_way)(job.row().start.priority) && !is_for_workers;
         if due > now {
-            return Ok(if is_task { Next::Nothing } else { self.at(due, now) });
+            return Ok(if is_for_workers { Next::Nothing } else { self.at(due, now) });
         }
         if StoredJob::ends_at_once(job.row()) {
             Box::pin(cancelled_jobs::end(&self.courier, &job)).await?;
         } else if let Some(cause) = job.retried_after() {
             self.courier.commit(Box::pin(retries::carried_out(link, &job, &cause, now)).await?).await?;
             job_census::announce(caller);
-        } else if is_task && slot.is_none() {
+        } else if is_for_workers && slot.is_none() {
             return Box::pin(self.courier.release_task(job)).await.map(|()| Next::Nothing);
         } else if !KnownOrders::of(caller).let_run(self.courier.context).await {
             // The scanner finds it when its type is resumed.
             return Ok(Next::Nothing);
         } else if !gives_way {
-            if link.has_transactions() && !job.row().state.was_claimed && !is_made_id(&actor.actor_id) {
-                // A transaction may have started a job that is to be skipped for this one, or replaces it. Then the claim fails.
-                Box::pin(lines::catch_up(link, actor, &|to, wakeup| self.courier.wake(to, wakeup))).await?;
+            if !job.row().state.was_claimed && job.may_meet_arrivals() {
+                // If an arrival replaces it, the claim fails.
+                Box::pin(lines::take_in(link, actor, &|to, wakeup| self.courier.wake(to, wakeup))).await?;
             }
             return self.run_due_job(job, &Arrival::InTime, slot, work).await;
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quark_core::host::one_line;
 use quark_core::{Error, ErrorKind};
 
-use crate::operation::job::verdicts;
+use crate::operation::job::{JobStatus, verdicts};
 use crate::operation::{Delivery, Ending, MAX_CRASHES, Run};
 
 const TASK: &str = "quark::task";
@@ -98,18 +98,23 @@ impl<'a> TaskLog<'a> {
     fn given_up(&self, error: &Error) {
         let verdict = self.run.journal().and_then(|journal| journal.verdict());
         let error = verdict.as_ref().unwrap_or(error);
-        let what = if error.kind() == ErrorKind::Cancelled || verdicts::is_timed_out(error) {
-            self.cancellation(error)
-        } else if self.run.record(&Ending::GivenUp(error.clone())).is_some_and(|record| record.is_problem()) {
-            let (name, id) = (self.run.context().name(), self.run.stored_job().id());
-            let error = text_of(error);
-            return tracing::error!(target: TASK, "{name} failed for good: {error}; retry it with quark jobs retry {id}");
-        } else {
-            format!("ended with {}", text_of(error))
+        let (name, id) = (self.run.context().name(), self.run.stored_job().id());
+        let record = self.run.record(&Ending::GivenUp(error.clone())).unwrap_or_default();
+        let what = match error.kind() {
+            ErrorKind::Cancelled => self.cancellation(error),
+            _ if record.status() == JobStatus::Failed || record.is_problem => {
+                format!("failed for good: {}", text_of(error))
+            }
+            _ => format!("ended with {}", text_of(error)),
         };
-        match verdicts::is_timed_out(error) {
-            true => tracing::error!(target: TASK, "{}", self.line(&what)),
-            false => tracing::info!(target: TASK, "{}", self.line(&what)),
+        if record.is_problem && record.has_failed() {
+            tracing::error!(target: TASK, "{name} {what}; retry it with quark jobs retry {id}");
+        } else if record.is_problem {
+            tracing::error!(target: TASK, "{}", self.line(&what));
+        } else if record.has_failed() {
+            self.warn(&format!("{what}; its parent gets that error"));
+        } else {
+            tracing::info!(target: TASK, "{}", self.line(&what));
         }
     }
 

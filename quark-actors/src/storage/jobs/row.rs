@@ -230,9 +230,11 @@ impl Stage {
     /// Those of a job that has not ended, in the order in which it passes them.
     pub(crate) const OPEN: [Self; 2] = [Self::Delayed, Self::Ordered];
 
+    pub(crate) const ALL: [Self; 3] = [Self::Delayed, Self::Ordered, Self::Ended];
+
     /// Reverses [`as_str`](Self::as_str).
     pub(crate) fn named(name: &str) -> Option<Self> {
-        [Self::Delayed, Self::Ordered, Self::Ended].into_iter().find(|stage| stage.as_str() == name)
+        Self::ALL.into_iter().find(|stage| stage.as_str() == name)
     }
 
     /// Returns the name to store.

@@ -16,7 +16,7 @@
 --   turn       A commit that waits for the end of an application's transaction.
 --
 -- Silos write with `commit_10` and `commit_with_jobs_10`. Applications use what has no number in its name: the views `states`, `jobs` and
--- `steps`, and the functions `enqueue`, `start`, `start_job`, `start_task` and `state_index`.
+-- `steps`, and the functions `enqueue`, `start`, `start_job`, `start_task`, `signal`, `signal_task` and `state_index`.
 --
 -- The number in a name is the format that has brought it. Silos of two releases share a database, so a function or a type that was
 -- released never changes; its successor gets a new name.
@@ -1507,7 +1507,60 @@ BEGIN
     RETURN quark.job_id_6(name, a_id, sealed.its_id);
 END $$;
 
--- Format 10 has all four, so an update from it keeps what the administrator has granted.
+-- Hands in a signal for an open job; without `its_id`, for the oldest one of the actor that is not about to end. Returns false if there is
+-- none. It locks nothing. The signals of a cluster have an intake of their own, from which a silo stores each with its job.
+CREATE OR REPLACE FUNCTION quark.signal_11(cl text, a_type text, a_id text, its_id bytea, its_name text, payload bytea, its_key text)
+RETURNS bool LANGUAGE plpgsql AS $$
+DECLARE target bytea; alias_of text; request uuid := gen_random_uuid();
+BEGIN
+    PERFORM quark.check_numbers_11(), quark.check_name_6('name', its_name), quark.check_name_6('key', coalesce(its_key, '-'));
+    IF payload IS NULL THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'value=NULL: must be JSON, which has a null of its own';
+    ELSIF octet_length(payload) > 3145728 THEN
+        RAISE program_limit_exceeded USING MESSAGE = format(
+            'the value of the signal %s has %s bytes, the limit is 3145728', to_json(its_name), octet_length(payload));
+    END IF;
+    IF its_id IS NULL THEN
+        SELECT job INTO target FROM quark.job
+        WHERE cluster = cl AND type = a_type AND id = a_id AND stage IN ('delayed', 'ordered') AND number > 0 AND verdict IS NULL
+        ORDER BY stage = 'delayed', stage = 'delayed' AND wakes <> 0, number LIMIT 1;
+    ELSE
+        SELECT replaced_by INTO alias_of FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id;
+        IF NOT FOUND AND EXISTS (SELECT FROM quark.message WHERE id = its_id) THEN
+            RAISE object_not_in_prerequisite_state USING MESSAGE = format(
+                'the job %s has not reached its actor yet', quark.job_id_6(a_type, a_id, its_id));
+        END IF;
+        SELECT job INTO target FROM quark.job
+        WHERE job = coalesce(decode(right(alias_of, 32), 'hex'), its_id) AND cluster = cl AND type = a_type AND id = a_id AND stage <> 'ended';
+    END IF;
+    IF target IS NOT NULL THEN
+        INSERT INTO quark.message VALUES (quark.intake_6(cl || ' signals'), nextval('quark.numbers'), quark.now_1(), 0, 0, uuid_send(request),
+            convert_to(a_type, 'UTF8'), convert_to(a_id, 'UTF8'), quark.field_6(1, convert_to(its_name, 'UTF8')) || quark.field_6(2, payload)
+            || quark.field_6(3, convert_to(coalesce('key-' || md5(convert_to(its_key, 'UTF8')), replace(request::text, '-', '')), 'UTF8'))
+            || quark.field_6(4, convert_to(encode(target, 'hex'), 'UTF8')) || quark.number_field_10(5, quark.now_1()));
+    END IF;
+    RETURN target IS NOT NULL;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.signal(job text, name text, value jsonb DEFAULT 'true', key text DEFAULT NULL, cluster text DEFAULT 'quark',
+    encoded bytea DEFAULT NULL) RETURNS bool LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE parts text[] := regexp_match(job, '^([^:]+):(.+):([0-9a-f]{32})$');
+BEGIN
+    IF parts IS NULL THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('job=%L: is no id of a job, which is TYPE:ID: and 32 hexadecimal digits', left(job, 80));
+    END IF;
+    RETURN quark.signal_11(cluster, replace(replace(parts[1], '%3A', ':'), '%25', '%'), parts[2], decode(parts[3], 'hex'), name,
+        coalesce(encoded, convert_to(value::text, 'UTF8')), key);
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.signal_task(task text, id text, name text, value jsonb DEFAULT 'true', key text DEFAULT NULL,
+    cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL) RETURNS bool
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+    PERFORM quark.check_name_6('task', task), quark.check_name_6('id', id);
+    RETURN quark.signal_11(cluster, task, id, NULL, name, coalesce(encoded, convert_to(value::text, 'UTF8')), key);
+END $$;
+
+-- Format 10 has the four that start, so an update from it keeps what the administrator has granted. Who may start tasks may signal.
 DECLARE
     role text;
 BEGIN
@@ -1518,6 +1571,10 @@ BEGIN
             EXECUTE format('GRANT EXECUTE ON FUNCTION quark.start_job, quark.start_task TO %s', role);
         END LOOP;
     END IF;
+    REVOKE EXECUTE ON FUNCTION quark.signal, quark.signal_task FROM PUBLIC;
+    FOR role IN SELECT grantee::regrole::text FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.start_task'::regproc AND grantee <> 0 LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION quark.signal, quark.signal_task TO %s', role);
+    END LOOP;
 END;
 
 CREATE OR REPLACE FUNCTION quark.has_intake_6(cl text) RETURNS bool LANGUAGE plpgsql STABLE

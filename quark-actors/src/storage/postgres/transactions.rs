@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use bytes::Bytes;
 use quark_core::postgres::{Access, Parameter, record_literal};
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 
@@ -9,20 +10,29 @@ use super::batch::Batch;
 use super::{PostgresStore, rows};
 use crate::storage::commit::{Commit, TransactionStore};
 use crate::storage::queues::{MessageId, Queue, StoredMessage};
-use crate::storage::transactions::{SqlError, Transaction};
+use crate::storage::transactions::{HandedSignal, SqlError, Transaction};
 use crate::storage::{ActorKey, to_millis};
 
 /// One statement, because a silo may move the message meanwhile.
 const HANDED_IN: &str = "SELECT place, id, NULL::bytea, sent, version, due, ''::bytea, body FROM quark.message WHERE id = $5 AND (
     queue + 0 = quark.intake_6($1) AND sender = convert_to($2, 'UTF8') AND note = convert_to($3, 'UTF8')
     OR queue + 0 = (SELECT number FROM quark.queue WHERE cluster = $1 AND part = $4 AND type = $2 AND id = $3 AND key = 'transactions'))";
+/// These need no function of format 11, because programs without a silo also work with format 10.
+const SIGNALS: &str =
+    "SELECT convert_from(sender, 'UTF8'), convert_from(note, 'UTF8'), place, body FROM quark.message
+    WHERE queue = quark.intake_6($1 || ' signals') AND queue < 0
+        AND ($2::text IS NULL OR sender = convert_to($2, 'UTF8') AND note = convert_to($3, 'UTF8'))
+    ORDER BY place LIMIT 32";
+const REMOVE_SIGNALS: &str = "DELETE FROM quark.message WHERE queue = quark.intake_6($1 || ' signals') AND place = ANY ($2::text::int8[])";
 /// The code with which the store refuses a commit that has joined a transaction.
 const REFUSED: &str = "QK002";
 
 impl TransactionStore for PostgresStore {
     fn has_intake(&self) -> BoxFuture<'static, Result<bool>> {
         self.run(|store| async move {
-            let found = store.read("SELECT quark.has_intake_6($1)", &[]).await?;
+            let found = store
+                .read("SELECT quark.has_intake_6($1) OR quark.has_intake_6($1 || ' signals')", &[])
+                .await?;
             found.first().map_or(Ok(false), |row| rows::field(row, 0))
         })
     }
@@ -49,6 +59,27 @@ impl TransactionStore for PostgresStore {
                 [&actor.actor_type.as_str(), &actor.actor_id.as_str(), &part, &&id[..]];
             let found = store.read(HANDED_IN, &values).await?;
             found.first().map(|row| rows::message(row, &Queue::TRANSACTIONS)).transpose()
+        })
+    }
+
+    fn signals(&self, only: Option<ActorKey>) -> BoxFuture<'static, Result<Vec<HandedSignal>>> {
+        self.run(|store| async move {
+            let (of, id) =
+                only.as_ref().map(|actor| (actor.actor_type.as_str(), actor.actor_id.as_str())).unzip();
+            let signal = |row| {
+                let body = Bytes::copy_from_slice(rows::field(row, 3)?);
+                Ok(HandedSignal::new(rows::actor(row)?, rows::field(row, 2)?, body))
+            };
+            store.read(SIGNALS, &[&of, &id]).await?.iter().map(signal).collect()
+        })
+    }
+
+    fn remove_signals(&self, signals: Vec<HandedSignal>) -> BoxFuture<'static, Result<()>> {
+        self.run(|store| async move {
+            let places: Vec<_> = signals.iter().map(|signal| signal.place().to_string()).collect();
+            let (cluster, places) = (store.cluster.as_str(), format!("{{{}}}", places.join(",")));
+            store.links.write(Access::DurableWrite, REMOVE_SIGNALS, &[&cluster, &places.as_str()]).await?;
+            Ok(())
         })
     }
 

@@ -54,6 +54,10 @@ class JobInfo(NamedTuple):
     #: The id of the job that an operator has started with its arguments, and the reverse, which lists leave out.
     run_again_as: Optional[str] = None
     run_again_of: Optional[str] = None
+    #: Whether it is ``cancelled`` because it has not ended within its timeout.
+    has_timed_out: bool = False
+    #: The names of the signals that no wait has read, as of the end of its last run.
+    unread_signals: Tuple[str, ...] = ()
 
 
 class StepInfo(NamedTuple):
@@ -91,25 +95,45 @@ def step_infos(rows: Any) -> List[StepInfo]:
     return [StepInfo._make([*row[:2], *_times(row[2:5]), *row[5:8], CODECS[row[9]].plain(row[8]) if row[8] else None]) for row in rows]
 
 
-def asked(is_awaited: bool, ask: Callable[[Any], Any], convert: Callable[[Any], Any] = lambda answer: answer) -> Any:
-    """Returns the converted answer of a native function that takes a bridge, or a coroutine of it."""
+def asked(is_awaited: bool, ask: Optional[Callable[[Any], Any]], convert: Callable[[Any], Any] = lambda answer: answer) -> Any:
+    """Returns the converted answer of a native function that takes a bridge, or a coroutine of it. Without one, the answer is None."""
 
     async def on_loop() -> Any:
         from .._runtime.event_loop import bridge, wait_for
 
-        return convert(await wait_for(ask(bridge())))
+        return convert(ask and await wait_for(ask(bridge())))
 
-    return on_loop() if is_awaited else convert(ask(None))
+    return on_loop() if is_awaited else convert(ask and ask(None))
 
 
-def signal_value(value: object) -> bytes:
+def signal_fields(name: str, value: object, key: Optional[str]) -> Tuple[str, bytes, Optional[str]]:
+    """Returns a signal as the native module takes it, checked."""
+    if key is not None and not isinstance(key, str):
+        raise TypeError(f"idempotency_key={shortened(key)}: must be str")
     try:
-        return untyped(CODECS["json"]).write(value)
+        fields = name, untyped(CODECS["json"]).write(value), key
     except Exception as error:
         raise TypeError(f"value={shortened(value)}: cannot be stored: {problem(error)}") from error
+    _quark.check_signal(fields)
+    return fields
 
 
-class JobHandle(Generic[_Result]):
+class NamesJob:
+    """The base of all handles."""
+
+    @property
+    def id(self) -> str:
+        raise NotImplementedError
+
+
+def job_id_of(argument: str, job: object) -> str:
+    """Takes an id, any handle, or a :class:`JobInfo`."""
+    if not isinstance(job, (str, NamesJob, JobInfo)):
+        raise TypeError(f"{argument}={shortened(job)}: must be a handle, a JobInfo or an id")
+    return job if isinstance(job, str) else job.id
+
+
+class JobHandle(NamesJob, Generic[_Result]):
     """Refers to a job, wherever it runs. Returned by :meth:`Task.astart`, :func:`start`, :func:`last_job` and :meth:`Silo.job`.
 
     With a blocking silo or client, its methods are called without ``await``. They raise :class:`InvalidArgumentError` if the job is
@@ -158,13 +182,14 @@ class JobHandle(Generic[_Result]):
         answer: Awaitable[List[StepInfo]] = asked(self._is_awaited, self._find().steps, step_infos)
         return answer
 
-    def signal(self, name: str, value: object = True) -> Awaitable[None]:
-        """Stores a value with the job, which its ``quark.until(name)`` returns, now or later. The first value counts.
+    def signal(self, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> Awaitable[None]:
+        """Stores a value with the job, for its :func:`until`, now or later. The job takes one signal of this name for each
+        ``idempotency_key``.
 
         Raises :class:`InvalidArgumentError` if the job has ended.
         """
-        encoded = signal_value(value)
-        answer: Awaitable[None] = asked(self._is_awaited, lambda bridge: self._find().signal(bridge, name, encoded))
+        fields = signal_fields(name, value, idempotency_key)
+        answer: Awaitable[None] = asked(self._is_awaited, lambda bridge: self._find().signal(bridge, fields))
         return answer
 
     def cancel(self) -> Awaitable[None]:
@@ -247,7 +272,7 @@ def start(method: Callable[..., Any], /, *values: Any, **names: Any) -> Any:
 
     def ask(bridge: Any) -> Any:
         with messages.sending(letter) as sent:
-            return target.caller._native.jobs(target.timeout).start(bridge, sent, current.get(), target.key)
+            return target.caller._starter(target.timeout).start(bridge, sent, current.get(), target.key)
 
     return asked(is_async(target.caller), ask, lambda native: _handle(target, native))
 

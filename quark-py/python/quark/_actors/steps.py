@@ -52,6 +52,7 @@ class _Plan:
     limits: Tuple[Limit, ...] = ()
     child: Any = None
     origin: Any = None
+    signal: Optional[str] = None
 
 
 def _import_for_loops() -> "Tuple[Any, Callable[[], _quark.Bridge]]":
@@ -423,7 +424,7 @@ class Wait(_Entry[_Result]):
 
     def _converted(self, signal: bytes) -> _Report:
         try:
-            value = checked(f"the signal {self._plan.name!r}", result_converter(self._annotation, "json"))(signal)
+            value = checked(f"the signal {self._plan.signal or self._plan.name!r}", result_converter(self._annotation, "json"))(signal)
             return self._results.write(self._plan.name, value)
         except Exception as error:
             return requests.describe(TypeError(str(error))), None, False, "never", None
@@ -495,13 +496,19 @@ def sleep(name: str, seconds: Optional[Seconds] = None, *, until: Optional[datet
 
 
 @overload
-def until(name: str, condition: None = None, timeout: Optional[Seconds] = None) -> Wait[Any]: ...
+def until(name: str, condition: None = None, timeout: Optional[Seconds] = None, *, signal: Optional[str] = None) -> Wait[Any]: ...
 @overload
 def until(name: str, condition: Callable[[], _Other], timeout: Optional[Seconds] = None) -> Wait[Optional[_Other]]: ...
-def until(name: str, condition: Optional[Callable[[], Any]] = None, timeout: Optional[Seconds] = None) -> Wait[Any]:
+def until(
+    name: str, condition: Optional[Callable[[], Any]] = None, timeout: Optional[Seconds] = None, *, signal: Optional[str] = None
+) -> Wait[Any]:
     """In a job: waits for the :meth:`signal <JobHandle.signal>` of this name, and returns its value; None after the timeout.
 
         is_approved = await quark.until("approved", timeout=timedelta(days=3))
+
+    That is always the first of its name. With ``signal``, it takes the oldest one of that name which no such wait has taken.
+
+        review = await quark.until(f"round {number}", signal="review")
 
     In the job of an actor, it can instead wait until a plain function of ``self.state`` returns a true value, and stores that.
 
@@ -511,8 +518,10 @@ def until(name: str, condition: Optional[Callable[[], Any]] = None, timeout: Opt
     """
     level, name = current_level("quark.until"), _checked(name)
     seconds = None if timeout is None else _quark.waiting_time("timeout", timeout)
+    if signal is not None and (condition is not None or not isinstance(signal, str)):
+        raise TypeError(f"signal={shortened(signal)}: must be the name of a signal, and takes no condition")
     if condition is None:
-        return Wait(level, _Plan(name, "signal", seconds))
+        return Wait(level, _Plan(name, "signal", seconds, signal=signal))
     if hasattr(level.actor, "_quark_task"):
         problem = "a task has no state whose change would end the wait; wait for a signal, as in quark.until(name, timeout=60)"
         raise final(TypeError(f"condition={shortened(condition)}: {problem}"))

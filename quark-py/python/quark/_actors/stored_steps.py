@@ -34,7 +34,7 @@ class _Journal:
     async def steps(self, level: Level) -> list[StepInfo]:
         async with self._lock:
             if self._steps is None:
-                self._steps = await level.actor.silo.job(_job_id(level)).steps()
+                self._steps = await level.actor.silo.job(level.steps.job_id).steps()
             return self._steps
 
 
@@ -96,13 +96,6 @@ class StoredSteps:
                 count = len(self._begun)
                 await asyncio.sleep(_CATCHING_UP)
         return names
-
-
-def _job_id(level: Level) -> str:
-    """The form of these ids is frozen."""
-    assert level.job.request is not None
-    actor_type = level.actor.type_name.replace("%", "%25").replace(":", "%3A")
-    return f"{actor_type}:{level.actor.id}:{level.job.request._operation_id}"
 
 
 def _outer_names(name: str) -> Iterator[str]:

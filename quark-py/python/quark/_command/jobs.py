@@ -94,6 +94,8 @@ def run(options: Options) -> int:
         print(output.printable(f"ended the wait for {admin.end_wait(*words)}"))
     elif options.action == "pause":
         print("paused" if admin.pause(words[0], force=options.force) else "it is paused already")
+        if admin.schedules(words[0]):
+            output.warn("each of its schedules keeps one job for the resumption, and leaves out its further times")
     elif options.action == "paused":
         types, jobs = admin.paused()
         rows = [*((name, time_text(since)) for name, since in types.items()), *((job.id, "") for job in jobs)]
@@ -146,7 +148,7 @@ def _signal(options: Options, store: _quark.Store, job: str, name: str, value: s
     encoded = arguments.value(options, value)
     steps = _quark.Catalog(store).story(job)[1]["steps"]
     waits = [step["name"] for step in steps if step["is_wait"] and step["status"] == "waiting"]
-    store.jobs().job(job).signal(None, name, encoded.encode(errors="replace"))
+    store.jobs().job(job).signal(None, (name, encoded.encode(errors="replace"), None))
     if waits and not any(f"/{wait}".endswith(f"/{name}") for wait in waits):
         names = ", ".join(map(repr, waits))
         output.warn(f"the job now waits for {names}, not for {name!r}; the signal is kept for a later wait")
@@ -203,6 +205,7 @@ def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: dict[
         output.print_json([{**job._asdict(), **terms, **values, "steps": [step._asdict() for step in steps]}])
         return
     facts = {**job._asdict(), **terms, "doubts": ", ".join(job.doubts), **values}
+    facts["unread_signals"] = ", ".join(job.unread_signals)
     facts["arguments"] = "" if values["arguments"] == "[]" else values["arguments"]
     for name, value in facts.items():
         if value:
@@ -224,6 +227,7 @@ def _job_row(job: JobInfo) -> tuple[str, ...]:
         job.waits_for and f"waits for {job.waits_for}",
         job.run_again_as and "was run again",
         job.doubts and f"undo in doubt: {', '.join(job.doubts)}",
+        job.unread_signals and f"unread signals: {', '.join(job.unread_signals)}",
         job.error,
     ]
     remark = "; ".join(str(one) for one in remarks if one)

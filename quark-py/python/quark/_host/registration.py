@@ -124,7 +124,7 @@ def _native_actor(
             raise TypeError(f"{own_method(kind, name).full_name}: @quark.cron cannot call it: {error}") from None
     options["crons"] = crons
     if hasattr(kind, "_quark_task"):
-        options["task"] = kind._quark_definition
+        options["task"], options["failure_task"] = kind._quark_definition, kind._quark_on_failure
     options["parameters"] = [(method.name, method.parameters.spellings()) for method in methods.values()]
     options["has_collections"], options["logs"] = check_collections(kind)
     options["secrets"] = _secret_places(kind, state, [*methods.values(), *jobs])

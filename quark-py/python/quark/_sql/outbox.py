@@ -8,6 +8,7 @@ from .. import _quark
 from .._actors import messages
 from .._actors.jobs import check_is_job
 from .._actors.proxies import Terms, Unconnected, target_of
+from .._actors.step_levels import running_job, running_task
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.properties import cached_property
 from .._runtime.requests import current, running_cluster
@@ -33,6 +34,8 @@ class Message:
         self._cluster: Optional[str] = target.caller.cluster
         if self._key is not None:
             _quark.note_stored_key(current.get())
+        if (job := running_job()) is not None and (running_task(), job.actor_id) == self.letter[:2]:
+            job.steps().note_own_start()
 
     @property
     def is_task(self) -> bool:
@@ -42,7 +45,7 @@ class Message:
         """`cluster` counts if the reference names none. `after_commit` takes a function, and is used only in tests."""
         if (test := stand_in.current()) is None:
             return self.send_in_sql(execute, cluster)
-        (after_commit or (lambda hold: hold()))(functools.partial(self.hold, test))
+        (after_commit or (lambda hold: hold()))(functools.partial(stand_in.hold, test, self.held(test)))
         return self.id
 
     def send_in_sql(self, execute: Execute, cluster: Optional[str]) -> Any:
@@ -52,7 +55,8 @@ class Message:
 
     async def send_async(self, execute: Execute) -> Any:
         if (test := stand_in.current()) is not None:
-            return self.hold(test)
+            stand_in.hold(test, self.held(test))
+            return self.id
         with messages.sending(self.letter) as letter, explained():
             sent = await execute(self._statement(letter, None))
         return sent if self._has_handle else None
@@ -67,36 +71,21 @@ class Message:
         values = (*letter[:3], self._key, cluster, bytes(letter.payload), letter.encoding, letter.traceparent)
         return Statement(_CALL % ("start" if self._has_handle else "enqueue"), values)
 
-    def hold(self, cluster: str, holds: Callable[[], bool] = lambda: True, id: Optional[str] = None) -> Optional[str]:
-        """Has a test cluster keep it until its next `settle`, and send it if it `holds` by then. Returns the id of its job."""
+    def held(self, cluster: str, id: Optional[str] = None) -> stand_in.Held:
+        """Returns it as a test cluster keeps it. `id` is one that PostgreSQL has given to its job."""
+        if self._has_handle or self.is_task:
+            return stand_in.Held(id or self.id, self.request(id))
+        return stand_in.Held(None, None, lambda: stand_in.any_of(cluster).enqueue(None, self.letter, None, None, self._key))
 
-        def start() -> Optional[str]:
-            jobs = stand_in.jobs_of(cluster) if self.is_task else stand_in.any_of(cluster).jobs(None)
-            return str(jobs.start(None, self.letter, None, self._key).id)
-
-        def enqueue() -> None:
-            stand_in.any_of(cluster).enqueue(None, self.letter, None, None, self._key)
-
-        if (id := id or self.id) is not None:
-            stand_in.hold_job(cluster, id, lambda: start() if holds() else None)
-        else:
-            stand_in.hold(cluster, lambda: (start if self.is_task else enqueue)() if holds() else None)
-        return id
-
-    def store(self, jobs: _quark.Jobs) -> None:
-        """Stores it now, under its `id`, in a store that no transaction of the application reaches."""
-        with messages.sending(self.letter._replace(actor_id=self._actor_id)) as letter:
-            jobs.store_as(letter, self._number.hex, self._has_handle, self._key)
+    def request(self, id: Optional[str] = None) -> Tuple[messages.Letter, str, bool, Optional[str]]:
+        """Returns it for a store that no transaction of the application reaches."""
+        with messages.sending(self.letter) as letter:
+            return letter, self._number.hex if id is None else id[-32:], self._has_handle, self._key
 
     @property
     def id(self) -> Optional[str]:
         """The id of its job before that is stored. As in PostgreSQL, a repeated key gets the same one."""
-        actor_type = self.letter.actor_type.replace("%", "%25").replace(":", "%3A")
-        return f"{actor_type}:{self._actor_id}:{self._number.hex}" if self._has_handle else None
-
-    @property
-    def _actor_id(self) -> str:
-        return self.letter.actor_id or f"~{self._number.hex[:16]}"
+        return _quark.job_id(*self.letter[:2], self._number.hex) if self._has_handle else None
 
     @cached_property
     def _number(self) -> uuid.UUID:
@@ -106,12 +95,6 @@ class Message:
 def _values_of(terms: Terms) -> Tuple[Optional[float], Optional[int], str]:
     delay = None if terms.delay is None else _quark.waiting_time("delay", terms.delay)
     return delay, None if terms.priority is None else int(terms.priority), terms.if_exists or "queue"
-
-
-def send_held_in_test() -> None:
-    """Has a test cluster take what transactions have sent, as PostgreSQL would have by now."""
-    if (cluster := stand_in.test_cluster()) is not None:
-        stand_in.send_held(cluster)
 
 
 def without_transaction(how: str) -> InvalidArgumentError:

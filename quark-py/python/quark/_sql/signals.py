@@ -1,65 +1,143 @@
-"""Keeps the signals of an atomic function until its transaction has committed."""
+"""A signal, and the ways in which a transaction sends it.
+
+Each first looks for the job, also among the transaction's own starts. PostgreSQL then stores the signal with the
+transaction. Any other store gets it after the commit.
+"""
 
 import contextlib
-from collections.abc import Iterator
-from typing import Any, Callable
+import functools
+from collections.abc import Iterable
+from typing import Any, Callable, NamedTuple, Optional
 
+from .. import _quark
+from .._actors.jobs import asked, job_info, signal_fields
 from .._runtime import logging
+from .._runtime.errors import InvalidArgumentError, QuarkError
+from . import stand_in
+from .statements import Execute, Statement, explained
 
-#: Takes whether it is awaited.
-Send = Callable[[bool], Any]
+#: A deploy may update a program before the first worker has updated the schema.
+_IS_POSSIBLE = Statement(
+    "SELECT EXISTS (SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace WHERE nspname = 'quark' AND "
+    "proname = 'signal_task' AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE'))"
+)
+_OPTIONS = "key => {}, cluster => {}, encoded => {}"
 
 
-class Signals:
-    """Those of one transaction."""
+class Receiver(NamedTuple):
+    """One job or, without `job`, the oldest open one of a task and an id."""
 
-    def __init__(self, method: str) -> None:
-        self._method = method
-        self._kept: list[Send] = []
-        self._is_confirmed = False
+    actor_type: str
+    actor_id: str
+    job: Optional[str] = None
 
-    def keep(self, send: Send) -> None:
-        self._kept.append(send)
+    @classmethod
+    def of_job(cls, job: str) -> "Receiver":
+        return cls(*_quark.actor_of_job(job), job)
 
-    def begin_savepoint(self) -> Callable[[], None]:
-        """Returns the function to call if the savepoint that begins now is rolled back."""
-        count = len(self._kept)
+    def has(self, job: str) -> bool:
+        return job == self.job if self.job else _quark.actor_of_job(job) == self[:2]
 
-        def rolled_back() -> None:
-            del self._kept[count:]
 
-        return rolled_back
+class Signal:
+    """Checked, and ready to be sent. `jobs` opens the store."""
 
-    def confirm(self, check: Callable[[], Any]) -> None:
-        """Comes just before the COMMIT. After a statement has failed, that would roll back without an error."""
-        if self._kept:
-            check()
-        self._is_confirmed = True
+    def __init__(
+        self, to: Receiver, name: str, value: object, key: Optional[str], jobs: Callable[[], _quark.Jobs]
+    ) -> None:
+        self._to, self._fields, self._jobs = to, signal_fields(name, value, key), jobs
 
-    async def confirm_async(self, check: Callable[[], Any]) -> None:
-        if self._kept:
-            await check()
-        self._is_confirmed = True
+    def send_now(self, is_awaited: bool) -> Any:
+        """Returns whether there was a job. The signal for one job raises an error instead."""
+        stand_in.send_held_in_test()
+        actor_type, actor_id, job = self._to
+        if job is None:
+            return asked(is_awaited, lambda bridge: self._jobs().signal_task(bridge, actor_type, actor_id, self._fields))
+        return asked(is_awaited, lambda bridge: self._jobs().job(job).signal(bridge, self._fields), lambda _: True)
 
-    def send(self) -> None:
-        """Does nothing unless they are confirmed, because a driver may swallow an exception and roll back."""
-        for send in self._kept if self._is_confirmed else ():
-            self.send_one(send)
+    # ---- In PostgreSQL
 
-    def send_one(self, send: Send) -> None:
-        with self._logged():
-            send(False)
+    def send(self, execute: Execute, cluster: str) -> bool:
+        """Stores it in a transaction, and returns whether there is a job."""
+        if (test := stand_in.current()) is not None:
+            stand_in.send_held(test)
+            return self._hold(test, self.find(False, ()))
+        with explained():
+            return bool(execute(self._statement(cluster)))
 
-    async def send_async(self) -> None:
-        for send in self._kept if self._is_confirmed else ():
-            with self._logged():
-                await send(True)
+    async def send_async(self, execute: Execute, cluster: str) -> bool:
+        if (test := stand_in.current()) is not None:
+            stand_in.send_held(test)
+            return self._hold(test, await self.find(True, ()))
+        with explained():
+            return bool(await execute(self._statement(cluster)))
 
-    @contextlib.contextmanager
-    def _logged(self) -> Iterator[None]:
-        """An error must not pass for a rollback."""
+    def _hold(self, cluster: str, job: Optional[str]) -> bool:
+        if job is not None:
+            stand_in.hold(cluster, self.held(job))
+        return job is not None
+
+    @staticmethod
+    def is_possible(execute: Execute) -> Any:
+        """Returns whether `send` can store it in this transaction, or an awaitable of that."""
+        return execute(_IS_POSSIBLE)
+
+    def _statement(self, cluster: str) -> Statement:
+        name, value, key = self._fields
+        if self._to.job is not None:
+            return Statement(f"SELECT quark.signal({{}}, {{}}, {_OPTIONS})", (self._to.job, name, key, cluster, value))
+        values = (*self._to[:2], name, key, cluster, value)
+        return Statement(f"SELECT quark.signal_task({{}}, {{}}, {{}}, {_OPTIONS})", values)
+
+    def hurry(self, is_awaited: bool = False) -> Any:
+        """After the commit: passes it on to its job. Silos do so too, but later, and those of 0.3.0 never."""
+
+        def ask(bridge: Any) -> Any:
+            return self._jobs().take_in_signals(bridge, *self._to[:2])
+
+        async def awaited() -> None:
+            with contextlib.suppress(QuarkError):
+                await asked(True, ask)
+
+        if is_awaited:
+            return awaited()
+        with contextlib.suppress(QuarkError):
+            ask(None)
+
+    # ---- In any other store
+
+    def find(self, is_awaited: bool, started: Iterable[str]) -> Any:
+        """Returns the id of its job, or None. `started` has the ids that its transaction has given out."""
+        own, (actor_type, actor_id, job) = next(filter(self._to.has, started), None), self._to
+        if job is None:
+            return asked(is_awaited, lambda to: self._jobs().oldest(to, actor_type, actor_id), lambda it: it or own)
+        if own is not None:
+            return asked(is_awaited, None, lambda _: own)
+        return asked(is_awaited, self._jobs().job(job).info, lambda row: None if job_info(row).ended else job)
+
+    def send_to(self, job: str, is_awaited: bool = False) -> Any:
+        """After the commit: sends it to the job that was found."""
+
+        def ask(bridge: Any) -> Any:
+            return self._jobs().job(job).signal(bridge, self._fields)
+
+        def warn(error: InvalidArgumentError) -> None:
+            text = "the signal of a transaction has reached nobody: %s"
+            logging.logger("quark.handler").warning(text, error.message)
+
+        async def awaited() -> None:
+            try:
+                await asked(True, ask)
+            except InvalidArgumentError as error:
+                warn(error)
+
+        if is_awaited:
+            return awaited()
         try:
-            yield
-        except Exception as error:
-            text = "a signal of %s has failed after the commit: %s"
-            logging.logger("quark.handler").warning(text, self._method, error)
+            ask(None)
+        except InvalidArgumentError as error:
+            warn(error)
+
+    def held(self, job: str) -> stand_in.Held:
+        """Returns it as a test cluster keeps it."""
+        return stand_in.Held(job, None, functools.partial(self.send_to, job))

@@ -1,16 +1,28 @@
 """A test cluster without PostgreSQL stands in for it: it holds the messages of transactions until its next `settle` or `advance`."""
 
 import contextlib
-from typing import Callable, Dict, Iterator, List, Optional, Tuple
+from typing import Any, Callable, Dict, Iterator, List, NamedTuple, Optional, Tuple
 
 from .. import _quark
 from .._runtime import clock, process
 from .._runtime.errors import NoSiloError
 
+
+class Held(NamedTuple):
+    """A start, a signal or a message."""
+
+    #: The id of the job that it concerns, if anybody knows that.
+    job: Optional[str]
+    #: A start, as `Jobs.store_all` takes it.
+    request: Any
+    #: Sends any other.
+    send: Optional[Callable[[], object]] = None
+    #: Returns False if its transaction was rolled back.
+    holds: Callable[[], bool] = lambda: True
+
+
 #: By the name of each open test cluster.
-_held: Dict[str, List[Callable[[], object]]] = {}
-#: Likewise, the ids of jobs by their aliases. A job gets its id when it is sent, but its transaction needs one before that.
-_job_ids: Dict[str, Dict[str, Optional[str]]] = {}
+_held: Dict[str, List[Held]] = {}
 #: Likewise, the URL of the store in which tasks are started, and the name of the cluster there.
 _stores: Dict[str, Tuple[str, str]] = {}
 #: The test clusters that also count on threads which their test has not begun, such as those of a server.
@@ -39,7 +51,7 @@ def current() -> Optional[str]:
 
 
 def add(cluster: str) -> None:
-    _held[cluster], _job_ids[cluster], _stores[cluster] = [], {}, (f"memory://{cluster}", "quark")
+    _held[cluster], _stores[cluster] = [], (f"memory://{cluster}", "quark")
 
 
 def set_store(cluster: Optional[str], store: Tuple[str, str]) -> None:
@@ -52,38 +64,44 @@ def store_of(cluster: Optional[str]) -> Optional[Tuple[str, str]]:
     return _stores.get(cluster or "")
 
 
-def hold(cluster: str, send: Callable[[], object]) -> None:
-    _held.get(cluster, []).append(send)
+def hold(cluster: str, held: Held) -> None:
+    _held.get(cluster, []).append(held)
 
 
-def hold_job(cluster: str, alias: str, start: Callable[[], Optional[str]]) -> None:
-    ids = _job_ids.get(cluster, {})
-    ids[alias] = None
-    hold(cluster, lambda: ids.update({alias: start()}))
+def held_starts(cluster: str) -> List[str]:
+    """Returns the ids of the jobs that are yet to be stored."""
+    return [one.job for one in list(_held.get(cluster, ())) if one.job and one.request and one.holds()]
 
 
-def job_id(given: str) -> str:
-    """Returns the id for an alias, and any other text as it is. A job that is still held is sent, so that the caller can wait for it."""
-    for cluster, ids in list(_job_ids.items()):
-        if isinstance(given, str) and given in ids:
-            if ids[given] is None:
-                send_held(cluster)
-            return ids[given] or given
-    return given
+def send_held_for(job: str) -> None:
+    """Sends what is held if some of it concerns this job, so that the caller can wait for that."""
+    for cluster, held in list(_held.items()):
+        if any(one.job == job for one in list(held)):
+            send_held(cluster)
 
 
 def send_held(cluster: str) -> None:
-    while _held.get(cluster):
-        _held[cluster].pop(0)()
+    """Starts that follow each other share a commit."""
+    held = _held.get(cluster, [])
+    while held:
+        first, starts = held.pop(0), []
+        if first.send is not None:
+            if first.holds():
+                first.send()
+            continue
+        while held and held[0].send is None:
+            starts.append(held.pop(0))
+        jobs_of(cluster).store_all([one.request for one in (first, *starts) if one.holds()])
+
+
+def send_held_in_test() -> None:
+    """Has a test cluster take what transactions have sent, as PostgreSQL would have by now."""
+    if (cluster := test_cluster()) is not None:
+        send_held(cluster)
 
 
 def has_held(cluster: str) -> bool:
     return bool(_held.get(cluster))
-
-
-def alias_of(job: str) -> str:
-    """Returns the id by which a test knows a job."""
-    return next((alias for ids in list(_job_ids.values()) for alias, id in list(ids.items()) if id == job), job)
 
 
 def jobs_of(cluster: str) -> _quark.Jobs:
@@ -94,7 +112,6 @@ def jobs_of(cluster: str) -> _quark.Jobs:
 
 def remove(cluster: str) -> None:
     _held.pop(cluster, None)
-    _job_ids.pop(cluster, None)
     _stores.pop(cluster, None)
 
 

@@ -22,11 +22,10 @@ from .._actors.step_levels import running_task
 from .._runtime import logging, requests
 from .._runtime.errors import ConflictError, InvalidArgumentError
 from .._runtime.owner import running
-from .._runtime.process import has_running_loop
 from .._values.messages import shortened
 from . import stand_in
+from .after_commit import AfterCommit
 from .savepoints import Savepoints
-from .signals import Send, Signals
 from .statements import Execute, Statement, explained, server_error
 from .threads import Threads
 
@@ -78,7 +77,7 @@ class Running:
     source: Hashable
     open: Open
     method: str
-    signals: Signals
+    after_commit: AfterCommit
     savepoints: Optional[Savepoints] = None
     #: The tasks and threads that the method has begun still have this in their context, but must not use the connection.
     has_ended: bool = False
@@ -105,27 +104,14 @@ def is_left_over() -> bool:
     return found is not None and found.has_ended and found.turn is running.get()
 
 
-def defer_signal(send: Send) -> bool:
-    """Has it sent after the commit of the running transaction. Returns False if there is none that can take it."""
-    if (found := running_transaction()) is None:
-        return False
-    if found.open.send is None:
-        found.signals.keep(send)
-    elif found.open.after_commit is not None and not has_running_loop():  # Only the framework knows of the transactions around it.
-        found.open.after_commit(functools.partial(found.signals.send_one, send))
-    else:
-        return False
-    return True
-
-
 def begin_savepoint() -> Callable[[], None]:
     """Returns the function to call if the savepoint that begins now is rolled back."""
     if (found := running_transaction()) is None:
         return lambda: None
-    drop_signals, drop_messages = found.signals.begin_savepoint(), found.savepoints.begin() if found.savepoints else lambda: None
+    drop_later_work, drop_messages = found.after_commit.begin_savepoint(), found.savepoints.begin() if found.savepoints else lambda: None
 
     def rolled_back() -> None:
-        drop_signals()
+        drop_later_work()
         drop_messages()
 
     return rolled_back
@@ -208,7 +194,7 @@ class _PlainCall:
         self._source, self._name, self._work, self._origin = source, method.__qualname__, work, origin
         outer = running_transaction()
         self._outer = outer if outer is not None and outer.source == (source.begin, origin) else None
-        self._signals = Signals(self._name)
+        self._after_commit = AfterCommit(self._name)
 
     def run(self) -> Any:
         if self._outer is not None:
@@ -218,8 +204,8 @@ class _PlainCall:
         with (self._source.begin_plain or self._source.begin)(self._origin) as transaction:
             with self._entered(transaction):
                 result = self._work()
-            self._signals.confirm(transaction.check)
-        self._signals.send()
+            self._after_commit.confirm(transaction.check)
+        self._after_commit.run()
         return result
 
     async def run_async(self) -> Any:
@@ -230,13 +216,13 @@ class _PlainCall:
         async with cast(Any, self._source.begin_async)(self._origin) as transaction:
             with self._entered(transaction):
                 result = await self._work()
-            await self._signals.confirm_async(transaction.check)
-        await self._signals.send_async()
+            await self._after_commit.confirm_async(transaction.check)
+        await self._after_commit.run_async()
         return result
 
     @contextlib.contextmanager
     def _entered(self, transaction: Open) -> Iterator[None]:
-        entered = Running(None, (self._source.begin, self._origin), transaction, self._name, self._signals)
+        entered = Running(None, (self._source.begin, self._origin), transaction, self._name, self._after_commit)
         token = _running.set(entered)
         try:
             yield
@@ -262,7 +248,7 @@ class _Call:
         self._joined: Optional[_quark.Transaction] = None
         self._outcome: "Future[Any]" = Future()
         self._has_joined = self._may_commit = self._is_committed = False
-        self._signals = Signals(self._name)
+        self._after_commit = AfterCommit(self._name)
         self._entered: Optional[Running] = None
 
     def run(self) -> Any:
@@ -286,7 +272,7 @@ class _Call:
                         transaction.execute(_BEGIN)
                 with self._in_method():
                     result = requests.call_on_thread(self._work, self._name)
-                self._signals.confirm(transaction.check)
+                self._after_commit.confirm(transaction.check)
                 if joined:
                     with explained():
                         transaction.execute(_END)
@@ -302,7 +288,7 @@ class _Call:
         else:
             self._leave()
             try:
-                self._signals.send()
+                self._after_commit.run()
             finally:
                 self._ended(result)
 
@@ -342,7 +328,7 @@ class _Call:
                         await transaction.execute(_BEGIN)
                 with self._in_method():
                     result = await self._work()
-                await self._signals.confirm_async(transaction.check)
+                await self._after_commit.confirm_async(transaction.check)
                 if joined:
                     with explained():
                         await transaction.execute(_END)
@@ -358,7 +344,7 @@ class _Call:
         else:
             self._leave()
             try:
-                await self._signals.send_async()
+                await self._after_commit.run_async()
             finally:
                 self._ended(result)
 
@@ -371,7 +357,7 @@ class _Call:
         return self._joined
 
     def _enter(self, transaction: Open) -> None:
-        self._entered = Running(self._turn, self._key, transaction, self._name, self._signals, Savepoints(self._actor, self._turn, self._name))
+        self._entered = Running(self._turn, self._key, transaction, self._name, self._after_commit, Savepoints(self._actor, self._turn, self._name))
         _running.set(self._entered)
         if transaction.after_commit is not None:
             transaction.after_commit(functools.partial(setattr, self, "_is_committed", True))

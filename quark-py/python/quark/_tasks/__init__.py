@@ -1,1 +1,1 @@
-"""Tasks: functions that run as jobs on any worker, and the store in which they are started."""
+"""Tasks: functions that run as jobs on any worker."""

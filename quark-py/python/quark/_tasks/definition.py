@@ -31,7 +31,14 @@ class Definition:
     """A function as a task. All that :meth:`Task.using` returns share it."""
 
     def __init__(
-        self, function: Any, name: Optional[str], queue: str, retry: Optional[Retry], timeout: Optional[Seconds]
+        self,
+        function: Any,
+        name: Optional[str],
+        queue: str,
+        retry: Optional[Retry],
+        timeout: Optional[Seconds],
+        keep_jobs: Optional[Seconds],
+        on_failure: Any,
     ) -> None:
         _check_function(function)
         self.function: Callable[..., Any] = function
@@ -40,6 +47,8 @@ class Definition:
         if retry is not None and not isinstance(retry, Retry):
             raise TypeError(f"retry={shortened(retry)}: must be a quark.Retry, as in quark.Retry(attempts=20)")
         self._retry, self._mark = retry or _RETRY, job(timeout=timeout)
+        self._settings = {} if keep_jobs is None else {"keep_jobs": _checked_keep(keep_jobs)}
+        self._on_failure = None if on_failure is None else _checked_handler(on_failure)
         #: The text and the zone of a ``@quark.cron`` above ``@quark.task``.
         self.cron: Optional[tuple[str, Optional[str]]] = None
         _quark.check_task_name(self.name)
@@ -71,6 +80,8 @@ class Definition:
             "retry_policy": self._retry,
             "_quark_task": self.place,
             "_quark_definition": (_module_name(self.function), self.queue),
+            "_quark_on_failure": self._on_failure,
+            **self._settings,
             "__module__": self.function.__module__,
             **({"turn_timeout": _NO_LIMIT} if is_atomic else {}),
         }
@@ -127,6 +138,23 @@ def _check_function(function: Any) -> None:
         raise TypeError(f"function={name!r}: yields, but a task has one result")
     if "." in name and next(iter(inspect.unwrap(function).__code__.co_varnames), None) in ("self", "cls"):
         raise TypeError(f"function={name!r}: is a method; a task is a plain function, and actors have @quark.job")
+
+
+def _checked_keep(keep_jobs: Seconds) -> float:
+    if not (seconds := _quark.checked_time("keep_jobs", keep_jobs)):
+        raise InvalidArgumentError(f"keep_jobs={keep_jobs!r}: must be above 0")
+    return seconds
+
+
+def _checked_handler(task: Any) -> str:
+    """Returns its name."""
+    if getattr(task, "_quark_plain", None) is not task:
+        raise TypeError(f"on_failure={shortened(task)}: must be a function with @quark.task, without using()")
+    try:
+        inspect.signature(task._definition.function).bind("id", "error")
+    except TypeError:
+        raise TypeError(f"on_failure={task.name!r}: must take two arguments, the job's id and its error") from None
+    return str(task.name)
 
 
 def _checked_name(argument: str, name: object) -> str:

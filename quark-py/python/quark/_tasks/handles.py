@@ -1,37 +1,71 @@
 """The handles that the start of a task returns. They need only the store."""
 
 import functools
+from datetime import datetime, timezone
 from typing import Any, Generic, Optional, TypeVar
 
 from .. import _quark
-from .._actors.jobs import JobHandle, JobInfo, JobStatus, StepInfo, asked, job_info, signal_value
+from .._actors.jobs import JobHandle, JobInfo, JobStatus, NamesJob, StepInfo, asked, job_info
 from .._actors.retries import final
 from .._actors.step_levels import running_task
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Seconds
+from .._silo import stores
+from .._silo.stores import Location
 from .._sql import stand_in, turns
-from . import stores
-from .stores import Location
+from .._sql.signals import Receiver, Signal
+from . import signalling
+from .definition import METHOD
 
 _Result = TypeVar("_Result", covariant=True)
 
 
 class TaskHandle(JobHandle[_Result]):
-    """Keeps no connection, so that it outlives a silo and a fork."""
+    """Keeps no connection, so that it outlives a silo and a fork. Until its transaction commits, its job is queued."""
 
     def __init__(self, location: Location, id: str, annotation: object, is_awaited: bool) -> None:
         super().__init__(id, functools.partial(_find, location, id), annotation, is_awaited)
+        self._location = location
 
-    def signal(self, name: str, value: object = True) -> Any:
-        """Within an atomic function or a transaction of Django, it is sent after the commit."""
-        encoded = signal_value(value)
+    def status(self) -> Any:
+        return self._known("queued") if self._is_uncommitted() else super().status()
 
-        def send(is_awaited: bool = False) -> Any:
-            return asked(is_awaited, lambda bridge: self._find().signal(bridge, name, encoded))
+    def info(self) -> Any:
+        if not self._is_uncommitted():
+            return super().info()
+        return self._known(JobInfo(self.id, METHOD, "queued", datetime.now(timezone.utc), None, None, 0, None, None, ()))
 
-        if turns.defer_signal(send) or not self._is_awaited and stores.defer(send):
-            return _nothing() if self._is_awaited else None
-        return send(self._is_awaited)
+    def steps(self) -> Any:
+        return self._known([]) if self._is_uncommitted() else super().steps()
+
+    def cancel(self) -> Any:
+        if not self._is_uncommitted():
+            return super().cancel()
+        if (running := turns.running_transaction()) is not None and running.open.send is None:
+            running.after_commit.keep(lambda is_awaited: asked(is_awaited, self._find().cancel))
+        elif stores.framework is not None:
+            stores.framework.after_commit(lambda: self._find().cancel(None))
+        return self._known(None)
+
+    def signal(self, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> Any:
+        """Within an atomic function or a transaction of Django, it is sent if that commits."""
+        value = value if stores.framework is None else stores.framework.plain(value)
+        signal = Signal(Receiver.of_job(self.id), name, value, idempotency_key, self._location.jobs)
+
+        async def awaited() -> None:
+            signalling.check_is_found(await signalling.send_async(signal, self._location.cluster), self.id, name)
+
+        if self._is_awaited:
+            return awaited()
+        signalling.check_is_found(signalling.send(signal, self._location.cluster), self.id, name)
+
+    def _known(self, answer: object) -> Any:
+        return asked(self._is_awaited, None, lambda _: answer)
+
+    def _is_uncommitted(self) -> bool:
+        if (running := turns.running_transaction()) is not None and running.open.send is None:
+            return self.id in running.after_commit.started()
+        return not self._is_awaited and (framework := stores.sender()) is not None and self.id in framework.started()
 
     def _check_may_wait(self) -> None:
         if (task := running_task()) is not None:
@@ -47,15 +81,12 @@ class TaskHandle(JobHandle[_Result]):
                 )
 
 
-async def _nothing() -> None:
-    pass
-
-
 def _find(location: Location, id: str) -> _quark.JobHandle:
-    return location.jobs().job(stand_in.job_id(id))
+    stand_in.send_held_for(id)
+    return location.jobs().job(id)
 
 
-class BlockingJobHandle(Generic[_Result]):
+class BlockingJobHandle(NamesJob, Generic[_Result]):
     """Refers to the job of a task, like a :class:`JobHandle` without ``await``. Returned by :meth:`Task.start`."""
 
     def __init__(self, handle: JobHandle[_Result]) -> None:
@@ -84,9 +115,9 @@ class BlockingJobHandle(Generic[_Result]):
         """Returns the steps and waits that the job has stored."""
         return list(self._handle.steps())
 
-    def signal(self, name: str, value: object = True) -> None:
+    def signal(self, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> None:
         """Stores a value for the job's ``quark.until(name)``; see :meth:`JobHandle.signal`."""
-        self._handle.signal(name, value)
+        self._handle.signal(name, value, idempotency_key=idempotency_key)
 
     def cancel(self) -> None:
         """Cancels the job, unless it has ended; see :meth:`JobHandle.cancel`."""

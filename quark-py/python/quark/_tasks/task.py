@@ -1,5 +1,6 @@
 """``@quark.task``, and how a task is started and signalled."""
 
+import contextlib
 import copy
 import functools
 import types
@@ -7,19 +8,21 @@ import typing
 from collections.abc import Coroutine, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Callable, Generic, Optional, TypeVar, overload
 
+from .. import _quark
 from .._actors import messages
-from .._actors.jobs import JobHandle, asked, signal_value
+from .._actors.jobs import JobHandle, asked
 from .._actors.proxies import IfExists, Startable, Target, Terms, Unconnected, id_text
 from .._actors.retries import Retry, final
 from .._actors.step_levels import note_effect
-from .._runtime import logging
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import has_running_loop
 from .._runtime.requests import current
 from .._runtime.types import ActorId, Seconds
+from .._silo import stores
 from .._sql import outbox, turns
+from .._sql.signals import Receiver, Signal
 from .._values.messages import shortened
-from . import stores
+from . import signalling
 from .definition import METHOD, Definition, defined
 from .handles import BlockingJobHandle, TaskHandle
 
@@ -124,6 +127,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
                 problem = f"cannot use the transaction of {running.method}, which is an `async def`, from a thread"
                 raise final(RuntimeError(f"{self.__name__}.start() {problem}; use `await {self.__name__}.astart(…)`"))
             id = running.open.send(message) if running.open.send else message.send(running.open.execute)
+            running.after_commit.note_start(id)
         elif (framework := stores.sender()) is not None:
             id = framework.send(message)
         else:
@@ -145,6 +149,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         if (running := turns.running_transaction()) is not None and running.open.send is None:
             execute = running.open.execute
             id = await message.send_async(execute) if running.open.is_async else message.send(execute)
+            running.after_commit.note_start(id)
         elif (framework := stores.sender()) is not None:
             id = await framework.send_async(message)
         else:
@@ -167,39 +172,29 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         """Same as :meth:`job` for an event loop. The methods of the handle are awaited."""
         return self._handle(stores.location(self.name), self._own(id), is_awaited=True)
 
-    def signal(self, name: str, value: object = True) -> bool:
-        """Stores a value for ``quark.until(name)`` in the oldest job with this id that has not ended:
-        ``buy.using(id=7).signal("approved")``. Returns whether there was such a job.
+    def signal(self, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> bool:
+        """Stores a value for :func:`until` in the oldest job with this id that has not ended:
+        ``buy.using(id=7).signal("approved")``. Returns whether there was such a job. It takes one signal of this name
+        for each ``idempotency_key``.
 
-        Within an atomic function or a transaction of Django, it is sent after the commit, and this returns True.
+        Within an atomic function or a transaction of Django, it is sent if that commits.
         """
         self._check_may_block("signal")
-        return bool(self._signal(name, value, is_awaited=False))
+        return signalling.send(*self._signal(name, value, idempotency_key))
 
-    async def asignal(self, name: str, value: object = True) -> bool:
+    async def asignal(self, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> bool:
         """Same as :meth:`signal` on an event loop."""
-        sent = self._signal(name, value, is_awaited=True)
-        return sent is True or bool(await sent)
+        return await signalling.send_async(*self._signal(name, value, idempotency_key))
 
-    def _signal(self, name: str, value: object, is_awaited: bool) -> Any:
-        if (id := self._id) is None:
+    def _signal(self, name: str, value: object, key: Optional[str]) -> tuple[Signal, str]:
+        receiver, location = self._quark_receiver(name), stores.location(self.name)
+        value = value if stores.framework is None else stores.framework.plain(value)
+        return Signal(receiver, name, value, key, location.jobs), location.cluster
+
+    def _quark_receiver(self, name: str) -> Receiver:
+        if self._id is None:
             raise InvalidArgumentError(f"a signal needs an id, as in {self.name}.using(id=7).signal({name!r})")
-        encoded = signal_value(value if stores.framework is None else stores.framework.plain(value))
-        location = stores.location(self.name)
-
-        def ask(bridge: Any) -> Any:
-            outbox.send_held_in_test()
-            return location.jobs().signal_task(bridge, self.name, id, name, encoded)
-
-        def warn_unless(is_found: bool) -> None:
-            if not is_found:
-                text = "the signal %r has reached nobody: %s has no job with the id %r that has not ended"
-                logging.logger("quark.handler").warning(text, name, self.name, id)
-
-        def ask_later(is_awaited: bool = False) -> Any:
-            return asked(is_awaited, ask, warn_unless)
-
-        return turns.defer_signal(ask_later) or not is_awaited and stores.defer(ask_later) or asked(is_awaited, ask)
+        return Receiver(self.name, self._id)
 
     def _check_may_block(self, method: str) -> None:
         if has_running_loop():
@@ -207,9 +202,10 @@ class Task(Startable, Generic[_Parameters, _Returned]):
             raise RuntimeError(f"{self.__name__}.{method}() would block the event loop; {advice}")
 
     def _own(self, id: object) -> str:
-        if not isinstance(id, str) or not id.startswith(self.name.replace("%", "%25").replace(":", "%3A") + ":"):
-            raise InvalidArgumentError(f"id={shortened(id)}: must be the id of a handle of {self.name}")
-        return id
+        with contextlib.suppress(InvalidArgumentError):
+            if isinstance(id, str) and _quark.actor_of_job(id)[0] == self.name:
+                return id
+        raise InvalidArgumentError(f"id={shortened(id)}: must be the id of a handle of {self.name}")
 
     def _prepared(self, values: Sequence[Any], names: Mapping[str, Any]) -> tuple[outbox.Message, stores.Location]:
         if turns.running_transaction() is None and not turns.is_left_over():
@@ -293,6 +289,8 @@ def task(
     queue: str = "default",
     retry: Optional[Retry] = None,
     timeout: Optional[Seconds] = None,
+    keep_jobs: Optional[Seconds] = None,
+    on_failure: "Optional[Task[..., Any]]" = None,
 ) -> _Decorator: ...
 def task(
     function: Any = ...,
@@ -302,6 +300,8 @@ def task(
     queue: str = "default",
     retry: Optional[Retry] = None,
     timeout: Optional[Seconds] = None,
+    keep_jobs: Optional[Seconds] = None,
+    on_failure: "Optional[Task[..., Any]]" = None,
 ) -> Any:
     """Makes a function a task: a job that any worker runs, and that may have :func:`steps <step>`.
 
@@ -315,8 +315,11 @@ def task(
         queue: The name by which ``quark run --queue`` selects it.
         retry: By default five attempts, with pauses that double from 10 s.
         timeout: The job is cancelled if it has not ended this long after its first run has begun.
+        keep_jobs: How long a job is remembered after its end; 72 hours by default. One that has failed or timed out
+            stays until it is retried or dismissed.
+        on_failure: A task that is started with the job's id and error when that fails, is refused or times out.
     """
-    decorator = _Decorator(name, queue, retry, timeout)
+    decorator = _Decorator(name, queue, retry, timeout, keep_jobs, on_failure)
     return decorator if function is ... else decorator(function)
 
 

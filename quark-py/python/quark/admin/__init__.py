@@ -11,10 +11,10 @@ from typing import Any, Optional, Union
 
 from .. import _quark
 from .._actors.base import Actor
-from .._actors.jobs import JobHandle, JobInfo, job_info
+from .._actors.jobs import JobInfo, NamesJob, job_id_of, job_info
 from .._actors.proxies import Startable, id_text
 from .._runtime.errors import InvalidArgumentError
-from .._tasks import stores
+from .._silo import stores
 from .._values.messages import shortened
 from ._filter import Filter, Time, times_of
 from ._records import Cause, Forgotten, LimitUsage, Paused, Progress, Schedule, Skipped, time_of
@@ -63,7 +63,7 @@ class Admin:
         """Selects the jobs that fit all conditions.
 
         ``id`` is that of an actor or a task. ``status`` may also be ``open``, or ``problem`` for a job that has failed
-        or left an undo in doubt, and is not dismissed. The times are those of a job's end, or else of its start; a
+        or left an undo in doubt, or a task that has timed out, unless it is dismissed. The times are those of a job's end, or else of its start; a
         ``timedelta`` counts back from now. ``error`` is a part of the error, ``cause`` the text of a :class:`Cause`,
         and ``argument`` a string or a number anywhere among the arguments. An action without any condition needs
         ``everything``.
@@ -108,7 +108,7 @@ class Admin:
 
     def _set_paused(self, subject: Any, is_paused: bool) -> bool:
         if _is_job(subject):
-            return self._native.set_job_paused(_job_id(subject), is_paused)
+            return self._native.set_job_paused(job_id_of("job", subject), is_paused)
         return self._native.set_type_paused(_type_name(subject), is_paused)
 
     def check_type(self, name: str) -> None:
@@ -130,7 +130,7 @@ class Admin:
         """Lets the time run out for which a job waits: a delay, a sleep, a timeout, or the pause after a failure.
         Returns the name of the wait. ``step`` chooses among several.
         """
-        return self._native.end_wait(_job_id(job), step)
+        return self._native.end_wait(job_id_of("job", job), step)
 
     def schedules(self, kind: Any = None) -> list[Schedule]:
         """Returns the crons, and the other reminders that repeat; at most 10,000."""
@@ -157,7 +157,7 @@ class Admin:
         if id is None and not _is_job(subject):
             raise InvalidArgumentError(f"subject={shortened(subject)}: must be a job, or come with the id of an actor")
         if id is None:
-            found = json.loads(self._native.forget_job(_job_id(subject), dry_run))
+            found = json.loads(self._native.forget_job(job_id_of("job", subject), dry_run))
         else:
             found = json.loads(self._native.forget_actor(_type_name(subject), id_text(id), dry_run))
         left, end = [] if dry_run else found["jobs"], time.monotonic() + timeout
@@ -170,13 +170,7 @@ def _is_job(subject: Any) -> bool:
     if isinstance(subject, str):
         start, _, end = subject.rpartition(":")
         return ":" in start and len(end) == 32
-    return isinstance(subject, (JobHandle, JobInfo))
-
-
-def _job_id(job: Any) -> str:
-    if not isinstance(job, (str, JobHandle, JobInfo)):
-        raise TypeError(f"job={shortened(job)}: must be a handle, a JobInfo or an id")
-    return job if isinstance(job, str) else job.id
+    return isinstance(subject, (NamesJob, JobInfo))
 
 
 def _type_name(kind: Any) -> str:

@@ -28,6 +28,8 @@ class Found(NamedTuple):
     retries: int
     cause: str
     is_undone: bool
+    #: Orders the jobs of one actor.
+    number: int
 
 
 @dataclasses.dataclass(frozen=True)
@@ -44,6 +46,8 @@ class Filter:
     error: str = ""
     cause: str = ""
     argument: str = ""
+    #: No job may be missed whose status changes meanwhile. That takes longer.
+    must_be_complete: bool = False
     #: Returns the encoding and the arguments of a job as far as they may be searched.
     visible: Optional[Callable[[JobInfo, str, bytes], tuple[str, bytes]]] = None
 
@@ -69,7 +73,7 @@ class Filter:
         """Yields what fits among each thousand jobs."""
         selection = native.select(self)
         while (page := selection.next()) is not None:
-            found = ((Found(job_info(row[0]), *row[1:4]), row[4], row[5]) for row in page)
+            found = ((Found(job_info(row[0]), *row[1:5]), row[5], row[6]) for row in page)
             yield [one for one, encoding, data in found if self._has_argument(one.job, encoding, data)]
 
     def _has_argument(self, job: JobInfo, encoding: str, data: bytes) -> bool:

@@ -52,10 +52,18 @@ class JobSelection:
             return sum(map(len, self._found("")))
         if action not in ACTIONS:
             raise InvalidArgumentError(f"action={shortened(action)}: must be one of {', '.join(ACTIONS)}")
-        found = {one.job.id: (one.retries, one.job.parent) for page in self._found(ACTIONS[action]) for one in page}
+        conditions = dataclasses.replace(self._filter, status=self._filter.status or ACTIONS[action], must_be_complete=True)
+        found = {one.job.id: one for page in conditions.pages(self._native) for one in page}
         # A child follows its parent, except that each is dismissed by itself.
         parents = () if action == "dismiss" else found
-        jobs = [(job, retries) for job, (retries, parent) in reversed(found.items()) if parent not in parents]
+        lines: dict[str, list[Found]] = {}
+        for one in sorted(found.values(), key=lambda one: one.job.sent):
+            if one.job.parent not in parents:
+                lines.setdefault(one.job.id.rpartition(":")[0], []).append(one)
+        # The end of a cancelled job would let the next one begin.
+        sign = -1 if action == "cancel" else 1
+        in_order = (sorted(line, key=lambda one: sign * one.number) for line in lines.values())
+        jobs = [(one.job.id, one.retries) for line in in_order for one in line]
         self._counted[action] = list(jobs)
         return len(jobs)
 
@@ -75,7 +83,7 @@ class JobSelection:
         """Starts a new job with the arguments of each, once. All its steps run, with new operation ids.
 
         It skips a job with an undo that has not arrived. Without ``force``, it also skips one that has a step with an
-        unknown outcome, or can be retried.
+        unknown outcome, can be retried, or was started with ``skip`` or ``replace`` and has a newer job.
         """
         return self.apply("run-again", rate=rate, force=force, progress=progress)
 
@@ -103,7 +111,7 @@ class JobSelection:
 
 def causes_among(all_found: Iterator[Found]) -> list[Cause]:
     causes: dict[str, Cause] = {}
-    for job, _, text, is_undone in all_found:
+    for job, _, text, is_undone, _ in all_found:
         if text:
             _, jobs, undone, example = causes.get(text) or (text, 0, 0, job)
             causes[text] = Cause(text, jobs + 1, undone + is_undone, example)

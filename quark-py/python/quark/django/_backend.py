@@ -21,13 +21,14 @@ from django.utils import timezone as django_time
 from django.utils.json import normalize_json
 from django.utils.module_loading import import_string
 
+from .. import _quark
 from .._actors.jobs import job_info
 from .._actors.refusals import ActorError, JobCancelled, JobFailed
 from .._actors.retries import Retry, RetryLater
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.requests import current_request
 from .._sql import stand_in
-from .._tasks import stores
+from .._silo import stores
 from .._tasks.task import Task, task
 from . import _settings
 
@@ -95,7 +96,8 @@ class TaskBackend(BaseTaskBackend):
     def get_result(self, result_id: str) -> Any:
         """Reads a task from the store."""
         try:
-            job = stores.location("django.tasks").jobs().job(stand_in.job_id(str(result_id)))
+            stand_in.send_held_for(str(result_id))
+            job = stores.location("django.tasks").jobs().job(str(result_id))
             info, (arguments, priority) = job_info(job.info(None)), job.start_values(None)
             given = import_string(info.id.partition(":")[0])
         except (InvalidArgumentError, ImportError):
@@ -168,7 +170,7 @@ class TaskBackend(BaseTaskBackend):
         """Sends Django's signals around an attempt. Yields the arguments that come first, and the result."""
         request, now = current_request(), django_time.now()
         assert request is not None
-        id = stand_in.alias_of(f"{request.actor_type}:{request.actor_id}:{request._operation_id}")
+        id = _quark.job_id(request.actor_type, request.actor_id, str(request._operation_id))
         result = self._result(
             given,
             id,

@@ -19,14 +19,13 @@ from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
 from .._silo.asyncio_api import Client
 from .._sql import stand_in
-from .._sql.outbox import Message
 from ..testing import Cluster
 from . import _connections, _project, _settings
 
 _running: "Optional[_Test]" = None
 _patched: set[type] = set()
 #: What `setUpTestData` has started counts for each test of its class.
-_held: "list[tuple[Message, _Fate]]" = []
+_held: "list[tuple[Callable[[str], stand_in.Held], _Fate]]" = []
 
 
 class _Fate:
@@ -65,12 +64,12 @@ def is_in_charge() -> bool:
     return is_testing() and stand_in.test_cluster() is None and not has_silo
 
 
-def hold(message: Message, alias: Optional[str] = None) -> Optional[str]:
-    """Keeps a start until ``settle()``, unless its transaction is rolled back by then. Returns the id of its job."""
+def hold(request: Callable[[str], stand_in.Held]) -> None:
+    """Keeps a request until ``settle()``, unless its transaction is rolled back by then. It gets the cluster's name."""
     cluster, fate = cluster_name(), _Fate(connections[_settings.database()])
     if _running is not None and cluster == _running.name:
-        _held.append((message, fate))
-    return message.hold(cluster, fate.holds, alias)
+        _held.append((request, fate))
+    stand_in.hold(cluster, request(cluster)._replace(holds=fate.holds))
 
 
 def cluster_name() -> str:
@@ -124,9 +123,9 @@ def _test() -> "_Test":
     if _running is None:
         _end_with_each_test()
         _running = _Test()
-        _held[:] = [(message, fate) for message, fate in _held if fate.is_open()]
-        for message, fate in _held:
-            message.hold(_running.name, fate.holds)
+        _held[:] = [(request, fate) for request, fate in _held if fate.is_open()]
+        for request, fate in _held:
+            stand_in.hold(_running.name, request(_running.name)._replace(holds=fate.holds))
     return _running
 
 

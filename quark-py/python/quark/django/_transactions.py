@@ -12,14 +12,14 @@ from django.utils.functional import Promise
 
 from .._actors.step_levels import is_in_atomic_task
 from .._runtime.errors import InvalidArgumentError, QuarkError
-from .._runtime.logging import logger
 from .._silo import local_cluster
+from .._silo.stores import Location
 from .._sql import stand_in, turns
 from .._sql.outbox import Message
+from .._sql.signals import Signal
 from .._sql.statements import Statement
 from .._sql.turns import Function
-from .._tasks.stores import Location
-from . import _client, _connections, _settings, _test_cases
+from . import _client, _connections, _pending, _settings, _test_cases
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -104,12 +104,42 @@ class Django:
         """The same on an event loop."""
         return await sync_to_async(self.send)(message)
 
-    def defer(self, work: Callable[[], object]) -> bool:
-        """A ``TestCase`` never commits, so there the work is done at once."""
+    def signal(self, signal: Signal) -> Optional[bool]:
+        """Returns whether there is a job; None outside of transactions."""
         connection = connections[_settings.database()]
-        if is_deferred := connection.in_atomic_block and not _test_cases.is_in_test_case(connection):
+        if not connection.in_atomic_block or not _has_transaction(connection):
+            return None
+        execute, is_held = functools.partial(_execute, connection.alias), _is_held(connection)
+        if not is_held and stand_in.current() is None and _settings.has_one_transaction() and signal.is_possible(execute):
+            if is_found := signal.send(execute, _settings.cluster()):
+                transaction.on_commit(signal.hurry, connection.alias)
+            return is_found
+        started = stand_in.held_starts(stand_in.test_cluster() or "")
+        if (job := signal.find(False, [*started, *self.started()])) is None:
+            return False
+        if is_held:
+            _test_cases.hold(lambda cluster: signal.held(job))
+        else:
+            self.after_commit(functools.partial(signal.send_to, job))
+        return True
+
+    async def signal_async(self, signal: Signal) -> Optional[bool]:
+        """The same on an event loop."""
+        return await sync_to_async(self.signal)(signal)
+
+    def started(self) -> list[str]:
+        """Returns the ids of the jobs that the running transaction has started."""
+        return _pending.started(connections[_settings.database()])
+
+    def after_commit(self, work: Callable[[], object]) -> None:
+        """Has it done once those are stored."""
+        connection = connections[_settings.database()]
+        if _is_held(connection):
+            _test_cases.hold(lambda cluster: stand_in.Held(None, None, work))
+        elif stand_in.current() is not None:
             transaction.on_commit(work, connection.alias)
-        return is_deferred
+        else:
+            _pending.keep(connection, work, _store)
 
     def before_wait(self) -> bool:
         """Runs what a test has started. Returns whether a job that has not ended by now will not end by itself."""
@@ -136,39 +166,47 @@ def _send(message: Message) -> Optional[str]:
             f"the transaction is on the database {other.alias!r}, but Quark is in {alias!r}, so this would be sent even "
             f"after a rollback; send it in transaction.on_commit(…, using={other.alias!r})"
         )
-    in_sql = functools.partial(message.send, functools.partial(_execute, alias), _settings.cluster())
-    if _test_cases.is_in_charge():
+    job = _send_on(connection, message)
+    _pending.note_start(connection, job)
+    return job
+
+
+def _send_on(connection: Any, message: Message) -> Optional[str]:
+    execute = functools.partial(_execute, connection.alias)
+    if _is_held(connection):
         # A worker of the test's own may wait for what its actors are sent.
         is_for_others = not message.is_task and not _test_cases.is_in_test_case(connection) and _has_schema(connection)
-        return _test_cases.hold(message, message.send_in_sql(functools.partial(_execute, alias), _settings.cluster()) if is_for_others else None)
-    if stand_in.current() is not None and _test_cases.is_in_test_case(connection):
-        return _test_cases.hold(message)
+        job: Optional[str] = message.send_in_sql(execute, _settings.cluster()) if is_for_others else None
+        _test_cases.hold(lambda cluster: message.held(cluster, job))
+        return job or message.id
     if stand_in.current() is not None or _settings.has_one_transaction():
-        sent: Optional[str] = in_sql(functools.partial(transaction.on_commit, using=alias))
-        return sent
-    transaction.on_commit(functools.partial(_store_after_commit if _has_transaction(connection) else _store, message), using=alias)
+        job = message.send(execute, _settings.cluster(), functools.partial(transaction.on_commit, using=connection.alias))
+        return job
+    if _has_transaction(connection):
+        _pending.keep(connection, message, _store)
+    else:
+        transaction.on_commit(functools.partial(_store, [message]), using=connection.alias)
     return message.id
+
+
+def _is_held(connection: Any) -> bool:
+    """Returns whether a test keeps what is sent, because its transaction never commits, or its cluster is not running."""
+    return _test_cases.is_in_charge() or stand_in.current() is not None and _test_cases.is_in_test_case(connection)
 
 
 def _has_schema(connection: Any) -> bool:
     return _settings.has_one_transaction() and bool(_execute(connection.alias, Statement("SELECT to_regclass('quark.message')")))
 
 
-def _store_after_commit(message: Message) -> None:
-    """An exception would make Django drop the transaction's later hooks, and with them its other starts."""
-    try:
-        _store(message)
-    except InvalidArgumentError as error:
-        logger("quark.storage").error("a start is refused after its transaction has committed: %s", error.message)
-
-
-def _store(message: Message) -> None:
+def _store(messages: list[Message]) -> None:
     """Has a store of its own take what a transaction has sent. Workers look for tasks often, but silos seldom for other work."""
-    message.store(Location(_settings.storage(), _settings.cluster()).jobs())
-    if not message.is_task and (_settings.membership() or local_cluster.runs()):
+    if messages:
+        Location(_settings.storage(), _settings.cluster()).jobs().store_all([one.request() for one in messages])
+    actors = {message.letter[:2] for message in messages if not message.is_task}
+    for actor in actors if actors and (_settings.membership() or local_cluster.runs()) else ():
         with contextlib.suppress(QuarkError):
             for method, payload in (("quark.wake", b""), ("quark.resume", b"jobs"), ("quark.resume", b"delays")):
-                _client.client().notify(*message.letter[:2], method, payload, timeout=1)
+                _client.client().notify(*actor, method, payload, timeout=1)
 
 
 def _execute(alias: str, statement: Statement) -> Any:

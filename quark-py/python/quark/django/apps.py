@@ -2,7 +2,7 @@
 
 from django.apps import AppConfig
 
-from .._tasks import stores
+from .._silo import stores
 from ._transactions import Django
 
 

@@ -16,7 +16,7 @@ from typing import Any, Callable, NamedTuple, NoReturn, Optional
 from ..._runtime.errors import NotRunningError
 from ..._silo import local_cluster
 from ..._silo.asyncio_api import Silo
-from ..._tasks import stores
+from ..._silo import stores
 from .. import output, suggestions
 from ..options import UsageError
 from ..silo import SIGNAL_DEBOUNCE

@@ -9,7 +9,7 @@ import sys
 import traceback
 from typing import Any, List, NamedTuple, Optional
 
-from ..._tasks import stores
+from ..._silo import stores
 from .. import output
 from ..options import UsageError
 from . import discovery, logs, processes

@@ -18,7 +18,7 @@ from ... import _quark
 from ..._runtime.errors import QuarkError
 from ..._silo import environment, local_cluster
 from ..._silo.environment import is_server
-from ..._tasks import stores
+from ..._silo import stores
 from .. import output
 from ..options import UsageError
 from .logs import log

@@ -11,9 +11,10 @@ from .._runtime import logging, process
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.logging import warn_once
 from .._runtime.requests import running_store
-from .._silo import environment, local_cluster
 from .._sql import stand_in
 from .._sql.outbox import Message
+from .._sql.signals import Signal
+from . import environment, local_cluster
 
 #: The seconds for which a fork waits until a file of SQLite is closed.
 _CLOSING = 2.0
@@ -70,8 +71,16 @@ class Framework(Protocol):
 
     async def send_async(self, message: Message) -> str: ...
 
-    def defer(self, work: Callable[[], object]) -> bool:
-        """Has it done after the commit of the running transaction. Returns False if there is none."""
+    def signal(self, signal: Signal) -> Optional[bool]:
+        """Sends it with the running transaction, and returns whether there is a job. None without a transaction."""
+
+    async def signal_async(self, signal: Signal) -> Optional[bool]: ...
+
+    def started(self) -> list[str]:
+        """Returns the ids of the jobs that the running transaction has started."""
+
+    def after_commit(self, work: Callable[[], object]) -> None:
+        """Has it done after the commit of that transaction."""
 
     def before_wait(self) -> bool:
         """Runs what a test has started. Returns whether a job that has not ended by now will not end by itself."""
@@ -86,12 +95,6 @@ def sender() -> Optional[Framework]:
     return None if framework is None or is_elsewhere and running_store() != framework.location() else framework
 
 
-def defer(work: Callable[[], object]) -> bool:
-    """See :meth:`Framework.defer`."""
-    found = sender()
-    return found is not None and found.defer(work)
-
-
 def location(task: str) -> Location:
     """Returns the first store there is."""
     found = running_store() or stand_in.store_of(stand_in.test_cluster()) or (framework and framework.location())
@@ -102,6 +105,18 @@ def location(task: str) -> Location:
             "`quark run MODULE` in this folder first; in a test, use the fixture quark_worker"
         )
     return Location(*found)
+
+
+def of_cluster(cluster: str) -> Optional[_quark.Jobs]:
+    """Returns the store that the settings of this process name for a cluster, if they do."""
+    if stand_in.test_cluster() is not None:
+        return None
+    if framework is not None:
+        url, name = framework.location() if framework.variables() else (None, None)
+    else:
+        url, name = _quark.variable("QUARK_STORAGE"), _quark.variable("QUARK_CLUSTER")
+    is_usable = url is not None and not url.startswith("memory:") and (name or cluster) == cluster
+    return Location(str(url), cluster).jobs() if is_usable else None
 
 
 def _of_silos(task: str) -> Optional[tuple[str, str]]:

@@ -1,0 +1,197 @@
+//! All that may be asked of a job from outside of its run, and the rows for each. No I/O or clocks.
+//!
+//! 1. **A job is either retried or run again.** The commit that starts the new job closes the old one for both.
+//! 2. **An erasure also removes what leads to the job**: its aliases and its keys.
+//! 3. **An alias lives as long as its target, and a child that may be retried as long as its parent may ask for that.**
+//! 4. **A job keeps up to 1,000 unread signals of a name.** It takes a repeated one once.
+
+use std::time::{Duration, SystemTime};
+
+use quark_core::Text;
+
+use super::progress::JobProgress;
+use super::stored::{Phase, StoredJob};
+use super::verdicts;
+use crate::letter::Body;
+use crate::operation::journal::{Dismissal, Entries, MAX_UNREAD, Signal, StepPath};
+use crate::rows::Rows;
+use crate::storage::commit::RowChange;
+use crate::storage::jobs::{JobChange, JobId, JobRow, JobStatus, Stage};
+use crate::storage::queues::{Queue, StoredKey};
+use crate::storage::{from_millis, to_millis};
+use crate::terms::IfExists;
+
+/// The time after which a job that is kept for another is looked at again: at least, and if that has no end yet.
+const NEXT_LOOK: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(24 * 3600));
+
+/// What [`Line::apply`](super::Line::apply) takes.
+pub(crate) enum Command<'a> {
+    /// Adds a job that has no row, unless its terms lead to another. `is_known` if somebody has its id already.
+    Start {
+        is_known: bool,
+    },
+    /// The same for an arrival.
+    Admit,
+    Change(Change<'a>),
+}
+
+/// A command for a job that has a row.
+pub(crate) enum Change<'a> {
+    /// With the job's entries if the signal [needs](Signal::needs_entries) them.
+    Signal(&'a Signal, Option<&'a Entries>),
+    /// Without force, an undo is left alone.
+    Cancel {
+        is_forced: bool,
+    },
+    /// Takes back its end. The rest is [left to its silo](StoredJob::retried_after).
+    Retry,
+    RunAgain {
+        entries: &'a Entries,
+        is_forced: bool,
+    },
+    /// Ends the alarm about it.
+    Dismiss,
+    /// With the names of the keys that lead to it.
+    Erase(&'a [Text]),
+    /// Its time is over. With the row of the job that it is [kept for](StoredJob::kept_for), if that has one.
+    Expire(Option<&'a JobRow>),
+}
+
+/// Why a command does nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Skipped {
+    HasEnded,
+    /// The job has the signal of this request already, with this value or with another.
+    HasSignal {
+        is_same: bool,
+    },
+    /// It has too many unread signals of this name. `is_queue` if its waits take them one after another.
+    IsFull {
+        is_queue: bool,
+    },
+    Because(&'static str),
+}
+
+impl Skipped {
+    /// Returns words that go on from "the job".
+    pub(crate) fn words(self) -> &'static str {
+        match self {
+            Self::HasEnded => "has ended already",
+            Self::HasSignal { .. } => "has this signal already",
+            Self::IsFull { .. } => "has too many unread signals",
+            Self::Because(reason) => reason,
+        }
+    }
+}
+
+impl Command<'_> {
+    /// Returns the stages of the other jobs that it must see.
+    pub(crate) fn stages(&self, job: &StoredJob) -> &'static [Stage] {
+        let may_meet = job.body().if_exists() != IfExists::Queue;
+        match self {
+            Self::Start { .. } | Self::Admit if may_meet => &Stage::OPEN,
+            Self::Change(Change::RunAgain { is_forced: false, .. }) if may_meet => &Stage::ALL,
+            Self::Change(Change::Erase(_)) => &[Stage::Ended],
+            _ => &[],
+        }
+    }
+}
+
+impl Change<'_> {
+    pub(super) fn rows(
+        &self,
+        job: &StoredJob,
+        others: &[StoredJob],
+        now: SystemTime,
+    ) -> Result<Rows, Skipped> {
+        let reason = match self {
+            Self::Signal(signal, entries) => return signalled(job, signal, *entries),
+            Self::Erase(keys) => return Ok(erased(job, others, keys)),
+            Self::Expire(other) => return Ok(expired(job, *other, now)),
+            Self::Cancel { .. } if job.status().has_ended() => return Err(Skipped::HasEnded),
+            Self::Cancel { .. } if job.row().verdict.is_some() => "is cancelled already",
+            Self::Cancel { is_forced: false } if job.row().start.sender.has_undos() => {
+                "is the undo of another job; --force cancels it anyway"
+            }
+            Self::Cancel { .. } => return Ok(job.rows(vec![job.cancelled("was cancelled")])),
+            Self::Dismiss if job.row().state.is_problem => {
+                return Ok(job.replaced(&job.progress().dismissed(now)));
+            }
+            Self::Dismiss => "is no problem, or is dismissed already",
+            _ if !job.status().has_ended() => "has not ended",
+            _ if job.status() == JobStatus::Done => "has succeeded",
+            _ if !job.progress().run_again_as.is_empty() => "was run again already",
+            _ if job.body().parent.is_some() => "is a child, which follows its parent",
+            Self::Retry if job.progress().has_sent_undos => "has sent undos, so it can only be run again",
+            Self::Retry => return Ok(job.rows(vec![verdicts::retried(job.id(), job.row().state.retries)])),
+            Self::RunAgain { .. } if job.may_lack_arguments() => "has no stored arguments",
+            Self::RunAgain { .. } if others.iter().any(|other| is_successor(other, job)) => {
+                "has a newer job with its id, which its arguments would overwrite; --force runs it again anyway"
+            }
+            Self::RunAgain { entries, .. } => return Ok(run_again(job, entries, now)),
+        };
+        Err(Skipped::Because(reason))
+    }
+}
+
+fn signalled(job: &StoredJob, signal: &Signal, entries: Option<&Entries>) -> Result<Rows, Skipped> {
+    let signals = entries.map(Entries::signals);
+    if let Some(stored) = signals.and_then(|all| all.with_id(&signal.id())) {
+        return Err(Skipped::HasSignal { is_same: stored.has_value_of(signal) });
+    }
+    if job.status().has_ended() {
+        return Err(Skipped::HasEnded);
+    }
+    match signals.filter(|all| all.untaken(signal.name()).count() >= MAX_UNREAD) {
+        // Its sender cannot be told any more.
+        Some(all) if all.is_queue(signal.name()) && signal.job().is_some() => {}
+        Some(all) => return Err(Skipped::IsFull { is_queue: all.is_queue(signal.name()) }),
+        None => {}
+    }
+    Ok(job.rows(job.journal().signalled(signal).into()))
+}
+
+fn is_successor(other: &StoredJob, job: &StoredJob) -> bool {
+    let place = |job: &StoredJob| (job.row().start.sent, job.row().number);
+    other.method() == job.method() && Phase::of(other.row()) != Phase::Alias && place(other) > place(job)
+}
+
+/// The new id follows from the old one, so that the steps have the same ids if this is repeated in a store that was restored.
+fn run_again(job: &StoredJob, entries: &Entries, now: SystemTime) -> Rows {
+    let mut body =
+        Body { key: None, is_tracked: true, run_again_of: job.id().to_string(), ..job.body().clone() };
+    if let Some(terms) = &mut body.terms {
+        let due = job.progress().was_delayed_until.map_or(now, from_millis);
+        terms.set_delay(due.duration_since(now).unwrap_or_default());
+        terms.set_if_exists(IfExists::Queue);
+    }
+    let id = job.journal().id_of("again", &StepPath::default());
+    let sender = Some(job.row().start.sender.clone()).filter(Queue::has_undos).unwrap_or(Queue::OUTSIDE);
+    let new = StoredJob::new(JobId::new(job.actor().clone(), id), sender, now, body);
+    let mut rows =
+        job.replaced(&JobProgress { run_again_as: new.id().to_string(), ..job.progress().dismissed(now) });
+    rows.extend(new.started());
+    rows.extend(entries.signals().all().flat_map(|signal| new.journal().signalled(signal)));
+    rows
+}
+
+fn erased(job: &StoredJob, others: &[StoredJob], keys: &[Text]) -> Rows {
+    let mut rows = Rows::from(verdicts::dismissed(job.id(), Dismissal::Erased));
+    let aliases = others.iter().filter(|other| other.replaced_by().as_ref() == Some(job.id()));
+    rows.extend(aliases.map(|alias| RowChange::job(alias.id(), JobChange::Forget)));
+    rows.extend(keys.iter().map(|name| RowChange::Key(StoredKey::removed(name.clone()))));
+    rows
+}
+
+fn expired(job: &StoredJob, other: Option<&JobRow>, now: SystemTime) -> Rows {
+    let needs_it = |other: &&JobRow| {
+        let status = other.state.status;
+        Phase::of(job.row()) == Phase::Alias || !status.has_ended() || status.may_be_retried()
+    };
+    let Some(other) = other.filter(needs_it) else {
+        return job.rows(vec![RowChange::job(job.id(), JobChange::Forget)]);
+    };
+    let end = other.state.wakes.filter(|_| other.state.status.has_ended());
+    let next = end.map_or(now + NEXT_LOOK.1, |end| end.max(now + NEXT_LOOK.0));
+    job.replaced(&JobProgress { wakes: Some(to_millis(next)), ..job.progress().clone() })
+}

@@ -1,0 +1,66 @@
+"""Sends a signal in the transaction of the running code, if it has one."""
+
+import functools
+from typing import Any, Optional
+
+from .. import _quark
+from .._actors.jobs import job_id_of
+from .._runtime.errors import InvalidArgumentError
+from .._runtime.requests import running_cluster
+from .._silo import stores
+from .._sql import stand_in, turns
+from .._sql.signals import Receiver, Signal
+
+
+def send(signal: Signal, cluster: str) -> bool:
+    """Returns whether there is a job."""
+    running = turns.running_transaction()
+    if running is None or running.open.send is not None:
+        framework = stores.sender()
+        found = None if framework is None else framework.signal(signal)
+        return bool(signal.send_now(False)) if found is None else found
+    # A thread cannot use the connection of an `async def`.
+    if not running.open.is_async and stand_in.current() is None and signal.is_possible(running.open.execute):
+        return _hurried(running, signal, signal.send(running.open.execute, cluster))
+    stand_in.send_held_in_test()
+    return _deferred(running, signal, signal.find(False, running.after_commit.started()))
+
+
+async def send_async(signal: Signal, cluster: str) -> bool:
+    """The same on an event loop."""
+    running = turns.running_transaction()
+    if running is None or running.open.send is not None:
+        framework = stores.sender()
+        found = None if framework is None else await framework.signal_async(signal)
+        return bool(await signal.send_now(True)) if found is None else found
+    if not running.open.is_async:
+        return send(signal, cluster)
+    if stand_in.current() is None and await signal.is_possible(running.open.execute):
+        return _hurried(running, signal, await signal.send_async(running.open.execute, cluster))
+    stand_in.send_held_in_test()
+    return _deferred(running, signal, await signal.find(True, running.after_commit.started()))
+
+
+def _hurried(running: turns.Running, signal: Signal, is_found: bool) -> bool:
+    if is_found:
+        running.after_commit.keep(signal.hurry)
+    return is_found
+
+
+def _deferred(running: turns.Running, signal: Signal, job: Optional[str]) -> bool:
+    if job is not None:
+        running.after_commit.keep(functools.partial(signal.send_to, job))
+    return job is not None
+
+
+def for_connection(to: Any, name: str, value: object, key: Optional[str]) -> tuple[Signal, str]:
+    """Returns a signal for a transaction that the application holds itself, and the name of its cluster."""
+    receiver = to._quark_receiver(name) if hasattr(to, "_quark_receiver") else Receiver.of_job(job_id_of("to", to))
+    signal = Signal(receiver, name, value, key, lambda: stores.location(receiver.actor_type).jobs())
+    return signal, running_cluster() or _quark.variable("QUARK_CLUSTER") or "quark"
+
+
+def check_is_found(is_found: bool, job: str, name: str) -> None:
+    """Raises what the signal through a handle does outside of transactions."""
+    if not is_found:
+        raise InvalidArgumentError(f"id={job!r}: has ended, or is not known, so the signal {name!r} reaches nobody")
