@@ -1134,6 +1134,14 @@ quark_step_t *quark_step_new_sleep_until(const char *name, int64_t due_ms);
 quark_step_t *quark_step_new_signal(const char *name);
 
 /**
+ * Has a wait for a signal take the oldest one with the name `signal` that no such wait has taken. So a loop gets each in turn.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, also for any other step.
+ */
+quark_status_t quark_step_set_signal(quark_step_t *step,
+                                     const char *signal);
+
+/**
  * Replaces the policy of the actor's type for this step, or that of its child. `quark_config_set_actor_retry_policy`
  * describes the arguments.
  *
@@ -1408,8 +1416,7 @@ quark_status_t quark_jobs_describe(const quark_jobs_t *jobs,
 quark_status_t quark_jobs_cancel(const quark_jobs_t *jobs, const char *job_id, quark_error_t **error);
 
 /**
- * Stores a value in JSON with a job. Its wait for the signal of this name gets that, now or later; see `quark_step_new_signal`. The
- * first value counts.
+ * Stores a value in JSON with a job. Its wait for the signal of this name gets that, now or later; see `quark_step_new_signal`.
  *
  * Errors: any status code. `QUARK_INVALID_ARGUMENT` if the job has ended, or is not known.
  */
@@ -1420,7 +1427,20 @@ quark_status_t quark_jobs_signal(const quark_jobs_t *jobs,
                                  quark_error_t **error);
 
 /**
- * The same for the oldest job that has not ended of a task and an id, named as in a letter. `has_job` tells whether there was one.
+ * The same with a key, which may be NULL. The job takes one signal of this name for each key.
+ *
+ * Errors: those of `quark_jobs_signal`. `QUARK_INVALID_ARGUMENT` if the key has had another value.
+ */
+quark_status_t quark_jobs_signal_with_key(const quark_jobs_t *jobs,
+                                          const char *job_id,
+                                          const char *name,
+                                          quark_bytes_view_t value,
+                                          const char *idempotency_key,
+                                          quark_error_t **error);
+
+/**
+ * Same as `quark_jobs_signal` for the oldest job that has not ended of a task and an id, named as in a letter. `has_job` tells whether
+ * there was one.
  *
  * Errors: any status code.
  */
@@ -1431,6 +1451,20 @@ quark_status_t quark_jobs_signal_task(const quark_jobs_t *jobs,
                                       quark_bytes_view_t value,
                                       bool *has_job,
                                       quark_error_t **error);
+
+/**
+ * The same with a key, which may be NULL; see `quark_jobs_signal_with_key`.
+ *
+ * Errors: any status code.
+ */
+quark_status_t quark_jobs_signal_task_with_key(const quark_jobs_t *jobs,
+                                               const char *actor_type,
+                                               const char *actor_id,
+                                               const char *name,
+                                               quark_bytes_view_t value,
+                                               const char *idempotency_key,
+                                               bool *has_job,
+                                               quark_error_t **error);
 
 /**
  * Returns the id of the newest job of a method that its actor has or remembers. It is empty if there is none.

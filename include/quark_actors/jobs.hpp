@@ -145,22 +145,25 @@ public:
         return checked([&](auto **error) { return quark_jobs_cancel(jobs_.get(), id.c_str(), error); });
     }
 
-    /// Stores a value with the job, which steps::signal() of this name gets, now or later. Needs quark_json.hpp.
+    /// Stores a value with the job, which steps::signal() of this name gets, now or later. It takes one signal of this name for each
+    /// key that is not empty. Needs quark_json.hpp.
     template <class T = bool, class Encoding = Json>
-    Result<void> try_signal(const std::string &id, const std::string &name, const T &value = true) const {
+    Result<void> try_signal(const std::string &id, const std::string &name, const T &value = true, const std::string &idempotency_key = "") const {
         const Result<std::string> json = detail::encode_argument<Encoding>(value);
         if (!json) return json.error();
-        return checked([&](auto **error) { return quark_jobs_signal(jobs_.get(), id.c_str(), name.c_str(), BytesView(*json).get(), error); });
+        const char *const key = idempotency_key.empty() ? nullptr : idempotency_key.c_str();
+        return checked([&](auto **error) { return quark_jobs_signal_with_key(jobs_.get(), id.c_str(), name.c_str(), BytesView(*json).get(), key, error); });
     }
 
     /// The same for the oldest job of a task and an id that has not ended. Returns false if there is none.
     template <class T = bool, class Encoding = Json>
-    Result<bool> try_signal_task(const std::string &task, const std::string &id, const std::string &name, const T &value = true) const {
+    Result<bool> try_signal_task(const std::string &task, const std::string &id, const std::string &name, const T &value = true, const std::string &idempotency_key = "") const {
         const Result<std::string> json = detail::encode_argument<Encoding>(value);
         if (!json) return json.error();
+        const char *const key = idempotency_key.empty() ? nullptr : idempotency_key.c_str();
         bool has_job = false;
         const Result<void> sent = checked([&](auto **error) {
-            return quark_jobs_signal_task(jobs_.get(), task.c_str(), id.c_str(), name.c_str(), BytesView(*json).get(), &has_job, error);
+            return quark_jobs_signal_task_with_key(jobs_.get(), task.c_str(), id.c_str(), name.c_str(), BytesView(*json).get(), key, &has_job, error);
         });
         return sent ? Result<bool>(has_job) : sent.error();
     }
@@ -187,10 +190,12 @@ public:
         return try_start_with(letter, terms, idempotency_key, timeout).value();
     }
     template <class T = bool, class Encoding = Json>
-    void signal(const std::string &id, const std::string &name, const T &value = true) const { try_signal<T, Encoding>(id, name, value).value(); }
+    void signal(const std::string &id, const std::string &name, const T &value = true, const std::string &idempotency_key = "") const {
+        try_signal<T, Encoding>(id, name, value, idempotency_key).value();
+    }
     template <class T = bool, class Encoding = Json>
-    bool signal_task(const std::string &task, const std::string &id, const std::string &name, const T &value = true) const {
-        return try_signal_task<T, Encoding>(task, id, name, value).value();
+    bool signal_task(const std::string &task, const std::string &id, const std::string &name, const T &value = true, const std::string &idempotency_key = "") const {
+        return try_signal_task<T, Encoding>(task, id, name, value, idempotency_key).value();
     }
     template <class T = void, class Encoding = Json>
     T result(const std::string &id, Timeout timeout = {}) const { return try_result<T, Encoding>(id, timeout).value(); }

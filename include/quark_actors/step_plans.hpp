@@ -76,6 +76,11 @@ public:
         Step copy = *this;
         return copy.timeout_ = limit, copy;
     }
+    /// Has a wait of signal() take the oldest signal of this name that no such wait has taken. So a loop gets each in turn.
+    Step signal(std::string name) const {
+        Step copy = *this;
+        return copy.signal_ = std::move(name), copy;
+    }
     /// Has each attempt wait for a slot of this limit, and of those that the step has already.
     Step limit(Limit limit) const {
         Step copy = *this;
@@ -106,6 +111,7 @@ private:
     int line_;
     std::optional<Retry> retry_;
     Timeout timeout_;
+    std::optional<std::string> signal_;
     std::optional<Limit> limit_;
     std::optional<Letter> undo_;
     std::function<Result<Letter>(BytesView)> undo_with_;
@@ -286,13 +292,14 @@ struct Journal {
     template <class Make>
     static Plan describe(const steps::Step &step, Make &&make) {
         Arguments given;
-        const std::string name = given.text("name", step.name_);
+        const std::string name = given.text("name", step.name_), signal_name = given.text("signal", step.signal_.value_or(""));
         if (given.problem()) return *given.problem();
         auto plan = std::make_unique<StepPlan>();
         plan->step.reset(make(name.c_str(), *plan));
         quark_step_t *const made = plan->step.get();
         quark_step_set_place(made, step.file_, static_cast<std::uint32_t>(step.line_));
         if (step.timeout_) quark_step_set_timeout_ms(made, ms(*step.timeout_));
+        if (step.signal_) quark_step_set_signal(made, signal_name.c_str());
         if (step.retry_) {
             const auto set = [&](auto... numbers) { quark_step_set_retry_policy(made, numbers...); };
             if (Result<void> passed = Policy::pass(*step.retry_, set); !passed) return passed.error();

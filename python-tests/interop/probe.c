@@ -233,7 +233,10 @@ static long start_task(quark_turn_t *turn, const char *id, const char *number, q
     for (int count = 0; count < 2 && quark_jobs_start_with(jobs, &letter, &terms, NULL, 0, &bytes, error) == QUARK_OK; ++count) {
         copy(job, quark_bytes_view(bytes)), quark_bytes_free(bytes);
     }
-    if (*error == NULL) quark_jobs_signal_task(jobs, "answer_plus", id, "answer", QUARK_BYTES("2"), &has_job, error);
+    for (int count = 0; count < 2 && *error == NULL; ++count) {
+        quark_jobs_signal_task_with_key(jobs, "answer_plus", id, "answer", QUARK_BYTES("2"), "once", &has_job, error);
+    }
+    if (*error == NULL) quark_jobs_signal_task(jobs, "answer_plus", id, "answer", QUARK_BYTES("0"), &has_job, error);
     if (has_job && quark_jobs_result(jobs, job, 0, &bytes, error) == QUARK_OK) copy(text, quark_bytes_view(bytes)), quark_bytes_free(bytes);
     quark_jobs_free(jobs);
     return atol(text);
@@ -284,7 +287,7 @@ static void take_step(probe_t *probe, quark_turn_t *turn, char *word, char *outc
     const quark_letter_t run = {"Probe", "card", "run", view_of(text)};
     quark_step_t *step = is(kind, "@sleep")   ? quark_step_new_sleep(name, (uint64_t)atol(words))
                          : is(kind, "@until") ? quark_step_new(name, QUARK_STEP_UNTIL, is_above_one, probe)
-                         : is(kind, "@signal") ? quark_step_new_signal(name)
+                         : is(kind, "@signal") || is(kind, "@next") ? quark_step_new_signal(name)
                          : is(kind, "@task")  ? quark_step_new_child(name, &(quark_letter_t){"second_attempt_plus", NULL, QUARK_TASK, view_of(text)})
                          : is(kind, "@call")  ? quark_step_new_call(name, &run)
                          : is(kind, "@undo")  ? quark_step_new_call(name, &(quark_letter_t){"Probe", "card", "run", QUARK_BYTES("[\"add\"]")})
@@ -292,7 +295,8 @@ static void take_step(probe_t *probe, quark_turn_t *turn, char *word, char *outc
                          : is(kind, "@all") || is(kind, "@first") ? quark_step_new(name, QUARK_STEP_FUNCTION, side_by_side, &script)
                          : is(kind, "@child") ? quark_step_new_child(name, &(quark_letter_t){"Probe", "card", "work", view_of(text)})
                                               : quark_step_new(name, script.is_interleaved ? QUARK_STEP_FUNCTION : QUARK_STEP_TURN, attempt, &script);
-    if (is(kind, "@until") || is(kind, "@signal")) quark_step_set_timeout_ms(step, (uint64_t)atol(words));
+    if (is(kind, "@next")) quark_step_set_signal(step, "event");
+    if (is(kind, "@until") || is(kind, "@signal") || is(kind, "@next")) quark_step_set_timeout_ms(step, (uint64_t)atol(words));
     else if (!is(kind, "@sleep") && !is(kind, "@child")) quark_step_set_retry_policy(step, 2, 0, 10, 10);
     if (is(kind, "@undo")) quark_step_set_undo(step, &run), quark_step_set_limit(step, "probes", NULL, 1, 0, 0);
     if (is(kind, "@late")) quark_step_set_undo(step, &run), quark_step_set_timeout_ms(step, 50);

@@ -169,10 +169,12 @@ private:
             const quark::Letter letter = quark::jobs::task("answer_plus", std::stol(script)).id(name);
             const auto terms = quark::jobs::Terms().delay(100ms).priority(1).if_exists("skip");
             const std::string job = (jobs.start_with(letter, terms), jobs.start_with(letter, terms));
-            return jobs.signal_task("answer_plus", name, "answer", 2) ? std::to_string(jobs.result<long>(job)) : "none";
+            for (int count = 0; count < 2; ++count) jobs.signal_task("answer_plus", name, "answer", 2, "once");
+            return jobs.signal_task("answer_plus", name, "answer", 0) ? std::to_string(jobs.result<long>(job)) : "none";
         }
-        if (kind == "@signal") {
-            const std::optional<long> value = quark::steps::signal<long>(probe, Step(name).timeout(std::stol(script) * 1ms));
+        if (kind == "@signal" || kind == "@next") {
+            const Step wait = Step(name).timeout(std::stol(script) * 1ms);
+            const std::optional<long> value = quark::steps::signal<long>(probe, kind == "@next" ? wait.signal("event") : wait);
             return value ? std::to_string(*value) : "none";
         }
         if (kind == "@sleep") return sleep(probe, name, std::stol(script) * 1ms), "none";

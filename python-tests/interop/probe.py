@@ -153,8 +153,8 @@ class Base(quark.Actor[Tally]):
             return quark.sleep(name, int(script) / 1000)
         if kind == "@until":
             return quark.until(name, lambda: self.state.count > 1 and self.state.count, int(script) / 1000)
-        if kind == "@signal":
-            return quark.until(name, timeout=int(script) / 1000)
+        if kind in ("@signal", "@next"):
+            return quark.until(name, timeout=int(script) / 1000, signal="event" if kind == "@next" else None)
         if kind == "@task":
             return quark.step(name, second_attempt_plus, int(script)).retry(quark.Retry(attempts=2, pauses=(0.01, 0.01)))
         if kind == "@start":
@@ -220,7 +220,9 @@ async def side_by_side(kind: str, card: Any, milliseconds: str, word: str) -> in
 def start_task(id: str, number: int) -> int:
     task = answer_plus.using(id=id, delay=0.1, priority=1, if_exists="skip")
     _, job = task.start(number), task.start(number)
-    return job.result() if task.signal("answer", 2) else 0
+    for _ in range(2):
+        task.signal("answer", 2, idempotency_key="once")
+    return job.result() if task.signal("answer", 0) else 0
 
 
 def is_open(gate: str) -> bool:

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use quark_actors::collections::{self, KeyRange, Map, Reader};
 use quark_actors::host::Options;
-use quark_actors::jobs::{IfExists, Jobs};
+use quark_actors::jobs::{IfExists, Jobs, Signal};
 use quark_actors::messages::{
     self, Addressee as _, Enqueue as _, InOperation as _, Letter, Operation, Retry, RetryLater,
 };
@@ -230,6 +230,7 @@ fn take_step<'a>(
                 return steps::step(tally, name, both).retry(policy.attempts(2)).await.map(Some);
             }
             "@signal" => return steps::signal(tally, name, time).await,
+            "@next" => return steps::next_signal(tally, name, "event", time).await,
             "@task" => {
                 let task = Letter::encoded_task("second_attempt_plus", format!("[{script}]"));
                 return steps::child_step(tally, name, task).retry(policy.attempts(2)).await.map(Some);
@@ -240,7 +241,11 @@ fn take_step<'a>(
                 let task = task.id(name).delay(10 * pause).priority(1).if_exists(IfExists::Skip);
                 jobs.start(task.clone()).await?;
                 let job = jobs.start(task).await?;
-                return if jobs.signal_task("answer_plus", name, "answer", 2).await? {
+                for _ in 0..2 {
+                    jobs.send_to_task("answer_plus", name, Signal::new("answer", 2).idempotency_key("once"))
+                        .await?;
+                }
+                return if jobs.signal_task("answer_plus", name, "answer", 0).await? {
                     job.result(None).await
                 } else {
                     Ok(None)

@@ -11,7 +11,7 @@ pytestmark = MARKS
 
 @quark.task(retry=quark.Retry(attempts=1))
 async def answer_plus(number: int) -> int:
-    return number + await quark.until("answer")
+    return number + await quark.until("first", signal="answer") + await quark.until("second", signal="answer")
 
 
 @quark.task(retry=quark.Retry(attempts=1))
@@ -36,6 +36,19 @@ async def a_job_gets_a_signal_before_or_during_its_wait_and_none_after_its_timeo
         await asyncio.sleep(0.01)
     await job.signal("late", 6)
     await stage.outcomes.are("1 5 6 none")
+
+
+@scenario()
+async def waits_take_the_signals_of_one_name_in_turn_and_a_repeated_one_once(stage):
+    script = f"@step=a={stage.gate} @next=x=60000 @next=y=60000 @next=z=60000 @next=none=1 {stage.outcomes}"
+    job = await quark.start(stage.client.actor("Probe", "ann").work, script)
+    for value, key in ((5, "k"), (5, "k"), (6, None)):
+        await job.signal("event", value, idempotency_key=key)
+    stage.gate.open()
+    while "z" not in [step.name for step in await job.steps()]:
+        await asyncio.sleep(0.01)
+    await job.signal("event", 7)
+    await stage.outcomes.are("1 5 6 7 none")
 
 
 @scenario()

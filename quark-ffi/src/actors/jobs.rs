@@ -4,7 +4,7 @@ use std::ffi::{c_char, c_void};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quark_actors::jobs::{self, JobError, JobHandle, JobStatus, Jobs};
+use quark_actors::jobs::{self, JobError, JobHandle, JobStatus, Jobs, Signal};
 use quark_core::{Caller, Error, ErrorKind, Result, host};
 
 use crate::actors::messages::{quark_letter_t, quark_terms_t, read};
@@ -237,8 +237,7 @@ pub unsafe extern "C" fn quark_jobs_cancel(
     }
 }
 
-/// Stores a value in JSON with a job. Its wait for the signal of this name gets that, now or later; see `quark_step_new_signal`. The
-/// first value counts.
+/// Stores a value in JSON with a job. Its wait for the signal of this name gets that, now or later; see `quark_step_new_signal`.
 ///
 /// Errors: any status code. `QUARK_INVALID_ARGUMENT` if the job has ended, or is not known.
 #[unsafe(no_mangle)]
@@ -249,20 +248,33 @@ pub unsafe extern "C" fn quark_jobs_signal(
     value: quark_bytes_view_t,
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
+    // SAFETY: it has the same requirements.
+    unsafe { quark_jobs_signal_with_key(jobs, job_id, name, value, std::ptr::null(), error) }
+}
+
+/// The same with a key, which may be NULL. The job takes one signal of this name for each key.
+///
+/// Errors: those of `quark_jobs_signal`. `QUARK_INVALID_ARGUMENT` if the key has had another value.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_signal_with_key(
+    jobs: *const quark_jobs_t,
+    job_id: *const c_char,
+    name: *const c_char,
+    value: quark_bytes_view_t,
+    idempotency_key: *const c_char,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe {
         boundary::status_and_error(error, || {
-            let (job, name, value) = (
-                quark_jobs_t::job(jobs, job_id)?,
-                pointer::text(name, "name")?.to_owned(),
-                value.copy("value")?,
-            );
-            poll_then_block(async move { job.signal_encoded(&name, value).await })
+            let (job, signal) = (quark_jobs_t::job(jobs, job_id)?, signal(name, value, idempotency_key)?);
+            poll_then_block(async move { job.send(signal).await })
         })
     }
 }
 
-/// The same for the oldest job that has not ended of a task and an id, named as in a letter. `has_job` tells whether there was one.
+/// Same as `quark_jobs_signal` for the oldest job that has not ended of a task and an id, named as in a letter. `has_job` tells whether
+/// there was one.
 ///
 /// Errors: any status code.
 #[unsafe(no_mangle)]
@@ -275,6 +287,35 @@ pub unsafe extern "C" fn quark_jobs_signal_task(
     has_job: *mut bool,
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
+    // SAFETY: it has the same requirements.
+    unsafe {
+        quark_jobs_signal_task_with_key(
+            jobs,
+            actor_type,
+            actor_id,
+            name,
+            value,
+            std::ptr::null(),
+            has_job,
+            error,
+        )
+    }
+}
+
+/// The same with a key, which may be NULL; see `quark_jobs_signal_with_key`.
+///
+/// Errors: any status code.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_signal_task_with_key(
+    jobs: *const quark_jobs_t,
+    actor_type: *const c_char,
+    actor_id: *const c_char,
+    name: *const c_char,
+    value: quark_bytes_view_t,
+    idempotency_key: *const c_char,
+    has_job: *mut bool,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe {
         boundary::status_and_error(error, || {
@@ -282,10 +323,23 @@ pub unsafe extern "C" fn quark_jobs_signal_task(
                 (Jobs::of(quark_jobs_t::caller(jobs)?), pointer::borrow_mut(has_job, "has_job")?);
             let task = pointer::text(actor_type, "actor_type")?.to_owned();
             let id = pointer::text(actor_id, "actor_id")?.to_owned();
-            let (name, value) = (pointer::text(name, "name")?.to_owned(), value.copy("value")?);
-            *has_job =
-                poll_then_block(async move { all.signal_task_encoded(&task, &id, &name, value).await })?;
+            let signal = signal(name, value, idempotency_key)?;
+            *has_job = poll_then_block(async move { all.send_to_task(&task, &id, signal).await })?;
             Ok(())
+        })
+    }
+}
+
+/// # Safety
+/// The pointers are NULL or valid.
+unsafe fn signal(name: *const c_char, value: quark_bytes_view_t, key: *const c_char) -> Result<Signal> {
+    // SAFETY: the caller vouches for them.
+    unsafe {
+        let signal = Signal::encoded(pointer::text(name, "name")?, value.copy("value")?);
+        Ok(if key.is_null() {
+            signal
+        } else {
+            signal.idempotency_key(pointer::text(key, "idempotency_key")?)
         })
     }
 }

@@ -177,6 +177,27 @@ pub unsafe extern "C" fn quark_step_new_signal(name: *const c_char) -> *mut quar
     unsafe { new(name, || Ok((StepKind::Signal(None), Action::None))) }
 }
 
+/// Has a wait for a signal take the oldest one with the name `signal` that no such wait has taken. So a loop gets each in turn.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`, also for any other step.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_step_set_signal(
+    step: *mut quark_step_t,
+    signal: *const c_char,
+) -> quark_status_t {
+    let change = |plan: &mut StepPlan| {
+        // SAFETY: quark.h requires NULL or a string.
+        let signal = unsafe { pointer::text(signal, "signal") }?;
+        if !matches!(plan.kind, StepKind::Signal(_)) {
+            return Err(Error::invalid("step", &plan.name, "is no wait for a signal"));
+        }
+        plan.signal = Some(signal.to_owned());
+        Ok(())
+    };
+    // SAFETY: quark.h requires NULL or a live step.
+    unsafe { set(step, change) }
+}
+
 /// Replaces the policy of the actor's type for this step, or that of its child. `quark_config_set_actor_retry_policy`
 /// describes the arguments.
 ///

@@ -378,7 +378,9 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
             "&job_letter"
         }
         ("const quark_terms_t *", _) => "&terms",
-        ("const char *", "job_id") if function.name == "quark_jobs_signal" => "lend_delayed_job_id()",
+        ("const char *", "job_id") if function.name.starts_with("quark_jobs_signal") => {
+            "lend_delayed_job_id()"
+        }
         ("quark_bytes_view_t", "value") if function.name.starts_with("quark_jobs_signal") => {
             "QUARK_BYTES(\"true\")"
         }

@@ -1542,6 +1542,11 @@ BEGIN
     RETURN target IS NOT NULL;
 END $$;
 
+CREATE OR REPLACE FUNCTION quark.remove_signals_11(cl text, places int8[]) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+    DELETE FROM quark.message WHERE queue = quark.intake_6(cl || ' signals') AND place = ANY (places);
+    RETURN FOUND;
+END $$;
+
 CREATE OR REPLACE FUNCTION quark.signal(job text, name text, value jsonb DEFAULT 'true', key text DEFAULT NULL, cluster text DEFAULT 'quark',
     encoded bytea DEFAULT NULL) RETURNS bool LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE parts text[] := regexp_match(job, '^([^:]+):(.+):([0-9a-f]{32})$');

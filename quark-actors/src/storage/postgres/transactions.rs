@@ -17,13 +17,13 @@ use crate::storage::{ActorKey, to_millis};
 const HANDED_IN: &str = "SELECT place, id, NULL::bytea, sent, version, due, ''::bytea, body FROM quark.message WHERE id = $5 AND (
     queue + 0 = quark.intake_6($1) AND sender = convert_to($2, 'UTF8') AND note = convert_to($3, 'UTF8')
     OR queue + 0 = (SELECT number FROM quark.queue WHERE cluster = $1 AND part = $4 AND type = $2 AND id = $3 AND key = 'transactions'))";
-/// These need no function of format 11, because programs without a silo also work with format 10.
+/// This needs no function of format 11, because programs without a silo also work with format 10.
 const SIGNALS: &str =
     "SELECT convert_from(sender, 'UTF8'), convert_from(note, 'UTF8'), place, body FROM quark.message
     WHERE queue = quark.intake_6($1 || ' signals') AND queue < 0
         AND ($2::text IS NULL OR sender = convert_to($2, 'UTF8') AND note = convert_to($3, 'UTF8'))
     ORDER BY place LIMIT 32";
-const REMOVE_SIGNALS: &str = "DELETE FROM quark.message WHERE queue = quark.intake_6($1 || ' signals') AND place = ANY ($2::text::int8[])";
+const REMOVE_SIGNALS: &str = "quark.remove_signals_11($1, $2::text::int8[])";
 /// The code with which the store refuses a commit that has joined a transaction.
 const REFUSED: &str = "QK002";
 

@@ -1,0 +1,118 @@
+"""Signals are all kept, may be repeated with a key, and are never dropped in silence."""
+
+import asyncio
+
+import pytest
+import quark
+from boxes import each_store  # noqa: F401
+from support import LIMIT, until
+
+
+@quark.task
+async def signals_rounds(rounds: int) -> list:
+    first = await quark.until("review")
+    return [first, *[await quark.until(f"round {number}", signal="review") for number in range(rounds)]]
+
+
+@quark.task
+async def signals_side_by_side() -> list:
+    return sorted(await asyncio.gather(*(quark.until(name, signal="review") for name in "abc")))
+
+
+@quark.task
+async def signals_gate(takes_one: bool) -> None:
+    if takes_one:
+        await quark.until("one", signal="event")
+    await quark.until("end")
+
+
+TASKS = [signals_rounds, signals_side_by_side, signals_gate]
+
+
+async def test_waits_take_signals_in_order_and_one_for_each_key(quark_cluster, each_store):  # noqa: F811
+    async with quark_cluster.silo("a", tasks=TASKS, **each_store):
+        job = await signals_rounds.using(id=7).astart(3)
+        for _ in range(2):
+            assert await signals_rounds.using(id=7).asignal("review", {"a": 1, "b": 2}, idempotency_key="k")
+        with pytest.raises(quark.InvalidArgumentError, match="idempotency_key: .* with another value"):
+            await job.signal("review", "other", idempotency_key="k")
+        await job.signal("review", "y")
+        await job.signal("review", "z", idempotency_key="last")
+        assert await job.result(LIMIT) == [{"a": 1, "b": 2}, {"a": 1, "b": 2}, "y", "z"]
+        assert (await job.info()).unread_signals == ()
+        await job.signal("review", "z", idempotency_key="last")
+        with pytest.raises(quark.InvalidArgumentError, match="has ended as done"):
+            await job.signal("review", "late")
+
+
+async def test_waits_side_by_side_get_different_signals(quark_cluster):
+    async with quark_cluster.silo("a", tasks=TASKS):
+        job = await signals_side_by_side.astart()
+        await quark_cluster.settle()
+        for value in range(3):
+            await job.signal("review", value)
+        assert await job.result(LIMIT) == [0, 1, 2]
+
+
+async def test_a_job_shows_a_signal_that_no_wait_has_read_and_its_end_warns(quark_cluster, caplog):
+    async with quark_cluster.silo("a", tasks=TASKS):
+        job = await signals_gate.astart(True)
+        for name in ("event", "event", "aproved"):
+            await job.signal(name)
+        await quark_cluster.advance(60)
+        assert (await job.info()).unread_signals == ("aproved", "event")
+        await job.signal("end")
+        await job.result(LIMIT)
+        await until("the warning", lambda: "signals that no wait has read" in caplog.text and "aproved" in caplog.text)
+
+
+async def test_a_signal_in_the_last_moment_of_a_run_is_not_dropped_in_silence(quark_cluster):
+    may_end = asyncio.Event()
+
+    @quark.task
+    async def signals_busy() -> None:
+        await may_end.wait()
+
+    async with quark_cluster.silo("a", tasks=[signals_busy]):
+        job = await signals_busy.astart()
+        while await job.status() != "running":
+            await asyncio.sleep(0.01)
+        # Without a silo, it sends no wake-up.
+        quark._quark.Jobs.in_store(quark_cluster.url, "quark").job(job.id).signal(None, ("paid", b"true", None))
+        may_end.set()
+        await job.result(LIMIT)
+        assert (await job.info()).unread_signals == ("paid",)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("takes_one", [True, False])
+async def test_beyond_a_thousand_unread_signals_one_is_refused_or_dropped_aloud(quark_cluster, caplog, takes_one):
+    async with quark_cluster.silo("a", tasks=TASKS):
+        job = await signals_gate.astart(takes_one)
+        await job.signal("event")
+        await quark_cluster.advance(60)
+    for _ in range(1000 if takes_one else 999):
+        await job.signal("event")
+    assert "is dropped" not in caplog.text
+    if takes_one:
+        with pytest.raises(quark.OverloadedError, match='1000 unread signals "event"'):
+            await job.signal("event")
+    else:
+        await job.signal("event")
+        await until("the warning", lambda: "a signal is dropped" in caplog.text)
+    await job.signal("end")
+
+
+async def test_bad_names_and_keys_are_refused_at_once(quark_cluster):
+    @quark.task(retry=quark.Retry(attempts=1))
+    async def signals_badly(signal: object) -> None:
+        await quark.until("wait", signal=signal)
+
+    async with quark_cluster.silo("a", tasks=[signals_badly]):
+        for signal, problem in ((7, "signal=7: must be the name"), ("", 'signal="": must have 1 to 1024 bytes')):
+            with pytest.raises(quark.JobFailed, match=problem):
+                await (await signals_badly.astart(signal)).result(LIMIT)
+        with pytest.raises(TypeError, match="idempotency_key=7: must be str"):
+            await signals_badly.using(id=1).asignal("paid", idempotency_key=7)
+        with pytest.raises(quark.InvalidArgumentError, match='idempotency_key=""'):
+            await signals_badly.using(id=1).asignal("paid", idempotency_key="")

@@ -1,0 +1,148 @@
+"""Signals and starts that commit with the application's transaction."""
+
+import asyncio
+
+import psycopg
+import pytest
+import quark
+import quark.sql
+from django_project import project, shop  # noqa: F401
+from drivers import database, driver, server  # noqa: F401
+from support import LIMIT, until
+
+# ruff: noqa: F811
+
+
+@quark.task
+async def seats(timeout: float) -> list:
+    return [await quark.until(f"payment {number}", timeout=timeout, signal="paid") for number in range(2)]
+
+
+@pytest.fixture
+def db(database, monkeypatch):
+    monkeypatch.setenv("QUARK_CLUSTER", database.cluster)
+    monkeypatch.setenv("QUARK_STORAGE", database.url)
+    return database
+
+
+@pytest.mark.parametrize(
+    "driver", ["Psycopg", "AsyncPsycopg", "Asyncpg", "SqlAlchemy", "AsyncSqlAlchemy"], indirect=True
+)
+async def test_a_signal_is_sent_if_its_transaction_commits_and_says_whether_there_is_a_job(db, driver):
+    assert await driver.send("signal", seats.using(id=7), "paid") is False
+    job = await driver.send("start", seats.using(id=7), LIMIT)
+    assert await driver.send("signal", seats.using(id=7), "paid", "lost", commits=False) is True
+    assert await driver.send("signal", seats.using(id=7), "paid", "first") is True
+    assert await driver.send("signal", seats.ajob(job), "paid", "second") is True
+    async with db.silo(tasks=[seats]):
+        assert await seats.ajob(job).result(LIMIT) == ["first", "second"]
+    assert await driver.send("signal", job, "paid") is False
+
+
+async def test_signals_wait_for_no_transaction_and_follow_their_own_starts(db):
+    skipping = seats.using(id=7, if_exists="skip")
+    first = await skipping.astart(LIMIT)
+    with psycopg.connect(db.url) as one, psycopg.connect(db.url, options="-c lock_timeout=1000") as other:
+        alias = quark.sql.start(one, skipping, LIMIT)
+        assert quark.sql.signal(one, alias, "paid", 1, idempotency_key="k")
+        assert quark.sql.signal(other, first, "paid", 1, idempotency_key="k")
+        own = quark.sql.start(other, seats.using(id=8), LIMIT)
+        for value in "xy":
+            assert other.execute("SELECT quark.signal_task('seats', '8', 'paid', %s, cluster => %s)", (f'"{value}"', db.cluster)).fetchone() == (True,)
+    await first.signal("paid", 2)
+    async with db.silo(tasks=[seats]):
+        assert [await job.result(LIMIT) for job in (first, seats.ajob(own))] == [[1, 2], ["x", "y"]]
+
+
+async def test_a_committed_signal_beats_the_timeout_although_no_silo_has_taken_it_in(db):
+    async with db.silo(tasks=[seats]):
+        job = await seats.using(id=7).astart(2.0)
+        while not await job.steps():
+            await asyncio.sleep(0.01)
+        # The silo's regular look waits for this lock.
+        with psycopg.connect(db.url) as holder:
+            holder.execute("SELECT pg_advisory_xact_lock(quark.intake_6(%s))", (db.cluster,))
+            with psycopg.connect(db.url) as connection:
+                quark.sql.signal(connection, job, "paid", "in time")
+            assert await job.result(LIMIT) == ["in time", None]
+
+
+async def test_a_signal_whose_job_ends_before_the_commit_is_logged(db, caplog):
+    async with db.silo(tasks=[seats]):
+        job = await seats.using(id=7).astart(LIMIT)
+        with psycopg.connect(db.url) as connection:
+            assert quark.sql.signal(connection, job, "paid")
+            await job.cancel()
+            with pytest.raises(quark.JobCancelled):
+                await job.result(LIMIT)
+        await until("the warning", lambda: "the signal of a transaction has reached nobody" in caplog.text)
+
+
+async def test_a_task_that_starts_itself_with_skip_from_a_transaction_goes_on(db):
+    runs = []
+
+    @quark.task
+    async def chain(number: int) -> None:
+        runs.append(number)
+        if number < 3:
+            with psycopg.connect(db.url) as connection:
+                quark.sql.start(connection, chain.using(id=1, if_exists="skip", delay=0.01), number + 1)
+
+    # With its one slot taken, the worker seldom looks at the arrival before the end.
+    async with db.silo(tasks=[chain], max_tasks=1):
+        await (await chain.using(id=1).astart(2)).result(LIMIT)
+        await until("the next link", lambda: runs == [2, 3])
+
+
+VIEW = """
+import contextlib, quark
+from django.db import transaction
+from shop.tasks import hold, note
+
+def clear_cache():
+    raise ConnectionError("the cache is down")
+
+note.start("first")
+with contextlib.suppress(ConnectionError), transaction.atomic():
+    transaction.on_commit(clear_cache)
+    print(hold.using(id=7).signal("paid"))
+    job = hold.using(id=7).start()
+    print(job.status(), hold.job(job.id).info().status, job.steps())
+    with contextlib.suppress(KeyError), transaction.atomic():
+        job.signal("paid", "rolled back")
+        note.start("rolled back")
+        raise KeyError
+    print(hold.using(id=7).signal("paid", "sold"))
+    notes = [note.using(id=1, if_exists="replace").start(text) for text in ("old", "new")]
+    cancelled = note.using(delay=3600).start("cancelled")
+    cancelled.cancel()
+with quark.blocking.Silo(membership="memory://shop", tasks=[hold, note], **SETTINGS):
+    print(job.result(30), [one.result(30) for one in notes], cancelled.status(), len(list(quark.admin.Admin().jobs(note))))
+with transaction.atomic():
+    print(hold.using(id=7).signal("paid"))
+    with contextlib.suppress(quark.InvalidArgumentError):
+        print(job.signal("paid"))
+"""
+TASKS = """
+import quark
+
+@quark.task
+def hold() -> str:
+    return quark.until("paid").blocking()
+
+@quark.task
+def note(text: str) -> str:
+    return text
+"""
+
+
+@pytest.mark.parametrize("engine", ["postgres", "sqlite"])
+def test_django_commits_starts_and_signals_together_whatever_its_hooks_do(shop, engine):
+    if engine == "sqlite":
+        shop.database = {"ENGINE": "django.db.backends.sqlite3", "NAME": str(shop.folder / "db.sqlite3")}
+        shop.configure()
+    shop.write({"shop/tasks.py": TASKS})
+    shop.migrate()
+    settings = "from quark.django import _settings as s\nSETTINGS = dict(storage=s.storage(), cluster=s.cluster())"
+    printed = shop.view(f"import quark.admin, quark.blocking\n{settings}\n{VIEW}").splitlines()
+    assert printed == ["False", "queued queued []", "True", "sold ['new', 'new'] cancelled 3", "False"]
