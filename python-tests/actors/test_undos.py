@@ -12,6 +12,7 @@ from boxes import Closed, gate, runs, time_for_a_mistake
 from boxes import each_store, fresh  # noqa: F401
 from command_for_tests import CLUSTER, printed, run
 from flows import DAY, Receipt, work
+from quark.admin import Admin
 from quark.testing import Cluster
 from shops import Order, Stock, other, scripts, started, story
 from shops import shop  # noqa: F401
@@ -466,6 +467,7 @@ async def test_a_retried_parent_is_told_that_its_child_is_forgotten(quark_cluste
     scripts["b"] = lambda self: quark.step("divide", lambda: 1 / 0).retry(quark.Retry(attempts=1))
     job = await started(shop, parent)
     await quark_cluster.advance(days=4)
+    await asyncio.to_thread(Admin(quark_cluster.url, "quark").forget, (await job.steps())[0].child)
     with pytest.raises(quark.InvalidArgumentError, match="would fail again for its child .* more than keep_jobs ago"):
         await asyncio.to_thread(job._find().retry, None, False)
     await asyncio.to_thread(job._find().retry, None, True)

@@ -190,7 +190,7 @@ with transaction.atomic():
         job.signal("paid", "rolled back")
         raise KeyError
     buy.using(id=7).signal("paid", "committed")
-    buy.using(id=8).signal("paid")
+    assert not buy.using(id=8).signal("paid")
 print(job.result(20))
 """
 
@@ -200,7 +200,7 @@ def test_a_signal_follows_the_transaction_and_a_schedule_without_a_task_is_named
     app.migrate()
     with app.silo() as worker:
         said = app.view(SIGNALS)
-    assert said.startswith("committed") and "buy has no job with the id '8'" in said
+    assert said.startswith("committed")
     assert "shop.tasks.forgotten has @quark.cron, but will not run" in worker.text
 
 

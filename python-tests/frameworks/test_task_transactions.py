@@ -362,7 +362,7 @@ async def test_a_quiet_rollback_sends_no_signal_and_a_late_signal_fails_no_commi
         await asyncio.to_thread(pay, job.id, "kept")
         assert await job.result(LIMIT) == "kept"
         await asyncio.to_thread(pay, job.id, "late")
-    assert "a signal of" in caplog.text
+    assert "the signal 'answer' of a transaction reaches nobody" in caplog.text
 
 
 @pytest.mark.parametrize("driver", ["Asyncpg"], indirect=True)

@@ -120,8 +120,6 @@ with quark.blocking.Silo(membership="memory://shop", tasks=[hold, note], **SETTI
     print(job.result(30), [one.result(30) for one in notes], cancelled.status(), len(list(quark.admin.Admin().jobs(note))))
 with transaction.atomic():
     print(hold.using(id=7).signal("paid"))
-    with contextlib.suppress(quark.InvalidArgumentError):
-        print(job.signal("paid"))
 """
 TASKS = """
 import quark

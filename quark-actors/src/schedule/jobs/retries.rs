@@ -16,7 +16,7 @@ use crate::storage::commit::RowChange;
 
 /// The number of children that are read at once.
 const AT_ONCE: usize = 256;
-const FORGOTTEN: &str = "it has ended more than keep_jobs ago, so it cannot be retried";
+const FORGOTTEN: &str = "it was erased, or has ended more than keep_jobs ago, so it cannot be retried";
 
 /// A child that a retry concerns. It has no row if it is forgotten.
 struct Child {

@@ -49,8 +49,8 @@ class Open(NamedTuple):
     connection: Any = None
     #: Takes a function to call after the commit, before any code of the application.
     after_commit: Optional[Callable[[Callable[[], None]], object]] = None
-    #: Starts a task in place of `execute`, and returns the id of its job.
-    send: Optional[Callable[[Any], str]] = None
+    #: The `stores.Framework` that starts tasks and sends signals in place of `execute`.
+    framework: Any = None
     #: Whether the results of `execute` and `check` are awaited.
     is_async: bool = False
 

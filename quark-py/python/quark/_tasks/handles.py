@@ -41,10 +41,10 @@ class TaskHandle(JobHandle[_Result]):
     def cancel(self) -> Any:
         if not self._is_uncommitted():
             return super().cancel()
-        if (running := turns.running_transaction()) is not None and running.open.send is None:
+        if (running := turns.running_transaction()) is not None and running.open.framework is None:
             running.after_commit.keep(lambda is_awaited: asked(is_awaited, self._find().cancel))
-        elif stores.framework is not None:
-            stores.framework.after_commit(lambda: self._find().cancel(None))
+        elif (framework := signalling.running_framework()) is not None:
+            framework.after_commit(lambda: self._find().cancel(None))
         return self._known(None)
 
     def signal(self, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> Any:
@@ -53,19 +53,20 @@ class TaskHandle(JobHandle[_Result]):
         signal = Signal(Receiver.of_job(self.id), name, value, idempotency_key, self._location.jobs)
 
         async def awaited() -> None:
-            signalling.check_is_found(await signalling.send_async(signal, self._location.cluster), self.id, name)
+            signalling.warn_unless(await signalling.send_async(signal, self._location.cluster), self.id, name)
 
         if self._is_awaited:
             return awaited()
-        signalling.check_is_found(signalling.send(signal, self._location.cluster), self.id, name)
+        signalling.warn_unless(signalling.send(signal, self._location.cluster), self.id, name)
 
     def _known(self, answer: object) -> Any:
         return asked(self._is_awaited, None, lambda _: answer)
 
     def _is_uncommitted(self) -> bool:
-        if (running := turns.running_transaction()) is not None and running.open.send is None:
+        if (running := turns.running_transaction()) is not None and running.open.framework is None:
             return self.id in running.after_commit.started()
-        return not self._is_awaited and (framework := stores.sender()) is not None and self.id in framework.started()
+        framework = None if self._is_awaited else signalling.running_framework()
+        return framework is not None and self.id in framework.started()
 
     def _check_may_wait(self) -> None:
         if (task := running_task()) is not None:

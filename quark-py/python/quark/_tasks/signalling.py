@@ -5,18 +5,24 @@ from typing import Any, Optional
 
 from .. import _quark
 from .._actors.jobs import job_id_of
-from .._runtime.errors import InvalidArgumentError
+from .._runtime.logging import logger
 from .._runtime.requests import running_cluster
 from .._silo import stores
 from .._sql import stand_in, turns
 from .._sql.signals import Receiver, Signal
 
 
+def running_framework() -> Optional[stores.Framework]:
+    """Returns the framework that has the transaction of the running code, if that has one."""
+    running = turns.running_transaction()
+    return stores.sender() if running is None else running.open.framework
+
+
 def send(signal: Signal, cluster: str) -> bool:
     """Returns whether there is a job."""
     running = turns.running_transaction()
-    if running is None or running.open.send is not None:
-        framework = stores.sender()
+    if running is None or running.open.framework is not None:
+        framework = running_framework()
         found = None if framework is None else framework.signal(signal)
         return bool(signal.send_now(False)) if found is None else found
     # A thread cannot use the connection of an `async def`.
@@ -29,8 +35,8 @@ def send(signal: Signal, cluster: str) -> bool:
 async def send_async(signal: Signal, cluster: str) -> bool:
     """The same on an event loop."""
     running = turns.running_transaction()
-    if running is None or running.open.send is not None:
-        framework = stores.sender()
+    if running is None or running.open.framework is not None:
+        framework = running_framework()
         found = None if framework is None else await framework.signal_async(signal)
         return bool(await signal.send_now(True)) if found is None else found
     if not running.open.is_async:
@@ -60,7 +66,8 @@ def for_connection(to: Any, name: str, value: object, key: Optional[str]) -> tup
     return signal, running_cluster() or _quark.variable("QUARK_CLUSTER") or "quark"
 
 
-def check_is_found(is_found: bool, job: str, name: str) -> None:
-    """Raises what the signal through a handle does outside of transactions."""
+def warn_unless(is_found: bool, job: str, name: str) -> None:
+    """An error would roll the application's transaction back, as it cannot for a job that ends a moment later."""
     if not is_found:
-        raise InvalidArgumentError(f"id={job!r}: has ended, or is not known, so the signal {name!r} reaches nobody")
+        text = "the signal %r of a transaction reaches nobody, because the job %s has ended or is not known"
+        logger("quark.handler").warning(text, name, job)

@@ -126,7 +126,8 @@ class Task(Startable, Generic[_Parameters, _Returned]):
             if running.open.is_async:
                 problem = f"cannot use the transaction of {running.method}, which is an `async def`, from a thread"
                 raise final(RuntimeError(f"{self.__name__}.start() {problem}; use `await {self.__name__}.astart(…)`"))
-            id = running.open.send(message) if running.open.send else message.send(running.open.execute)
+            framework = running.open.framework
+            id = framework.send(message) if framework else message.send(running.open.execute)
             running.after_commit.note_start(id)
         elif (framework := stores.sender()) is not None:
             id = framework.send(message)
@@ -146,7 +147,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
     async def astart(self, /, *values: Any, **names: Any) -> Any:
         """Same as :meth:`start` on an event loop."""
         message, location = self._prepared(values, names)
-        if (running := turns.running_transaction()) is not None and running.open.send is None:
+        if (running := turns.running_transaction()) is not None and running.open.framework is None:
             execute = running.open.execute
             id = await message.send_async(execute) if running.open.is_async else message.send(execute)
             running.after_commit.note_start(id)
