@@ -69,7 +69,7 @@ pub(super) fn started(
     has_undo: bool,
 ) -> (Entry, Vec<RowChange>) {
     child.body.parent.iter_mut().for_each(|parent| path.as_str().clone_into(&mut parent.path));
-    let id = id_of(job, path, &child);
+    let id = JobId::new(child.to(), job.stored_job().journal().child_id(path));
     let entry = Entry::of_beginning(path, has_undo, id.to_string());
     let sender = Queue::of(job.work().actor());
     if child.body.is_task() {
@@ -78,9 +78,4 @@ pub(super) fn started(
     let sent =
         if child.body.delay().is_zero() { SystemTime::UNIX_EPOCH } else { whole_millis(job.context().now()) };
     (entry, StoredJob::new(id, sender, sent, *child.body).started())
-}
-
-/// Returns the id of the child that a step starts.
-pub(super) fn id_of(job: &Delivery, path: &StepPath, child: &OutgoingMessage) -> JobId {
-    JobId::new(child.to(), job.stored_job().journal().child_id(path))
 }

@@ -10,7 +10,7 @@ use super::{Next, Round, Shared};
 use crate::clock::{Clock, OneTime};
 use crate::host::child;
 use crate::limit::{Limit, OFFER};
-use crate::operation::job::{PlaceEventKind, Standing, verdicts};
+use crate::operation::job::{JobId, PlaceEventKind, Standing, verdicts};
 use crate::operation::journal::{Activity, Entries, Entry, EntryKind};
 use crate::rows::Rows;
 use crate::step_failed::JobError;
@@ -150,17 +150,13 @@ impl Shared {
         let job = self.job().stored_job();
         let relatives =
             job.body().parent.iter().flat_map(|parent| parent.ancestors.iter().chain([&parent.job]));
+        let relatives = relatives.filter_map(|id| id.parse().ok()).map(|id: JobId| id.message());
+        let family = relatives.chain(job.body().parent.as_ref().map(|_| job.id().message()));
+        let child = self.child.as_ref().map(|_| job.journal().child_id(&self.path).to_string());
         Standing {
             is_returning: self.entry(EntryKind::Freed).is_some_and(|freed| freed.is_returned_slot()),
-            child: self
-                .child
-                .as_ref()
-                .map(|child| child::id_of(self.job(), &self.path, child).to_string())
-                .unwrap_or_default(),
-            family: relatives
-                .cloned()
-                .chain(job.body().parent.as_ref().map(|_| job.id().to_string()))
-                .collect(),
+            child: child.unwrap_or_default(),
+            family: family.map(|id| id.to_string()).collect(),
         }
     }
 

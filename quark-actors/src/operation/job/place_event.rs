@@ -53,6 +53,8 @@ pub(crate) struct PlaceEvent {
 }
 
 /// What may let a request pass others.
+///
+/// Jobs are named by the ids of their messages, because each run of a parent may give another actor to a child that it has not started.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Standing {
     /// It has had its turn, and its job could not come to use it.
