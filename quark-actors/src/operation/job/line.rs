@@ -179,6 +179,8 @@ impl Line {
             (since, was.longest_delay_ms.map_or_else(first, Duration::from_millis).max(delay))
         };
         let time = (sent + delay).min(since + MAX_DELAYS * longest).min(*NEVER);
+        // The clock of its sender may be a little ahead, which must not cost the job its place in the order.
+        let time = if delay.is_zero() { time.min(self.now) } else { time };
         let is_later = time > self.now;
         self.rows.require(Condition::Job(JobCondition::NoEntry(old.id().message(), EntryKey::VERDICT, 0)));
         self.rows.push(RowChange::job(old.id(), JobChange::Replace(new.body().arguments.clone())));
