@@ -141,6 +141,11 @@ impl Entry {
         self.kind == "freed"
     }
 
+    /// Returns true for a place that is given back unused, so that its step asks again.
+    pub(crate) fn returns_place(&self) -> bool {
+        self.frees_place() && self.count == 1
+    }
+
     /// Of the attempts and the places of a step, only the last is kept.
     pub(crate) fn replaces(&self, old: &Self) -> bool {
         (&self.path, &self.kind) == (&old.path, &old.kind) && self.number > old.number
@@ -203,7 +208,7 @@ pub(crate) struct Step {
     pub(crate) has_begun: bool,
     /// The write that has stored its outcome.
     pub(crate) ended: Option<Moment>,
-    /// A place was granted to it since its last attempt began.
+    /// A place was granted to it since its last attempt began, and was not returned.
     pub(crate) has_new_place: bool,
     /// The job's code has last dropped it at a time of its own choice, and not for an error that it had just got.
     pub(crate) was_dropped_later: bool,
@@ -511,6 +516,7 @@ impl Journals {
             let Some(&Queued { letter, .. }) = model.ledger().find(job) else { continue };
             let step = self.step_mut(letter, &entry.path);
             step.has_begun |= entry.is_beginning();
+            step.has_new_place &= !entry.returns_place();
             step.stays_cancelled |= entry.is_cancellation() && step.was_cancelled;
             if entry.renews_wait() {
                 (step.reached, step.outcome, step.seen, step.ended) = Default::default();

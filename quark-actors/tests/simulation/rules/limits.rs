@@ -1,11 +1,16 @@
 //! Rules about the limit that steps share. Only functions are counted, since they tell when they begin and end.
 
+use std::time::Duration;
+
 use super::runs::ROUND_TRIP;
 use super::steps::attempt;
 use crate::event::Event;
 use crate::flows::Kind;
 use crate::model::Model;
 use crate::runs::Work;
+
+/// How long a place waits for its job.
+const OFFER: Duration = Duration::from_secs(5);
 
 fn begins_with_place(model: &Model, event: &Event) -> bool {
     attempt(model, event).is_some_and(|(start, step)| {
@@ -18,6 +23,14 @@ fn begins_with_place(model: &Model, event: &Event) -> bool {
 pub(super) fn each_attempt_has_its_own_place(model: &Model, event: &Event) -> Option<String> {
     let (_, step) = attempt(model, event).filter(|_| begins_with_place(model, event))?;
     (!step.has_new_place).then(|| format!("it follows {:?}", step.attempts.last()))
+}
+
+pub(super) fn offers_last(model: &Model, event: &Event) -> Option<String> {
+    let Event::Written(write) = event else { return None };
+    let (job, entry) = model.journals().added(write).find(|(_, entry)| entry.returns_place())?;
+    let reached = model.journals().step_of(model.ledger().find(job)?.letter, &entry.path).reached?;
+    (model.time() + ROUND_TRIP < reached + OFFER && !model.runs().has_unsure_clocks())
+        .then(|| format!("{entry:?} is added to a step that was reached at {reached:?}"))
 }
 
 pub(super) fn at_once_is_kept(model: &Model, event: &Event) -> Option<String> {

@@ -108,6 +108,7 @@ pub(crate) const RULES: &[(&str, Rule)] = &[
     ("a step is in doubt only if it has failed, or no run could reach it", undos::doubts_have_a_reason),
     ("what has taken effect for a job without success is undone, or in doubt", undos::no_effect_is_left),
     ("each attempt with a limit has a place of its own", limits::each_attempt_has_its_own_place),
+    ("a place is not taken back within five seconds", limits::offers_last),
     ("no more than at_once attempts run", limits::at_once_is_kept),
     ("no more than rate attempts begin within per", limits::the_rate_is_kept),
 ];

@@ -262,6 +262,10 @@ pub(super) fn only_the_holder_stores_entries(model: &Model, event: &Event) -> Op
         if entry.frees_place() && first.is_some_and(|first| first.id == *job && first.is_pausing) {
             return false;
         }
+        // A limit takes back a place that no run has come to use.
+        if entry.returns_place() && first.is_some_and(|first| first.id == *job && first.claim.is_none()) {
+            return false;
+        }
         let Some(Queued { letter, claim: Some(claim), .. }) = first.filter(|first| first.id == *job) else {
             return true;
         };
