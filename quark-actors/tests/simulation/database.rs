@@ -295,8 +295,9 @@ pub(crate) fn key(actor: usize) -> ActorKey {
     ActorKey::new(TYPE, actor.to_string())
 }
 
-fn limits() -> [ActorKey; 2] {
-    ["", FIRST_KEY].map(|key| ActorKey::new("quark.limit", format!("{LIMIT}/{key}")))
+fn limits() -> [ActorKey; 4] {
+    let [families, offers] = tasks::LIMIT_KEYS;
+    ["", FIRST_KEY, families, offers].map(|key| ActorKey::new("quark.limit", format!("{LIMIT}/{key}")))
 }
 
 fn is_outside_model(key: &ActorKey) -> bool {

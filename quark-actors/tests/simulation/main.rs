@@ -36,6 +36,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
@@ -78,7 +79,7 @@ async fn live(plan: Plan, is_traced: bool) -> Outcome {
         tokio::spawn(calls::flood(run.clone(), cluster.client().clone()));
     }
     let invoice = run.plan().has(Feature::RetriedJob).then(|| tokio::spawn(invoices::follow(run.clone())));
-    let store = Arc::new(cluster.database().memory().clone());
+    let store = cluster.database().memory().clone();
     let tasks = cluster.book().map(|book| tokio::spawn(tasks::follow(book.clone(), store)));
     while Instant::now() < end {
         if run.plan().has(Feature::Follower) && followers.len() < 6 && one_in(4) {
@@ -102,7 +103,7 @@ async fn live(plan: Plan, is_traced: bool) -> Outcome {
     }
     run.wind_down();
     cluster.heal().await;
-    come_to_rest(&run, cluster.database()).await;
+    come_to_rest(&run, cluster.database(), tasks.as_ref()).await;
     if let Some(left) = cluster.database().leftover() {
         run.fail("in the end, no place is taken, and no request or erasure is left", left);
     }
@@ -137,8 +138,8 @@ async fn disturb_waiting_jobs(run: &Arc<Run>, cluster: &mut Cluster) {
     }
 }
 
-/// Waits for the store's last delayed operations, for the end of all calls, and for reminders, timers and messages.
-async fn come_to_rest(run: &Run, database: &Database) {
+/// Waits for the store's last delayed operations, for the end of all calls, and for reminders, timers, messages and tasks.
+async fn come_to_rest(run: &Run, database: &Database, tasks: Option<&JoinHandle<()>>) {
     let limit = Instant::now() + LIMIT;
     sleep(2 * LONGEST_DELAY + 2 * SECOND).await;
     let is_busy = |model: &Model| {
@@ -147,7 +148,8 @@ async fn come_to_rest(run: &Run, database: &Database) {
             || model.awaited_timers().next().is_some()
             || model.actors().iter().any(|actor| actor.stored.one_shots().next().is_some())
     };
-    while (run.ask(is_busy) || database.leftover().is_some()) && Instant::now() < limit {
+    let has_tasks = || tasks.is_some_and(|tasks| !tasks.is_finished());
+    while (run.ask(is_busy) || has_tasks() || database.leftover().is_some()) && Instant::now() < limit {
         sleep(SECOND).await;
     }
 }

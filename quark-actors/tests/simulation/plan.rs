@@ -104,7 +104,7 @@ listed! {
         Haste,
         /// The store's answers often come in the very instant in which a job may be suspended.
         Edges,
-        /// Workers claim tasks. These, and jobs of actors, have delays, priorities, `if_exists` and signals.
+        /// Workers claim tasks. These, and jobs of actors, have delays, priorities, `if_exists`, signals, limits and undos.
         Task,
     }
 }
@@ -227,7 +227,27 @@ listed! {
         /// A task runs again on another worker, after a failure or a crash.
         TaskAgainElsewhere,
         ReplacedStart,
+        SkippedStart,
         PausedJob,
+        /// A task that was started in this way waits behind another of its id.
+        DirectTaskInLine,
+        TaskOfTurnInLine,
+        TaskOfTransactionInLine,
+        UndoInLine,
+        ChildInLine,
+        /// A start with `skip` adds a job, since only a child or an undo is open.
+        SkipBehindChildOrUndo,
+        RepeatedSignal,
+        /// Descendants run in the slot that is held for a child.
+        LentSlot,
+        /// A job gets the slot that was offered to a task which cannot run.
+        OfferTakenBack,
+        /// A task sends several undos.
+        UndoneTask,
+        /// A task with `on_failure` ends in this way.
+        FailedTask,
+        RefusedTask,
+        TimedOutTask,
     }
 }
 

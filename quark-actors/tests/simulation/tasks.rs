@@ -1,26 +1,36 @@
 //! Tasks, and jobs with a delay, a priority or `if_exists`. Their types are outside of the model: a [`Book`] checks each run, and
 //! their callers check the results.
 
+mod lines;
+mod workflows;
+
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::{join_all, try_join_all};
 use quark_actors::catalog::Admin;
 use quark_actors::host::{Options, TaskSlots};
 use quark_actors::jobs::{IfExists, JobError, JobHandle, Jobs};
-use quark_actors::messages::{Letter, Retry};
+use quark_actors::messages::{Enqueue as _, Letter, Retry};
 use quark_actors::steps::{child_step, signal, step};
-use quark_actors::storage::Store;
-use quark_actors::{__add_type, Beside, Clock, Result, SiloBuilder, actor};
+use quark_actors::storage::jobs::{JobQuery, JobStore as _, Stage};
+use quark_actors::storage::{ActorKey, MemoryStore, Store};
+use quark_actors::{__add_type, Beside, Clock, Result, SiloBuilder, Turn, actor};
 use tokio::time::{Instant, sleep, timeout};
 
+use self::lines::Order;
+pub(crate) use self::workflows::LIMIT_KEYS;
+use self::workflows::{Alarm, Clerk, Gamble, Saga};
+use crate::database::at_once;
 use crate::event::SiloId;
 use crate::invoices::insist;
 use crate::plan::{Feature, Situation, millis, one_in, pick, up_to};
 use crate::run::Run;
 
-pub(crate) const TYPES: [&str; 3] = ["Errand", "Approval", "Visit"];
+pub(crate) const TYPES: [&str; 7] = ["Errand", "Approval", "Visit", "Saga", "Gamble", "Alarm", "Clerk"];
 /// The most by which a silo is wrong about the store's time.
 const TOLERANCE: Duration = millis(50);
 
@@ -33,12 +43,33 @@ struct Piece {
     follows: Vec<usize>,
     not_before: Instant,
     fails_once: bool,
+    /// The least that a run takes, and the most that it adds to that.
+    shortest: Duration,
+    spread: Duration,
+    /// The key of its limit.
+    limit: Option<&'static str>,
     runs: Vec<Attempt>,
+}
+
+impl Piece {
+    fn began(&self) -> Option<Instant> {
+        self.runs.first().map(|run| run.began)
+    }
+
+    fn returned(&self) -> Option<Instant> {
+        self.runs
+            .iter()
+            .filter(|run| run.ending == Some(Ending::Returned))
+            .map(|run| run.began + run.takes)
+            .min()
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Attempt {
     silo: SiloId,
+    began: Instant,
+    takes: Duration,
     ending: Option<Ending>,
 }
 
@@ -53,6 +84,10 @@ pub(crate) struct Book {
     run: Arc<Run>,
     pieces: Mutex<Vec<Piece>>,
     slots: Mutex<BTreeMap<SiloId, usize>>,
+    stores: Mutex<Vec<(SiloId, Arc<dyn Store>)>>,
+    /// The pieces of `on_failure`, by the ids of the job that has failed and of their own.
+    alarms: Mutex<BTreeMap<(String, String), usize>>,
+    may_clerks_rest: AtomicBool,
 }
 
 /// Notes the end of a run, also if its future is dropped.
@@ -70,7 +105,8 @@ impl Drop for Running<'_> {
 
 impl Book {
     pub(crate) fn new(run: Arc<Run>) -> Arc<Self> {
-        Arc::new(Self { run, pieces: Mutex::default(), slots: Mutex::default() })
+        let (pieces, slots, stores, alarms, may_clerks_rest) = Default::default();
+        Arc::new(Self { run, pieces, slots, stores, alarms, may_clerks_rest })
     }
 
     pub(crate) fn join(
@@ -79,6 +115,7 @@ impl Book {
         options: &Options,
         builder: SiloBuilder,
     ) -> SiloBuilder {
+        self.stores.lock().unwrap().extend(options.store.clone().map(|store| (silo, store)));
         let options = || Options {
             store: options.store.clone(),
             turn_timeout: options.turn_timeout,
@@ -86,10 +123,22 @@ impl Book {
         };
         let slots = TaskSlots::new(pick(&[1, 2, 8]), &options().clock).expect("the count is valid");
         self.slots.lock().unwrap().insert(silo, slots.count());
-        let [one, two, three] = [(); 3].map(|()| self.clone());
+        let [one, two, three, four, five, six] = [(); 6].map(|()| self.clone());
         let builder = __add_type(builder, options(), Some(&slots), move |_| Errand(one.clone(), silo));
         let builder = __add_type(builder, options(), Some(&slots), move |_| Approval(two.clone(), silo));
-        __add_type(builder, options(), None, move |_| Visit(three.clone(), silo))
+        let builder = __add_type(builder, options(), Some(&slots), move |_| Saga(three.clone(), silo));
+        let builder = __add_type(builder, options(), Some(&slots), move |_| Alarm(four.clone(), silo));
+        let builder = __add_type(builder, options(), Some(&slots), |_| Gamble);
+        let one_slot = TaskSlots::new(1, &options().clock).expect("the count is valid");
+        let builder = __add_type(builder, options(), Some(&one_slot), move |_| Clerk(six.clone(), silo));
+        __add_type(builder, options(), None, move |_| Visit(five.clone(), silo))
+    }
+
+    /// Returns the store as a living silo reaches it.
+    fn any_store(&self) -> Option<Arc<dyn Store>> {
+        let mut stores = self.stores.lock().unwrap();
+        stores.retain(|(silo, _)| !self.run.ask(|model| model.silo(*silo).is_gone));
+        fastrand::choice(stores.iter()).map(|(_, store)| store.clone())
     }
 
     fn add(&self, change: impl FnOnce(&mut Piece)) -> usize {
@@ -99,6 +148,9 @@ impl Book {
             follows: Vec::new(),
             not_before: Instant::now(),
             fails_once: false,
+            shortest: Duration::ZERO,
+            spread: millis(400),
+            limit: None,
             runs: Vec::new(),
         };
         change(&mut piece);
@@ -115,14 +167,15 @@ impl Book {
         if let Some((rule, problem)) = self.broken_by(number, silo) {
             self.run.fail(rule, format!("{number} on silo {silo}: {problem}"));
         }
-        let (place, fails) = {
+        let (place, fails, takes) = {
             let piece = &mut self.pieces.lock().unwrap()[number];
-            piece.runs.push(Attempt { silo, ending: None });
-            ((number, piece.runs.len() - 1), piece.fails_once && piece.runs.len() == 1)
+            let takes = piece.shortest + up_to(pick(&[millis(5), piece.spread]));
+            piece.runs.push(Attempt { silo, began: Instant::now(), takes, ending: None });
+            ((number, piece.runs.len() - 1), piece.fails_once && piece.runs.len() == 1, takes)
         };
         self.run.trace(format_args!("piece {number} begins on silo {silo}"));
         let mut running = Running { book: self, place, ending: Ending::Interrupted };
-        sleep(up_to(pick(&[millis(5), millis(400)]))).await;
+        sleep(takes).await;
         running.ending = if fails { Ending::Failed } else { Ending::Returned };
         if fails { Err("not this time".into()) } else { Ok(number) }
     }
@@ -158,9 +211,16 @@ impl Book {
         if let Some(other) = beside.filter(|_| !is_split) {
             return Some(("the tasks of one id run one at a time", format!("{other} still runs")));
         }
-        let has_returned =
-            |other: &&usize| pieces[**other].runs.iter().any(|run| run.ending == Some(Ending::Returned));
-        if let Some(other) = piece.follows.iter().find(|other| !has_returned(other)) {
+        let rival = pieces
+            .iter()
+            .position(|it| piece.limit.is_some() && it.limit == piece.limit && runs_now(it, &lives));
+        if let Some(other) = rival.filter(|_| !is_split) {
+            return Some((
+                "a limit of one slot lets one attempt of a task run",
+                format!("{other} still runs"),
+            ));
+        }
+        if let Some(other) = piece.follows.iter().find(|other| pieces[**other].returned().is_none()) {
             return Some(("the jobs of one id run in order", format!("{other} has not ended")));
         }
         let busy =
@@ -197,6 +257,15 @@ impl Visit {
     async fn run(&self, _job: Beside<()>, piece: usize) -> Result<usize> {
         self.0.work(piece, self.1).await
     }
+
+    #[job]
+    async fn limited(&self, job: Beside<()>, piece: usize) -> Result<usize> {
+        self.0.limited(&job, piece, self.1).await
+    }
+
+    async fn send(&self, turn: &mut Turn<()>, orders: Vec<Order>) -> Result<()> {
+        orders.iter().try_for_each(|order| turn.enqueue(order.letter()))
+    }
 }
 
 struct Approval(Arc<Book>, SiloId);
@@ -217,23 +286,29 @@ impl Approval {
 }
 
 /// Starts jobs while the faults last, and checks their results.
-pub(crate) async fn follow(book: Arc<Book>, store: Arc<dyn Store>) {
+pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
     book.run.count(Feature::Task);
+    let store: Arc<dyn Store> = Arc::new(memory.clone());
     let jobs = [Jobs::of(book.run.client()), Jobs::in_store(&store)];
-    let starter = Starter { book: &book, jobs, admin: Admin::of(&store, Clock::default()) };
-    let lines = [("Errand", Some("x")), ("Errand", Some("y")), ("Errand", None), ("Visit", Some("x"))];
-    let checks = async {
-        let in_lines = try_join_all(lines.map(|(name, id)| starter.in_line(name, id)));
-        tokio::try_join!(
-            in_lines,
-            starter.debounce(pick(&["Errand", "Visit"])),
-            starter.approve(),
-            starter.cancel(),
-            starter.pause_job(),
-            starter.pause_type()
-        )
-    };
-    let problem = match timeout(crate::LIMIT, checks).await {
+    let starter = Starter { book: &book, jobs, memory, admin: Admin::of(&store, Clock::default()) };
+    let mut checks = vec![
+        starter.in_line("Errand", Some("x")).boxed(),
+        starter.in_line("Errand", None).boxed(),
+        starter.in_line("Visit", Some("x")).boxed(),
+        starter.debounce(pick(&["Errand", "Visit"])).boxed(),
+        starter.approve().boxed(),
+        starter.cancel().boxed(),
+        starter.pause_job().boxed(),
+        starter.signal_in_turn().boxed(),
+        starter.share_a_slot().boxed(),
+        starter.pass_an_offer().boxed(),
+        starter.undo().boxed(),
+        starter.gamble().boxed(),
+    ];
+    // With all at once, a seed would take long, and most tasks would begin after the faults.
+    checks.retain(|_| fastrand::bool());
+    checks.extend([starter.in_every_way().boxed(), starter.pause_type().boxed()]);
+    let problem = match timeout(crate::LIMIT, try_join_all(checks)).await {
         Ok(Ok(_)) => return,
         Ok(Err(problem)) => problem,
         Err(_) => format!("a caller still waits; open: {:?}", starter.open().await),
@@ -245,6 +320,7 @@ struct Starter<'a> {
     book: &'a Book,
     /// Through the silos, and in the store.
     jobs: [Jobs; 2],
+    memory: MemoryStore,
     admin: Admin,
 }
 
@@ -254,11 +330,29 @@ impl Starter<'_> {
     }
 
     async fn open(&self) -> Vec<String> {
-        let all = self.jobs[1].list("", None).next().await.unwrap_or_default();
+        let (mut listing, mut all) = (self.jobs[1].list("", None), Vec::new());
+        while let Some(page) = listing.next().await.ok().filter(|page| !page.is_empty()) {
+            all.extend(page);
+        }
         all.iter()
             .filter(|job| job.ended.is_none() && TYPES.iter().any(|name| job.id.starts_with(name)))
             .map(quark_actors::jobs::JobInfo::to_json)
             .collect()
+    }
+
+    /// Returns the arguments of the errands with this id that have not ended.
+    fn open_pieces(&self, id: &'static str) -> Vec<usize> {
+        let line = || ActorKey::new("Errand", id);
+        let rows = |stage| at_once(self.memory.find_jobs(JobQuery::OfActor(line(), stage), None, 1_000));
+        let rows = [Stage::Delayed, Stage::Ordered].into_iter().flat_map(rows);
+        let jobs = rows.filter_map(|row| at_once(self.memory.load_job(line(), Some(row.id.message()))));
+        jobs.map(|job| serde_json::from_slice::<(usize,)>(&job.arguments).expect("a piece").0).collect()
+    }
+
+    async fn outwait(&self, id: &'static str) {
+        while !self.open_pieces(id).is_empty() {
+            sleep(millis(500)).await;
+        }
     }
 
     async fn start(&self, letter: Letter) -> Result<JobHandle, String> {
