@@ -116,3 +116,29 @@ async def test_bad_names_and_keys_are_refused_at_once(quark_cluster):
             await signals_badly.using(id=1).asignal("paid", idempotency_key=7)
         with pytest.raises(quark.InvalidArgumentError, match='idempotency_key=""'):
             await signals_badly.using(id=1).asignal("paid", idempotency_key="")
+
+
+async def test_a_key_keeps_a_repeated_signal_from_the_next_job_of_an_id(quark_cluster, each_store):  # noqa: F811
+    line = signals_rounds.using(id=7)
+    async with quark_cluster.silo("a", tasks=TASKS, **each_store):
+        for payment in ("first", "second"):
+            job = await line.astart(0)
+            assert await line.asignal("review", "first", idempotency_key="first")
+            assert await line.asignal("review", payment, idempotency_key=payment)
+            assert await job.result(LIMIT) == [payment]
+        assert await line.asignal("review", "first", idempotency_key="first")
+        assert not await line.asignal("review", "third", idempotency_key="third")
+        await line.astart(0)
+        with pytest.raises(quark.InvalidArgumentError, match="with another value"):
+            await line.asignal("review", "other", idempotency_key="first")
+
+
+async def test_a_signal_that_a_replay_would_repeat_causes_a_warning(quark_cluster, caplog):
+    @quark.task
+    async def signals_voter() -> None:
+        await signals_gate.using(id=1).asignal("vote")
+        await quark.sleep("night", 3600)
+
+    async with quark_cluster.silo("a", tasks=[signals_voter]):
+        await signals_voter.astart()
+        await until("the warning", lambda: "sends the signal 'vote'" in caplog.text)

@@ -150,3 +150,39 @@ async def test_a_retried_child_waits_for_its_slot_again(quark_cluster):
         await quark_cluster.advance(minutes=31)
         await parent.result(LIMIT)
     assert Provider.calls == ["child"]
+
+
+async def test_a_retried_parent_that_cannot_run_keeps_no_slot(quark_cluster):
+    async with quark_cluster.silo("a", tasks=[urgent, offers_holder, offers_waiter, offers_flaky]):
+        async with quark_cluster.silo("b", tasks=[offers_parent]):
+            Provider.is_down = True
+            with pytest.raises(quark.JobFailed):
+                await (await offers_parent.astart()).result(LIMIT)
+            await offers_holder.astart("first")
+            await quark_cluster.advance(10)
+            await asyncio.to_thread(Admin(quark_cluster.url, "quark").jobs(offers_parent).retry)
+            await quark_cluster.advance(10)
+        passing = await urgent.astart("urgent")
+        await quark_cluster.advance(hours=1)
+        await quark_cluster.advance(10)
+        await passing.result(LIMIT)
+
+
+async def test_a_job_that_waits_for_the_slot_of_a_family_is_not_in_the_way_of_its_child(quark_cluster):
+    own = quark.Limit("offers own", at_once=1)["ann"]
+
+    @quark.task
+    async def offers_asker(label: str, pause: int) -> None:
+        await quark.sleep("prepare", pause)
+        await quark.step("call", call, label).limit(own, ONE)
+
+    @quark.task
+    async def offers_batch() -> None:
+        await quark.step("child", offers_asker, "child", 60).limit(ONE)
+
+    async with quark_cluster.silo("a", tasks=[offers_asker, offers_batch]):
+        await offers_batch.astart()
+        await quark_cluster.advance(10)
+        await offers_asker.astart("stranger", 0)
+        await quark_cluster.advance(120)
+    assert Provider.calls == ["child", "stranger"]

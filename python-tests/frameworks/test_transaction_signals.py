@@ -3,6 +3,7 @@
 import asyncio
 
 import psycopg
+import psycopg_pool
 import pytest
 import quark
 import quark.sql
@@ -94,8 +95,58 @@ async def test_a_task_that_starts_itself_with_skip_from_a_transaction_goes_on(db
         await until("the next link", lambda: runs == [2, 3])
 
 
+async def test_a_key_counts_for_all_jobs_of_an_id(db):
+    def pay(value):
+        with psycopg.connect(db.url) as connection:
+            return quark.sql.signal(connection, seats.using(id=7), "paid", value, idempotency_key=value)
+
+    async with db.silo(tasks=[seats]):
+        for values in (["a", "b"], ["c", "d"]):
+            job = await seats.using(id=7).astart(LIMIT)
+            assert all(map(pay, ["a", *values]))
+            assert await job.result(LIMIT) == values
+    assert (pay("a"), pay("e")) == (True, False)
+
+
+async def test_a_signal_follows_the_start_of_a_turn_to_the_job_that_it_replaces(db):
+    debounced = seats.using(id=7, delay=1, if_exists="replace")
+
+    class Inbox(quark.Actor[None]):
+        async def change(self) -> None:
+            self.enqueue(debounced, 0.1)
+
+    job = await debounced.astart(0.1)
+    async with db.silo(Inbox) as silo:
+        await silo.actor(Inbox, 1).change()
+        with psycopg.connect(db.url) as connection:
+            assert quark.sql.signal(connection, debounced, "paid")
+    async with db.silo(tasks=[seats]):
+        assert await job.result(LIMIT) == [True, None]
+
+
+async def test_skip_from_a_transaction_meets_an_atomic_task_that_is_about_to_end(db):
+    runs, pool = [], psycopg_pool.ConnectionPool(db.url, open=False)
+
+    @quark.task
+    @quark.sql.atomic(pool)
+    def invoice(order: int) -> None:
+        runs.append(order)
+        if runs.count(order) == 1:
+            with psycopg.connect(db.url) as connection:
+                start = "SELECT quark.start_task('invoice', %s, id => %s, if_exists => 'skip', cluster => %s)"
+                second.append(connection.execute(start, (f"[{order}]", str(order), db.cluster)).fetchone()[0])
+
+    second = []
+    with pool:
+        async with db.silo(tasks=[invoice]):
+            for order in range(3):
+                await (await invoice.using(id=order).astart(order)).result(LIMIT)
+                await invoice.ajob(second[order]).result(LIMIT)
+    assert runs == [0, 1, 2]
+
+
 VIEW = """
-import contextlib, quark
+import contextlib, quark, quark.django
 from django.db import transaction
 from shop.tasks import hold, note
 
@@ -110,6 +161,7 @@ with contextlib.suppress(ConnectionError), transaction.atomic():
     print(job.status(), hold.job(job.id).info().status, job.steps())
     with contextlib.suppress(KeyError), transaction.atomic():
         job.signal("paid", "rolled back")
+        assert quark.django.signal(job.id, "paid", "rolled back")
         note.start("rolled back")
         raise KeyError
     print(hold.using(id=7).signal("paid", "sold"))

@@ -43,9 +43,10 @@ use crate::codec::encode;
 use crate::host::Command;
 use crate::letter::Letter;
 pub use crate::operation::job::{JobId, JobStatus};
+use crate::operation::journal;
 use crate::persist::StoreLink;
 use crate::rust_actors::turn::Turn;
-use crate::schedule::handles::book::{Cursor, Question, Topic};
+use crate::schedule::handles::book::{Answer, Cursor, Question, Topic};
 #[doc(hidden)]
 pub use crate::schedule::handles::store_client::Request;
 use crate::schedule::messages::intake;
@@ -231,14 +232,21 @@ impl Jobs {
     /// # Errors
     /// Those of a handle.
     pub async fn send_to_task(&self, task: &str, id: &str, signal: Signal) -> Result<bool> {
-        let signal = signal.sealed()?;
+        let signal = signal.sealed()?.for_line();
         // In two requests, so that the repetition of one cannot reach the next job.
-        while let Some(job) = self.oldest(task, id).await? {
-            if self.client.signal(&job, signal.clone(), self.timeout).await?.is_none() {
+        loop {
+            let mut line = self.ask_line(task, id, Some(signal.clone())).await?;
+            let Some(job) = line.jobs.pop() else { return Ok(line.has_signal) };
+            if self.client.signal(&job.id.parse()?, signal.clone(), self.timeout).await?.is_none() {
                 return Ok(true);
             }
         }
-        Ok(false)
+    }
+
+    async fn ask_line(&self, task: &str, id: &str, signal: Option<journal::Signal>) -> Result<Answer> {
+        host::check_call(task, id, "")?;
+        let question = Question { topic: Topic::Oldest as i32, signal, ..Question::default() };
+        self.client.ask(&ActorKey::new(task, id), &question, self.timeout).await
     }
 
     /// Returns the job that a signal for a task and an id reaches. Not a stable interface.
@@ -247,10 +255,7 @@ impl Jobs {
     /// Those of a handle.
     #[doc(hidden)]
     pub async fn oldest(&self, task: &str, id: &str) -> Result<Option<JobId>> {
-        host::check_call(task, id, "")?;
-        let question = Question { topic: Topic::Oldest as i32, ..Question::default() };
-        let found = self.client.ask(&ActorKey::new(task, id), &question, self.timeout).await?.jobs.pop();
-        found.map(|job| job.id.parse()).transpose()
+        self.ask_line(task, id, None).await?.jobs.pop().map(|job| job.id.parse()).transpose()
     }
 
     /// Sets the time limit of each question, except for that about a result. Default 30 s, configurable.

@@ -389,6 +389,9 @@ pub(crate) struct Parent {
     /// The ids of the jobs that wait for that one.
     #[prost(string, repeated, tag = "3")]
     pub(crate) ancestors: Vec<String>,
+    /// The limits of which all these hold a slot until their children end.
+    #[prost(string, repeated, tag = "4")]
+    pub(crate) limits: Vec<String>,
 }
 
 /// A [`DueCall`] within a stored message.

@@ -6,6 +6,7 @@ use quark_core::{Error, ErrorKind, Result};
 
 use super::step_plan::StepPlan;
 use crate::letter::{Letter, OutgoingMessage, Parent};
+use crate::limit::Limit;
 use crate::operation::Delivery;
 use crate::operation::job::{JobId, StoredJob};
 use crate::operation::journal::{Entry, StepPath};
@@ -41,7 +42,11 @@ pub(super) fn child_of(job: &Delivery, mut letter: Letter, plan: &StepPlan) -> R
     let own = job.work().body().parent.as_ref();
     let ancestors: Vec<_> =
         own.into_iter().flat_map(|own| own.ancestors.iter().chain([&own.job])).cloned().collect();
-    let parent = Parent { job: job.stored_job().id().to_string(), path: String::new(), ancestors };
+    let demands = plan.limit.iter().flat_map(Limit::demands);
+    let slots = demands.filter(|demand| demand.numbers.is_some_and(|numbers| numbers.at_once.is_some()));
+    let held = own.into_iter().flat_map(|own| own.limits.iter().cloned());
+    let limits = held.chain(slots.map(|demand| demand.limit)).collect();
+    let parent = Parent { job: job.stored_job().id().to_string(), path: String::new(), ancestors, limits };
     let (to, method) = (child.to(), &child.body.method);
     let ActorKey { actor_type, actor_id } = &to;
     let is_there = |id: &&String| id.parse::<JobId>().is_ok_and(|id| *id.actor() == to);

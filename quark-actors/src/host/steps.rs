@@ -113,6 +113,14 @@ impl Steps {
         self.job().note_own_start();
     }
 
+    /// Precedes the commit of a transaction that ends the job, so that a start with `skip` that has come meanwhile adds no job.
+    /// Returns `None` if there can be no such start.
+    #[must_use]
+    pub fn meet_arrivals(&self) -> Option<BoxFuture<'static, Result<()>>> {
+        let store = self.job().ends_after_arrivals().then(|| self.store().clone())?;
+        Some(Box::pin(async move { store.admit_arrivals().await }))
+    }
+
     /// Says that a task which has taken steps was cancelled, or is left behind. What it does not come to then is not skipped.
     pub fn lose_branch(&self) {
         self.journal().excuse_all();

@@ -9,6 +9,7 @@ use prost::Message;
 use quark_core::host::CallKey;
 use quark_core::{Error, Request, Result, Text};
 
+use super::journal::SIGNAL_KEY;
 use super::spelling;
 use crate::letter::StoredError;
 use crate::persist::Moment;
@@ -170,10 +171,10 @@ impl KeyedAttempt {
     }
 }
 
-/// Returns the job that the start with this key has led to. `seal_10` in the schema of PostgreSQL writes the keys of transactions, with
+/// Returns the job that the start or signal with this key has led to. `seal_10` in the schema of PostgreSQL writes the keys of transactions, with
 /// names that no silo creates, and with the id at the beginning.
 pub(crate) fn job_of(key: &StoredKey) -> Option<MessageId> {
-    if key.name.starts_with("quark.sql ") {
+    if key.name.starts_with("quark.sql ") || key.name.starts_with(SIGNAL_KEY) {
         return Some(MessageId(u128::from_be_bytes(*key.body.first_chunk()?)));
     }
     let remembered = Remembered::decode(key.body.clone()).ok().filter(|remembered| remembered.is_message)?;

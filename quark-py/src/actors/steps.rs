@@ -126,6 +126,19 @@ impl Steps {
         self.0.note_own_start();
     }
 
+    /// Returns None, or blocks or returns a future.
+    #[pyo3(signature = (bridge))]
+    fn meet_arrivals<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+    ) -> PyResult<Option<Bound<'py, PyAny>>> {
+        self.0
+            .meet_arrivals()
+            .map(|met| super::jobs::ask(py, bridge, met, |py, ()| Ok(py.None())))
+            .transpose()
+    }
+
     fn name_cause(&self, step: String) {
         self.0.name_cause(step);
     }

@@ -31,7 +31,7 @@ impl Shared {
             self.store(entry, start).await?;
             self.tell_of_beginning();
         }
-        if let Some(retries) = self.entry(EntryKind::Delivered).and_then(|entry| entry.retry_after_slot()) {
+        if let Some(retries) = self.journal().entries(|all| all.due_retry(&self.path)) {
             self.retry_child(retries).await?;
         }
         let delivered = self.wait_for(|all| all.delivered(&self.path).cloned()).await?;
@@ -47,17 +47,17 @@ impl Shared {
         Ok(None)
     }
 
-    /// Each run does so until the outcome has come, and the child takes it once.
     async fn retry_child(&self, retries: u32) -> Result<()> {
-        let Some(child) = self.entry(EntryKind::Begun).and_then(|begun| begun.child()) else { return Ok(()) };
+        let Some(begun) = self.entry(EntryKind::Begun) else { return Ok(()) };
+        let Some(child) = begun.child() else { return Ok(()) };
         if let Some(limit) = self.plan.limit.as_ref().filter(|_| self.journal().verdict().is_none()) {
             self.wait_for_slots(limit).await?;
         }
-        let mut rows = self.job().stored_job().rows(vec![verdicts::retried(&child, retries)]);
+        let mut rows = vec![verdicts::retried(&child, retries)];
         rows.extend(
             self.journal().verdict().map(|_| verdicts::cancelled(&child, "was cancelled with its parent")),
         );
-        self.steps.store().commit(rows).await.map(|()| self.tell_of_beginning())
+        self.store(begun.with_number(retries + 1), rows).await.map(|()| self.tell_of_beginning())
     }
 
     /// Returns `None` if the time has run out. A signal that was sent later does not count, however late the job resumes.
@@ -157,6 +157,7 @@ impl Shared {
             is_returning: self.entry(EntryKind::Freed).is_some_and(|freed| freed.is_returned_slot()),
             child: child.unwrap_or_default(),
             family: family.map(|id| id.to_string()).collect(),
+            held: job.body().parent.as_ref().map(|parent| parent.limits.clone()).unwrap_or_default(),
         }
     }
 

@@ -3,7 +3,7 @@
 //! 1. **A job is either retried or run again.** The commit that starts the new job closes the old one for both.
 //! 2. **An erasure also removes what leads to the job**: its aliases and its keys.
 //! 3. **An alias lives as long as its target, and a child that may be retried as long as its parent may ask for that.**
-//! 4. **A job keeps up to 1,000 unread signals of a name.** It takes a repeated one once.
+//! 4. **A job keeps up to 1,000 unread signals of a name.** It takes a repeated one once, and so does its line.
 
 use std::time::{Duration, SystemTime};
 
@@ -15,14 +15,17 @@ use super::verdicts;
 use crate::letter::Body;
 use crate::operation::journal::{Dismissal, Entries, MAX_UNREAD, Signal, StepPath};
 use crate::rows::Rows;
-use crate::storage::commit::RowChange;
+use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{JobChange, JobId, JobRow, JobStatus, Stage};
 use crate::storage::queues::{Queue, StoredKey};
-use crate::storage::{from_millis, to_millis};
+use crate::storage::{from_millis, to_millis, whole_millis};
 use crate::terms::IfExists;
 
 /// The time after which a job that is kept for another is looked at again: at least, and if that has no end yet.
 const NEXT_LOOK: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(24 * 3600));
+
+/// How long a line remembers the key of a signal.
+const KEY_LIFETIME: Duration = Duration::from_secs(72 * 3600);
 
 /// What [`Line::apply`](super::Line::apply) takes.
 pub(crate) enum Command<'a> {
@@ -105,7 +108,7 @@ impl Change<'_> {
         now: SystemTime,
     ) -> Result<Rows, Skipped> {
         let reason = match self {
-            Self::Signal(signal, entries) => return signalled(job, signal, *entries),
+            Self::Signal(signal, entries) => return signalled(job, signal, *entries, now),
             Self::Erase(keys) => return Ok(erased(job, others, keys)),
             Self::Expire(other) => return Ok(expired(job, *other, now)),
             Self::Cancel { .. } if job.status().has_ended() => return Err(Skipped::HasEnded),
@@ -134,7 +137,12 @@ impl Change<'_> {
     }
 }
 
-fn signalled(job: &StoredJob, signal: &Signal, entries: Option<&Entries>) -> Result<Rows, Skipped> {
+fn signalled(
+    job: &StoredJob,
+    signal: &Signal,
+    entries: Option<&Entries>,
+    now: SystemTime,
+) -> Result<Rows, Skipped> {
     let signals = entries.map(Entries::signals);
     if let Some(stored) = signals.and_then(|all| all.with_id(&signal.id())) {
         return Err(Skipped::HasSignal { is_same: stored.has_value_of(signal) });
@@ -148,7 +156,14 @@ fn signalled(job: &StoredJob, signal: &Signal, entries: Option<&Entries>) -> Res
         Some(all) => return Err(Skipped::IsFull { is_queue: all.is_queue(signal.name()) }),
         None => {}
     }
-    Ok(job.rows(job.journal().signalled(signal).into()))
+    let mut rows = job.rows(job.journal().signalled(signal).into());
+    if let Some(name) = signal.key_of_line() {
+        let (until, body) =
+            (whole_millis(now + KEY_LIFETIME), job.id().message().0.to_be_bytes().to_vec().into());
+        rows.require(Condition::KeyIsFree { name: name.clone(), now });
+        rows.push(RowChange::Key(StoredKey { name, until, body }));
+    }
+    Ok(rows)
 }
 
 fn is_successor(other: &StoredJob, job: &StoredJob) -> bool {

@@ -66,6 +66,9 @@ pub(crate) struct Standing {
     /// If its own job is a child: that, and its ancestors.
     #[prost(string, repeated, tag = "3")]
     pub(crate) family: Vec<String>,
+    /// The limits of which that family holds a slot.
+    #[prost(string, repeated, tag = "4")]
+    pub(crate) held: Vec<String>,
 }
 
 impl PlaceEvent {
@@ -78,6 +81,15 @@ impl PlaceEvent {
 
     pub(crate) fn is_returning(&self) -> bool {
         self.standing.as_ref().is_some_and(|standing| standing.is_returning)
+    }
+
+    pub(crate) fn held(&self) -> &[String] {
+        self.standing.as_ref().map_or(&[], |standing| &standing.held)
+    }
+
+    /// Iterates over the further limits at which it may have to wait for another family.
+    pub(crate) fn needs(&self) -> impl Iterator<Item = &String> {
+        self.further.iter().map(|demand| &demand.limit).filter(|limit| !self.held().contains(limit))
     }
 
     pub(crate) fn next_limit(&self) -> Option<&str> {

@@ -291,12 +291,6 @@ impl Entry {
         }
     }
 
-    /// Returns the retries so far of a child that its step is to retry once it has its slot.
-    pub(crate) fn retry_after_slot(&self) -> Option<u32> {
-        (self.kind() == EntryKind::Delivered && self.number % 2 == 1 && self.count == 1)
-            .then_some(self.number / 2)
-    }
-
     /// Returns what gives up a slot that its job could not come to use.
     pub(super) fn of_returned_slot(asked: &Self) -> Self {
         Self { count: 1, ..Self::of_place(&asked.path(), EntryKind::Freed, asked.number, "") }
@@ -584,6 +578,13 @@ impl Entries {
     pub(crate) fn has_open_child(&self, path: &StepPath) -> bool {
         self.get(path, EntryKind::Begun).is_some_and(|begun| !begun.other.is_empty())
             && self.delivered(path).is_none()
+            && self.due_retry(path).is_none()
+    }
+
+    /// Returns the retries so far of a child that its step is yet to retry, once it has its slot. It then begins with a higher number.
+    pub(crate) fn due_retry(&self, path: &StepPath) -> Option<u32> {
+        let asked = self.get(path, EntryKind::Delivered).filter(|it| it.number % 2 == 1 && it.count == 1)?;
+        Some(asked.number / 2).filter(|retries| self.number(path, EntryKind::Begun) <= *retries)
     }
 
     /// Returns the error with which a step has ended, and how many were stored before it.

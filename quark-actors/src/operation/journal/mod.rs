@@ -27,5 +27,5 @@ pub(crate) use self::pace::Slow;
 pub(crate) use self::places::Places;
 pub(crate) use self::retry::Retrial;
 pub(crate) use self::rows::{JournalRows, state_digest};
-pub(crate) use self::signals::{MAX_UNREAD, Signal};
+pub(crate) use self::signals::{MAX_UNREAD, SIGNAL_KEY, Signal};
 pub(crate) use self::way::{CATCHING_UP, Cancellation};

@@ -10,6 +10,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use md5::{Digest as _, Md5};
 use prost::Message;
+use quark_core::Text;
 use serde_json::Value;
 
 use crate::storage::queues::MessageId;
@@ -19,6 +20,9 @@ use crate::storage::{from_millis, to_millis};
 pub(crate) const MAX_UNREAD: usize = 1_000;
 /// Begins the request of a signal with a key.
 const KEYED: &str = "key-";
+
+/// Begins the name of a [key of a line](Signal::key_of_line), whose body is the id of the job that has the signal.
+pub(crate) const SIGNAL_KEY: &str = "quark.signal\n";
 
 /// Silos exchange it, and `signal_11` in the schema of PostgreSQL writes it, so its form is frozen.
 #[derive(Clone, PartialEq, Message)]
@@ -37,6 +41,9 @@ pub(crate) struct Signal {
     /// In Unix milliseconds.
     #[prost(int64, tag = "5")]
     sent: i64,
+    /// It was sent to a task and an id, and not to one job.
+    #[prost(bool, tag = "6")]
+    is_for_line: bool,
 }
 
 impl Signal {
@@ -51,6 +58,22 @@ impl Signal {
 
     pub(crate) fn sent_at(self, time: SystemTime) -> Self {
         Self { sent: to_millis(time), ..self }
+    }
+
+    pub(crate) fn for_line(self) -> Self {
+        Self { is_for_line: true, ..self }
+    }
+
+    /// Returns one for a line with a key, so that it may go to another job than its transaction has found, and still to only one.
+    pub(crate) fn for_other_job(&self) -> Option<Self> {
+        let request = format!("{KEYED}{}", self.request.trim_start_matches(KEYED));
+        self.is_for_line.then(|| Self { request, ..self.clone() })
+    }
+
+    /// Returns the name of the stored key that keeps a repetition from the next job of its line.
+    pub(crate) fn key_of_line(&self) -> Option<Text> {
+        (self.is_for_line && self.request.starts_with(KEYED))
+            .then(|| format!("{SIGNAL_KEY}{}", self.id()).into())
     }
 
     pub(crate) fn name(&self) -> &str {

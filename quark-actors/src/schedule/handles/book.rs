@@ -32,7 +32,7 @@ pub(crate) enum Topic {
     /// The jobs of the actor's type; of all types if that is empty.
     List = 6,
     Signal = 7,
-    /// The oldest job that has not ended, and has no verdict.
+    /// The oldest job that has not ended, and has no verdict; and whether any job of its line has got the signal.
     Oldest = 8,
 }
 
@@ -129,7 +129,11 @@ pub(crate) async fn answer(
     };
     let id = match topic {
         Topic::Last => return Ok(one(last(link, actor, &question.subject).await?)),
-        Topic::Oldest => return Ok(one(signals::oldest(link, actor, wake).await?)),
+        Topic::Oldest => {
+            let (job, signal) = (signals::oldest(link, actor, wake).await?, question.signal.clone());
+            let first = signals::first_receiver(link, actor, &signal.unwrap_or_default()).await?;
+            return Ok(Answer { has_signal: first.is_some(), ..one(job) });
+        }
         Topic::List => return list(link, actor, question).await,
         _ => JobId::new(actor.clone(), question.subject.parse()?),
     };

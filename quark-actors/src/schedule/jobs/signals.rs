@@ -11,9 +11,9 @@ use quark_core::{Error, ErrorKind, Result};
 
 use super::lines::{self, Applied, Found};
 use super::{order, reads};
-use crate::operation::QueuedMessage;
 use crate::operation::job::{Change, JobId, Skipped, StoredJob};
 use crate::operation::journal::{MAX_UNREAD, Signal};
+use crate::operation::{QueuedMessage, keys};
 use crate::persist::StoreLink;
 use crate::schedule::wakeup::Wake;
 use crate::storage::ActorKey;
@@ -46,6 +46,13 @@ async fn store(
         let Some(job) = lines::load(link, id, wake).await?.map(Found::into_row).transpose()? else {
             return Ok(None);
         };
+        if let Some(first) = first_receiver(link, id.actor(), signal).await? {
+            let entries = reads::entries(link, &first).await?;
+            return match entries.signals().with_id(&signal.id()) {
+                Some(stored) if !stored.has_value_of(signal) => Err(other_value(name, &first)),
+                _ => Ok(Some((job, true))),
+            };
+        }
         // The request may be a repetition of one that has come before the end.
         let needs_entries = job.status().has_ended() || signal.needs_entries(job.row().news);
         let entries = if needs_entries { Some(reads::entries(link, job.id()).await?) } else { None };
@@ -54,12 +61,7 @@ async fn store(
         {
             Applied::Outdated => continue,
             Applied::Stored | Applied::Skipped(Skipped::HasSignal { is_same: true }) => true,
-            Applied::Skipped(Skipped::HasSignal { is_same: false }) => {
-                let message = format!(
-                    "idempotency_key: was used for the signal {name:?} to the job {id} with another value"
-                );
-                return Err(Error::new(ErrorKind::InvalidArgument, message));
-            }
+            Applied::Skipped(Skipped::HasSignal { is_same: false }) => return Err(other_value(name, id)),
             Applied::Skipped(Skipped::IsFull { is_queue: true }) => {
                 let message =
                     format!("the job {id} has {MAX_UNREAD} unread signals {name:?}, which is the limit");
@@ -74,6 +76,26 @@ async fn store(
         };
         return Ok(Some((job, has_signal)));
     }
+}
+
+fn other_value(name: &str, job: &JobId) -> Error {
+    let message =
+        format!("idempotency_key: was used for the signal {name:?} to the job {job} with another value");
+    Error::new(ErrorKind::InvalidArgument, message)
+}
+
+/// Returns the job of a line that has got a signal with this key before.
+pub(crate) async fn first_receiver(
+    link: &StoreLink,
+    line: &ActorKey,
+    signal: &Signal,
+) -> Result<Option<JobId>> {
+    let Some(name) = signal.key_of_line() else { return Ok(None) };
+    let (key, now) = (link.load_key(line.clone(), name).await?, link.now().await?.shown);
+    Ok(key
+        .filter(|key| key.until >= now)
+        .and_then(|key| keys::job_of(&key))
+        .map(|job| JobId::new(line.clone(), job)))
 }
 
 /// Stores the signals that transactions have handed in: all, or `only` those for one line.
@@ -100,7 +122,14 @@ async fn store_in_order(link: &StoreLink, signals: Vec<&HandedSignal>, wake: Wak
     for handed in signals {
         let signal = Signal::decode(handed.body().clone()).unwrap_or_default();
         let Some(id) = signal.job().map(|job| JobId::new(handed.actor().clone(), job)) else { continue };
-        let problem = match store(link, &id, &signal, wake).await {
+        let mut stored = store(link, &id, &signal, wake).await;
+        // The arrival of a turn leaves no alias if it leads to another job.
+        if let (Ok(None), Some(signal)) = (&stored, signal.for_other_job())
+            && let Some(job) = oldest(link, id.actor(), wake).await?
+        {
+            stored = store(link, job.id(), &signal, wake).await;
+        }
+        let problem = match stored {
             Ok(Some((_, true))) => continue,
             Ok(_) => "the job has ended".to_owned(),
             // Neither would pass with a repetition, and other signals wait behind this one.

@@ -1,4 +1,4 @@
-//! A slot is an offer, which a limit takes back from a job that no silo comes to run.
+//! A slot is an offer, which a limit takes back from a job that no silo comes to run, or that is [in the way](super::places).
 
 use std::time::Duration;
 
@@ -27,12 +27,11 @@ pub(super) async fn take_back(
         return Ok(Some(NEXT_LOOK));
     }
     let (entries, journal) = (reads::entries(link, id).await?, job.journal());
-    let offer = entries.places().find(|(asked, is_granted)| *is_granted && journal.ticket(asked) == ticket);
-    if let Some((asked, _)) = offer {
+    if let Some((asked, is_granted)) = entries.places().find(|(asked, _)| journal.ticket(asked) == ticket) {
         if entries.has_open_child(&asked.path()) {
             return Ok(None);
         }
-        let (entry, told) = journal.returned(asked, job.has_lost_run());
+        let (entry, told) = journal.returned(asked, is_granted && job.has_lost_run());
         let mut rows = job.looking_again();
         rows.extend([told, journal.added(&entry)]);
         lines::commit(link, id.actor(), rows, None, wake).await?;

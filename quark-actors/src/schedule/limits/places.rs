@@ -3,10 +3,12 @@
 //! A step with several limits tells only the first. Each limit that has a place for it passes its request on to the next, and the last
 //! one answers the job. All later events take the same way, so none overtakes the request.
 //!
-//! Requests are served in order, with two exceptions:
+//! Requests are served in order, with three exceptions:
 //!
 //! 1. **A slot that is held for a child is lent to one of its descendants at a time**, so a family never waits for itself.
 //! 2. **A request goes first whose job has had an [offer](super::offers), and could not come to use it.**
+//! 3. **A request makes way for one whose family holds a limit that it needs next**, even if it has its slot already. Each would
+//!    otherwise wait for the other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -51,6 +53,12 @@ pub(crate) struct Places {
     /// The lenders for which a request may wait.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     wanted: BTreeSet<String>,
+    /// For those that were passed on: what they [need](PlaceEvent::needs).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    needs: BTreeMap<String, Vec<String>>,
+    /// The limits that the families of waiting requests may hold.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    held_by_waiting: BTreeSet<String>,
     /// A request may wait that goes first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_returning: bool,
@@ -75,12 +83,13 @@ impl Places {
     /// Notes a request that waits.
     pub(crate) fn expect(&mut self, asked: &PlaceEvent) {
         self.has_returning |= asked.is_returning();
+        self.held_by_waiting.extend(asked.held().iter().cloned());
         self.wanted.extend(self.lenders(asked).cloned().collect::<Vec<_>>());
     }
 
     /// The same for all that wait.
     pub(crate) fn expect_only(&mut self, line: &[PlaceEvent]) {
-        (self.has_returning, self.wanted) = Default::default();
+        (self.has_returning, self.wanted, self.held_by_waiting) = Default::default();
         line.iter().for_each(|asked| self.expect(asked));
     }
 
@@ -95,6 +104,10 @@ impl Places {
         let borrower = line.iter().position(|asked| self.free_lender(asked).is_some());
         let borrower = borrower.filter(|place| self.has_rate_for(line[*place].cost, now));
         let first = line.iter().position(PlaceEvent::is_returning).unwrap_or(0);
+        let needs: Vec<_> =
+            line.get(first)?.needs().filter(|it| self.held_by_waiting.contains(*it)).collect();
+        let holds_them = |asked: &PlaceEvent| asked.held().iter().any(|limit| needs.contains(&limit));
+        let first = if needs.is_empty() { first } else { line.iter().position(holds_them).unwrap_or(first) };
         let place = borrower.or_else(|| self.has_room(line.get(first)?.cost, now).then_some(first))?;
         Some(line.remove(place))
     }
@@ -123,7 +136,11 @@ impl Places {
 
     /// Only the first limit of a step would know whether others wait for its slots.
     fn watched_offers(&self, is_awaited: bool) -> impl Iterator<Item = (&String, i64)> {
-        let watched = self.offers.iter().filter(move |(_, (_, has_others))| is_awaited || *has_others);
+        let watched =
+            self.offers.iter().filter(move |(ticket, (_, has_others))| match self.needs.get(*ticket) {
+                Some(needs) => needs.iter().any(|limit| self.held_by_waiting.contains(limit)),
+                None => is_awaited || *has_others,
+            });
         watched.map(|(ticket, (time, _))| (ticket, *time))
     }
 
@@ -144,10 +161,9 @@ impl Places {
         self.taken.insert(ticket.clone(), false);
         self.jobs.insert(ticket.clone(), asked.job.clone());
         self.costs.extend(asked.cost.map(|cost| (ticket.clone(), cost)));
-        let Some(next) = asked.next_limit() else {
-            self.offers.insert(ticket.clone(), (to_millis(now + OFFER), asked.is_passed_on));
-            return Some(JournalRows::of(&job).news(grant));
-        };
+        self.offers.insert(ticket.clone(), (to_millis(now + OFFER), asked.is_passed_on));
+        let Some(next) = asked.next_limit() else { return Some(JournalRows::of(&job).news(grant)) };
+        self.needs.insert(ticket.clone(), asked.needs().cloned().collect());
         self.next_limits.insert(asked.ticket.clone(), next.to_owned());
         Some(asked.passed_on().sent_to(next))
     }
@@ -167,6 +183,7 @@ impl Places {
         self.costs.remove(ticket);
         self.jobs.remove(ticket);
         self.next_limits.remove(ticket);
+        self.needs.remove(ticket);
         self.children.remove(ticket);
         self.offers.remove(ticket);
         self.wanted.remove(ticket);

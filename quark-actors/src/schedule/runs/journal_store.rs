@@ -13,7 +13,7 @@ use crate::operation::journal::{Entries, Entry, EntryKind, Journal, News, StepPa
 use crate::operation::{Delivery, Event, Run};
 use crate::persist::{MAX_DRIFT, StoredState};
 use crate::rows::Rows;
-use crate::schedule::jobs::{reads, signals};
+use crate::schedule::jobs::{lines, reads, signals};
 use crate::schedule::wakeup::{Receivers, Wakeup};
 use crate::storage::commit::{Outcome, RowChange};
 use crate::storage::jobs::EntryKey;
@@ -162,6 +162,13 @@ impl JournalStore {
         let caller = context.caller().ok_or_else(silo_ended)?;
         let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, self.journal.work());
         signals::take_in(context.link()?, Some(self.row().actor()), &wake).await
+    }
+
+    pub(crate) async fn admit_arrivals(&self) -> Result<()> {
+        let context = self.job.context();
+        let caller = context.caller().ok_or_else(silo_ended)?;
+        let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, self.journal.work());
+        lines::take_in(context.link()?, self.row().actor(), &wake).await.map(drop)
     }
 
     /// Takes what others have told the job. Returns false if the run has lost its claim.

@@ -1511,7 +1511,8 @@ END $$;
 -- none. It locks nothing. The signals of a cluster have an intake of their own, from which a silo stores each with its job.
 CREATE OR REPLACE FUNCTION quark.signal_11(cl text, a_type text, a_id text, its_id bytea, its_name text, payload bytea, its_key text)
 RETURNS bool LANGUAGE plpgsql AS $$
-DECLARE target bytea; alias_of text; request uuid := gen_random_uuid();
+DECLARE target bytea; alias_of text; row_id uuid := gen_random_uuid();
+    request text := coalesce('key-' || md5(convert_to(its_key, 'UTF8')), replace(row_id::text, '-', ''));
 BEGIN
     PERFORM quark.check_numbers_11(), quark.check_name_6('name', its_name), quark.check_name_6('key', coalesce(its_key, '-'));
     IF payload IS NULL THEN
@@ -1534,12 +1535,15 @@ BEGIN
         WHERE job = coalesce(decode(right(alias_of, 32), 'hex'), its_id) AND cluster = cl AND type = a_type AND id = a_id AND stage <> 'ended';
     END IF;
     IF target IS NOT NULL THEN
-        INSERT INTO quark.message VALUES (quark.intake_6(cl || ' signals'), nextval('quark.numbers'), quark.now_1(), 0, 0, uuid_send(request),
+        INSERT INTO quark.message VALUES (quark.intake_6(cl || ' signals'), nextval('quark.numbers'), quark.now_1(), 0, 0, uuid_send(row_id),
             convert_to(a_type, 'UTF8'), convert_to(a_id, 'UTF8'), quark.field_6(1, convert_to(its_name, 'UTF8')) || quark.field_6(2, payload)
-            || quark.field_6(3, convert_to(coalesce('key-' || md5(convert_to(its_key, 'UTF8')), replace(request::text, '-', '')), 'UTF8'))
-            || quark.field_6(4, convert_to(encode(target, 'hex'), 'UTF8')) || quark.number_field_10(5, quark.now_1()));
+            || quark.field_6(3, convert_to(request, 'UTF8')) || quark.field_6(4, convert_to(encode(target, 'hex'), 'UTF8'))
+            || quark.number_field_10(5, quark.now_1()) || quark.number_field_10(6, (its_id IS NULL)::int4));
+        RETURN true;
     END IF;
-    RETURN target IS NOT NULL;
+    -- A job that has ended may have got it before.
+    RETURN its_id IS NULL AND EXISTS (SELECT FROM quark.answer WHERE cluster = cl AND type = a_type AND id = a_id AND ends >= quark.now_1()
+        AND key = quark.key_1(convert_to(concat_ws(E'\n', 'quark.signal', its_name, request), 'UTF8')));
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.remove_signals_11(cl text, places int8[]) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN

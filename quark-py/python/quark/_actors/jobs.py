@@ -15,6 +15,7 @@ from .base import Actor
 from .encoding import EMPTY, checked, result_converter
 from .parameters import untyped
 from .proxies import Startable, Target, target_of
+from .step_levels import note_effect
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -115,6 +116,8 @@ def signal_fields(name: str, value: object, key: Optional[str]) -> Tuple[str, by
     except Exception as error:
         raise TypeError(f"value={shortened(value)}: cannot be stored: {problem(error)}") from error
     _quark.check_signal(fields)
+    if key is None:
+        note_effect(f"sends the signal {name!r}")
     return fields
 
 

@@ -119,6 +119,8 @@ class Signal:
         """After the commit: sends it to the job that was found."""
 
         def ask(bridge: Any) -> Any:
+            if self._to.job is None and self._fields[2] is not None:  # A key counts for all jobs of the id.
+                return self._jobs().signal_task(bridge, *self._to[:2], self._fields)
             return self._jobs().job(job).signal(bridge, self._fields)
 
         def warn(error: InvalidArgumentError) -> None:

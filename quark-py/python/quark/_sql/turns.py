@@ -18,7 +18,7 @@ from .._actors.base import Actor
 from .._actors.functions import member_of
 from .._actors.refusals import own
 from .._actors.retries import final
-from .._actors.step_levels import running_task
+from .._actors.step_levels import is_in_atomic_task, running_job, running_task
 from .._runtime import logging, requests
 from .._runtime.errors import ConflictError, InvalidArgumentError
 from .._runtime.owner import running
@@ -273,6 +273,7 @@ class _Call:
                 with self._in_method():
                     result = requests.call_on_thread(self._work, self._name)
                 self._after_commit.confirm(transaction.check)
+                _meet_arrivals(None)
                 if joined:
                     with explained():
                         transaction.execute(_END)
@@ -329,6 +330,8 @@ class _Call:
                 with self._in_method():
                     result = await self._work()
                 await self._after_commit.confirm_async(transaction.check)
+                if (meeting := _meet_arrivals(bridge())) is not None:
+                    await wait_for(meeting)
                 if joined:
                     with explained():
                         await transaction.execute(_END)
@@ -395,6 +398,12 @@ class _Call:
             self._joined.end(None if self._has_joined and self._is_committed else (code, text))
         if not self._outcome.done():
             self._outcome.set_exception(error)
+
+
+def _meet_arrivals(bridge: Any) -> Any:
+    """Precedes the commit that ends an atomic task."""
+    job = running_job() if is_in_atomic_task() else None
+    return None if job is None else job.steps().meet_arrivals(bridge)
 
 
 def _joining(commit: Optional[str]) -> Statement:

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from ._client import aclient, client
 from ._test_cases import advance, settle
-from ._transactions import aenqueue, astart, atomic, enqueue, start
+from ._transactions import aenqueue, astart, atomic, enqueue, signal, start
 
-__all__ = ["aclient", "advance", "aenqueue", "astart", "atomic", "client", "enqueue", "settle", "start"]
+__all__ = ["aclient", "advance", "aenqueue", "astart", "atomic", "client", "enqueue", "settle", "signal", "start"]
 
 if TYPE_CHECKING:
     from ._backend import TaskBackend as TaskBackend

@@ -12,6 +12,7 @@ from django.utils.functional import Promise
 
 from .._actors.step_levels import is_in_atomic_task
 from .._runtime.errors import InvalidArgumentError, QuarkError
+from .._runtime.logging import warn_once
 from .._silo import local_cluster
 from .._silo.stores import Location
 from .._sql import stand_in, turns
@@ -19,6 +20,7 @@ from .._sql.outbox import Message
 from .._sql.signals import Signal
 from .._sql.statements import Statement
 from .._sql.turns import Function
+from .._tasks import signalling
 from . import _client, _connections, _pending, _settings, _test_cases
 
 if TYPE_CHECKING:
@@ -40,6 +42,16 @@ def enqueue(
 def start(method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> str:
     """Same as :func:`enqueue` for a job or a task, and returns its id for :meth:`quark.Silo.job`."""
     return str(_send(_message(method, values, names, has_handle=True)))
+
+
+def signal(to: object, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> bool:
+    """Signals any job, within ``transaction.atomic()`` if that commits. Returns whether there is one that has not ended.
+
+    ``to`` is a task with an id, a handle, or the id of a job.
+    """
+    sent, _ = signalling.for_connection(to, name, Django().plain(value), idempotency_key)
+    with transaction.atomic(_settings.database()):
+        return bool(Django().signal(sent))
 
 
 async def aenqueue(
@@ -108,6 +120,9 @@ class Django:
         """Returns whether there is a job; None outside of transactions."""
         connection = connections[_settings.database()]
         if not connection.in_atomic_block or not _has_transaction(connection):
+            for other in filter(_has_transaction, connections.all(initialized_only=True)):
+                text = "a signal is sent at once, and even if the transaction on %r is rolled back; use transaction.on_commit"
+                warn_once(f"signal beside {other.alias}", text, other.alias)
             return None
         execute, is_held = functools.partial(_execute, connection.alias), _is_held(connection)
         if not is_held and stand_in.current() is None and _settings.has_one_transaction() and signal.is_possible(execute):
