@@ -467,7 +467,7 @@ async def test_a_retried_parent_is_told_that_its_child_is_forgotten(quark_cluste
     scripts["b"] = lambda self: quark.step("divide", lambda: 1 / 0).retry(quark.Retry(attempts=1))
     job = await started(shop, parent)
     await quark_cluster.advance(days=4)
-    await asyncio.to_thread(Admin(quark_cluster.url, "quark").forget, "Order/b")
+    await asyncio.to_thread(Admin(quark_cluster.url, "quark").forget, Order, "b")
     with pytest.raises(quark.InvalidArgumentError, match="would fail again for its child .* more than keep_jobs ago"):
         await asyncio.to_thread(job._find().retry, None, False)
     await asyncio.to_thread(job._find().retry, None, True)
