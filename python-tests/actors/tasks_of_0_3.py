@@ -348,8 +348,9 @@ def start_in_transaction(store, starts):
             return {label: quark.sql.start(connection, started, label) for label, started in starts.items()}
 
     # This is what `quark.django` does after a commit if the store is not the project's database.
-    from quark._sql.outbox import Message
     from quark._tasks.stores import Location
+
+    from quark._sql.outbox import Message
 
     messages = {label: Message(started, [label], {}, has_handle=True) for label, started in starts.items()}
     for message in messages.values():

@@ -5,6 +5,7 @@ import contextlib
 from datetime import timedelta
 
 import pytest
+
 import quark
 from boxes import each_store  # noqa: F401
 from quark._sql.outbox import Message
@@ -79,7 +80,7 @@ async def only_remain(cluster, admin, *expected):
     await eventually(are_alone)
 
 
-async def test_each_failure_refusal_and_timeout_starts_on_failure_once(quark_cluster, each_store):  # noqa: F811
+async def test_each_failure_refusal_and_timeout_starts_on_failure_once(quark_cluster, each_store):
     async with quark_cluster.silo("a", tasks=TASKS, **each_store):
         admin = Admin(each_store["storage"], each_store["cluster"])
         jobs = {how: await endings_work.astart(how) for how in ("done", "refused", "failed", "timed out", "cancelled")}
@@ -146,7 +147,7 @@ async def test_an_alias_lives_as_long_as_its_target_and_is_erased_with_it(quark_
 
 
 @pytest.mark.parametrize("options", [{}, {"id": 7, "if_exists": "skip"}])
-async def test_an_erasure_frees_the_keys_that_lead_to_the_job(quark_cluster, each_store, options):  # noqa: F811
+async def test_an_erasure_frees_the_keys_that_lead_to_the_job(quark_cluster, each_store, options):
     once = endings_note.using(idempotency_key="welcome", **options)
     async with quark_cluster.silo("a", tasks=TASKS, **each_store):
         if options:

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+
 import quark
 from boxes import each_store  # noqa: F401
 from support import LIMIT, until
@@ -29,7 +30,7 @@ async def signals_gate(takes_one: bool) -> None:
 TASKS = [signals_rounds, signals_side_by_side, signals_gate]
 
 
-async def test_waits_take_signals_in_order_and_one_for_each_key(quark_cluster, each_store):  # noqa: F811
+async def test_waits_take_signals_in_order_and_one_for_each_key(quark_cluster, each_store):
     async with quark_cluster.silo("a", tasks=TASKS, **each_store):
         job = await signals_rounds.using(id=7).astart(3)
         for _ in range(2):
@@ -118,7 +119,7 @@ async def test_bad_names_and_keys_are_refused_at_once(quark_cluster):
             await signals_badly.using(id=1).asignal("paid", idempotency_key="")
 
 
-async def test_a_key_keeps_a_repeated_signal_from_the_next_job_of_an_id(quark_cluster, each_store):  # noqa: F811
+async def test_a_key_keeps_a_repeated_signal_from_the_next_job_of_an_id(quark_cluster, each_store):
     line = signals_rounds.using(id=7)
     async with quark_cluster.silo("a", tasks=TASKS, **each_store):
         for payment in ("first", "second"):

@@ -11,6 +11,7 @@ import time
 
 import psycopg
 import pytest
+
 import quark
 import quark.sql
 from quark._sql.outbox import Message
@@ -230,7 +231,9 @@ async def test_a_command_means_the_same_however_the_job_was_started(way, request
         await stage.finish(cases)
         # A problem stays, however long nobody looks.
         await stage.cluster.advance(days=5)
-        left = await asyncio.to_thread(lambda: {case: bool(stage.jobs(case, status="problem").count()) for case in cases})
+        left = await asyncio.to_thread(
+            lambda: {case: bool(stage.jobs(case, status="problem").count()) for case in cases}
+        )
     seen = {case: (taken[case], len(World.ran[case]), left[case]) for case in cases}
     assert seen == {case: outcome_of_command(*pair) for case, pair in zip(cases, pairs)}
 

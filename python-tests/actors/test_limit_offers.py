@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+
 import quark
 from quark.admin import Admin
 from support import LIMIT, until

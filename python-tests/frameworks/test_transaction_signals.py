@@ -5,13 +5,12 @@ import asyncio
 import psycopg
 import psycopg_pool
 import pytest
+
 import quark
 import quark.sql
 from django_project import project, shop  # noqa: F401
 from drivers import database, driver, server  # noqa: F401
 from support import LIMIT, until
-
-# ruff: noqa: F811
 
 
 @quark.task
@@ -49,7 +48,9 @@ async def test_signals_wait_for_no_transaction_and_follow_their_own_starts(db):
         assert quark.sql.signal(other, first, "paid", 1, idempotency_key="k")
         own = quark.sql.start(other, seats.using(id=8), LIMIT)
         for value in "xy":
-            assert other.execute("SELECT quark.signal_task('seats', '8', 'paid', %s, cluster => %s)", (f'"{value}"', db.cluster)).fetchone() == (True,)
+            assert other.execute(
+                "SELECT quark.signal_task('seats', '8', 'paid', %s, cluster => %s)", (f'"{value}"', db.cluster)
+            ).fetchone() == (True,)
     await first.signal("paid", 2)
     async with db.silo(tasks=[seats]):
         assert [await job.result(LIMIT) for job in (first, seats.ajob(own))] == [[1, 2], ["x", "y"]]
@@ -169,7 +170,7 @@ with contextlib.suppress(ConnectionError), transaction.atomic():
     cancelled = note.using(delay=3600).start("cancelled")
     cancelled.cancel()
 with quark.blocking.Silo(membership="memory://shop", tasks=[hold, note], **SETTINGS):
-    print(job.result(30), [one.result(30) for one in notes], cancelled.status(), len(list(quark.admin.Admin().jobs(note))))
+    print(job.result(30), [one.result(30) for one in notes], cancelled.status(), quark.admin.Admin().jobs(note).count())
 with transaction.atomic():
     print(hold.using(id=7).signal("paid"))
 """

@@ -640,7 +640,7 @@ class Admin:
 
 @final
 class Selection:
-    def next(self) -> Optional[List[Tuple[Any, int, str, bool, str, bytes]]]: ...
+    def next(self) -> Optional[List[Tuple[Any, int, str, bool, int, str, bytes]]]: ...
 
 @final
 class Catalog:

@@ -52,7 +52,9 @@ class Signal:
         stand_in.send_held_in_test()
         actor_type, actor_id, job = self._to
         if job is None:
-            return asked(is_awaited, lambda bridge: self._jobs().signal_task(bridge, actor_type, actor_id, self._fields))
+            return asked(
+                is_awaited, lambda bridge: self._jobs().signal_task(bridge, actor_type, actor_id, self._fields)
+            )
         return asked(is_awaited, lambda bridge: self._jobs().job(job).signal(bridge, self._fields), lambda _: True)
 
     # ---- In PostgreSQL

@@ -148,7 +148,7 @@ def _checked_keep(keep_jobs: Seconds) -> float:
 
 def _checked_handler(task: Any) -> str:
     """Returns its name."""
-    if getattr(task, "_quark_plain", None) is not task:
+    if not hasattr(task, "_quark_plain") or task._quark_plain is not task:
         raise TypeError(f"on_failure={shortened(task)}: must be a function with @quark.task, without using()")
     try:
         inspect.signature(task._definition.function).bind("id", "error")

@@ -33,7 +33,9 @@ class TaskHandle(JobHandle[_Result]):
     def info(self) -> Any:
         if not self._is_uncommitted():
             return super().info()
-        return self._known(JobInfo(self.id, METHOD, "queued", datetime.now(timezone.utc), None, None, 0, None, None, ()))
+        return self._known(
+            JobInfo(self.id, METHOD, "queued", datetime.now(timezone.utc), None, None, 0, None, None, ())
+        )
 
     def steps(self) -> Any:
         return self._known([]) if self._is_uncommitted() else super().steps()

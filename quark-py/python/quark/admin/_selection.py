@@ -52,7 +52,9 @@ class JobSelection:
             return sum(map(len, self._found("")))
         if action not in ACTIONS:
             raise InvalidArgumentError(f"action={shortened(action)}: must be one of {', '.join(ACTIONS)}")
-        conditions = dataclasses.replace(self._filter, status=self._filter.status or ACTIONS[action], must_be_complete=True)
+        conditions = dataclasses.replace(
+            self._filter, status=self._filter.status or ACTIONS[action], must_be_complete=True
+        )
         found = {one.job.id: one for page in conditions.pages(self._native) for one in page}
         # A child follows its parent, except that each is dismissed by itself.
         parents = () if action == "dismiss" else found

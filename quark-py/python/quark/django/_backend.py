@@ -27,8 +27,8 @@ from .._actors.refusals import ActorError, JobCancelled, JobFailed
 from .._actors.retries import Retry, RetryLater
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.requests import current_request
-from .._sql import stand_in
 from .._silo import stores
+from .._sql import stand_in
 from .._tasks.task import Task, task
 from . import _settings
 

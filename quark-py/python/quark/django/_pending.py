@@ -1,7 +1,7 @@
 """What a transaction of Django has started or signalled, until it commits.
 
-Django's hooks keep that, because it drops them with their savepoints. Where the store is not in the transaction, ours go
-before those of the application, which may raise.
+Django's hooks keep that, because it drops them with their savepoints. Where the store is not in the transaction, ours
+go before those of the application, which may raise.
 """
 
 from typing import Any, Callable, Optional

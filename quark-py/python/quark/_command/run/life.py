@@ -14,9 +14,8 @@ from types import FrameType
 from typing import Any, Callable, NamedTuple, NoReturn, Optional
 
 from ..._runtime.errors import NotRunningError
-from ..._silo import local_cluster
+from ..._silo import local_cluster, stores
 from ..._silo.asyncio_api import Silo
-from ..._silo import stores
 from .. import output, suggestions
 from ..options import UsageError
 from ..silo import SIGNAL_DEBOUNCE

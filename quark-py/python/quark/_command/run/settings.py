@@ -16,9 +16,8 @@ from typing import Any, NamedTuple, Optional
 
 from ... import _quark
 from ..._runtime.errors import QuarkError
-from ..._silo import environment, local_cluster
+from ..._silo import environment, local_cluster, stores
 from ..._silo.environment import is_server
-from ..._silo import stores
 from .. import output
 from ..options import UsageError
 from .logs import log

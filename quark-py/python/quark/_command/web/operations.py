@@ -133,7 +133,7 @@ class Operations:
 
         times = (query.number("from") or 0, query.number("to") or LAST_TIME)
         texts = query["error"], query["cause"], query["argument"]
-        return Filter(*query.actors(), query["method"], query["status"] or status, times, *texts, visible)
+        return Filter(*query.actors(), query["method"], query["status"] or status, times, *texts, visible=visible)
 
     def _read(self, conditions: Filter) -> tuple[list[Found], bool]:
         pages = conditions.pages(self._native)

@@ -18,8 +18,7 @@ from ...._host.lifecycle import Runner
 from ...._host.registration import runners_of_tasks
 from ...._runtime import process, requests
 from ...._runtime.around import Surroundings
-from ...._silo import environment
-from ...._silo import stores
+from ...._silo import environment, stores
 from .. import discovery, logs, processes
 from . import keeper
 from .attempt import Ending
