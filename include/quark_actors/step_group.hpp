@@ -81,6 +81,9 @@ public:
 
     Pending<void> sleep(const Step &step, std::chrono::milliseconds time) { return add(Journal::sleep(step, time)); }
 
+    template <class Rep, class Period>
+    Pending<void> sleep(const Step &step, std::chrono::duration<Rep, Period> time) { return add(Journal::sleep(step, detail::saturated(time))); }
+
     Pending<void> sleep_until(const Step &step, std::chrono::system_clock::time_point time) { return add(Journal::sleep_until(step, time)); }
 
     template <class F>
@@ -99,6 +102,9 @@ public:
             return quark_turn_all_steps(Journal::turn_for_steps(job_), steps.data(), steps.size(), results.data(), error);
         });
         for (std::size_t place = 0; ended && place < results.size(); ++place) added.results[place]->emplace(results[place]);
+        for (std::size_t place = 0; ended && place < results.size(); ++place) {
+            if (const std::optional<Error> misfit = added.misfits[place]()) return Journal::hold(job_, *misfit);
+        }
         return ended;
     }
 
@@ -115,7 +121,9 @@ public:
             return quark_turn_first_step(Journal::turn_for_steps(job_), race.c_str(), steps.data(), steps.size(), &winner, &result, error);
         });
         if (!ended) return ended.error();
-        return added.results[winner]->emplace(result), winner;
+        added.results[winner]->emplace(result);
+        if (const std::optional<Error> misfit = added.misfits[winner]()) return Journal::hold(job_, *misfit);
+        return winner;
     }
 
 #if QUARK_HPP_EXCEPTIONS
@@ -136,6 +144,8 @@ private:
     struct Added {
         std::vector<std::unique_ptr<detail::StepPlan>> plans;
         std::vector<std::shared_ptr<std::optional<Bytes>>> results;
+        /// Each returns why the result of its step holds the job.
+        std::vector<std::function<std::optional<Error>()>> misfits;
         /// The first mistake in the description of a step.
         std::optional<Error> problem;
 
@@ -152,6 +162,11 @@ private:
         if (planned.plan) {
             added_.plans.push_back(*std::move(planned.plan));
             added_.results.push_back(pending.stored_);
+            added_.misfits.push_back([pending, must_fit = planned.must_fit]() -> std::optional<Error> {
+                const Result<T> result = pending.try_get();
+                if (result || !must_fit) return std::nullopt;
+                return result.error();
+            });
         } else if (!added_.problem) {
             added_.problem = planned.plan.error();
         }

@@ -14,7 +14,16 @@ struct Json;
 
 namespace detail {
 struct Journal;
+
+/// Converts a time such as `hours::max()`, which would overflow.
+template <class Rep, class Period>
+std::chrono::milliseconds saturated(std::chrono::duration<Rep, Period> time) {
+    using std::chrono::milliseconds;
+    const std::chrono::duration<double, std::milli> wide = time;
+    if (wide >= milliseconds::max() / 2) return milliseconds::max();
+    return wide <= milliseconds::min() / 2 ? milliseconds::min() : std::chrono::ceil<milliseconds>(time);
 }
+}  // namespace detail
 
 /// Steps and waits of jobs. All block. Their error is a stored refusal, a StepFailed, QUARK_INVALID_ARGUMENT for a mistake, or
 /// QUARK_CANCELLED in a run that was suspended or cancelled, which the job just passes on. See quark_turn_step.
@@ -58,6 +67,14 @@ private:
     std::vector<Limit> others_;
 };
 
+/// What a new step or wait does in the past, which is before its job has reached the newest one that it has stored.
+enum class IfPast : std::int32_t {
+    /// It stores an empty result, for which the job gets `T{}`. In a StepGroup or on another thread, that is an error.
+    skip = QUARK_IF_PAST_SKIP,
+    /// It runs, also in a strict job.
+    run = QUARK_IF_PAST_RUN,
+};
+
 /// The name of a step or a wait, and its options. A string converts to it. Each function returns a changed copy:
 /// `Step("charge").retry(quark::Retry().attempts(3)).timeout(10s)`.
 class [[nodiscard]] Step {
@@ -75,6 +92,13 @@ public:
     Step timeout(std::chrono::milliseconds limit) const {
         Step copy = *this;
         return copy.timeout_ = limit, copy;
+    }
+    template <class Rep, class Period>
+    Step timeout(std::chrono::duration<Rep, Period> limit) const { return timeout(detail::saturated(limit)); }
+    /// Without it, a new step in the past holds a strict job, and runs in any other.
+    Step if_past(IfPast choice) const {
+        Step copy = *this;
+        return copy.if_past_ = choice, copy;
     }
     /// Has a wait of signal() take the oldest signal of this name that no such wait has taken. So a loop gets each in turn.
     Step signal(std::string name) const {
@@ -112,6 +136,7 @@ private:
     std::optional<Retry> retry_;
     Timeout timeout_;
     std::optional<std::string> signal_;
+    std::optional<IfPast> if_past_;
     std::optional<Limit> limit_;
     std::optional<Letter> undo_;
     std::function<Result<Letter>(BytesView)> undo_with_;
@@ -177,6 +202,8 @@ template <class T>
 struct Planned {
     Result<std::unique_ptr<StepPlan>> plan;
     std::function<Result<T>(BytesView)> read;
+    /// A result that does not fit holds the job. The value of a signal comes from outside, so no fix of the program would help.
+    bool must_fit = true;
 };
 
 /// Describes steps for C, and converts their results.
@@ -200,7 +227,15 @@ struct Journal {
         if (!planned.plan) return planned.plan.error();
         const auto take = [&](auto **result, auto **error) { return quark_turn_step(turn_for_steps(job), (*planned.plan)->step.release(), result, error); };
         const Result<Bytes> stored = made<quark_bytes_t>(take, [](quark_bytes_t *result) { return Bytes(result); });
-        return stored ? planned.read(stored->view()) : Result<T>(stored.error());
+        Result<T> result = stored ? planned.read(stored->view()) : Result<T>(stored.error());
+        if (stored && !result && planned.must_fit) return hold(job, result.error());
+        return result;
+    }
+
+    /// Holds the job for a result that does not fit. Returns the error with which its run ends.
+    template <class A>
+    static Error hold(const Beside<A> &job, const Error &misfit) {
+        return checked([&](auto **error) { return quark_turn_hold(turn_for_steps(job), misfit.message().c_str(), error); }).error();
     }
 
     template <class A, class F>
@@ -285,7 +320,7 @@ struct Journal {
             if (!decoded) return Error(QUARK_INVALID_ARGUMENT, "the value of the signal does not fit its type: " + decoded.error().message());
             return std::optional<T>(std::move(value));
         };
-        return {describe(step, [](const char *name, StepPlan &) { return quark_step_new_signal(name); }), read};
+        return {describe(step, [](const char *name, StepPlan &) { return quark_step_new_signal(name); }), read, false};
     }
 
     /// Gives the step that `make` returns for its name its options.
@@ -298,6 +333,7 @@ struct Journal {
         plan->step.reset(make(name.c_str(), *plan));
         quark_step_t *const made = plan->step.get();
         quark_step_set_place(made, step.file_, static_cast<std::uint32_t>(step.line_));
+        if (step.if_past_) quark_step_set_if_past(made, static_cast<std::int32_t>(*step.if_past_));
         if (step.timeout_) quark_step_set_timeout_ms(made, ms(*step.timeout_));
         if (step.signal_) quark_step_set_signal(made, signal_name.c_str());
         if (step.retry_) {
@@ -431,9 +467,9 @@ struct Journal {
         if constexpr (std::is_void_v<T>) {
             return ignore;
         } else {
-            return [name = step.name_](BytesView stored) -> Result<T> {
+            return [name = step.name_, may_be_skipped = step.if_past_.has_value()](BytesView stored) -> Result<T> {
                 T value{};
-                const Result<void> read = EncodingOf<A>::decode(stored, value);
+                const Result<void> read = may_be_skipped && stored.empty() ? Result<void>() : EncodingOf<A>::decode(stored, value);
                 if (read) return Result<T>(std::move(value));
                 return Error(QUARK_INVALID_ARGUMENT, "the stored result of the step \"" + name + "\" does not fit its type: " + read.error().message());
             };

@@ -49,6 +49,11 @@ Result<void> try_sleep(const Beside<A> &job, const Step &step, std::chrono::mill
     return detail::Journal::take(job, detail::Journal::sleep(step, time));
 }
 
+template <class A, class Rep, class Period>
+Result<void> try_sleep(const Beside<A> &job, const Step &step, std::chrono::duration<Rep, Period> time) {
+    return detail::Journal::take(job, detail::Journal::sleep(step, detail::saturated(time)));
+}
+
 /// The same until a time on the store's clock.
 template <class A>
 Result<void> try_sleep_until(const Beside<A> &job, const Step &step, std::chrono::system_clock::time_point time) {
@@ -85,6 +90,10 @@ template <class T = void, class A>
 T child_step(const Beside<A> &job, const Step &step, const Letter &letter) { return steps::try_child_step<T>(job, step, letter).value(); }
 template <class A>
 void sleep(const Beside<A> &job, const Step &step, std::chrono::milliseconds time) { steps::try_sleep(job, step, time).value(); }
+template <class A, class Rep, class Period>
+void sleep(const Beside<A> &job, const Step &step, std::chrono::duration<Rep, Period> time) {
+    steps::try_sleep(job, step, detail::saturated(time)).value();
+}
 template <class A>
 void sleep_until(const Beside<A> &job, const Step &step, std::chrono::system_clock::time_point time) {
     steps::try_sleep_until(job, step, time).value();

@@ -21,7 +21,8 @@ use syn::{
 /// - `async fn add(&self, basket: &mut Turn<Basket>, item: String) -> Result<u32>` is a turn.
 /// - `#[interleaved] async fn total(&self, basket: Beside<Basket>) -> u32` runs concurrently with turns.
 /// - `#[job] async fn ship(&self, basket: Beside<Basket>)` is a job: it runs like an interleaved method, but is started by a
-///   message, and goes on after a crash. `#[job(timeout = …)]` cancels it after that time.
+///   message, and goes on after a crash. `#[job(timeout = …)]` cancels it after that time, and `#[job(strict)]` holds it
+///   before it runs a new step in the past.
 /// - `async fn on_job_end(&self, basket: &mut Turn<Basket>, status: String)` is sent the status with which each job ends.
 /// - `on_activate` and `on_deactivate` run on activation and deactivation.
 /// - `fn upgrade(&self, schema: u32, state: Old) -> Option<Basket>` converts states stored with a different schema. `Old`
@@ -69,6 +70,7 @@ struct Method {
     is_interleaved: bool,
     is_job: bool,
     timeout: Option<syn::Expr>,
+    is_strict: bool,
     parameters: Vec<(Ident, Type)>,
 }
 
@@ -287,10 +289,17 @@ fn takes_turn(function: &ImplItemFn) -> bool {
 fn method(function: &mut ImplItemFn) -> syn::Result<Method> {
     let before = function.attrs.len();
     let (job, mut timeout) = (function.attrs.iter().find(|attribute| attribute.path().is_ident("job")), None);
+    let mut is_strict = false;
     if let Some(job) = job.filter(|job| matches!(job.meta, syn::Meta::List(_))) {
-        job.parse_nested_meta(|meta| match meta.path.is_ident("timeout") {
-            true => meta.value()?.parse().map(|time| timeout = Some(time)),
-            false => Err(meta.error("a job takes only `timeout = …`")),
+        job.parse_nested_meta(|meta| {
+            if meta.path.is_ident("timeout") {
+                timeout = Some(meta.value()?.parse()?);
+            } else if meta.path.is_ident("strict") {
+                is_strict = true;
+            } else {
+                return Err(meta.error("a job takes only `timeout = …` and `strict`"));
+            }
+            Ok(())
         })?;
     }
     let is_job = job.is_some();
@@ -327,6 +336,7 @@ fn method(function: &mut ImplItemFn) -> syn::Result<Method> {
         is_interleaved,
         is_job,
         timeout,
+        is_strict,
         documentation: function.attrs.iter().filter(|one| one.path().is_ident("doc")).cloned().collect(),
         parameters: parameters.collect::<syn::Result<_>>()?,
         signature: function.sig.clone(),

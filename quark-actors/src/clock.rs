@@ -1,5 +1,6 @@
 //! The clock for idle timeouts, timers, reminders, deferred saves and backoff. Tests can advance it.
 
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, SystemTime};
@@ -27,6 +28,8 @@ struct TestClock {
     rehearsal: Option<Rehearsal>,
     /// It has stood still for a job with a journal.
     has_run_job: AtomicBool,
+    /// The jobs for which it has stood still in vain, because they were not known to be idle.
+    waited_for: Mutex<HashSet<u128>>,
 }
 
 impl Clock {
@@ -48,6 +51,14 @@ impl Clock {
 
     pub(crate) fn rehearsal(&self) -> Option<&Rehearsal> {
         self.0.as_ref()?.rehearsal.as_ref()
+    }
+
+    pub(crate) fn note_waited_for(&self, job: u128) {
+        self.0.iter().for_each(|test_clock| _ = locked(&test_clock.waited_for).insert(job));
+    }
+
+    pub(crate) fn has_waited_for(&self, job: u128) -> bool {
+        self.0.as_ref().is_some_and(|test_clock| locked(&test_clock.waited_for).contains(&job))
     }
 
     /// Returns a timer for one moment.

@@ -428,6 +428,7 @@ impl JobHandle {
 
     /// Lets a job that has failed or timed out resume, at the steps that have failed. It cannot if it is a child or has sent undos. It needs `force` if
     /// it would repeat a call whose key has ended, or has a child that cannot be retried. A job that waits looks again at once.
+    /// One that is held does so too and, with `force`, skips the stored steps that it does not come to.
     pub async fn retry(&self, force: bool) -> Result<()> {
         let question = Question { is_forced: force, ..self.question(Topic::Retry) };
         self.jobs.client.ask(self.id.actor(), &question, self.jobs.timeout).await.map(drop)

@@ -7,6 +7,7 @@ mod commit_and_rollback;
 pub(crate) mod find_sets;
 pub(crate) mod interleaved_methods;
 mod job_steps;
+mod job_wakers;
 pub(crate) mod method_arguments;
 pub(crate) mod method_errors;
 pub(crate) mod operations;

@@ -143,6 +143,8 @@ pub struct OperationOptions {
     pub jobs: Vec<Text>,
     /// The jobs that are cancelled if they have not ended this long after their first run has begun.
     pub job_timeouts: BTreeMap<Text, Duration>,
+    /// The jobs that are held before they run a new step or wait in the past; see [`IfPast`](crate::steps::IfPast).
+    pub strict_jobs: Vec<Text>,
     /// For a task: the name of the task that is started with a job's id and error when that fails, is refused or times out.
     pub on_failure: Option<Text>,
     /// The methods and jobs that run at the times of a cron text, once in the cluster, on the actor with the id `cron`.
@@ -188,6 +190,7 @@ impl Default for OperationOptions {
             overlap_saves: false,
             jobs: Vec::new(),
             job_timeouts: BTreeMap::new(),
+            strict_jobs: Vec::new(),
             on_failure: None,
             crons: BTreeMap::new(),
             parameters: Vec::new(),

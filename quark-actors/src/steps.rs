@@ -40,9 +40,10 @@
 //!
 //! Code outside of steps runs again each time that the job goes on. A job that is suspended or moved has its future dropped.
 
+pub use crate::host::IfPast;
 pub use crate::limit::Limit;
 pub use crate::rust_actors::steps::{
-    CurrentStep, Step, call_step, child_step, current_step, is_replaying, next_signal, signal, sleep,
-    sleep_until, step, turn_step, until,
+    CurrentStep, Step, call_step, child_step, current_step, if_past, is_replaying, next_signal, signal,
+    sleep, sleep_until, step, turn_step, until,
 };
 pub use crate::step_failed::StepFailed;

@@ -53,6 +53,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(actors::steps::check_limit, module)?)?;
     module.add_class::<actors::steps::OpenStep>()?;
     module.add_class::<actors::steps::Steps>()?;
+    module.add_class::<actors::witness::Witness>()?;
     module.add_function(wrap_pyfunction!(actors::jobs::check_signal, module)?)?;
     module.add_function(wrap_pyfunction!(actors::jobs::job_id, module)?)?;
     module.add_function(wrap_pyfunction!(actors::jobs::actor_of_job, module)?)?;

@@ -178,6 +178,10 @@ impl<'a> Batch<'a> {
         let change = match self.action {
             Action::Cancel => Change::Cancel { is_forced },
             Action::Dismiss => Change::Dismiss,
+            Action::Retry if job.is_held() => {
+                entries = reads::entries(self.link, job.id()).await?;
+                Change::Resume { entries: &entries, is_forced }
+            }
             Action::Retry => Change::Retry,
             Action::RunAgain => {
                 entries = reads::entries(self.link, job.id()).await?;
@@ -189,6 +193,7 @@ impl<'a> Batch<'a> {
             Err(skipped) => return Ok(Err(skipped.words().to_owned())),
         };
         let obstacle = match self.action {
+            Action::Retry if job.is_held() => None,
             Action::Retry => self.obstacle_to_retry(job).await?,
             Action::RunAgain => self.obstacle_to_new_job(job).await?.map(str::to_owned),
             Action::Cancel | Action::Dismiss => None,

@@ -35,7 +35,7 @@ pub use self::late_claims::LateClaims;
 pub(crate) use self::lending::save_remote_turn;
 pub(crate) use self::runner::Hosted;
 pub use self::step::{Next, Report, Step};
-pub use self::step_plan::{StepKind, StepPlan};
+pub use self::step_plan::{IfPast, StepKind, StepPlan};
 pub use self::steps::Steps;
 pub use self::task::{Host, HostTask, Job, Turns, Work};
 #[doc(hidden)]
@@ -46,6 +46,7 @@ pub use crate::cron::Cron;
 pub use crate::following::{Follower, Start, StateListing};
 #[doc(hidden)]
 pub use crate::inspect::{Blocker, Insight, Stack};
+pub use crate::operation::journal::Witness;
 pub use crate::options::{Options, Supervisor};
 pub use crate::persist::StoredState;
 pub use crate::refusal::is_refusal;

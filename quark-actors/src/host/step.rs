@@ -2,11 +2,13 @@
 //! [reports](Report) how it went. All rules are here, and in the [journal](crate::operation::journal).
 
 mod attempts;
+mod lateness;
 mod others;
+mod past;
 mod waits;
 
-use std::sync::atomic::AtomicU32;
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -15,6 +17,8 @@ use quark_core::{BoxFuture, Error, ErrorKind, Result, Span};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use self::lateness::Lateness;
+use self::waits::Overtime;
 use super::step_plan::{StepKind, StepPlan};
 use super::steps::Steps;
 use crate::clock::Clock;
@@ -81,8 +85,11 @@ struct Shared {
     child: Option<OutgoingMessage>,
     undo: Mutex<Option<OutgoingMessage>>,
     round: Mutex<Round>,
-    /// How often its condition was false after its time.
-    late_looks: AtomicU32,
+    lateness: Mutex<Lateness>,
+    overtime: Mutex<Overtime>,
+    is_in_branch: AtomicBool,
+    /// This run has stored that the step begins with an undo, and its function has not begun since.
+    is_only_promised: AtomicBool,
     began: Instant,
     is_over: watch::Sender<bool>,
 }
@@ -92,7 +99,7 @@ struct Shared {
 enum Round {
     #[default]
     New,
-    Running(Instant, SystemTime),
+    Running(SystemTime),
     /// The attempt has waited for a thread, and has not begun.
     Withdrawn,
     Looking(Option<StoredState>),
@@ -110,7 +117,7 @@ impl Step {
     /// `INVALID_ARGUMENT` for a name that is taken or cannot be used, within a turn, and after the job's last turn; `REENTRANT` for a child that would wait for this job; `CANCELLED`
     /// once the run was cancelled or suspended.
     pub fn begin(steps: &Steps, mut plan: StepPlan) -> Result<Self> {
-        let ((number, path, child), (undo, round, late_looks, is_over)) =
+        let ((number, path, child), (undo, round, lateness, overtime, is_over)) =
             (steps.enter(&mut plan)?, Default::default());
         let (steps, began) = (steps.clone(), Instant::now());
         Ok(Self(Arc::new(Shared {
@@ -121,7 +128,10 @@ impl Step {
             child,
             undo,
             round,
-            late_looks,
+            lateness,
+            overtime,
+            is_in_branch: AtomicBool::new(false),
+            is_only_promised: AtomicBool::new(false),
             began,
             is_over,
         })))
@@ -183,8 +193,11 @@ impl Step {
     pub fn may_begin(&self) -> bool {
         let (this, journal) = (&self.0, self.0.journal());
         let is_lost = this.is_outlived() && !journal.entries(|all| all.is_unsettled(&this.path));
-        let is_stopped =
-            journal.is_leaving() || !journal.may_run(&this.path) || journal.is_behind_error(&this.path);
+        let is_needless = this.is_only_promised.load(Ordering::Relaxed) && journal.verdict().is_some();
+        let is_stopped = is_needless
+            || journal.is_leaving()
+            || !journal.may_run(&this.path)
+            || journal.is_behind_error(&this.path);
         let mut round = this.round.lock().expect("no panic while locked");
         let is_withdrawn = this.plan.kind == StepKind::Function
             && matches!(*round, Round::Running(..))
@@ -197,7 +210,46 @@ impl Step {
 
     /// Says that the attempt begins at this moment. Until then, or until its end, a limit's rate counts it as one that is just beginning.
     pub fn begins(&self) {
+        *self.0.lateness() = Lateness::Running(Instant::now());
+        self.0.is_only_promised.store(false, Ordering::Relaxed);
         self.0.tell_of_beginning();
+    }
+
+    /// Says, before the first [`next`](Self::next), that its level has other branches.
+    pub fn note_branch(&self) {
+        self.0.is_in_branch.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns true if it matters whether its level has other branches, for a host to which that question costs time.
+    #[must_use]
+    pub fn may_be_added_in_past(&self) -> bool {
+        let (this, journal) = (&self.0, self.0.journal());
+        !journal.has_ended(&this.path) && journal.may_be_past(this.number, &this.path)
+    }
+
+    /// Says that the host interrupts the attempt at its timeout. It still reports how the attempt has ended.
+    pub fn interrupt(&self) {
+        self.0.lateness().interrupt();
+    }
+
+    /// Says that the job's code no longer wants the result of the running attempt.
+    pub fn abandon(&self) {
+        self.0.journal().abandon(self.0.number);
+    }
+
+    /// Answers the function of the running attempt whether it should end: its timeout has passed, or nobody wants its result. What it
+    /// returns after that answer is not stored.
+    ///
+    /// A step with an undo is needed until it has an outcome. It is told of its job's cancellation, and its result is then undone.
+    #[must_use]
+    pub fn should_stop(&self) -> bool {
+        let (this, journal) = (&self.0, self.0.journal());
+        this.lateness().tell(&this.plan, Instant::now())
+            || match this.plan.has_undo {
+                true => journal.verdict().is_some_and(|verdict| verdict.kind() == ErrorKind::Cancelled),
+                // A turn stores its result itself, so it could not be kept from storing half of its work.
+                false => this.plan.kind != StepKind::Turn && journal.tell_if_unwanted(this.number),
+            }
     }
 
     /// Sets the message that undoes the attempt which has just succeeded. In a turn, it precedes the step's result.
@@ -237,16 +289,7 @@ impl Step {
 
     /// Ends a step that the job's own code has cancelled. If that code goes on, the step stays cancelled in later runs.
     pub fn cancel(&self) {
-        if !*self.0.is_over.borrow() {
-            let (level, path, mark) = (self.0.steps.level(), self.0.path.clone(), self.0.cancellation());
-            self.0.journal().cancel_step(Cancellation {
-                level,
-                path,
-                mark,
-                open_for: self.0.began.elapsed(),
-            });
-        }
-        self.0.end();
+        self.0.cancel();
     }
 
     /// Adds the step's result to the changes of a turn of `job`.
@@ -313,8 +356,21 @@ impl Shared {
         history
     }
 
+    fn lateness(&self) -> MutexGuard<'_, Lateness> {
+        self.lateness.lock().expect("no panic while locked")
+    }
+
+    fn cancel(&self) {
+        if !*self.is_over.borrow() {
+            let (level, path, mark) = (self.steps.level(), self.path.clone(), self.cancellation());
+            self.journal().cancel_step(Cancellation { level, path, mark, open_for: self.began.elapsed() });
+        }
+        self.end();
+    }
+
     fn end(&self) {
         if !self.is_over.send_replace(true) {
+            self.take_back_promise();
             self.free_place();
             self.journal().end(self.number);
         }
@@ -340,6 +396,9 @@ impl Shared {
         match (round, report) {
             (Round::New, _) => {
                 self.arrive()?;
+                if self.meet_past().await? {
+                    return self.give(Ok(Bytes::new())).await;
+                }
                 for failed in self.journal().take_handled(&self.path) {
                     self.journal().decided(&failed).await;
                     if self.journal().entries(|all| all.is_handled(&failed)) {
@@ -350,13 +409,12 @@ impl Shared {
                         .add(self.journal().entries(|all| all.with_other_handling(&failed)), Vec::new());
                     self.journal().decided(&failed).await;
                 }
-                if let Some(mark) = self.journal().entries(|entries| entries.mark(&self.path)) {
-                    Box::pin(self.resume(mark)).await?;
-                }
             }
-            (Round::Running(at, began), report) => self.attempt_ended(report, at.elapsed(), began).await?,
+            (Round::Running(began), report) => self.attempt_ended(report, began).await?,
             (Round::Withdrawn, _) => {
                 self.journal().stop_stopwatch(self.number, self.job().stored_job().method(), false);
+                self.take_back_promise();
+                self.journal().decided(&self.path).await;
                 self.check_is_needed().await?;
             }
             // The job must not go on from a state that a crash would lose.
@@ -416,9 +474,9 @@ impl Shared {
         Ok(())
     }
 
-    /// Takes up a step that an earlier run has skipped or cancelled. The code is expected to cancel it again, so it first does nothing
+    /// Holds back a step that an earlier run has cancelled. The code is expected to cancel it again, so it first does nothing
     /// for as long as that took before, and while the run passes stored steps. If it is still there then, this run takes another way.
-    async fn resume(&self, mark: Mark) -> Result<()> {
+    async fn outwait_cancellation(&self, mark: Mark) -> Result<()> {
         let (journal, mut passed) = (self.journal(), None);
         let is_needed = journal.entries(|entries| entries.leads_to_unsettled(&self.path));
         let expected = self.began + journal.entries(|entries| entries.time_until_cancellation(&self.path));
@@ -439,7 +497,7 @@ impl Shared {
                 () = tokio::time::sleep_until(expected.max(Instant::now()) + CATCHING_UP) => {}
             }
         }
-        self.store_mark(Mark::Resumed).await
+        Ok(())
     }
 
     async fn store_mark(&self, mark: Mark) -> Result<()> {
@@ -447,10 +505,7 @@ impl Shared {
     }
 
     fn cancellation(&self) -> Mark {
-        match self.plan.kind {
-            StepKind::Sleep(_) | StepKind::SleepUntil(_) => Mark::CancelledSleep,
-            _ => Mark::Cancelled,
-        }
+        if self.plan.is_sleep() { Mark::CancelledSleep } else { Mark::Cancelled }
     }
 
     /// Waits while the error of another step is held back, which may be the end of this one.

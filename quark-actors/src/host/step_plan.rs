@@ -32,6 +32,15 @@ pub enum StepKind {
     Signal(Option<Duration>),
 }
 
+/// What a new step or wait does *in the past*, which is before its job has reached the newest one that it has stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfPast {
+    /// It stores an empty result, and so takes effect only from now on. In a branch, that is an error.
+    Skip,
+    /// It runs, also in a strict job.
+    Run,
+}
+
 /// A step or a wait that is to [begin](super::Step::begin).
 #[derive(Clone)]
 #[non_exhaustive]
@@ -53,6 +62,11 @@ pub struct StepPlan {
     pub child: Option<Letter>,
     /// A wait for a [signal](StepKind::Signal) takes the oldest one of this name that no such wait has taken.
     pub signal: Option<String>,
+    /// Without it, a new step in the past holds a strict job, and runs in any other.
+    pub if_past: Option<IfPast>,
+    /// The host interrupts an attempt at its timeout, and [says so](super::Step::interrupt). Otherwise the attempt's time decides
+    /// whether its result is late.
+    pub interrupts: bool,
     /// The job blocks a thread while this waits.
     pub holds_thread: bool,
     /// A thread waits for this step, and must not for long. So the job is suspended as soon as it only waits.
@@ -80,6 +94,8 @@ impl StepPlan {
             limit,
             child,
             signal: None,
+            if_past: None,
+            interrupts: false,
             holds_thread,
             frees_thread: false,
             spares_undos,
@@ -107,6 +123,10 @@ impl StepPlan {
             StepPath::check_name("signal", signal)?;
         }
         self.retry.as_ref().map_or(Ok(()), Retry::check)
+    }
+
+    pub(super) fn is_sleep(&self) -> bool {
+        matches!(self.kind, StepKind::Sleep(_) | StepKind::SleepUntil(_))
     }
 
     /// Returns its wait until a time, or for others.

@@ -11,7 +11,7 @@ use super::step_plan::StepPlan;
 use crate::interleave::{InterleavedRun, Interleaves};
 use crate::letter::{Letter, OutgoingMessage};
 use crate::operation::Delivery;
-use crate::operation::journal::{Journal, Level, StepPath};
+use crate::operation::journal::{Activity, Journal, Level, StepPath, Witness};
 use crate::persist::StoredState;
 use crate::rows::Rows;
 use crate::schedule::JournalStore;
@@ -124,6 +124,33 @@ impl Steps {
     /// Says that a task which has taken steps was cancelled, or is left behind. What it does not come to then is not skipped.
     pub fn lose_branch(&self) {
         self.journal().excuse_all();
+    }
+
+    /// Holds the job, because its code does not fit what is stored. Steps that run are stored, and no other begins. The future returns
+    /// `CANCELLED` once the run has ended, so that the code which awaits it can do nothing more.
+    pub fn hold(&self, reason: String) -> BoxFuture<'static, Error> {
+        self.journal().set_activity(self.level.step(), Activity::Halted);
+        self.job().hold(reason);
+        let this = self.clone();
+        Box::pin(async move {
+            this.journal().closed().await;
+            this.job().cancelled_error()
+        })
+    }
+
+    /// Sets the function that says whether only the journal can wake the run. A host needs none while its threads block in their steps.
+    pub fn set_witness(&self, witness: Witness) {
+        self.journal().idleness().set_witness(witness);
+    }
+
+    /// Says that this thread takes steps, although the job or the attempt was given another. `line` is where it does so.
+    pub fn add_thread(&self, line: &str) {
+        self.journal().idleness().add_thread(line);
+    }
+
+    /// Runs a future on the silo's runtime, from any thread.
+    pub fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) {
+        self.job().context().spawn(future);
     }
 
     /// Returns true if both belong to the same run.

@@ -149,11 +149,14 @@ async fn due_job(
 }
 
 /// # Errors
-/// `HANDLER_FAILED` for a job that has failed and has nobody to tell.
+/// `HANDLER_FAILED` for a job that is held, or has failed and has nobody to tell.
 async fn check_no_job_has_failed(store: &dyn JobStore, now: SystemTime) -> Result<()> {
     let problems =
         store.find_jobs(JobQuery::Newest { class: JobClass::Problem, actor_type: None }, None, ALL).await?;
     let known = problems.into_iter().map(StoredJob::listed).filter(|job| job.is_known(now));
+    if let Some(job) = known.clone().find(StoredJob::is_held) {
+        return Err(format!("the job {} is held: {}", job.id(), job.history().problem).into());
+    }
     let Some(job) = known
         .map(|job| job.record())
         .find(|job| !job.is_told && (!job.has_timed_out() || !job.doubts.is_empty()))

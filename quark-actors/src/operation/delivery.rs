@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use super::job::verdicts::{children_cancelled, timed_out};
 use super::job::{JobEnd, JobRecord, StoredJob, places_freed};
-use super::journal::{Dismissal, Entries, Entry, EntryKind, Journal, Rest, StepPath, state_digest};
+use super::journal::{Dismissal, Entries, Entry, EntryKind, JOB, Journal, Rest, StepPath, state_digest};
 use super::message::report_given_up;
 use super::run::{Context, Ending, Event, Run, State};
 use super::stored_work::StoredWork;
@@ -173,8 +173,11 @@ impl Delivery {
             event = Event::Abandoned;
         }
         if let Some(journal) = self.journal.as_ref().filter(|_| !self.is_cancelled()) {
+            if let Some(reason) = self.misfit_of(journal, &event) {
+                self.report(Event::Held(reason));
+            }
             match event {
-                Event::Returned | Event::Suspended { .. } => {
+                Event::Returned | Event::Suspended { unsure_since: None, .. } => {
                     self.check_way();
                     journal.end_way();
                 }
@@ -213,6 +216,18 @@ impl Delivery {
             run.on(event, &cx);
             is_awaited
         });
+    }
+
+    /// Returns why the end of a job's method shows that its code does not fit its journal.
+    fn misfit_of(&self, journal: &Journal, event: &Event) -> Option<String> {
+        match event {
+            Event::Refused(error) => journal.misfit_of_ending(JOB, error),
+            Event::Failed(error) | Event::Rejected(error) if error.kind() == ErrorKind::InvalidArgument => {
+                (self.work.history().has_steps && !journal.has_begun())
+                    .then(|| format!("its stored call does not fit: {}", error.message()))
+            }
+            _ => None,
+        }
     }
 
     /// Returns true for the error of a step that could leave the method only when a suspension had ended the job's other threads.
@@ -310,6 +325,7 @@ impl Delivery {
         match (ending.clone(), latest) {
             (Ending::Repeat(due), Some(latest)) => Ending::Repeat(due.min(latest)),
             (Ending::Suspended(due), Some(latest)) => Ending::Suspended(due.min(latest)),
+            (Ending::Held(due), Some(latest)) => Ending::Held(due.min(latest)),
             (ending, _) => ending,
         }
     }
@@ -322,6 +338,7 @@ impl Delivery {
                 let freed = journal.entries(|all| places_freed(self.stored_job().journal(), all, true));
                 [freed, self.added(&journal.after_failure())].concat()
             }
+            Ending::Held(_) => journal.entries(|all| places_freed(self.stored_job().journal(), all, true)),
             Ending::Suspended(_) => self.added(&journal.skipped()),
             Ending::Released => self.added(&journal.cancellations()),
             _ => Vec::new(),
@@ -401,7 +418,7 @@ impl Delivery {
         Some(self.job_end(ending, None, |end| end.record())??.shortened(has_result))
     }
 
-    /// Logs an ending that needs an operator. Returns true if a job's row says so.
+    /// Logs an ending that needs an operator. Returns true if a job's row says so, or no longer does.
     pub(crate) fn report_ending(&self, ending: &Ending) -> bool {
         if let (StoredWork::Message(message), Ending::GivenUp(error)) = (&self.work, ending) {
             report_given_up(&message.job_id(), message.body(), error);
@@ -409,7 +426,15 @@ impl Delivery {
         if matches!(ending, Ending::Done | Ending::GivenUp(_) | Ending::Suspended(_)) {
             self.warn_of_skipped();
         }
-        self.job_end(ending, None, |end| end.report()) == Some(true)
+        let is_held = matches!(ending, Ending::Held(_));
+        let has_changed = is_held != self.work.history().is_held;
+        if is_held && has_changed {
+            let (ActorKey { actor_type, actor_id }, method) = (self.work.actor(), self.work.method());
+            let (id, reason) = (self.stored_job().id(), self.read(|run| run.history().problem.clone()));
+            tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, reason,
+                "a job is held, because its code does not fit what it has stored; it resumes after a rollback or a fix");
+        }
+        self.job_end(ending, None, |end| end.report()) == Some(true) || has_changed
     }
 
     /// A deploy may change the way of thousands of jobs alike, so a silo names only the first.
@@ -637,7 +662,8 @@ impl Delivery {
             _ => self.stored_job().held(None),
         };
         let news_read = self.journal.as_ref().map_or(0, |journal| journal.news().count);
-        rows.push(self.stored_job().journal().added_after(entry, news_read));
+        let stamped = self.journal.as_ref().map(|journal| journal.stamped(entry));
+        rows.push(self.stored_job().journal().added_after(stamped.as_ref().unwrap_or(entry), news_read));
         rows
     }
 
@@ -646,6 +672,12 @@ impl Delivery {
         if self.journal.as_ref().is_none_or(|journal| journal.leave()) {
             self.cancel();
         }
+    }
+
+    /// The same for a run that cannot follow its journal.
+    pub(crate) fn hold(&self, reason: String) {
+        self.report(Event::Held(reason));
+        self.leave();
     }
 
     /// The same for a move or a stop. A thread that has begun no step goes on to its end, or to its first step: it cannot be
@@ -678,8 +710,8 @@ impl Delivery {
         }
     }
 
-    /// Ends the run of a job that only waits.
-    pub(crate) fn suspend(&self, rest: Rest) {
+    /// Ends the run of a job that only waits. `unsure_since` as in [`Event::Suspended`].
+    pub(crate) fn suspend(&self, rest: Rest, unsure_since: Option<SystemTime>) {
         let default = &self.context.options().default_state;
         let (due, watched) = match &rest.seen[..] {
             [] => (rest.until.unwrap_or(*NEVER), None),
@@ -690,7 +722,7 @@ impl Delivery {
             _ => (SystemTime::UNIX_EPOCH, None),
         };
         let _ = self.rest.set(Box::new(rest));
-        self.report(Event::Suspended { due, watched });
+        self.report(Event::Suspended { due, watched, unsure_since });
         self.cancel();
     }
 
@@ -712,8 +744,11 @@ impl Delivery {
         }
     }
 
-    /// Has a job that is given up run once more, if one of its steps with an undo has no outcome.
+    /// Has a job that is given up run once more, if one of its steps with an undo has no outcome. A hold does not put off a verdict.
     pub(crate) fn defer_if_unsettled(&self) {
+        if self.read(|run| matches!(run.state(), State::Recording(Ending::Held(_)))) {
+            self.revoke();
+        }
         if let (Some(journal), State::Recording(Ending::GivenUp(error))) =
             (&self.journal, self.read(|run| run.state().clone()))
             && journal.needs_another_run()

@@ -9,6 +9,8 @@ use crate::storage::{from_millis, to_millis};
 
 /// The longest text of an error that is kept, in characters.
 const MAX_PROBLEM: usize = 2_000;
+/// The first rest of a run that is not known to be idle. Each replay may rest twice as long, so that any live code comes to its end.
+const UNSURE_REST: Duration = Duration::from_secs(300);
 
 /// Times are Unix milliseconds.
 #[derive(Clone, PartialEq, Message)]
@@ -62,6 +64,15 @@ pub(crate) struct History {
     /// The crashes in a row before a job came to a wait. They count again from the next attempt of a step on.
     #[prost(uint32, tag = "17")]
     pub(crate) crashes_before_wait: u32,
+    /// The last run of a job could not follow its journal, for the reason in `problem`.
+    #[prost(bool, tag = "18")]
+    pub(crate) is_held: bool,
+    /// Its suspensions in a row for which nobody knew whether it was idle.
+    #[prost(uint32, tag = "19")]
+    pub(crate) unsure_suspensions: u32,
+    /// When the rest before the first of those began.
+    #[prost(int64, optional, tag = "20")]
+    pub(crate) unsure_since: Option<i64>,
 }
 
 impl History {
@@ -70,7 +81,32 @@ impl History {
         self.attempts = self.attempts.saturating_add(1);
         self.problem = error.message().chars().take(MAX_PROBLEM).collect();
         self.is_misfit = error.kind() == ErrorKind::InvalidArgument && error.delivered() == Delivered::No;
-        self.claim = None;
+        (self.claim, self.is_held) = (None, false);
+    }
+
+    /// Notes a run that is held. That is no attempt, and brings the job no nearer to being given up.
+    pub(crate) fn hold(&mut self, reason: &str, now: SystemTime) {
+        let pauses = self.pauses.saturating_add(1);
+        self.forget_troubles();
+        self.problem = reason.chars().take(MAX_PROBLEM).collect();
+        (self.is_held, self.pauses, self.paused_at, self.claim) = (true, pauses, Some(to_millis(now)), None);
+    }
+
+    /// Counts a suspension of a run that may not have been idle, and has rested since `began`. Returns when the job is due again, which
+    /// is after as long as it has waited so far.
+    pub(crate) fn suspend_unsure(&mut self, began: SystemTime, now: SystemTime) -> SystemTime {
+        self.unsure_suspensions = self.unsure_suspensions.saturating_add(1);
+        let since = from_millis(*self.unsure_since.get_or_insert(to_millis(began)));
+        now + now.duration_since(since).unwrap_or_default()
+    }
+
+    pub(crate) fn forget_unsure_suspensions(&mut self) {
+        (self.unsure_suspensions, self.unsure_since) = (0, None);
+    }
+
+    /// Returns how long a run stays in memory that only waits, and is not known to be idle.
+    pub(crate) fn longest_rest(&self) -> Duration {
+        UNSURE_REST.saturating_mul(2_u32.saturating_pow(self.unsure_suspensions))
     }
 
     /// Removes the claim, and returns it. If its holder has ended, that counts as a crash.
@@ -103,7 +139,7 @@ impl History {
 
     /// Begins the counts of failures and crashes, the pauses and the time until it is given up anew.
     pub(crate) fn forget_troubles(&mut self) {
-        (self.failures, self.pauses, self.first_failure) = (0, 0, None);
+        (self.failures, self.pauses, self.first_failure, self.is_held) = (0, 0, None, false);
         self.forget_crashes();
     }
 

@@ -102,7 +102,9 @@ impl QueuedMessage {
             {
                 self.moves(Queue::alone(self.id()), progress(history, *due))
             }
-            Ending::Repeat(due) | Ending::Suspended(due) => vec![self.update(progress(history, *due))],
+            Ending::Repeat(due) | Ending::Suspended(due) | Ending::Held(due) => {
+                vec![self.update(progress(history, *due))]
+            }
             Ending::GivenUp(error) => {
                 let aside = || set_aside(&self.actor, self.stored.clone(), history.clone(), error, remark);
                 vec![self.removal(), on_error(&self.body, error).unwrap_or_else(aside)]

@@ -12,6 +12,7 @@
 //!    [steps](super::journal), only the keys that it uses outside of steps count. A crash would hide the keys of a job without
 //!    steps, so its claim presumes one, until its run has ended without.
 //! 7. **A task either begins or is withdrawn.** One whose code has not begun may be released as if it had never been claimed.
+//! 8. **A run that is held ends as such**, however its method ends. Only the job's verdict replaces that.
 
 use std::time::{Duration, SystemTime};
 
@@ -64,6 +65,8 @@ pub(crate) enum Ending {
     Released,
     /// A job only waits, and runs again at this time.
     Suspended(SystemTime),
+    /// A job could not follow its journal, and tries again at this time.
+    Held(SystemTime),
     /// What is stored has changed since it was read.
     Superseded,
 }
@@ -123,7 +126,11 @@ pub(crate) enum Event {
     Suspended {
         due: SystemTime,
         watched: Option<Vec<u8>>,
+        /// The beginning of its rest, unless it is known to be idle.
+        unsure_since: Option<SystemTime>,
     },
+    /// It cannot follow its journal, for this reason.
+    Held(String),
     /// Its method then ends with the stored error of a step, which has had to wait for the job's other threads.
     RefusedBefore(Error),
     /// The state that it was to watch has changed already, or may have.
@@ -202,6 +209,8 @@ pub(crate) struct Run {
     last_turn: LastTurn,
     /// The ending of a job, once its claim is stored or its method has ended.
     decided: Option<Ending>,
+    /// Why it is held.
+    hold: Option<String>,
     /// The error of an attempt that is worth a report.
     failure: Option<Error>,
     pause: Option<Duration>,
@@ -221,6 +230,7 @@ impl Run {
             has_stored_turn: false,
             last_turn: LastTurn::Open,
             decided: None,
+            hold: None,
             failure: None,
             pause: None,
         }
@@ -275,6 +285,7 @@ impl Run {
             }
             (Queued, Event::Cancelled) => self.released(),
             (Queued, Event::Revoked(error)) => Recording(Ending::GivenUp(error)),
+            (Queued, Event::Rejected(_)) if self.hold.is_some() => self.held(cx),
             (Queued, Event::Rejected(error)) => self.failed(error, false, cx),
 
             (Running, Event::HandedIn { has_succeeded }) => Committing { has_succeeded },
@@ -298,6 +309,7 @@ impl Run {
                 Running
             }
             (Running, Event::Progressed) => {
+                self.history.forget_unsure_suspensions();
                 self.history.forget_troubles();
                 Running
             }
@@ -313,7 +325,11 @@ impl Run {
                 self.history.forget_crashes();
                 Running
             }
-            (Running, Event::Suspended { due, watched }) => {
+            (Running, Event::Suspended { mut due, watched, unsure_since }) => {
+                match unsure_since {
+                    Some(began) => due = due.min(whole_millis(self.history.suspend_unsure(began, cx.now))),
+                    None => self.history.forget_unsure_suspensions(),
+                }
                 self.history.rest();
                 (self.decided, self.history.watched) = (Some(Ending::Suspended(due)), watched);
                 Stopping
@@ -322,6 +338,11 @@ impl Run {
                 self.history.watched = None;
                 Recording(Ending::Suspended(SystemTime::UNIX_EPOCH))
             }
+            (state @ (Queued | Running), Event::Held(reason)) => {
+                self.hold.get_or_insert(reason);
+                state
+            }
+            (Recording(Ending::Held(_)), Event::Revoked(error)) => Recording(Ending::GivenUp(error)),
             (Running, Event::Revoked(error)) => {
                 self.decided = Some(Ending::GivenUp(error));
                 Stopping
@@ -333,6 +354,11 @@ impl Run {
             }
             (Running, Event::Cancelled) if is_job => Stopping,
             (Running | Stopping, event) if event.ends_method() && self.has_finished() => Over(Ending::Done),
+            (Running | Stopping, event)
+                if event.ends_method() && self.hold.is_some() && self.decided.is_none() =>
+            {
+                self.held(cx)
+            }
             (Stopping, Event::Failed(error)) if is_crash(&error) && self.decided.is_none() => {
                 self.failed(error, true, cx)
             }
@@ -412,6 +438,13 @@ impl Run {
             Some(_) => State::Recording(self.decided.take().unwrap_or(Ending::Released)),
             None => State::Over(Ending::Released),
         }
+    }
+
+    fn held(&mut self, cx: &Context<'_>) -> State {
+        let pause = cx.retry.pause(self.history.pauses, cx.chance).max(SHORTEST_PAUSE);
+        self.history.hold(&self.hold.take().unwrap_or_default(), cx.now);
+        self.pause = Some(pause);
+        State::Recording(Ending::Held(whole_millis(cx.now + pause)))
     }
 
     fn failed(&mut self, error: Error, is_of_method: bool, cx: &Context<'_>) -> State {

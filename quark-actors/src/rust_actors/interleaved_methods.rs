@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use super::actor_trait::Actor;
 use super::async_turns::Given;
 use super::job_steps::JobSteps;
+use super::job_wakers::watched;
 use super::method_errors::{MethodError, caller_error, panicked};
 use super::turn::Turn;
 use super::{Live, RustHost, RustJob, Shared, answer};
@@ -201,6 +202,7 @@ pub(super) async fn run_interleaved<A: Actor>(
         };
         Some(Box::new(JobSteps::new(job.steps().ok()?, read)))
     });
+    let of_job = steps.as_deref().map(JobSteps::steps);
     let beside = Beside {
         stored,
         id,
@@ -226,6 +228,10 @@ pub(super) async fn run_interleaved<A: Actor>(
     }
     let scope = RequestScope::of(&request);
     let method = live.actor.interleaved(beside, request.method_name(), request.payload());
+    let method = match of_job {
+        Some(steps) => Box::pin(watched(steps, method)).left_future(),
+        None => method.right_future(),
+    };
     let left = async {
         match reader {
             Some(reader) => reader.closed().await,

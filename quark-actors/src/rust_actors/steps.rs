@@ -13,10 +13,11 @@ use serde::de::DeserializeOwned;
 
 use super::interleaved_methods::Beside;
 use super::job_steps::JobSteps;
+use super::job_wakers::{is_in_branch, uncounted};
 use super::method_errors::panicked;
 use super::turn::Turn;
 use crate::codec::encode;
-use crate::host::{self, Command, Next, Report, StepKind, StepPlan, Steps};
+use crate::host::{self, Command, IfPast, Next, Report, StepKind, StepPlan, Steps};
 use crate::letter::Letter;
 use crate::limit::Limit;
 use crate::refusal::is_refusal;
@@ -25,6 +26,8 @@ use crate::retry::Retry;
 tokio::task_local! {
     /// The step whose function runs.
     static CURRENT: (CurrentStep, Steps);
+    /// What [`if_past`] has given to the wait that is polled.
+    static IF_PAST: IfPast;
 }
 
 /// Makes an attempt, and returns its encoded result.
@@ -39,8 +42,9 @@ fn innermost(of_job: &Steps) -> Steps {
 }
 
 fn begin(of_job: &Steps, plan: StepPlan) -> Result<OpenStep> {
-    let step = host::Step::begin(&innermost(of_job), plan)?;
-    Ok(OpenStep { step: Arc::new(step), is_over: false })
+    let level = innermost(of_job);
+    let step = host::Step::begin(&level, plan)?;
+    Ok(OpenStep { step: Arc::new(step), level, is_new: true, is_over: false })
 }
 
 /// The step whose function runs.
@@ -69,8 +73,8 @@ pub fn is_replaying<S>(job: &Beside<S>) -> bool {
 
 /// A step that runs when it is awaited, unless its outcome is stored.
 ///
-/// Its error is a refusal, a [`StepFailed`](crate::steps::StepFailed), or `INVALID_ARGUMENT` for a name that is used twice, and for
-/// a stored result that is no `T`.
+/// Its error is a refusal, a [`StepFailed`](crate::steps::StepFailed), or `INVALID_ARGUMENT` for a name that is used twice. A stored
+/// result that is no `T` holds the job.
 #[must_use = "a step runs when it is awaited"]
 pub struct Step<'a, T> {
     of_job: Result<Steps>,
@@ -133,15 +137,42 @@ impl<'a, T: DeserializeOwned + 'a> IntoFuture for Step<'a, T> {
     type IntoFuture = BoxFuture<'a, Result<T>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { of_job, plan, mut attempt, undo, .. } = self;
+        self.take(decode)
+    }
+}
+
+impl<'a, T: DeserializeOwned + 'a> Step<'a, T> {
+    /// Says what the step does if it is new and in the past. It ends the chain of options. The result is `None` for a step that was
+    /// skipped, and for an empty reply.
+    ///
+    /// # Errors
+    /// Those of the step; `INVALID_ARGUMENT` for [`IfPast::Skip`] in a branch.
+    pub fn if_past(mut self, choice: IfPast) -> BoxFuture<'a, Result<Option<T>>> {
+        self.plan.if_past = Some(choice);
+        self.take(|step, value| (!value.is_empty()).then(|| decode(step, value)).transpose())
+    }
+
+    fn take<R: 'a>(self, read: fn(&host::Step, &[u8]) -> Result<R>) -> BoxFuture<'a, Result<R>> {
+        let Self { of_job, mut plan, mut attempt, undo, .. } = self;
+        plan.interrupts = true;
         Box::pin(async move {
-            let (limit, is_turn) = (plan.timeout.unwrap_or(Duration::MAX), plan.kind == StepKind::Turn);
+            let (limit, is_turn) = (plan.timeout, plan.kind == StepKind::Turn);
             let (mut open, mut report) = (begin(&of_job?, plan)?, Report::Nothing);
             let step = open.step.clone();
             loop {
                 match open.next(report).await? {
-                    Next::Done(value) => return decode(&step, &value),
+                    Next::Done(value) => {
+                        let misfit = match read(&step, &value) {
+                            Ok(result) => return Ok(result),
+                            Err(misfit) => misfit,
+                        };
+                        return Err(open.hold(&misfit).await);
+                    }
                     Next::Convert(_, value) => {
+                        let misfit = read(&step, &value).err();
+                        if let Some(misfit) = misfit {
+                            return Err(open.hold(&misfit).await);
+                        }
                         report = undo(&step, &value).map_or_else(Report::Failed, |()| Report::Value(value));
                         continue;
                     }
@@ -162,7 +193,12 @@ impl<'a, T: DeserializeOwned + 'a> IntoFuture for Step<'a, T> {
                     Some(scope) => scope.wrap(run).left_future(),
                     None => run.right_future(),
                 };
-                report = match tokio::time::timeout(limit, run).await {
+                // A timer that never rings would still hold the job's waker.
+                let ended = match limit {
+                    Some(limit) => tokio::time::timeout(limit, run).await,
+                    None => Ok(run.await),
+                };
+                report = match ended {
                     Ok(Ok(Ok(value))) => Report::Value(value),
                     Ok(Ok(Err(error))) if is_refusal(&error) => Report::Refused(error),
                     Ok(Ok(Err(error))) => Report::Failed(error),
@@ -191,14 +227,34 @@ fn end_span(span: Box<dyn Span>, report: &Report) {
 /// Ends a step when it is dropped. A turn that waits for its actor keeps the step too, and must not keep it open.
 struct OpenStep {
     step: Arc<host::Step>,
+    /// Where it has begun.
+    level: Steps,
+    is_new: bool,
     is_over: bool,
 }
 
 impl OpenStep {
     async fn next(&mut self, report: Report) -> Result<Next> {
-        let next = self.step.next(report).await;
+        if std::mem::take(&mut self.is_new) && is_in_branch(self.step.may_be_added_in_past()).await {
+            self.step.note_branch();
+        }
+        let next = uncounted(self.step.next(report)).await;
         self.is_over = matches!(next, Ok(Next::Done(_)) | Err(_));
         next
+    }
+
+    /// Ends the step, and holds the job for a stored result that does not fit its type.
+    fn hold(mut self, misfit: &Error) -> BoxFuture<'static, Error> {
+        self.is_over = true;
+        self.level.hold(misfit.message().to_owned())
+    }
+
+    async fn read<T: DeserializeOwned>(self, value: &[u8]) -> Result<T> {
+        let misfit = match decode(&self.step, value) {
+            Ok(result) => return Ok(result),
+            Err(misfit) => misfit,
+        };
+        Err(self.hold(&misfit).await)
     }
 }
 
@@ -304,7 +360,16 @@ fn planned_wait<S>(
 ) -> impl FnOnce() -> Result<OpenStep> + Send + 'static {
     let of_job = job.job_steps().map(JobSteps::steps);
     plan.place = Location::caller().to_string();
-    move || begin(&of_job?, plan)
+    move || {
+        plan.if_past = IF_PAST.try_with(|choice| *choice).ok();
+        begin(&of_job?, plan)
+    }
+}
+
+/// Says what a wait does if it is new and in the past: `if_past(IfPast::Skip, sleep(&job, "pause", DAY))`. One that is skipped ends as
+/// if its time had run out. A step has [`Step::if_past`].
+pub fn if_past<'a, T: 'a>(choice: IfPast, wait: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
+    Box::pin(IF_PAST.scope(choice, wait))
 }
 
 /// Waits for a time, which counts from the first run that comes here. Meanwhile the job needs no memory.
@@ -355,7 +420,7 @@ where
                     Some(value) => stored(&value).map_or_else(Report::Failed, Report::Value),
                     None => Report::Nothing,
                 },
-                Next::Done(value) if !value.is_empty() => return decode(&open.step, &value).map(Some),
+                Next::Done(value) if !value.is_empty() => return open.read(&value).await.map(Some),
                 _ => return Ok(None),
             };
         }
@@ -401,7 +466,7 @@ fn receive<T: DeserializeOwned>(
                 Next::Convert(_, value) => {
                     decode::<T>(&open.step, &value).map_or_else(Report::Failed, |_| Report::Value(value))
                 }
-                Next::Done(value) if !value.is_empty() => return decode(&open.step, &value).map(Some),
+                Next::Done(value) if !value.is_empty() => return open.read(&value).await.map(Some),
                 _ => return Ok(None),
             };
         }

@@ -42,6 +42,9 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
                 Some(error),
             )
         }
+        JobCause::Held { reason } => {
+            (format!("the job {job} is held until a rollback or a fix{others}"), Some(reason))
+        }
         JobCause::Paused => (format!("the job {job} is paused{others}; see `quark jobs paused`"), None),
         JobCause::PausedType => {
             let jobs = if count == 1 { "job waits" } else { "jobs wait" };

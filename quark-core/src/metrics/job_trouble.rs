@@ -32,6 +32,8 @@ pub enum JobCause {
         #[serde(default)]
         causes: usize,
     },
+    /// Their code does not fit their stored steps.
+    Held { reason: String },
     /// An operator has paused them, one by one.
     Paused,
     /// An operator has paused their type.
@@ -66,6 +68,7 @@ impl JobCause {
         match self {
             Self::Doubt { .. } => "doubt",
             Self::Failed { .. } => "failed",
+            Self::Held { .. } => "held",
             Self::Paused => "paused",
             Self::PausedType => "pausedtype",
             Self::Skipped { .. } => "skipped",

@@ -1,7 +1,7 @@
 //! Takes several steps and waits side by side, for one thread of the program that waits for all of them, or for the first.
 //!
 //! 1. **No function of the program runs after the return**, so functions may use the caller's stack.
-//! 2. **An attempt that has ended is stored**, also if its step is no longer needed.
+//! 2. **An attempt that has ended is stored**, also if its step is no longer needed, unless its function was told so.
 //! 3. **Each run of the job gets the same.** The winner of a race is stored, and of several errors the first in the list counts.
 
 use std::ffi::c_char;
@@ -42,7 +42,7 @@ unsafe fn take_plans(steps: *const *mut quark_step_t, count: usize) -> Result<Pl
 }
 
 fn begin_all(level: &Level, plans: Plans) -> Result<Vec<Arc<OpenStep>>> {
-    plans.into_iter().map(|plan| level.begin(plan).map(Arc::new)).collect()
+    plans.into_iter().map(|plan| level.begin_beside(plan).map(Arc::new)).collect()
 }
 
 /// Takes a step to its outcome. Returns `None` if it is cancelled first.
@@ -63,9 +63,23 @@ async fn drive(step: &Arc<OpenStep>, mut is_dropped: watch::Receiver<bool>) -> O
         let dropped = is_dropped.clone();
         report = match next {
             Some(Ok(Next::Done(value))) => return Some(Ok(value)),
+            Some(Err(error)) if error.kind() == ErrorKind::Cancelled && *is_dropped.borrow() => return None,
             Some(Err(error)) => return Some(Err(error)),
             Some(Ok(next)) if !*is_dropped.borrow() => {
-                match step.attempt_beside(next, move || !*dropped.borrow()).await {
+                let mut attempt = std::pin::pin!(step.attempt_beside(next, move || !*dropped.borrow()));
+                let early = tokio::select! {
+                    biased;
+                    report = &mut attempt => Some(report),
+                    _ = is_dropped.wait_for(|is_dropped| *is_dropped) => None,
+                };
+                let ended = match early {
+                    Some(report) => report,
+                    None => {
+                        step.core().abandon();
+                        attempt.await
+                    }
+                };
+                match ended {
                     Ok(Report::Nothing) if *is_dropped.borrow() => {
                         step.core().cancel();
                         return None;
@@ -151,17 +165,16 @@ fn first(level: &Level, name: &str, plans: Plans) -> Result<(usize, Bytes)> {
         let value = stored.strip_prefix(name.as_bytes())?.strip_suffix(b"]")?;
         Some((place, stored.slice_ref(value.strip_prefix(b",").unwrap_or(value))))
     });
-    let problem =
-        || format!("the stored winner of the race {name:?} is none of its steps; give the race a new name");
-    won.ok_or_else(|| Error::new(ErrorKind::InvalidArgument, problem()))
+    drop(outer);
+    won.map_or_else(|| level.hold(format!("the stored winner of the race {name:?} is none of its steps")), Ok)
 }
 
 /// Takes `count` steps and waits side by side, as `quark_turn_step` takes one, and frees them all. Blocks while any of them
 /// works; their functions run on the threads for jobs. Once all that are left only wait, the job is suspended, so that it
 /// holds no thread. `results` may be NULL; otherwise it has room for `count` results, which you own.
 ///
-/// The error of one step ends the others: those that wait are cancelled, and running functions are waited for. Children run
-/// on until the job ends.
+/// The error of one step ends the others: those that wait are cancelled, and running functions see
+/// `quark_turn_is_cancelled` and are waited for. Children run on until the job ends.
 ///
 /// Errors: those of `quark_turn_step`; of several, that of the first step in the list.
 #[unsafe(no_mangle)]

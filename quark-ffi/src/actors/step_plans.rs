@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use quark_actors::host::{StepKind, StepPlan};
+use quark_actors::host::{IfPast, StepKind, StepPlan};
 use quark_actors::messages::{Letter, Retry};
 use quark_actors::steps::Limit;
 use quark_core::{Error, Result};
@@ -33,6 +33,12 @@ pub const QUARK_STEP_CALL: i32 = 3;
 /// "not yet"; any other is stored as the result. If it ends its turn with an error, the job gets that, and nothing is
 /// stored, except after `quark_turn_give_up_on_failure`.
 pub const QUARK_STEP_UNTIL: i32 = 4;
+
+/// A new step or wait in the past stores an empty result. In a group, with a callback or on another thread, that is an error.
+pub const QUARK_IF_PAST_SKIP: i32 = 1;
+
+/// It runs, also in a strict job.
+pub const QUARK_IF_PAST_RUN: i32 = 2;
 
 /// A step or a wait of a job, for `quark_turn_step`, which frees it. That also reports the invalid arguments of the
 /// functions that have made and changed it. Only one thread may use it at a time.
@@ -238,6 +244,24 @@ pub unsafe extern "C" fn quark_step_set_timeout_ms(
                 return Err(Error::invalid("step", &plan.name, "is a turn or a sleep, which has no timeout"));
             }
         }
+        Ok(())
+    };
+    // SAFETY: quark.h requires NULL or a live step.
+    unsafe { set(step, change) }
+}
+
+/// Says what a step or a wait does if it is new, and the job has not yet come to the newest one that it has stored: a
+/// `QUARK_IF_PAST_...` constant. Without it, such a step holds a strict job and runs in any other; see docs/VERSIONING.md.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_step_set_if_past(step: *mut quark_step_t, choice: i32) -> quark_status_t {
+    let change = |plan: &mut StepPlan| {
+        plan.if_past = Some(match choice {
+            QUARK_IF_PAST_SKIP => IfPast::Skip,
+            QUARK_IF_PAST_RUN => IfPast::Run,
+            _ => return Err(Error::invalid("choice", choice, "must be a QUARK_IF_PAST_... constant")),
+        });
         Ok(())
     };
     // SAFETY: quark.h requires NULL or a live step.

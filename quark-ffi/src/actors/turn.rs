@@ -50,6 +50,8 @@ pub struct quark_turn_t {
     pub(crate) gives_up: Cell<bool>,
     pub(crate) door: Door,
     pub(crate) data_use: Option<DataUse>,
+    /// The thread on which the program was given it.
+    thread: std::thread::ThreadId,
 }
 
 /// The task of a turn.
@@ -96,6 +98,10 @@ pub(crate) enum TurnKind {
 }
 
 impl quark_turn_t {
+    pub(crate) fn is_on_own_thread(&self) -> bool {
+        self.thread == std::thread::current().id()
+    }
+
     /// Takes the work of a job; `None` if there is none.
     pub(crate) fn new(mut job: Job<ActorHost>) -> Option<Box<Self>> {
         let kind = match job.take_work()? {
@@ -137,6 +143,7 @@ impl quark_turn_t {
             lost_state: None,
             gives_up: Cell::new(false),
             data_use: None,
+            thread: std::thread::current().id(),
         })
     }
 

@@ -8,7 +8,6 @@ use quark_actors::messages::Operation;
 
 use crate::actors::turn::{quark_turn_t, read};
 use crate::actors::turn_changes::ask;
-use crate::actors::turn_steps::Attempt;
 use crate::base::status::{quark_error_t, quark_status_t};
 
 /// Returns an id that is unique in the cluster, and the same in each run of one message, job, step, call with a key or due
@@ -64,14 +63,16 @@ pub unsafe extern "C" fn quark_turn_drops_result(turn: *const quark_turn_t) -> b
 
 /// Returns whether this run of a job was cancelled, by `quark_turn_cancel_jobs`, a move or a stop. It gets no more
 /// turns, its further calls fail with `QUARK_CANCELLED`, and it should end soon, in any way. Also true in a step
-/// whose timeout has passed. False for other turns and for NULL.
+/// whose timeout has passed, or whose result nobody wants because its race is lost or its group has failed; that result is not
+/// stored. In a step with an undo it is true after its timeout, and after its job's cancellation, whose undos then include it.
+/// False for other turns and for NULL.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_is_cancelled(turn: *const quark_turn_t) -> bool {
     // SAFETY: quark.h requires NULL or a live turn.
     unsafe {
         read(turn, false, |turn| {
             let is_cancelled = turn.job.cancellation().is_some_and(|it| it.is_requested());
-            Some(is_cancelled || turn.attempt().is_some_and(Attempt::tell_if_late))
+            Some(is_cancelled || turn.attempt().is_some_and(|attempt| attempt.step.should_stop()))
         })
     }
 }

@@ -4,8 +4,7 @@
 use std::ffi::{c_char, c_void};
 use std::ptr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quark_actors::host::{Job, Next, Report, Step, StepKind, Steps, is_refusal};
@@ -34,9 +33,6 @@ pub(crate) struct Attempt {
     pub(crate) kind: StepKind,
     pub(crate) operation: Operation,
     name: Arc<LazyCString>,
-    deadline: Option<Instant>,
-    /// Its function has learned that it is late, and may have left its work half done.
-    was_told: Arc<AtomicBool>,
     undo: Option<Undo>,
 }
 
@@ -48,17 +44,6 @@ impl Attempt {
             .as_ref()
             .map(|undo| undo(result).map_err(|error| error.with_retry_advice(RetryAdvice::Never)));
         letter.map_or(Ok(()), |letter| self.step.set_undo(letter?))
-    }
-
-    /// Answers its function whether it is late.
-    pub(crate) fn tell_if_late(&self) -> bool {
-        let is_late = self.is_late();
-        self.was_told.fetch_or(is_late, Ordering::Relaxed);
-        is_late
-    }
-
-    fn is_late(&self) -> bool {
-        self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
     }
 }
 
@@ -102,6 +87,8 @@ pub(super) struct Level {
     steps: Steps,
     scope: RequestScope,
     waiting: Waiting,
+    /// The thread that waits is not the one on which the job or the attempt has begun.
+    is_on_other_thread: bool,
 }
 
 impl Level {
@@ -119,16 +106,25 @@ impl Level {
         // A thread that waits may be within a span of the job.
         let scope = RequestScope::current().filter(|_| waiting != Waiting::WithCallback).unwrap_or(own_scope);
         let steps = turn.attempt().map_or(of_job, |outer| outer.step.steps());
-        Ok(Self { job: job.clone(), steps, scope, waiting })
+        let is_on_other_thread = waiting != Waiting::WithCallback && !turn.is_on_own_thread();
+        Ok(Self { job: job.clone(), steps, scope, waiting, is_on_other_thread })
     }
 
     pub(super) fn within(&self, outer: &OpenStep) -> Self {
         Self { steps: outer.step.steps(), ..self.clone() }
     }
 
+    /// Begins one of several steps that the program takes side by side.
+    pub(super) fn begin_beside(&self, step: Option<Box<quark_step_t>>) -> Result<OpenStep> {
+        self.begin(step).inspect(|open| open.step.note_branch())
+    }
+
     pub(super) fn begin(&self, step: Option<Box<quark_step_t>>) -> Result<OpenStep> {
         let quark_step_t(planned, undo) = *step.ok_or_else(|| pointer::null_error("step"))?;
         let (mut plan, action) = planned?;
+        if self.is_on_other_thread {
+            self.steps.add_thread(&plan.place);
+        }
         plan.holds_thread = self.waiting == Waiting::Blocking;
         plan.frees_thread = self.waiting == Waiting::InGroup
             || plan.holds_thread && self.job.host().callbacks().runs_in_loop();
@@ -142,6 +138,12 @@ impl Level {
             undo,
             scope,
         })
+    }
+
+    /// See [`Steps::hold`].
+    pub(super) fn hold<T: Send + 'static>(&self, reason: String) -> Result<T> {
+        let held = self.steps.hold(reason);
+        self.block_on(async { Err(held.await) })
     }
 
     /// See [`Steps::finish`].
@@ -212,8 +214,6 @@ impl OpenStep {
             kind,
             operation: self.step.operation(),
             name: Arc::default(),
-            deadline: timeout.and_then(|limit| Instant::now().checked_add(limit)),
-            was_told: Arc::default(),
             undo: self.undo.clone(),
         };
         if let Next::Convert(_, result) = next {
@@ -291,9 +291,6 @@ async fn take_with_callback(step: OpenStep, completion: CallCompletion) {
 fn report(attempt: &Attempt, outcome: Result<Bytes>) -> Result<Report> {
     let is_condition = matches!(attempt.kind, StepKind::Until(_));
     Ok(match outcome {
-        _ if attempt.was_told.load(Ordering::Relaxed) => Report::TimedOut,
-        // A late result of a step with an undo is taken, because its effect could not be undone otherwise.
-        _ if attempt.is_late() && !(outcome.is_ok() && attempt.undo.is_some()) => Report::TimedOut,
         Ok(value) if is_condition && value.is_empty() => Report::Nothing,
         Ok(value) if attempt.kind == StepKind::Turn => Report::Value(value),
         Ok(value) => attempt.give_undo(&value).map_or_else(Report::Failed, |()| Report::Value(value)),
@@ -341,7 +338,8 @@ pub unsafe extern "C" fn quark_turn_step(
 
 /// The same as `quark_turn_step`, without waiting. `callback` gets `user_data`, and the result or the error. Functions and
 /// conditions run where jobs do. Several steps may run side by side; a job that ends `turn` before all their callbacks
-/// has failed.
+/// has failed. They count as branches, which have no past. Begin each from the job's function or from such a callback, because the job
+/// is suspended once they all wait.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_CANCELLED` and `QUARK_NOT_RUNNING` if the step cannot begin. `callback` is
 /// then not called.
@@ -358,10 +356,31 @@ pub unsafe extern "C" fn quark_turn_step_async(
     unsafe {
         boundary::status_and_error(error, || {
             let step = pointer::take(step);
-            let step = Level::of(turn, Waiting::WithCallback)?.begin(step)?;
+            let step = Level::of(turn, Waiting::WithCallback)?.begin_beside(step)?;
             let completion = step.job.host().callbacks().completion(callback, user_data)?;
             host::handle()?.spawn(take_with_callback(step, completion));
             Ok(())
+        })
+    }
+}
+
+/// Holds the job, because the program cannot use a stored result: the run ends as at a suspension, and the job is a problem with this
+/// `reason` until another version of the program lets it go on. `turn` is that of a job, or of a step's function. Blocks until the
+/// steps that run have been stored.
+///
+/// Errors: always. `QUARK_CANCELLED` if the job is held: end `turn` in any way. `QUARK_INVALID_ARGUMENT` outside of a job, and
+/// within a turn.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_hold(
+    turn: *mut quark_turn_t,
+    reason: *const c_char,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live turn, NULL or a string, and NULL or a writable pointer.
+    unsafe {
+        boundary::status_and_error(error, || {
+            host::check_may_block()?;
+            Level::of(turn, Waiting::Blocking)?.hold(pointer::text(reason, "reason")?.to_owned())
         })
     }
 }

@@ -105,6 +105,27 @@ pub unsafe extern "C" fn quark_config_set_actor_job_timeout_ms(
     }
 }
 
+/// Has a job held before it runs a new step or wait in the past; see `quark_step_set_if_past`. Call it after
+/// `quark_config_set_actor_job`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_actor_job_strict(
+    config: *mut quark_config_t,
+    actor_type: *const c_char,
+    method_name: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
+    unsafe {
+        set(config, "actor_job_strict", actor_type, |actors| {
+            let name = pointer::text(method_name, "method_name")?;
+            if !actors.operations.jobs.iter().any(|job| job == name) {
+                return Err(Error::invalid("method_name", name, "is no job of this type"));
+            }
+            actors.operations.strict_jobs.push(name.into());
+            Ok(())
+        })
+    }
+}
+
 /// Sets how long after its first failure a message or job that still fails is set aside, in milliseconds. Default 24
 /// hours.
 #[unsafe(no_mangle)]

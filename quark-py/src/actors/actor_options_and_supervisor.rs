@@ -61,6 +61,7 @@ pub(crate) fn settings(given: &Bound<'_, PyDict>) -> PyResult<Settings> {
             "methods" => options.methods = value.extract()?,
             "retry_policy" => operations.retry_policy = retry_policy::convert(&value)?,
             "jobs" => operations.jobs = texts()?,
+            "strict_jobs" => operations.strict_jobs = texts()?,
             "secrets" => operations.secrets = texts()?,
             "failure_task" => operations.on_failure = value.extract::<Option<String>>()?.map(Into::into),
             "job_timeouts" => {

@@ -10,3 +10,4 @@ pub(crate) mod insight;
 pub(crate) mod jobs;
 pub(crate) mod steps;
 pub(crate) mod transactions;
+pub(crate) mod witness;

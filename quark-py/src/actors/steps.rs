@@ -6,11 +6,12 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyBytes};
-use quark_actors::host::{self, Next, Report, StepKind, StepPlan};
+use quark_actors::host::{self, IfPast, Next, Report, StepKind, StepPlan};
 use quark_actors::steps::Limit;
 use quark_core::{BoxFuture, Error, ErrorKind};
 
 use crate::actors::inherited_context::{CallOrigin, inherited};
+use crate::actors::witness::Witness;
 use crate::base::args;
 use crate::base::errors::OrRaise as _;
 use crate::bridge::async_or_blocking::{ResultSink, ReturnValue, run};
@@ -34,6 +35,8 @@ pub(crate) struct Plan<'py> {
     /// What the child's trace continues.
     origin: Option<CallOrigin<'py>>,
     signal: Option<Bound<'py, PyAny>>,
+    if_past: Option<String>,
+    is_in_branch: bool,
 }
 
 /// Reads a `quark.Limit`.
@@ -79,6 +82,7 @@ impl Plan<'_> {
         (plan.has_undo, plan.limit) = (self.has_undo, limits.into_iter().reduce(Limit::also));
         plan.child = self.child.map(|child| letter(child, inherited(self.origin.as_ref()))).transpose()?;
         plan.signal = self.signal.map(|signal| args::text("signal", &signal)).transpose()?;
+        plan.if_past = self.if_past.map(|choice| if choice == "skip" { IfPast::Skip } else { IfPast::Run });
         Ok(plan)
     }
 }
@@ -108,10 +112,33 @@ impl Steps {
         holds_thread: bool,
         arguments: &[u8],
     ) -> PyResult<OpenStep> {
-        let mut plan = plan.convert()?;
+        let (is_in_branch, mut plan) = (plan.is_in_branch, plan.convert()?);
         (plan.holds_thread, plan.arguments) = (holds_thread, Bytes::copy_from_slice(arguments));
-        plan.spares_undos = !holds_thread;
-        host::Step::begin(&self.0, plan).map(OpenStep).or_raise(py)
+        (plan.spares_undos, plan.interrupts) = (!holds_thread, !holds_thread);
+        let step = host::Step::begin(&self.0, plan).or_raise(py)?;
+        if is_in_branch {
+            step.note_branch();
+        }
+        Ok(OpenStep(step))
+    }
+
+    /// Holds the job, and fails with `CANCELLED` once its run has ended.
+    fn hold<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        reason: String,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let held = self.0.hold(reason);
+        run(py, bridge, async { Err(held.await) })
+    }
+
+    fn witness(&self) -> Witness {
+        Witness::of(&self.0)
+    }
+
+    fn add_thread(&self, line: &str) {
+        self.0.add_thread(line);
     }
 
     fn check_undo(&self, py: Python<'_>, message: LetterFields<'_>) -> PyResult<()> {
@@ -259,6 +286,18 @@ impl OpenStep {
 
     fn begins(&self) {
         self.0.begins();
+    }
+
+    fn interrupt(&self) {
+        self.0.interrupt();
+    }
+
+    fn abandon(&self) {
+        self.0.abandon();
+    }
+
+    fn should_stop(&self) -> bool {
+        self.0.should_stop()
     }
 
     fn steps(&self) -> Steps {

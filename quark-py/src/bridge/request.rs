@@ -264,12 +264,12 @@ impl Request {
     }
 
     /// True if the caller no longer waits: it cancelled the call, the deadline passed, or the link broke. Also true in a
-    /// ``def`` job that was cancelled, and in a step whose timeout has passed.
+    /// ``def`` job that was cancelled, and in a step whose timeout has passed, or whose result nobody wants any longer.
     #[getter]
     fn is_abandoned(&self, py: Python<'_>) -> PyResult<bool> {
         if let Some(job) = self.1.get().and_then(|purpose| purpose.cancellation.as_ref())
             && (job.is_requested()
-                || py.import("quark._runtime.owner")?.call_method0("is_step_late")?.is_truthy()?)
+                || py.import("quark._runtime.owner")?.call_method0("should_step_stop")?.is_truthy()?)
         {
             return Ok(true);
         }

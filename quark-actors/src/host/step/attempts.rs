@@ -1,14 +1,15 @@
 //! The attempts of a function, a turn or a call, and the outcome that follows from them.
 
-use std::time::{Duration, SystemTime};
+use std::sync::atomic::Ordering;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use quark_core::host::{self, ActorWork, RetryAdvice};
 use quark_core::{Caller, Delivered, Error, ErrorKind, Result};
 use tokio::time::Instant;
 
-use super::{Next, Report, Round, Shared};
-use crate::host::step_plan::{StepKind, StepPlan};
+use super::{Lateness, Next, Report, Round, Shared};
+use crate::host::step_plan::StepKind;
 use crate::operation::journal::{Entry, EntryKind};
 use crate::operation::{Ending, Event, Run, RunContext, run_context};
 use crate::schedule::runs::task_log::TaskLog;
@@ -36,8 +37,9 @@ impl Shared {
             self.end_with(Err(self.failed(&obstacle))).await?;
             return Ok(None);
         }
-        if self.plan.has_undo && self.entry(EntryKind::Begun).is_none() {
-            self.store(Entry::of_beginning(&self.path, true, String::new()), Vec::new()).await?;
+        if self.plan.has_undo && !self.entry(EntryKind::Begun).is_some_and(|begun| begun.promises_undo()) {
+            self.store(self.beginning(true), Vec::new()).await?;
+            self.is_only_promised.store(self.plan.kind == StepKind::Function, Ordering::Relaxed);
         }
         if self.job().read(|run| run.history().crashes < run.history().crashes_before_wait) {
             Box::pin(self.steps.store().commit(self.job().held_after(Event::AttemptBegins))).await?;
@@ -48,16 +50,41 @@ impl Shared {
             self.go_on().await?;
         }
         self.journal().start_stopwatch(self.number, self.path.to_string(), self.plan.timeout);
-        *self.round.lock().expect("no panic while locked") = Round::Running(Instant::now(), self.now());
+        *self.lateness() = Lateness::Unbegun;
+        *self.round.lock().expect("no panic while locked") = Round::Running(self.now());
         Ok(Some(Next::Run))
     }
 
-    pub(super) async fn attempt_ended(
-        &self,
-        report: Report,
-        took: Duration,
-        began: SystemTime,
-    ) -> Result<()> {
+    fn beginning(&self, has_undo: bool) -> Entry {
+        let number = self.entry(EntryKind::Begun).map_or(0, |earlier| earlier.number() + 1);
+        Entry::of_beginning(&self.path, has_undo, String::new()).with_number(number)
+    }
+
+    /// Stores that a step with an undo has not begun after all. Otherwise it would have to run, only to be undone.
+    pub(super) fn take_back_promise(&self) {
+        let is_promised = self.is_only_promised.swap(false, Ordering::Relaxed);
+        if is_promised && !self.job().is_cancelled() && !self.job().read(Run::is_finishing) {
+            self.steps.store().add(self.beginning(false), Vec::new());
+        }
+    }
+
+    pub(super) async fn attempt_ended(&self, report: Report, began: SystemTime) -> Result<()> {
+        self.is_only_promised.store(false, Ordering::Relaxed);
+        if let Report::Refused(error) = &report
+            && let Some(reason) = self.journal().misfit_of_ending(self.number, error)
+        {
+            self.job().hold(reason);
+            return self.halt().await;
+        }
+        if self.journal().was_told(self.number) {
+            self.mark_if_lost().await?;
+            self.cancel();
+            return Err(Error::new(
+                ErrorKind::Cancelled,
+                format!("the result of \"{}\" is no longer needed", self.path),
+            ));
+        }
+        let report = self.lateness().judge(report, &self.plan, Instant::now());
         let has_succeeded = matches!(report, Report::Value(_));
         self.journal().stop_stopwatch(self.number, self.job().stored_job().method(), has_succeeded);
         self.journal().end_attempt(self.number, &self.path, has_succeeded);
@@ -68,16 +95,9 @@ impl Shared {
             self.restart_in_rehearsal().await;
             return Ok(());
         }
-        let (StepPlan { kind, timeout, holds_thread, .. }, limit) =
-            (&self.plan, self.plan.timeout.unwrap_or_default());
-        // A late result of a step with an undo is taken, because its effect could not be undone otherwise.
-        let is_late = *holds_thread
-            && *kind == StepKind::Function
-            && timeout.is_some()
-            && took > limit
-            && !self.plan.has_undo;
-        let error = match if is_late { Report::TimedOut } else { report } {
-            Report::Value(_) if *kind == StepKind::Turn => {
+        let (kind, limit) = (self.plan.kind, self.plan.timeout.unwrap_or_default());
+        let error = match report {
+            Report::Value(_) if kind == StepKind::Turn => {
                 "the turn of the step has not stored its result".into()
             }
             Report::Value(value) => match self.check_size(&value) {
@@ -96,7 +116,7 @@ impl Shared {
         };
         // A turn that has met a move or a conflict has not failed, and neither has what a stop has cut off.
         let is_own = error.kind() == ErrorKind::HandlerFailed && error.delivered() != Delivered::Unknown;
-        let has_met_move = *kind == StepKind::Turn && !is_own && self.journal().is_leaving();
+        let has_met_move = kind == StepKind::Turn && !is_own && self.journal().is_leaving();
         if has_met_move || self.job().may_be_due_to_stop(&error) {
             self.job().leave();
             return self.go_on().await;

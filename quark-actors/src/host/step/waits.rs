@@ -1,6 +1,5 @@
 //! How a step waits for a time, or for a state of its actor.
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -14,8 +13,14 @@ use crate::operation::journal::{Activity, Entries, Entry, EntryKind, Mark, Wait}
 use crate::persist::StoredState;
 use crate::storage::NEVER;
 
-/// After its time, a condition is tested on at most so many new states. A busy actor would otherwise keep it from timing out.
-const MAX_LATE_LOOKS: u32 = 100;
+/// How far a condition has come whose time is over. It times out after the messages that were in time, however busy its actor is.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Overtime {
+    /// When it has first looked for those messages.
+    since: Option<SystemTime>,
+    /// They have had their turns, and the condition was tested after that.
+    is_over: bool,
+}
 
 impl Shared {
     /// Returns the stored end of the wait. The first run stores `end`.
@@ -25,7 +30,9 @@ impl Shared {
             let number = self.entry(EntryKind::Wait).map_or(0, |earlier| earlier.number() + 1);
             // Rounded up, so that it never ends early.
             let end = end.map(|end| end.min(*NEVER) + Duration::from_micros(999));
-            let wait = Entry::new(&self.path, EntryKind::Wait, end).with_number(number);
+            let wait = Entry::new(&self.path, EntryKind::Wait, end)
+                .with_number(number)
+                .for_sleep(self.plan.is_sleep());
             self.store(wait.with_signal(self.plan.signal.clone()), Vec::new()).await?;
         }
         Ok(self.entry(EntryKind::Wait).and_then(|entry| entry.due()))
@@ -49,16 +56,10 @@ impl Shared {
             let end = self.end_of_wait(timeout.map(|time| self.now() + time.min(Clock::MAX_ADVANCE))).await?;
             self.warn_of_effects(end);
             self.wait(end, Some(&seen)).await?;
-            let is_late = || end.is_some_and(|end| end <= self.now());
-            let is_restless = is_late() && self.late_looks.fetch_add(1, Ordering::Relaxed) >= MAX_LATE_LOOKS;
-            let has_timed_out = || is_restless || self.steps.actor().state() == seen && is_late();
-            if let Some(end) = end.filter(|_| has_timed_out()) {
-                self.steps
-                    .store()
-                    .outwait_messages(end, || !has_timed_out(), |time| self.rest(time, &seen))
-                    .await?;
-            }
-            if has_timed_out() && !self.journal().is_leaving() {
+            if let Some(end) = end.filter(|end| *end <= self.now())
+                && self.has_timed_out(end, &seen).await?
+                && !self.journal().is_leaving()
+            {
                 // Or the store would show a state from before the one that was seen.
                 if self.flush(seen.as_ref()).await.is_err() {
                     self.job().leave();
@@ -75,6 +76,20 @@ impl Shared {
         let state = self.steps.actor().state();
         *self.round.lock().expect("no panic while locked") = Round::Looking(state.clone());
         Ok(Some(Next::Look(state)))
+    }
+
+    /// Returns true once the condition was false after all messages that were stored by its end.
+    async fn has_timed_out(&self, end: SystemTime, seen: &Option<StoredState>) -> Result<bool> {
+        let mut overtime = *self.overtime.lock().expect("no panic while locked");
+        if overtime.is_over {
+            return Ok(true);
+        }
+        let (store, has_changed) = (self.steps.store(), || self.steps.actor().state() != *seen);
+        overtime.is_over = store
+            .outwait_messages(end, &mut overtime.since, has_changed, |time| self.rest(time, seen))
+            .await?;
+        *self.overtime.lock().expect("no panic while locked") = overtime;
+        Ok(overtime.is_over && !has_changed())
     }
 
     /// Waits for real time, without a place of `max_jobs`.

@@ -48,6 +48,11 @@ pub(crate) enum Change<'a> {
     },
     /// Takes back its end. The rest is [left to its silo](StoredJob::retried_after).
     Retry,
+    /// The retry of a job that is held.
+    Resume {
+        entries: &'a Entries,
+        is_forced: bool,
+    },
     RunAgain {
         entries: &'a Entries,
         is_forced: bool,
@@ -117,6 +122,16 @@ impl Change<'_> {
                 "is the undo of another job; --force cancels it anyway"
             }
             Self::Cancel { .. } => return Ok(job.rows(vec![job.cancelled("was cancelled")])),
+            Self::Resume { .. } if !job.is_held() => "is not held",
+            Self::Resume { is_forced: false, .. } if job.history().has_outlived_keys(now) => {
+                "is older than its keys; --force retries it anyway"
+            }
+            Self::Resume { entries, is_forced } => {
+                return Ok(job.released_from_hold(entries, *is_forced, now));
+            }
+            Self::Dismiss | Self::RunAgain { .. } if job.is_held() => {
+                "is held; roll back or fix its code, or cancel it"
+            }
             Self::Dismiss if job.row().state.is_problem => {
                 return Ok(job.replaced(&job.progress().dismissed(now)));
             }

@@ -184,6 +184,7 @@ impl JobProgress {
     pub(super) fn due(&self, status: JobStatus, history: &History) -> Self {
         let (status, history) = (status as i32, history.clone());
         Self {
+            is_problem: history.is_held,
             status,
             history,
             wakes: Some(0),

@@ -14,7 +14,7 @@ use super::verdicts::{self, cancellation};
 use crate::job_policy::JobPolicy;
 use crate::letter::{Body, Parent, StartKey};
 use crate::operation::history::History;
-use crate::operation::journal::{Dismissal, Entries, Entry, JournalRows, News, Rest, StepPath};
+use crate::operation::journal::{Dismissal, Entries, Entry, JournalRows, Mark, News, Rest, StepPath};
 use crate::operation::run::Ending;
 use crate::rows::Rows;
 use crate::step_failed::JobError;
@@ -210,6 +210,11 @@ impl StoredJob {
         self.progress.is_paused
     }
 
+    /// Returns true while its runs cannot follow its journal.
+    pub(crate) fn is_held(&self) -> bool {
+        self.history().is_held && !self.status().has_ended()
+    }
+
     /// Returns true while the job itself, and not one of its steps, waits for its next attempt.
     pub(crate) fn has_failure_pause(&self) -> bool {
         self.progress.retry_at.is_some()
@@ -310,14 +315,10 @@ impl StoredJob {
     ) -> Rows {
         let waiting = || self.progress.due(JobStatus::Waiting, history);
         let progress = match ending {
-            Ending::Repeat(due) => {
+            Ending::Repeat(due) | Ending::Held(due) => {
                 let due = Some(to_millis(*due));
-                JobProgress {
-                    wakes: due,
-                    retry_at: due,
-                    waits_for: "its next attempt".to_owned(),
-                    ..waiting()
-                }
+                let waits_for = if history.is_held { "a rollback or a fix" } else { "its next attempt" };
+                JobProgress { wakes: due, retry_at: due, waits_for: waits_for.to_owned(), ..waiting() }
             }
             Ending::Suspended(due) => JobProgress {
                 wakes: (*due < *NEVER).then(|| to_millis(*due)),
@@ -397,6 +398,16 @@ impl StoredJob {
     /// Returns the rows that have a job look again which waits, as if it had not failed yet.
     pub(crate) fn hurried(&self, now: SystemTime) -> Rows {
         self.replaced(&self.progress.due(JobStatus::Queued, &self.history().without_troubles(now)))
+    }
+
+    /// The same for one that is held. With force, it may leave out the stored steps that it does not come to.
+    pub(crate) fn released_from_hold(&self, entries: &Entries, is_forced: bool, now: SystemTime) -> Rows {
+        let skip =
+            is_forced.then(|| self.journal().added(&entries.marked(&StepPath::default(), Mark::Skipped)));
+        // A run that has just begun to try again keeps its claim.
+        let mut rows = if self.history().claim.is_some() { self.rows(Vec::new()) } else { self.hurried(now) };
+        rows.extend(skip);
+        rows
     }
 
     /// Returns the rows that end its pause, if that has begun after `time`: the store's clock was set back since.

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, Result, Text};
 
+use super::past::{Aside, Past, Trail};
 use super::signals::{Signal, Signals, name_in};
 use crate::letter::{OutgoingMessage, StoredError};
 use crate::limit::Limit;
@@ -95,7 +96,7 @@ pub(crate) enum EntryKind {
     Attempt = 3,
     /// The value or the error with which a step has ended, and the undo of a value. `other` is the id of a signal that it has taken.
     Outcome = 4,
-    /// A step with an undo is about to run, or the child `other` was started.
+    /// A step with an undo is about to run, or the child `other` was started. With neither, the step has not run after all.
     Begun = 5,
     /// The outcome of that child, in the encoding `other`, with twice its retries as the number. With an odd number, the child was
     /// retried, and its outcome is yet to come; with a `count` of 1, the step retries it once it has its slot. With an even number and a
@@ -110,7 +111,8 @@ pub(crate) enum EntryKind {
     Verdict = 10,
     /// For the job: this number of commits has sent `count` of its undos.
     Undone = 11,
-    /// Its `count` is a [`Mark`]. For the job: it has failed, and its next attempt may take another way.
+    /// Its `count` is a [`Mark`]. For the job: it has failed, and its next attempt may take another way; or, as `Skipped`, an operator
+    /// has let it leave out what is stored so far.
     Mark = 12,
     /// The job's code has got the failure of this step, and has begun another step after that. With an odd number, it has
     /// named that failure as the cause of its own.
@@ -238,6 +240,12 @@ pub(crate) struct Entry {
     /// For a cancellation: how long the step had been open, in milliseconds.
     #[prost(uint32, tag = "29")]
     open_for: u32,
+    /// See [`Aside`].
+    #[prost(uint64, tag = "30")]
+    aside: u64,
+    /// For a wait: it gets no outcome, and ends at its time.
+    #[prost(bool, tag = "31")]
+    is_sleep: bool,
 }
 
 impl Entry {
@@ -405,6 +413,18 @@ impl Entry {
         Self { number, ..self }
     }
 
+    pub(super) fn set_aside(self, aside: Aside) -> Self {
+        Self { aside: aside.bits(), ..self }
+    }
+
+    pub(crate) fn for_sleep(self, is_sleep: bool) -> Self {
+        Self { is_sleep, ..self }
+    }
+
+    pub(crate) fn is_sleep(&self) -> bool {
+        self.is_sleep
+    }
+
     /// Gives an outcome its undo, and the place of that in their order.
     pub(crate) fn with_undo(self, undo: OutgoingMessage, count: u32) -> Self {
         Self { undo: Some(Box::new(undo)), count, ..self }
@@ -468,6 +488,7 @@ pub(crate) struct Entries {
     order: Vec<StepPath>,
     /// So many of those precede the last cancellation of a step, or the last failure of the job.
     before_cancellation: usize,
+    trail: Trail,
 }
 
 impl Entries {
@@ -495,6 +516,7 @@ impl Entries {
         if Mark::of(&entry).is_some_and(Mark::is_cancellation) {
             self.before_cancellation = self.order.len();
         }
+        self.extend_trail(&path, &entry);
         if entry.undo.is_some() {
             self.last_undo = self.last_undo.max(entry.count);
         }
@@ -520,6 +542,29 @@ impl Entries {
         for (steps, is_one) in [(&mut self.unsettled, is_unsettled), (&mut self.asking, is_asking)] {
             let _ = if is_one { steps.insert(path.clone()) } else { steps.remove(&path) };
         }
+    }
+
+    fn extend_trail(&mut self, path: &StepPath, entry: &Entry) {
+        use EntryKind::{Asked, Attempt, Begun, Call, Outcome, Wait};
+        let aside = Aside::of(entry.aside);
+        match (entry.kind(), Mark::of(entry)) {
+            (_, Some(Mark::Skipped)) if entry.path.is_empty() => self.trail.skip_all(),
+            _ if entry.path.is_empty() => {}
+            (EntryKind::Mark, None) => self.trail.reopen(path.clone(), aside),
+            (Wait, _) if entry.count == 1 => self.trail.reopen(path.clone(), aside),
+            (Wait | Call | Attempt | Outcome | Begun | Asked, _) => self.trail.work(path.clone(), aside),
+            _ => {}
+        }
+    }
+
+    /// Returns the past of the level within a step, or within the job.
+    pub(super) fn past_of(&self, outer: &StepPath) -> Past {
+        self.trail.past_of(outer, |path| self.mark(path).is_some())
+    }
+
+    /// See [`Trail::was_present`].
+    pub(crate) fn was_present(&self, path: &StepPath) -> bool {
+        self.trail.was_present(path)
     }
 
     /// Returns the place of the next undo in their order.
@@ -603,8 +648,12 @@ impl Entries {
 
     /// Returns true if a step has ended with this error.
     pub(crate) fn has_error(&self, error: &Error) -> bool {
-        let mut stored = self.errors.keys().filter_map(|path| self.error_of(path));
-        stored.any(|(_, own)| (own.message(), own.data()) == (error.message(), error.data()))
+        self.errors.keys().any(|path| self.has_ended_with(path, error))
+    }
+
+    pub(super) fn has_ended_with(&self, path: &StepPath, error: &Error) -> bool {
+        self.error_of(path)
+            .is_some_and(|(_, own)| (own.message(), own.data()) == (error.message(), error.data()))
     }
 
     pub(crate) fn has_errors(&self) -> bool {

@@ -10,7 +10,8 @@ use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
 use super::entries::{Entries, Entry, EntryKind, Mark, StepPath};
-use super::open_steps::{Activity, Level, OpenSteps, Rest, Wait};
+use super::idleness::Idleness;
+use super::open_steps::{Activity, Arrival, Level, OpenSteps, Rest, Wait};
 use super::pace::{Slow, Stopwatches};
 use super::places::Places;
 use super::signals::{Signal, name_in};
@@ -27,6 +28,7 @@ type CallCounter = Box<dyn Fn() -> (u32, u32) + Send + Sync>;
 pub(crate) struct Journal {
     inner: Mutex<Inner>,
     places: Places,
+    idleness: Idleness,
     calls: OnceLock<CallCounter>,
     /// Set once this run has begun its first step.
     opened: OnceCell<()>,
@@ -160,6 +162,7 @@ impl Journal {
         Arc::new(Self {
             inner: Mutex::new(Inner { is_used, is_unsure: is_used, place, work, ..Inner::default() }),
             places,
+            idleness: Idleness::default(),
             calls: OnceLock::new(),
             opened: OnceCell::new(),
             rest: Watched::new(None),
@@ -304,7 +307,7 @@ impl Journal {
             }
             inner.is_unsure |= is_stored.is_none();
             if is_stored == Some(true) {
-                inner.entries.add(entry);
+                inner.entries.add(entry.set_aside(inner.open.aside(&path)));
                 inner.open.wake(&path).inspect(|signal| signal.notify_one());
             } else if is_stored.is_none() {
                 inner.in_doubt.push(entry);
@@ -650,6 +653,25 @@ impl Journal {
         self.lock().place = None;
     }
 
+    /// The same for a run that blocks a thread, if it is still in this rest.
+    pub(crate) fn give_up_place_in(&self, rest: u64) {
+        self.lock().place.take_if(|_| self.rest.get() == Some(rest));
+    }
+
+    /// Says that the code around a step no longer wants its result.
+    pub(crate) fn abandon(&self, step: u64) {
+        self.lock().open.abandon(step);
+    }
+
+    /// See [`OpenSteps::tell_if_unwanted`].
+    pub(crate) fn tell_if_unwanted(&self, step: u64) -> bool {
+        self.lock().open.tell_if_unwanted(step)
+    }
+
+    pub(crate) fn was_told(&self, step: u64) -> bool {
+        self.lock().open.was_told(step)
+    }
+
     pub(crate) fn add_turn(&self) {
         self.lock().open.add_effect(false);
     }
@@ -672,6 +694,53 @@ impl Journal {
     /// Completes at the first [change](Self::notice_state) after this call.
     pub(crate) fn state_changed(&self) -> impl Future<Output = ()> {
         self.state_changed.notified()
+    }
+
+    // ---- The past ------------------------------------------------------------------------------------------------
+
+    /// See [`OpenSteps::arrive`].
+    pub(crate) fn arrive(&self, step: u64, is_in_branch: bool) -> Arrival {
+        let is_in_branch = is_in_branch || self.idleness.has_threads();
+        let Inner { open, entries, .. } = &mut *self.lock();
+        open.arrive(step, is_in_branch, entries)
+    }
+
+    /// Returns true if a step would be in the past, unless it is in a branch.
+    pub(crate) fn may_be_past(&self, step: u64, path: &StepPath) -> bool {
+        let Inner { open, entries, .. } = &mut *self.lock();
+        open.past_around(step, entries).is_some_and(|past| past.ahead_of(path).is_some())
+    }
+
+    /// See [`Way::add_in_past`].
+    pub(crate) fn add_in_past(&self) -> bool {
+        self.lock().way.add_in_past()
+    }
+
+    /// Records whether a step runs in the past on purpose.
+    pub(crate) fn set_catching_up(&self, catches_up: bool) {
+        self.lock().way.set_catching_up(catches_up);
+    }
+
+    /// Records that the job's code gets the stored error of a step in the past.
+    pub(crate) fn give_past_error(&self, step: u64, path: &StepPath) {
+        let Inner { open, entries, .. } = &mut *self.lock();
+        open.past_around(step, entries).into_iter().for_each(|past| past.give_error(path.clone()));
+    }
+
+    /// Returns why the code of a step, or of the job, must not end with this error: an earlier run has got it too, and has gone on.
+    pub(crate) fn misfit_of_ending(&self, step: u64, error: &Error) -> Option<String> {
+        let Inner { open, entries, .. } = &*self.lock();
+        let (source, newest) =
+            open.past_within(step)?.source_of(|path| entries.has_ended_with(path, error))?;
+        Some(format!(
+            "it would end with the stored error of \"{source}\", although it has gone on from that to \"{newest}\" before; catch it again: {}",
+            error.message()
+        ))
+    }
+
+    /// Returns an entry of this run as it is to be stored.
+    pub(crate) fn stamped(&self, entry: &Entry) -> Entry {
+        entry.clone().set_aside(self.lock().open.aside(&entry.path()))
     }
 
     // ---- The way -------------------------------------------------------------------------------------------------
@@ -775,6 +844,11 @@ impl Journal {
         inner.way.ahead().find(|path| inner.may_run(path) && matches(path)).cloned()
     }
 
+    /// Returns true if the run has come to a step.
+    pub(crate) fn has_begun(&self) -> bool {
+        self.lock().way.has_begun()
+    }
+
     /// Records that the run comes to no further step. With a verdict, it need not.
     pub(crate) fn end_way(&self) {
         let mut inner = self.lock();
@@ -793,6 +867,10 @@ impl Journal {
 
     pub(crate) fn is_used(&self) -> bool {
         self.lock().is_used
+    }
+
+    pub(crate) fn idleness(&self) -> &Idleness {
+        &self.idleness
     }
 
     pub(crate) fn is_resting(&self) -> bool {
@@ -901,6 +979,7 @@ impl Journal {
 
     /// Gives back what the run has held. Its host may keep the journal for longer.
     pub(crate) fn release(&self) {
+        self.idleness.release();
         let mut inner = self.lock();
         (inner.is_over, inner.place, inner.look) = (true, None, None);
         self.let_clock_go(&mut inner);

@@ -9,11 +9,15 @@
 //!    due if there is more.
 //! 6. **A run that blocks a thread keeps its place while it waits**, so that the places bound the threads. It is suspended as soon as
 //!    another job wants one.
+//! 7. **Only the host knows that a run is [idle](idleness).** Any other run rests for longer, and is due again after its suspension.
+//! 8. **A run that cannot follow its journal is *held*.** It leaves, and is tried again until a rollback or a fix lets it go on.
 
 mod entries;
+mod idleness;
 mod live;
 mod open_steps;
 mod pace;
+mod past;
 mod places;
 mod retry;
 mod rows;
@@ -21,8 +25,9 @@ mod signals;
 mod way;
 
 pub(crate) use self::entries::{Dismissal, Entries, Entry, EntryKind, Mark, StepPath};
+pub use self::idleness::Witness;
 pub(crate) use self::live::{Journal, News};
-pub(crate) use self::open_steps::{Activity, JOB, Level, Rest, Thread, Wait};
+pub(crate) use self::open_steps::{Activity, Arrival, JOB, Level, Rest, Thread, Wait};
 pub(crate) use self::pace::Slow;
 pub(crate) use self::places::Places;
 pub(crate) use self::retry::Retrial;

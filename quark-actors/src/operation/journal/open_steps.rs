@@ -9,7 +9,8 @@ use std::time::SystemTime;
 use quark_core::{Error, ErrorKind, Result};
 use tokio::sync::Notify;
 
-use super::entries::StepPath;
+use super::entries::{Entries, StepPath};
+use super::past::{Aside, Past};
 use crate::persist::StoredState;
 
 /// The number of the job itself.
@@ -23,7 +24,7 @@ pub(crate) struct Level {
 }
 
 impl Level {
-    pub(super) fn step(self) -> u64 {
+    pub(crate) fn step(self) -> u64 {
         self.step
     }
 }
@@ -74,6 +75,28 @@ pub(crate) struct Rest {
     pub(crate) thread: Thread,
 }
 
+/// Where a step stands to which its level has come.
+#[derive(Clone)]
+pub(crate) enum Arrival {
+    /// Nobody knows whether it is in the past.
+    InBranch,
+    /// The level has yet to reach this step.
+    Past {
+        newest: StepPath,
+    },
+    Present,
+}
+
+/// Whether the code around a step still wants the result of its attempt.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Need {
+    #[default]
+    Wanted,
+    Abandoned,
+    /// Its function has learned that it is not, and may have left its work half done.
+    Told,
+}
+
 struct Step {
     outer: u64,
     path: StepPath,
@@ -91,6 +114,11 @@ struct Step {
     is_finishing: bool,
     /// Tells it of a new entry, and that the code around it has ended.
     signal: Arc<Notify>,
+    /// That of the inner steps of this attempt, from the first one on.
+    past: Option<Past>,
+    /// It has begun in a branch, or in the past.
+    is_aside: bool,
+    need: Need,
 }
 
 impl Step {
@@ -109,6 +137,9 @@ impl Step {
             has_used_key,
             is_finishing,
             signal,
+            past: None,
+            is_aside: false,
+            need: Need::Wanted,
         }
     }
 }
@@ -176,6 +207,7 @@ impl OpenSteps {
     pub(super) fn end_attempt(&mut self, number: u64) {
         let Some(step) = self.steps.get_mut(&number) else { return };
         (step.attempt, step.names, step.is_finishing) = (step.attempt + 1, HashSet::new(), false);
+        step.past = None;
         for inner in std::mem::take(&mut step.inner) {
             self.end(inner);
         }
@@ -249,6 +281,79 @@ impl OpenSteps {
         if let Some(step) = self.steps.get_mut(&number).filter(|_| self.working.len() <= 1) {
             (step.has_effects, step.has_used_key) = (true, step.has_used_key || has_key);
         }
+    }
+
+    // ---- The past ------------------------------------------------------------------------------------------------
+
+    /// Returns the past of the level in which a step has begun.
+    pub(super) fn past_around(&mut self, number: u64, entries: &Entries) -> Option<&mut Past> {
+        let outer = self.steps.get(&number)?.outer;
+        let Step { past, path, .. } = &mut **self.steps.get_mut(&outer)?;
+        Some(past.get_or_insert_with(|| entries.past_of(path)))
+    }
+
+    /// Returns the past of the level within a step, or within the job.
+    pub(super) fn past_within(&self, number: u64) -> Option<&Past> {
+        self.steps.get(&number)?.past.as_ref()
+    }
+
+    /// Records that the level has come to a step. It is in a branch if its host says so, or if another is open beside it.
+    pub(super) fn arrive(&mut self, number: u64, is_in_branch: bool, entries: &Entries) -> Arrival {
+        let Some((path, outer)) = self.steps.get(&number).map(|step| (step.path.clone(), step.outer)) else {
+            return Arrival::InBranch;
+        };
+        let newest = self.past_around(number, entries).and_then(|past| past.reach(&path));
+        let arrival = match newest {
+            _ if is_in_branch || self.steps.get(&outer).is_some_and(|outer| outer.inner.len() > 1) => {
+                Arrival::InBranch
+            }
+            Some(newest) => Arrival::Past { newest },
+            None => Arrival::Present,
+        };
+        self.steps.entry(number).and_modify(|step| step.is_aside = !matches!(arrival, Arrival::Present));
+        arrival
+    }
+
+    /// Returns the levels for which an entry of this step does not count as the newest.
+    pub(super) fn aside(&self, path: &StepPath) -> Aside {
+        let is_aside = |path| {
+            self.numbers
+                .get(&path)
+                .and_then(|number| self.steps.get(number))
+                .is_some_and(|step| step.is_aside)
+        };
+        Aside::of_levels(path.outer_paths().chain([path.clone()]).map(is_aside))
+    }
+
+    // ---- Results that are no longer needed -----------------------------------------------------------------------
+
+    pub(super) fn abandon(&mut self, number: u64) {
+        if let Some(step) = self.steps.get_mut(&number).filter(|step| step.need == Need::Wanted) {
+            step.need = Need::Abandoned;
+        }
+    }
+
+    /// Answers the function of a step whether it, or a step around it, was abandoned or has lost its race. If so, the results of all
+    /// steps up to that one are spoiled.
+    pub(super) fn tell_if_unwanted(&mut self, mut number: u64) -> bool {
+        let mut chain = Vec::new();
+        while let Some(step) = self.steps.get(&number).filter(|_| number != JOB) {
+            chain.push(number);
+            let has_lost =
+                step.outer != JOB && self.steps.get(&step.outer).is_some_and(|outer| outer.is_finishing);
+            if has_lost || step.need != Need::Wanted {
+                chain.into_iter().for_each(|number| {
+                    _ = self.steps.entry(number).and_modify(|step| step.need = Need::Told)
+                });
+                return true;
+            }
+            number = step.outer;
+        }
+        false
+    }
+
+    pub(super) fn was_told(&self, number: u64) -> bool {
+        self.steps.get(&number).is_some_and(|step| step.need == Need::Told)
     }
 
     // ---- Queries -------------------------------------------------------------------------------------------------

@@ -5,11 +5,12 @@
 //! 2. **It retries the children of those steps, and the children that the end of the job has cancelled.**
 //! 3. **Nothing changes within a step that keeps its outcome**, because no run enters that again.
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use quark_core::Error;
 
-use super::entries::{Entries, Entry, EntryKind, StepPath};
+use super::entries::{Entries, Entry, EntryKind, Mark, StepPath};
 use crate::step_failed::{JobError, StepFailed};
 use crate::storage::jobs::{EntryKey, JobId};
 
@@ -41,6 +42,14 @@ impl<'a> Retrial<'a> {
         marks.extend(self.failed().flat_map(|path| self.entries.renewed_waits(&path)));
         marks
             .retain(|mark| self.entries.get(&mark.path(), EntryKind::Begun).and_then(Entry::child).is_none());
+        // Without a trace of a failure, the steps that have followed it would make its next attempt look like the past.
+        let mut pasts = BTreeMap::new();
+        let followed = self.failed().filter(|path| {
+            let outer = path.outer_paths().last().unwrap_or_default();
+            let past = pasts.entry(outer).or_insert_with_key(|outer| self.entries.past_of(outer));
+            past.ahead_of(path).is_some() && self.entries.mark(path).is_none()
+        });
+        marks.extend(followed.map(|path| self.entries.marked(&path, Mark::Resumed)));
         marks
     }
 

@@ -45,6 +45,10 @@ pub(super) struct Way {
     thread: Option<ThreadId>,
     /// Another one has done so too.
     has_branches: bool,
+    /// The number of stored steps that it had passed when it first added one in the past.
+    added_at: Option<usize>,
+    /// It has let a step run in the past on purpose, so the steps behind that are not skipped while it waits there.
+    catches_up: bool,
     /// The run comes to no further step.
     is_over: bool,
 }
@@ -64,6 +68,15 @@ impl Way {
         if !is_stored && !self.failures.is_empty() {
             self.handled.insert(path.clone(), std::mem::take(&mut self.failures));
         }
+    }
+
+    /// Records a new step in the past. Returns true unless it belongs to the first row of such steps.
+    pub(super) fn add_in_past(&mut self) -> bool {
+        *self.added_at.get_or_insert(self.passed) != self.passed
+    }
+
+    pub(super) fn set_catching_up(&mut self, catches_up: bool) {
+        self.catches_up = catches_up;
     }
 
     pub(super) fn block(&mut self, thread: ThreadId) {
@@ -112,7 +125,7 @@ impl Way {
     }
 
     pub(super) fn end(&mut self) {
-        self.is_over = true;
+        self.is_over = !self.catches_up;
     }
 
     pub(super) fn ahead(&self) -> impl Iterator<Item = &StepPath> {

@@ -173,6 +173,13 @@ async fn retry(link: &StoreLink, id: &JobId, is_forced: bool, wake: Wake<'_>) ->
         if job.retried_after().is_some() || *tried.get_or_insert(count) != count {
             return Ok(job);
         }
+        if job.is_held() && (is_forced || !job.history().has_outlived_keys(now)) {
+            let entries = &reads::entries(link, id).await?;
+            match lines::apply(link, &job, Change::Resume { entries, is_forced }, &|_, _| ()).await? {
+                Applied::Outdated => continue,
+                _ => return Ok(job),
+            }
+        }
         if job.status() == JobStatus::Waiting && (is_forced || !job.history().has_outlived_keys(now)) {
             // If the job has changed meanwhile, it has just looked again.
             return link.commit_rows(job.actor().clone(), job.hurried(now)).await.map(|_| job);

@@ -6,11 +6,11 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::journal_store::JournalStore;
+use super::rests::Rests;
 use super::strangers::Strangers;
 use super::task_log::TaskLog;
 use crate::directory::Mailboxes;
-use crate::haste;
-use crate::operation::journal::{CATCHING_UP, Journal, Thread};
+use crate::operation::journal::Journal;
 use crate::operation::{Delivery, Event, Run, SLOW_END, State};
 use crate::persist::StoreLink;
 use crate::schedule::jobs::reads;
@@ -20,14 +20,14 @@ use crate::storage::ActorKey;
 const SHORT_JOB_CHECK: Duration = Duration::from_secs(1);
 /// How long a job that was running in crashes keeps other suspects from running.
 const PROBATION: Duration = Duration::from_secs(60);
-/// The real time that the other branches of a run have to begin a step, before it counts as one that only waits.
+/// The real time in which a failure ends a run whose steps it has cancelled, and between two looks at a task that has yet to begin.
 const GRACE: Duration = Duration::from_millis(20);
 /// The real time for which a test clock waits for the first step of a job, and after which a first step that is not stored yet is noted
 /// in the row.
 const FIRST_STEP: Duration = Duration::from_millis(250);
 /// The further time for which it waits if the event loop is blocked.
 const BLOCKED_LOOP: Duration = Duration::from_secs(5);
-/// The iterations of an event loop that a branch may need to come from one step to the next, as through a `gather`.
+/// The iterations of an event loop that a job may need to come to its first step, as through a `gather`.
 const ITERATIONS: usize = 4;
 
 pub(crate) struct Attendant<'a> {
@@ -50,6 +50,7 @@ impl Attendant<'_> {
     /// Waits until the method has ended, or has outlasted its cancellation by `turn_timeout`. `permit` is that of a suspect.
     pub(crate) async fn attend(&self, permit: Option<OwnedSemaphorePermit>) {
         let (job, acquitted) = (self.job(), Notify::new());
+        let rests = Rests::new(self.store, self.link, self.make_room, &acquitted);
         let probation = async {
             if let Some(_permit) = permit {
                 let _ = timeout(PROBATION, acquitted.notified()).await;
@@ -80,7 +81,7 @@ impl Attendant<'_> {
                 self.wind_down(),
                 self.check_job(),
                 self.mark_cancelled_steps(),
-                self.attend_waits(&acquitted)
+                rests.attend()
             );
         };
         let mut watch = std::pin::pin!(watch);
@@ -165,72 +166,6 @@ impl Attendant<'_> {
             // A failure cancels the steps beside it too, and then ends the run.
             sleep(GRACE).await;
             drop(Box::pin(self.store.mark_cancelled()).await);
-        }
-    }
-
-    /// Never returns.
-    async fn attend_waits(&self, acquitted: &Notify) {
-        let mut may_catch_up = true;
-        loop {
-            let rest = self.journal().rest_begins().await;
-            (self.make_room)();
-            tokio::select! {
-                biased;
-                () = self.journal().rest_ends(rest) => {}
-                () = Box::pin(self.suspend_after(rest, acquitted, &mut may_catch_up)) => self.journal().rest_ends(rest).await,
-            }
-        }
-    }
-
-    async fn suspend_after(&self, rest: u64, acquitted: &Notify, may_catch_up: &mut bool) {
-        let (job, context) = (self.job(), self.job().context());
-        sleep(haste::wait(GRACE)).await;
-        if self.journal().rest().thread == Thread::None {
-            // A branch may be computing between two steps. Nothing would wake the job for it.
-            self.let_loop_run().await;
-        }
-        acquitted.notify_one();
-        // A branch on its way to a stored wait would not wake the job.
-        if *may_catch_up && self.journal().ahead(|_| true).is_some() {
-            sleep(CATCHING_UP).await;
-            *may_catch_up = false;
-        }
-        self.journal().unused_places().iter().for_each(|path| self.store.free_place(path, None));
-        if job.read(|run| run.history().crashes > 0) {
-            // A job that has come to its wait has not ended the silo. If this is not stored, its suspension says the same.
-            drop(self.link.commit_rows(job.work().actor().clone(), job.held_after(Event::Rested)).await);
-        }
-        let (waits, patience) = (self.journal().rest(), haste::wait(context.job_policy().rest));
-        // Another thread of the job may be between two steps, and would not wake it.
-        let has_branches = self.journal().has_branches();
-        let may_be_long = waits.until.is_none_or(|until| until > context.now() + patience);
-        let is_at_once = !has_branches
-            && match waits.thread {
-                Thread::None => false,
-                Thread::Kept => may_be_long,
-                Thread::Freed => true,
-            };
-        let timer = context.options().clock.timer(if is_at_once { Duration::ZERO } else { patience });
-        self.journal().free_clock();
-        let thread_is_wanted = async {
-            sleep(if has_branches { CATCHING_UP } else { Duration::ZERO }).await;
-            if waits.thread == Thread::Kept {
-                self.journal().place_is_wanted().await;
-            }
-        };
-        tokio::select! {
-            biased;
-            () = timer.ring() => {}
-            () = thread_is_wanted, if waits.thread != Thread::None => {}
-        }
-        if waits.thread == Thread::None {
-            // On a busy loop, a branch may have begun to compute only now.
-            self.let_loop_run().await;
-        }
-        match self.journal().suspend(rest) {
-            // Its code comes to no step that it has begun.
-            Some(None) if self.journal().verdict().is_some() => job.revoke(),
-            waits => waits.into_iter().for_each(|waits| job.suspend(waits.unwrap_or_default())),
         }
     }
 

@@ -225,33 +225,38 @@ impl JournalStore {
         Ok(record.map(|record| StoredState { data: record.data, schema: record.schema }))
     }
 
-    /// Waits until the messages that were stored by `end` have had their turn, unless the run leaves or `is_needless` first. Those that
-    /// pause after a failure have had it. `rest` spends the time between two looks.
+    /// Waits until the messages that were stored by `end` have had their turn. Those that pause after a failure have had it. Returns
+    /// false if the run leaves, or `is_needless`, while some are left. `rest` spends the time between two looks. `admitted` is the time
+    /// of the first such call, which it sets.
     pub(crate) async fn outwait_messages<F: Future<Output = ()>>(
         &self,
         end: SystemTime,
+        admitted: &mut Option<SystemTime>,
         is_needless: impl Fn() -> bool,
         rest: impl Fn(Duration) -> F,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let (context, actor, mut pause) = (self.job.context(), self.row().actor(), FIRST_LOOK);
         let link = context.link()?;
         self.until_answered(|| link.admit_for(actor)).await?;
         // A message from a transaction has the time at which it was admitted.
-        let admitted = context.now() + MAX_DRIFT;
+        let admitted = *admitted.get_or_insert(context.now()) + MAX_DRIFT;
         let is_in_time = |(queue, messages): &(Queue, Vec<StoredMessage>)| {
             messages[0].sent <= if *queue == Queue::TRANSACTIONS { admitted } else { end }
         };
-        while !is_needless() && !self.journal.is_leaving() {
+        while !self.journal.is_leaving() {
             let fronts =
                 self.until_answered(|| link.due_messages(actor.clone(), context.now(), FRONTS)).await?;
             let Some(caller) = context.caller().filter(|_| fronts.queues.iter().any(is_in_time)) else {
-                break;
+                return Ok(true);
             };
             Wakeup::Messages.send(caller, actor.clone(), self.journal.work());
+            if is_needless() {
+                break;
+            }
             rest(pause).await;
             pause = STORE_PAUSES.1.min(2 * pause);
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Has the children cancelled that have not ended.
@@ -279,7 +284,7 @@ impl JournalStore {
         self.job.until(|run| !run.is_finishing() || run.has_finished()).await;
         let before = self.journal.news().position.unwrap_or(0);
         rows.require(self.row().journal().lacks(entry.key(), entry.number()));
-        if entry.kind() == EntryKind::Begun {
+        if entry.promises_undo() || entry.child().is_some() {
             rows.require(self.row().journal().lacks(EntryKey::VERDICT, 0));
         }
         if self.until_answered(|| self.send(rows.clone())).await? {

@@ -127,8 +127,10 @@ impl Round<'_> {
     fn progress(&self, ending: &Result<Ending>, moves_on: bool) -> Progress {
         match ending {
             Ok(Ending::Done | Ending::GivenUp(_)) => Progress::Gone,
-            Ok(Ending::Repeat(_)) if moves_on => Progress::Gone,
-            Ok(Ending::Repeat(_) | Ending::Suspended(_) | Ending::Superseded) => Progress::Changed,
+            Ok(Ending::Repeat(_) | Ending::Held(_)) if moves_on => Progress::Gone,
+            Ok(Ending::Repeat(_) | Ending::Held(_) | Ending::Suspended(_) | Ending::Superseded) => {
+                Progress::Changed
+            }
             Ok(Ending::Released) if self.courier.context.options().clock.rehearsal().is_some() => {
                 Progress::Changed
             }

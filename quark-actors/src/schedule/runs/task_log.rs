@@ -79,6 +79,10 @@ impl<'a> TaskLog<'a> {
                 let most = most.map(|most| format!(" of {most}")).unwrap_or_default();
                 self.warn(&format!("failed, attempt {attempt}{most}, again in {}: {error}", time(pause)));
             }
+            (Ending::Held(_), _) if self.run.stored_job().is_held() => {}
+            (Ending::Held(_), _) => {
+                self.warn(&format!("is held: {}", self.run.read(|run| run.history().problem.clone())))
+            }
             (Ending::GivenUp(error), _) => self.given_up(error),
             (Ending::Released, _) if self.run.read(Run::was_withdrawn) => {
                 self.warn("could not begin here, and is left to the next free worker");

@@ -56,6 +56,10 @@ class Member(NamedTuple):
         return any(hasattr(layer, "_quark_is_atomic") for layer in self.layers())
 
     @property
+    def is_strict(self) -> bool:
+        return any(getattr(layer, "_quark_is_strict", False) for layer in self.layers())
+
+    @property
     def job_timeout(self) -> Any:
         return next(filter(None, (getattr(layer, "_quark_job_timeout", None) for layer in self.layers())), None)
 

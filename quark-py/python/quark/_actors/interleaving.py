@@ -40,39 +40,46 @@ def interleaved(method: Function) -> Function:
 @overload
 def job(method: Function) -> Function: ...
 @overload
-def job(method: None = None, *, timeout: Optional[Seconds] = None) -> Callable[[Function], Function]: ...
+def job(method: None = None, *, timeout: Optional[Seconds] = None, strict: bool = False) -> Callable[[Function], Function]: ...
 
 
-def job(method: Optional[Function] = None, *, timeout: Optional[Seconds] = None) -> Any:
+def job(method: Optional[Function] = None, *, timeout: Optional[Seconds] = None, strict: bool = False) -> Any:
     """Makes a method a job: long work that survives crashes. It is started with ``enqueue`` or :func:`start`, or by a call.
 
     It runs beside the turns of its actor and takes turns, like an :func:`interleaved` method. After a crash, a move or a
     failure it begins again, and passes the :func:`steps <step>` that it has stored. It ends when it returns, or with
     ``self.turn(last=True)``. The jobs of one actor run one at a time, in order.
 
-    With ``@quark.job(timeout=…)``, it is cancelled if it has not ended that long after its first run has begun.
+    With ``@quark.job(timeout=…)``, it is cancelled if it has not ended that long after its first run has begun. With
+    ``strict=True``, it is held before it runs a new step or wait :meth:`in the past <Step.if_past>`.
     """
+    if not isinstance(strict, bool):
+        raise TypeError(f"strict={strict!r}: must be bool, not {type(strict).__name__}")
     if timeout is not None and not _quark.waiting_time("timeout", timeout):
         raise InvalidArgumentError(f"timeout={timeout!r}: must be above 0")
     if method is None:
-        return functools.partial(job, timeout=timeout)
+        return functools.partial(job, timeout=timeout, strict=strict)
     if not callable(method) and not hasattr(method, "__get__"):
         raise TypeError(f"method={method!r}: must be a function; a time is given as @quark.job(timeout=…)")
     setattr(method, "_quark_is_job", True)
     setattr(method, "_quark_job_timeout", timeout)
+    setattr(method, "_quark_is_strict", strict)
     return method
 
 
 class View:
     """The state as an interleaved method sees it: a copy, as last stored."""
 
-    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_turns", "_after_turns", "_values", "level", "state_reads", "effect")
+    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_turns", "_after_turns", "_values", "level", "state_reads", "effect", "task", "thread")
 
     def __init__(self, job: "Job", actor: Any) -> None:
         self.job: "Job" = job
         self.actor: Any = actor
         #: Where the steps of a job begin; None until the first.
         self.level: "Optional[Level]" = None
+        #: The identity of the task, or of the thread, in which a job's own code runs.
+        self.task: Optional[int] = None
+        self.thread: Optional[int] = None
         self.state_reads = 0
         #: What a job has done outside of steps, and where. It would do so again after a wait.
         self.effect: Optional[Tuple[str, str]] = None

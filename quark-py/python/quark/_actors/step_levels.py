@@ -1,13 +1,12 @@
 """The job, or the attempt of a step, in which the running code begins steps; and what must be over when that ends."""
 
 import contextlib
+import contextvars
 import sys
 import time
-import traceback
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, Set, Tuple, TypeVar
 
 from .. import _quark
-from .._runtime.logging import warn_once
 from .._runtime.owner import running, running_step
 from .interleaving import View
 
@@ -51,8 +50,13 @@ class Level:
         #: When the attempt has begun; None while it waits for a thread.
         self.began: Optional[float] = time.monotonic()
         self.timeout: Optional[float] = None
-        #: The function has learned of its timeout, and may have left its work half done.
-        self.knows_it_is_late: bool = False
+        #: The step whose attempt this is.
+        self.attempt: Optional[_quark.OpenStep] = None
+        #: The identity of the task in which its own code runs, and of the thread while that code is a `def`.
+        self.task: Optional[int] = None
+        self.thread: Optional[int] = None
+        #: Only for a job: its event loop answers whether it is idle.
+        self.has_witness: bool = False
         self._is_finishing = False
         #: Its code has ended with an error, or was interrupted.
         self.has_failed: bool = False
@@ -90,6 +94,14 @@ class Level:
     def is_within_finished(self) -> bool:
         """Whether the code of this level, or of one around it, has ended."""
         return any(level._is_finishing for level in [self, *self._chain])
+
+    def has_branches(self, task: "asyncio.Task[Any]") -> bool:
+        """Returns whether this task is not its own, or is not the only one that takes steps."""
+        others = (other for other in self._branches if other is not task and not other.done())
+        return id(task) != self.task or bool(self.unawaited) or next(others, None) is not None
+
+    def is_in_step(self, task: "asyncio.Task[Any]") -> bool:
+        return task in self._tasks
 
     def enter(self, task: "asyncio.Task[Any]", is_wait: bool) -> None:
         """Notes that a task is in a step or a wait, until it leaves."""
@@ -150,6 +162,15 @@ def _job_view() -> Optional[View]:
     if getattr(owner, "ticket", None) is not None and owner.actor_id is None:  # A task from a turn that has ended.
         owner = owner.ticket._view
     return owner if isinstance(owner, View) and owner.job.is_job else None
+
+
+def level_in(context: contextvars.Context) -> Optional[Level]:
+    """Returns the level to which the code of a context belongs, also within turns; None before the first step of a job."""
+    owner, level = context.get(running), context.get(running_step)
+    view = owner.ticket._view if getattr(owner, "ticket", None) is not None else owner
+    if not isinstance(view, View):
+        return None
+    return level if level is not None and level.job is view.job else view.level
 
 
 def in_job() -> bool:
@@ -220,10 +241,21 @@ def note_effect(what: str) -> None:
     view = _job_view()
     if view is None or view.effect is not None or running_step.get() is not None:
         return
+    view.effect = what, line_of_program()
+
+
+def line_of_program() -> str:
+    """Returns the file and the line from which the program has called Quark."""
     frame = sys._getframe(1)
     while frame.f_back is not None and str(frame.f_globals.get("__name__")).partition(".")[0] in _LIBRARIES:
         frame = frame.f_back
-    view.effect = what, f"{frame.f_code.co_filename}:{frame.f_lineno}"
+    return f"{frame.f_code.co_filename}:{frame.f_lineno}"
+
+
+def check_unchanged() -> None:
+    """Reports a change of the job's copy of the state, which a wait would drop."""
+    if (view := _job_view()) is not None:
+        view.check_unchanged()
 
 
 def effect_so_far() -> Optional[Tuple[str, str]]:
@@ -244,30 +276,20 @@ def current_level(what: str) -> Level:
         raise RuntimeError(f"{what} works only in a job, {advice}")
     if view.level is None:
         view.level = Level(view.job, view.actor, view.job.steps())
+        view.level.task, view.level.thread = view.task, view.thread
     level: Optional[Level] = running_step.get()
     return level if level is not None and level.job is view.job else view.level
 
 
 async def with_all_steps(view: View, job: Awaitable[_Result]) -> _Result:
     """Runs a job until no task is left in its steps."""
-    has_succeeded = False
+    import asyncio
+
+    has_succeeded, view.task = False, id(asyncio.current_task())
     try:
         result = await job
         has_succeeded = True
         return result
-    except BaseException as error:
-        if view.level is not None and view.job.is_cancelled:
-            _warn_of_lost_timeout(view, error)
-        raise
     finally:
         if view.level is not None:
             await view.level.finish(has_succeeded)
-
-
-def _warn_of_lost_timeout(view: View, interruption: BaseException) -> None:
-    import asyncio
-
-    for frame, _ in traceback.walk_tb(interruption.__traceback__):
-        if frame.f_code is asyncio.wait_for.__code__:
-            text = "%s was interrupted within asyncio.wait_for, whose timeout cannot wake a job; use quark.until(…, timeout=…) or .timeout(…)"
-            warn_once(f"wait_for {view.actor.type_name}", text, view.actor.type_name)

@@ -7,6 +7,7 @@ import functools
 import inspect
 import re
 import sys
+import threading
 import time
 import types
 import typing
@@ -43,6 +44,10 @@ _NOTHING_AROUND = contextlib.nullcontext()
 
 class Unstorable(TypeError):
     """A result cannot be stored, so no further attempt would help."""
+
+
+class Misfit(TypeError):
+    """A result that is stored already does not fit its type, so the job must be held."""
 
 
 class Withdrawn(Exception):
@@ -84,7 +89,7 @@ class Results:
             return self._converter.read(data) if data else None
         except Exception as error:
             text = f"the stored result of the step {name!r} is no {name_of(self.annotation)}: {problem(error)}"
-            raise TypeError(f"{text}; let the type take it, or give the step a new name to run it again") from error
+            raise Misfit(f"{text}; let the type take it") from error
 
 
 _cached_results = functools.lru_cache(maxsize=4096)(Results)
@@ -223,7 +228,13 @@ class Work:
             raise Unstorable(f"{shortened(self._function)} returns an awaitable, which needs an event loop: use quark.Silo")
         import asyncio
 
-        return asyncio.run_coroutine_threadsafe(asyncio.wait_for(result, timeout), loop).result()
+        level = running_step.get()
+
+        async def awaited() -> Any:
+            level.task, level.thread = id(asyncio.current_task()), None
+            return await asyncio.wait_for(result, timeout)
+
+        return asyncio.run_coroutine_threadsafe(awaited(), loop).result()
 
 
 class TurnWork(Work):
@@ -290,8 +301,11 @@ class CallWork(Work):
         target, annotation = self._target, results.annotation
         if annotation is type(None) or not (result or target.encoding == "raw"):
             return super().encoded(step, None, results)
-        decode = checked(f"{target.actor_type}.{target.name}", result_converter(annotation, target.encoding))
-        return super().encoded(step, decode(result), results)
+        return super().encoded(step, self._decoded(step, result, annotation), results)
+
+    def _decoded(self, step: _quark.OpenStep, result: Any, annotation: Any) -> Any:
+        target = self._target
+        return checked(f"{target.actor_type}.{target.name}", result_converter(annotation, target.encoding))(result)
 
 
 class ChildWork(CallWork):
@@ -302,6 +316,12 @@ class ChildWork(CallWork):
     def __init__(self, level: Level, target: Target, values: Sequence[Any], names: Mapping[str, Any]) -> None:
         super().__init__(level, target, values, names)
         self.child = letter_for(target, values, names)
+
+    def _decoded(self, step: _quark.OpenStep, result: Any, annotation: Any) -> Any:
+        try:
+            return super()._decoded(step, result, annotation)
+        except Exception as error:
+            raise Misfit(f"the result of the child {step.name!r} does not fit: {problem(error)}") from error
 
 
 class StartWork(Work):
@@ -324,6 +344,8 @@ class StartWork(Work):
         super().__init__(level, awaited if self._is_awaited else blocking, values, names)
 
     def returned(self, stored: Any) -> Any:
+        if stored is None:  # It was skipped.
+            return None
         return self._task.ajob(stored) if self._is_awaited else self._task.job(stored)
 
 
@@ -391,10 +413,11 @@ async def _on_thread(outer: Level, call: Callable[[], Any]) -> Any:
     level.began = None
 
     def run() -> None:
-        level.began = time.monotonic()
+        level.began, level.thread = time.monotonic(), threading.get_ident()
         if result.set_running_or_notify_cancel():
             try:
                 returned = context.run(requests.call_on_thread, call)
+                level.thread = None
                 outer.job.leave_thread()
                 result.set_result(returned)
             except SystemExit as ended:  # In a coroutine, it would end the event loop.

@@ -6,8 +6,9 @@ import dataclasses
 import functools
 import inspect
 import sys
+import threading
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Generator, NoReturn, Optional, Tuple, Type, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Generator, Literal, NoReturn, Optional, Tuple, Type, TypeVar, overload
 
 from .. import _quark
 from .._runtime import around, contexts, logging, requests
@@ -21,9 +22,9 @@ from .encoding import EMPTY, checked, result_converter
 from .interleaving import View
 from .refusals import failure, first_verdict, is_own
 from .retries import Retry, RetryLater, final, is_final, sole_member
-from .step_levels import CurrentStep, Level, current_level, effect_so_far, running_task
+from .step_levels import CurrentStep, Level, check_unchanged, current_level, effect_so_far, line_of_program, running_task
 from .step_options import Limit, Undo
-from .step_work import Unstorable, Withdrawn, Work, results_of, returned_by, work_of
+from .step_work import Misfit, Unstorable, Withdrawn, Work, results_of, returned_by, work_of
 
 if TYPE_CHECKING:
     import asyncio
@@ -53,6 +54,12 @@ class _Plan:
     child: Any = None
     origin: Any = None
     signal: Optional[str] = None
+    if_past: Optional[str] = None
+    is_in_branch: bool = False
+
+
+#: In a branch: the name of the last step or wait that it has passed, which tells it from the others in each run.
+last_in_branch: "contextvars.ContextVar[str]" = contextvars.ContextVar("quark_last_in_branch", default="")
 
 
 def _import_for_loops() -> "Tuple[Any, Callable[[], _quark.Bridge]]":
@@ -73,11 +80,29 @@ def _cancellation(error: CallCancelledError) -> BaseException:
     return asyncio.CancelledError(error.message)
 
 
+async def hold(level: Level, reason: str) -> NoReturn:
+    """Holds the job, whose code does not fit what is stored. Its run ends as at a suspension."""
+    try:
+        await level.steps.hold(_asynchronous()[1](), requests.encodable(reason))[0]
+    except CallCancelledError as error:
+        raise _cancellation(error) from None
+    raise AssertionError("a hold ends with the run")
+
+
 def _end_of(task: "asyncio.Task[Any]") -> "asyncio.Future[None]":
     """Does what ``asyncio.wait`` does for one task, at a fraction of its cost."""
     ended = task.get_loop().create_future()
     task.add_done_callback(lambda _: None if ended.done() else ended.set_result(None))
     return ended
+
+
+def _watch(job: Level, loop: "asyncio.AbstractEventLoop") -> None:
+    """A loop that the job runs itself would end before the job, and then answer no more."""
+    if not job.has_witness and (job.task is not None or loop is getattr(job.actor.silo, "_loop", None)):
+        from .idleness import watch
+
+        job.has_witness = True
+        watch(job, loop)
 
 
 class _Entry(Coroutine[Any, Any, _Result]):
@@ -98,13 +123,23 @@ class _Entry(Coroutine[Any, Any, _Result]):
         warn_once(problem, "%s", problem)
         return True
 
+    def if_past(self, choice: Literal["skip", "run"]) -> "Self":
+        """Says what it does if it is new, and the job has not yet come to the newest step that it has stored, as in the old rounds
+        of a loop. ``"skip"`` stores None as its result, and is an error in a branch. ``"run"`` runs it, also in a strict job.
+        """
+        self._check_is_new()
+        if choice not in ("skip", "run"):
+            raise InvalidArgumentError(f"if_past={shortened(choice)}: must be 'skip' or 'run'")
+        self._plan.if_past = choice
+        return self
+
     def blocking(self) -> _Result:
         """Runs it in a ``def`` job or function, and returns its result."""
         self._take()
         if has_running_loop():
             raise RuntimeError(f"{self._plan.name!r}: blocking() would block the event loop; use await")
         try:
-            step = self._begin(holds_thread=True)
+            step = self._begin(None)
             try:
                 report: _Report = False
                 while True:
@@ -115,16 +150,23 @@ class _Entry(Coroutine[Any, Any, _Result]):
                     report = self._do_blocking(step, given)
             finally:
                 step.end()
+            return self._result(given)
+        except Misfit as misfit:
+            reason = requests.encodable(str(misfit))
         except CallCancelledError as error:
             raise _cancellation(error) from None
-        return self._result(given)
+        try:
+            self._level.steps.hold(None, reason)
+        except CallCancelledError as error:
+            raise _cancellation(error) from None
+        raise AssertionError("a hold ends with the run")
 
     async def _run(self) -> _Result:
         asyncio, bridge = _asynchronous()
         to_loop = bridge()
         task: Any = asyncio.current_task(to_loop.loop())
         try:
-            step = self._begin(holds_thread=False)
+            step = self._begin(task)
             try:
                 self._level.enter(task, self._is_wait)
                 report: _Report = False
@@ -140,11 +182,17 @@ class _Entry(Coroutine[Any, Any, _Result]):
             finally:
                 self._level.leave(task)
                 step.end()
+            if self._plan.is_in_branch:
+                last_in_branch.set(self._plan.name)
+            return self._result(given)
+        except Misfit as misfit:
+            reason = str(misfit)
         except CallCancelledError as error:
             raise _cancellation(error) from None
-        return self._result(given)
+        await hold(self._level, reason)
 
-    def _begin(self, holds_thread: bool) -> _quark.OpenStep:
+    def _begin(self, task: "Optional[asyncio.Task[Any]]") -> _quark.OpenStep:
+        """Without a task, this thread blocks in it."""
         # It belongs to the step that awaits it, which need not be the one that has made it.
         level = self._level = current_level(f"the step {self._plan.name!r}")
         level.check_awaited(is_over=False)
@@ -157,7 +205,14 @@ class _Entry(Coroutine[Any, Any, _Result]):
         if (self._is_wait or self._plan.child) and (effect := effect_so_far()) is not None:
             text = "%s %s outside of steps at %s, and then waits in %r; after the wait it does so again, so make that a step"
             warn_once(effect[1], text, level.actor.type_name, *effect, self._plan.name)
-        return level.steps.begin(self._plan, holds_thread, self._arguments() if level.steps.compares_arguments else b"")
+        if self._is_wait or self._plan.child:
+            check_unchanged()
+        if task is not None:
+            self._plan.is_in_branch = level.has_branches(task)
+            _watch(level.outermost, task.get_loop())
+        elif level.thread != threading.get_ident():
+            level.steps.add_thread(requests.encodable(line_of_program()))
+        return level.steps.begin(self._plan, task is None, self._arguments() if level.steps.compares_arguments else b"")
 
     def _result(self, data: bytes) -> _Result:
         result: _Result = self._results.read(self._plan.name, data)
@@ -277,14 +332,16 @@ class Step(_Entry[_Result]):
 
     def _do_blocking(self, step: _quark.OpenStep, given: Any) -> _Report:
         level, before = self._level_of_attempt(step), contextvars.copy_context()
-        token = running_step.set(level)
+        token, level.thread = running_step.set(level), threading.get_ident()
         try:
             if self._work.child:
                 return self._work.encoded(step, given, self._results)
             result = self._work.run_blocking(step, self._results, self._plan.timeout)
             level.check_awaited(is_over=True)
-            return level.knows_it_is_late or result
+            return result
         except Exception as error:
+            if self._work.child and isinstance(error, Misfit):
+                raise
             return self._failed(level, error)
         finally:
             running_step.reset(token)
@@ -304,12 +361,12 @@ class Step(_Entry[_Result]):
             if self._plan.timeout is None:
                 await _end_of(attempt)
             elif not await self._ends_in_time(attempt, level):
+                step.interrupt()
                 attempt.cancel()
                 await asyncio.wait([attempt])
-                # The effect of a thread could not be undone without its late result.
-                late = None if attempt.cancelled() or not self._plan.has_undo else attempt.result()
-                return late if isinstance(late, bytes) else True
+                return attempt.cancelled() or attempt.result()
         except asyncio.CancelledError:
+            step.abandon()
             # A step with an undo goes on, because only its outcome tells whether it has taken effect.
             while self._plan.has_undo and not attempt.done() and not level.job.is_cancelled:
                 with contextlib.suppress(asyncio.CancelledError):
@@ -325,7 +382,7 @@ class Step(_Entry[_Result]):
                         raise
             report = None if attempt.cancelled() else attempt.result()
             if isinstance(report, bytes) or isinstance(report, tuple) and report[2]:
-                with contextlib.suppress(HandlerFailedError):
+                with contextlib.suppress(HandlerFailedError, CallCancelledError):
                     await step.next(bridge(), report)
             elif report and self._plan.has_undo and not level.job.is_cancelled:
                 # This sends the failure to the store. The next attempt is left to a later run.
@@ -347,11 +404,12 @@ class Step(_Entry[_Result]):
     def _level_of_attempt(self, step: _quark.OpenStep) -> Level:
         level = Level(self._level.job, self._level.actor, step.steps(), CurrentStep(*step.attempt), self._level)
         level.takes_steps = not (self._plan.timeout or self._plan.has_undo or self._plan.limits)
-        level.timeout = self._plan.timeout
+        level.timeout, level.attempt = self._plan.timeout, step
         return level
 
     async def _attempt(self, step: _quark.OpenStep, level: Level) -> _Report:
         has_succeeded = False
+        level.task = id(_asynchronous()[0].current_task())
         running_step.set(level)  # The context is that of the attempt's own task.
         try:
             try:
@@ -360,7 +418,7 @@ class Step(_Entry[_Result]):
             finally:
                 await level.finish(has_succeeded)
             level.check_awaited(is_over=True)
-            return level.knows_it_is_late or result
+            return result
         except Withdrawn:
             return False
         except Exception as error:

@@ -4,6 +4,7 @@ import contextlib
 import contextvars
 import functools
 import inspect
+import threading
 import time
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, List, Mapping, Optional, Protocol, Sequence, Set, Tuple, Union
 
@@ -493,6 +494,8 @@ def call(job: Job, method: Union[Method, Hook], actor: Any, values: Sequence[Any
     """Calls a `def` method, and sends what it yields."""
 
     def work() -> Any:
+        if method.is_interleaved:
+            running.get().thread = threading.get_ident()
         result = method.function(actor, *values, **names)
         if not method.has_parts or job.request is None:
             return result

@@ -9,10 +9,7 @@ running: "contextvars.ContextVar[Any]" = contextvars.ContextVar("quark_actor_run
 running_step: "contextvars.ContextVar[Any]" = contextvars.ContextVar("quark_step", default=None)
 
 
-def is_step_late() -> bool:
-    """Returns whether the running code belongs to an attempt of a step whose timeout has passed."""
-    attempt = running_step.get()
-    if attempt is None or attempt.time_left() != 0:
-        return False
-    attempt.knows_it_is_late = True
-    return True
+def should_step_stop() -> bool:
+    """Answers the running attempt of a step whether it is late, or no longer needed."""
+    level = running_step.get()
+    return level is not None and bool(level.attempt.should_stop())

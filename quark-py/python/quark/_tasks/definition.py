@@ -39,6 +39,7 @@ class Definition:
         timeout: Optional[Seconds],
         keep_jobs: Optional[Seconds],
         on_failure: Any,
+        strict: bool = False,
     ) -> None:
         _check_function(function)
         self.function: Callable[..., Any] = function
@@ -46,7 +47,7 @@ class Definition:
         self.queue: str = _checked_name("queue", queue)
         if retry is not None and not isinstance(retry, Retry):
             raise TypeError(f"retry={shortened(retry)}: must be a quark.Retry, as in quark.Retry(attempts=20)")
-        self._retry, self._mark = retry or _RETRY, job(timeout=timeout)
+        self._retry, self._mark = retry or _RETRY, job(timeout=timeout, strict=strict)
         self._settings = {} if keep_jobs is None else {"keep_jobs": _checked_keep(keep_jobs)}
         self._on_failure = None if on_failure is None else _checked_handler(on_failure)
         #: The text and the zone of a ``@quark.cron`` above ``@quark.task``.

@@ -292,6 +292,7 @@ def task(
     timeout: Optional[Seconds] = None,
     keep_jobs: Optional[Seconds] = None,
     on_failure: "Optional[Task[..., Any]]" = None,
+    strict: bool = False,
 ) -> _Decorator: ...
 def task(
     function: Any = ...,
@@ -303,6 +304,7 @@ def task(
     timeout: Optional[Seconds] = None,
     keep_jobs: Optional[Seconds] = None,
     on_failure: "Optional[Task[..., Any]]" = None,
+    strict: bool = False,
 ) -> Any:
     """Makes a function a task: a job that any worker runs, and that may have :func:`steps <step>`.
 
@@ -319,8 +321,9 @@ def task(
         keep_jobs: How long a job is remembered after its end; 72 hours by default. One that has failed or timed out
             stays until it is retried or dismissed.
         on_failure: A task that is started with the job's id and error when that fails, is refused or times out.
+        strict: The job is held before it runs a new step or wait :meth:`in the past <Step.if_past>`.
     """
-    decorator = _Decorator(name, queue, retry, timeout, keep_jobs, on_failure)
+    decorator = _Decorator(name, queue, retry, timeout, keep_jobs, on_failure, strict)
     return decorator if function is ... else decorator(function)
 
 

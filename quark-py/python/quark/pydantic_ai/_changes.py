@@ -23,6 +23,8 @@ from ._rounds import current_rounds
 NOTE = "quark"
 #: The notes of Quark 0.2 lack this key.
 KINDS = "kinds"
+#: In the note of a run in a branch: the step that the branch has passed before.
+ORIGIN = "origin"
 
 
 def note_on(result: Any, context: RunContext[Any]) -> Dict[str, Any]:
@@ -31,7 +33,7 @@ def note_on(result: Any, context: RunContext[Any]) -> Dict[str, Any]:
     """
     calls, tools = _calls(result), _tools(context)
     kinds = {call.tool_name: tools[call.tool_name].tool_def.kind for call in calls if call.tool_name in tools}
-    return {"prompt": _digest(context), "taken": [is_taken(call, context) for call in calls], KINDS: kinds}
+    return {"prompt": prompt_digest(context), "taken": [is_taken(call, context) for call in calls], KINDS: kinds}
 
 
 class Changes:
@@ -46,7 +48,7 @@ class Changes:
 
     async def before_request(self, context: RunContext[Any]) -> None:
         # A prompt may differ, as one with the time does. But if its old text turns up in a later run, the runs have shifted.
-        if self._displaced and (name := self._displaced.get(_digest(context))):
+        if self._displaced and (name := self._displaced.get(prompt_digest(context))):
             problem = f"{name!r} was stored for the prompt of this run, but an earlier run has taken it"
             await self.fail(f"{problem}: runs of an agent are counted, so a new one needs a quark.step of its own")
         await self.check_has_not_ended("ask the model again")
@@ -61,7 +63,7 @@ class Changes:
 
     async def compare(self, name: str, note: Dict[str, Any], result: Any, context: RunContext[Any]) -> None:
         """Compares the note of a stored response with the one that it would get now."""
-        if note["prompt"] != _digest(context):
+        if note["prompt"] != prompt_digest(context):
             self._displaced.setdefault(note["prompt"], name)
             text = "the step %r was stored for another prompt, and keeps its answer; that is wrong if a deploy has added or removed a run of the agent"
             warn_once(f"prompt of {self._agent}", text, name)
@@ -120,7 +122,7 @@ def _calls(result: Any) -> List[ToolCallPart]:
     return list(getattr(result, "response", result).tool_calls)  # That of a stream may be wrapped.
 
 
-def _digest(context: RunContext[Any]) -> str:
+def prompt_digest(context: RunContext[Any]) -> str:
     parts = [context.prompt] if isinstance(context.prompt, str) else context.prompt or []
     return hashlib.sha256("\0".join(part for part in parts if isinstance(part, str)).encode(errors="replace")).hexdigest()[:16]
 

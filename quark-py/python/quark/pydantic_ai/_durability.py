@@ -22,9 +22,10 @@ from pydantic_ai.output import OutputContext
 from pydantic_ai.tool_manager import ToolManager
 from pydantic_ai.tools import AgentDepsT
 
+from .._actors.idleness import owns_its_branches
 from .._actors.retries import Retry, final
 from .._actors.step_levels import current_level, needs_steps
-from .._actors.steps import sleep, step
+from .._actors.steps import last_in_branch, sleep, step
 from .._runtime.clock import now
 from .._runtime.requests import operation_id
 from .._runtime.types import Seconds
@@ -36,6 +37,9 @@ from ._gates import current_gate
 from ._names import current_names
 from ._rounds import current_rounds
 from ._steps import TOOL_KEY, Backend, LimitOf, Options
+from ._stored_runs import number_of_run
+
+owns_its_branches("pydantic_ai", "pydantic_graph", __package__)
 
 
 class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
@@ -119,7 +123,8 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
         # Each event for a handler is a step, so the results of parallel tools must come in one order in each run of the job.
         mode = ToolManager(FunctionToolset[AgentDepsT]()).get_parallel_execution_mode()
         mode = "parallel_ordered_events" if self._has_handler and mode == "parallel" else mode
-        with current_names().run_of(self.name), replay_scope(), ToolManager.parallel_execution_mode(mode):
+        number = await number_of_run(self.name, ctx)
+        with current_names().run_of(self.name, number), replay_scope(), ToolManager.parallel_execution_mode(mode):
             current_rounds().begin(self.name)
             if ctx.tool_manager is not None:
                 keep_decisions(ctx.tool_manager)
@@ -164,7 +169,14 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
         return now if needs_steps() else None
 
     async def get_run_start_time(self, run_id: str, **_: Any) -> Optional[datetime]:
-        return await step(self._name_for("start"), now) if needs_steps() else None
+        if not needs_steps():
+            return None
+        # This runs in the task that has called the agent.
+        origin, is_in_branch = last_in_branch.get(), id(asyncio.current_task()) != current_level("QuarkDurability").task
+        began: datetime = await step(self._name_for("start"), now)
+        last_in_branch.set(origin)
+        current_names().origins[self.name] = origin if is_in_branch else None
+        return began
 
     def _name_for(self, purpose: str) -> str:
         return current_names().next(self.name, purpose)

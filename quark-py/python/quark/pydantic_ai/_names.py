@@ -5,10 +5,11 @@ the model nor the toolset, so that a deploy may change those. Only what is still
 """
 
 import contextlib
+import itertools
 import re
 import weakref
 from collections import Counter
-from typing import Any, Iterator, Set
+from typing import Any, Iterator, Optional, Set
 
 from pydantic_ai import RunContext, UserError
 from pydantic_ai import durable_exec as library
@@ -35,29 +36,41 @@ class Names:
     def __init__(self) -> None:
         self._used: "Counter[str]" = Counter()
         self._runs: "Counter[str]" = Counter()
-        self._running: Set[str] = set()
+        #: The number of each run that is under way, and those that are used up.
+        self._running: dict[str, int] = {}
+        self._taken: Set[tuple[str, int]] = set()
+        #: For an agent that runs in a branch: the step that the branch has passed before, if any.
+        self.origins: dict[str, Optional[str]] = {}
         self._earlier: dict[str, str] = {}
 
     def keep_name(self, agent: str, earlier: str) -> None:
         """Has the steps of an agent keep the name that it had when the job began."""
         self._earlier[agent] = earlier
 
+    def free_numbers(self, agent: str) -> Iterator[int]:
+        """Yields the numbers that no run of the agent has taken."""
+        return (number for number in itertools.count(1) if (agent, number) not in self._taken)
+
     @contextlib.contextmanager
-    def run_of(self, agent: str) -> Iterator[None]:
+    def run_of(self, agent: str, number: int) -> Iterator[None]:
         """Surrounds a run of an agent."""
         if agent in self._running:
             problem = f"the agent {agent!r} runs twice at once, and after a restart each run could get the answers of the other"
             raise UserError(f"{problem}; put each into a quark.step with a name of its own")
-        self._running.add(agent)
+        self._running[agent] = number
+        self._taken.add((agent, number))
         try:
             yield
         finally:
-            self._running.remove(agent)
+            del self._running[agent]
             self._runs[agent] += 1
 
     def run_name(self, agent: str) -> str:
         """Returns what the names of the agent's present run begin with."""
-        return _numbered(self._earlier.get(agent, agent), self._runs[agent] + 1)
+        return _numbered(self.stored_name(agent), self._running.get(agent, self._runs[agent] + 1))
+
+    def stored_name(self, agent: str) -> str:
+        return self._earlier.get(agent, agent)
 
     def take(self, name: str) -> None:
         """Counts a name that was not got from here."""

@@ -195,6 +195,10 @@ class Rounds:
         self._stored = StoredSteps(level)
         self._present: dict[str, Round] = {}
 
+    @property
+    def stored(self) -> StoredSteps:
+        return self._stored
+
     def begin(self, agent: str, response: Optional[str] = None) -> Round:
         self._present[agent] = Round(agent, self._stored, response)
         return self._present[agent]

@@ -24,7 +24,7 @@ from .._actors.steps import step
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Seconds
 from .._values.messages import shortened
-from ._changes import KINDS, NOTE, changes_of, note_on
+from ._changes import KINDS, NOTE, ORIGIN, changes_of, note_on
 from ._chunks import ModelCall, Stopped, is_stopped, model_call
 from ._exchanges import INTERRUPTED
 from ._failures import Failures, for_agent, hide_body
@@ -179,6 +179,7 @@ class _AsStep(_Bound):
         runner = actor._quark_runner
         failures, has_run = Failures(options.retry or runner.retry_policy, runner.actor_type), False
         known = current_rounds().of(self._agent)
+        origin = {ORIGIN: found} if (found := current_names().origins.get(self._agent)) else {}
         is_approved = self._is_tool and context_of(params).tool_call_approved
         earlier = steps_before_approval(self._agent).get(context_of(params).tool_call_id or "", []) if is_approved else []
 
@@ -208,7 +209,7 @@ class _AsStep(_Bound):
             if not self._is_request:
                 return stored
             unlogged = {_UNLOGGED: True} if call is not None and call.is_behind else {}
-            return {**stored, NOTE: {**note_on(result, context_of(params)), **unlogged}}
+            return {**stored, NOTE: {**note_on(result, context_of(params)), **unlogged, **origin}}
 
         planned = step(name, attempt).retry(failures.policy)
         if options.timeout is not None:

@@ -79,8 +79,10 @@ class Attempt:
     def call(self, native: Any, name: str, values: Sequence[Any]) -> Any:
         """Calls a method of a native object."""
         if self._lost is not None and name != "fail":
-            if name in ("end", "cancel", "advise", "name_cause"):
+            if name in ("end", "cancel", "abandon", "interrupt", "advise", "name_cause"):
                 return None
+            if name == "should_stop":
+                return True
             raise CallCancelledError("a step has timed out, so the task begins again in another process")
         if (step := self._steps.get(native)) is not None and name in ("begins", "next", "next_blocking", "end"):
             step.began = time.monotonic() if name == "begins" else None
