@@ -108,6 +108,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Jobs of {{ $labels.quark_actor_type }} or their steps fail again and again; `quark status` tells why
+      - alert: QuarkJobsHeld
+        expr: sum by (quark_actor_type) (quark_jobs_troubled{job="quark", quark_reason="held"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} jobs of {{ $labels.quark_actor_type }} wait for a rollback or a fix; `quark status` tells why"
       - alert: QuarkJobsPileUp
         expr: sum by (quark_actor_type, quark_reason) (quark_jobs_troubled{job="quark", quark_reason=~"places|limit|noworker|suspects"}) > 0
         for: 5m

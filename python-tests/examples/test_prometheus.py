@@ -188,6 +188,7 @@ def firing_at(minute: int, label: str, *alerts: Tuple[str, str]) -> Dict[str, An
 def test_each_trouble_of_jobs_raises_its_alert_once_it_has_lasted(tmp_path: Path) -> None:
     minutes = {
         "failed": ("QuarkJobsFailed", 0),
+        "held": ("QuarkJobsHeld", 0),
         "doubt": ("QuarkUndoInDoubt", 0),
         "failing": ("QuarkJobsKeepFailing", 3),
         "places": ("QuarkJobsPileUp", 5),

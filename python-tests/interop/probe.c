@@ -273,11 +273,34 @@ static void side_by_side(void *user_data, quark_turn_t *turn) {
     quark_bytes_free(results[0]), quark_bytes_free(results[1]), quark_error_free(error);
 }
 
+static void return_one(void *nothing, quark_turn_t *turn) {
+    (void)nothing;
+    reply_with(turn, 1);
+}
+
+/* Takes a step that a deploy has added or changed if the file exists, and appends its outcome. */
+static void take_edited(quark_turn_t *turn, const char *kind, const char *name, const char *path, char *outcomes, quark_error_t **error) {
+    char absent[TEXT];
+    snprintf(absent, TEXT, "no %s", name);
+    const bool is_deployed = access(path, F_OK) == 0;
+    quark_step_t *step = is_deployed || is(kind, "@typed") ? quark_step_new(name, QUARK_STEP_FUNCTION, return_one, NULL) : quark_step_new_sleep(absent, 0);
+    if (is(kind, "@skip")) quark_step_set_if_past(step, QUARK_IF_PAST_SKIP);
+    quark_bytes_t *result = NULL;
+    if (quark_turn_step(turn, step, &result, error) != QUARK_OK) return;
+    strcat(outcomes, quark_bytes_view(result).len == 0 ? "none " : "1 ");
+    quark_bytes_free(result);
+    if (is_deployed && is(kind, "@typed")) quark_turn_hold(turn, "the stored result is no list", error);
+}
+
 /* Takes a step or a wait, and appends its outcome. */
 static void take_step(probe_t *probe, quark_turn_t *turn, char *word, char *outcomes, quark_error_t **error) {
     char text[TEXT], *words;
     const char *kind = strtok_r(word, "=", &words), *name = strtok_r(NULL, "=", &words);
     for (char *comma; (comma = strchr(words, ',')) != NULL;) *comma = ' ';
+    if (is(kind, "@new") || is(kind, "@skip") || is(kind, "@typed")) {
+        take_edited(turn, kind, name, words, outcomes, error);
+        return;
+    }
     if (is(kind, "@start")) {
         sprintf(outcomes + strlen(outcomes), "%ld ", start_task(turn, name, words, error));
         return;
@@ -446,6 +469,7 @@ static quark_silo_t *start(const char *id, const char *membership, const char *s
     quark_config_set_actor_log(config, "Probe", "notes");
     quark_config_set_actor_map(config, "Probe", "marks");
     quark_config_set_actor_job(config, "Probe", "work", "(script)");
+    quark_config_set_actor_job_strict(config, "Probe", "work");
     quark_config_set_actor_supervisor(config, "Probe", "Probe", "boss");
     quark_config_set_actor_turn_timeout_ms(config, "Probe", timeout);
     quark_config_set_actor_silence_timeout_ms(config, "Probe", timeout);

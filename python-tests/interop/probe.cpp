@@ -145,6 +145,13 @@ private:
         if (kind == "@call") return std::to_string(call_step<Probe>(probe, twice, "card", &Probe::run, script)[0]);
         const Step undone = twice.limit(Limit("probes").at_once(1)).undo(quark::letter<Probe>("card", &Probe::run, script));
         if (kind == "@undo") return std::to_string(call_step<Probe>(probe, undone, "card", &Probe::run, "add")[0]);
+        if (kind == "@new" || kind == "@skip" || kind == "@typed") {
+            const bool is_deployed = std::ifstream(script).is_open();
+            if (kind == "@typed" && is_deployed) return step(probe, name, [] { return std::vector<std::string>(); }), "none";
+            const auto planned = [&](const std::string &own) { return kind == "@skip" ? Step(own).if_past(IfPast::skip) : Step(own); };
+            if (kind != "@typed" && !is_deployed) return sleep(probe, planned("no " + name), 0s), "none";
+            return step(probe, planned(name), [] { return 1; }) == 1 ? "1" : "none";
+        }
         if (kind == "@late") {
             const auto late = [&] { return std::this_thread::sleep_for(200ms), current_step(probe)->attempt; };
             return std::to_string(step(probe, twice.timeout(50ms).undo(quark::letter<Probe>("card", &Probe::run, script)), late));
@@ -267,6 +274,7 @@ int main(int argc, char **argv) {
         if (on_failure != "resume") options.on_failure = on_failure == "stop" ? quark::OnFailure::stop : quark::OnFailure::restart;
         options.turn_timeout = options.silence_timeout = timeout * 1ms;
         if (save_every > 0) options.save_every = save_every * 1ms;
+        options.strict_jobs = {"work"};
         options.supervisor_type = "Probe", options.supervisor_id = "boss";
         quark::Config config(id);
         quark::Result<quark::Silo> silo = quark::Silo::start(quark::add_actor<Probe>(config.membership(argv[1]).cluster(cluster).storage(argv[2]), options));

@@ -155,6 +155,12 @@ class Base(quark.Actor[Tally]):
             return quark.until(name, lambda: self.state.count > 1 and self.state.count, int(script) / 1000)
         if kind in ("@signal", "@next"):
             return quark.until(name, timeout=int(script) / 1000, signal="event" if kind == "@next" else None)
+        if kind in ("@new", "@skip", "@typed"):
+            is_deployed = pathlib.Path(script).exists()
+            if kind == "@typed":
+                return quark.step(name, int, 1).returns(List[str] if is_deployed else int)
+            wait_or_step = quark.step(name, int, 1) if is_deployed else quark.sleep(f"no {name}", 0)
+            return wait_or_step.if_past("skip") if kind == "@skip" else wait_or_step
         if kind == "@task":
             return quark.step(name, second_attempt_plus, int(script)).retry(quark.Retry(attempts=2, pauses=(0.01, 0.01)))
         if kind == "@start":
@@ -273,7 +279,7 @@ class Async(Base):
     async def on_child_failure(self, child: str, error: str) -> None:
         self._do("add")
 
-    @quark.job
+    @quark.job(strict=True)
     async def work(self, script: str) -> float:
         await self._follow(iter(script.split()))
         return 1 if "@" in script else math.nan
@@ -377,7 +383,7 @@ class Def(Base):
     def on_child_failure(self, child: str, error: str) -> None:
         self._do("add")
 
-    @quark.job
+    @quark.job(strict=True)
     def work(self, script: str) -> float:
         self._follow(iter(script.split()))
         return 1 if "@" in script else math.nan

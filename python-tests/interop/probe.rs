@@ -154,7 +154,7 @@ impl Probe {
         tally.count += 1;
     }
 
-    #[job]
+    #[job(strict)]
     async fn work(&self, tally: Beside<Tally>, script: String) -> Result<f64> {
         follow(&tally, &script).await.map(|()| if script.contains('@') { 1.0 } else { f64::NAN })
     }
@@ -217,6 +217,7 @@ fn take_step<'a>(
                 };
                 return steps::step(tally, name, attempt).retry(policy.attempts(2)).await.map(Some);
             }
+            "@new" | "@skip" | "@typed" => return take_edited(tally, kind, name, &script).await,
             "@late" => {
                 let late = || async {
                     std::thread::sleep(20 * pause);
@@ -272,6 +273,17 @@ fn take_step<'a>(
         };
         step.await.map(|seen| Some(seen[0]))
     })
+}
+
+async fn take_edited(tally: &Beside<Tally>, kind: &str, name: &str, switch: &str) -> Result<Option<i64>> {
+    let (one, absent) = (steps::step(tally, name, || async { Ok(1) }), format!("no {name}"));
+    match (kind, std::path::Path::new(switch).exists()) {
+        ("@typed", true) => steps::step(tally, name, || async { Ok(Vec::<String>::new()) }).await.map(|_| None),
+        ("@typed", false) | ("@new", true) => one.await.map(Some),
+        ("@skip", true) => one.if_past(steps::IfPast::Skip).await,
+        ("@skip", false) => steps::if_past(steps::IfPast::Skip, steps::sleep(tally, absent, Duration::ZERO)).await.map(|()| None),
+        _ => steps::sleep(tally, absent, Duration::ZERO).await.map(|()| None),
+    }
 }
 
 async fn side_by_side(tally: &Beside<Tally>, kind: &str, script: &str) -> Result<i64> {

@@ -9,6 +9,7 @@ import pytest
 import quark
 from behaviour import MARKS, Host, Stage, scenario
 from support import LIMIT, until
+from time_limits import keep_waiting
 
 pytestmark = MARKS
 
@@ -173,3 +174,45 @@ async def more_jobs_sleep_at_once_than_there_are_threads(stage):
     for job in jobs:
         await job.result(timeout=LIMIT)
     assert {info.attempts for info in await asyncio.gather(*(job.info() for job in jobs))} == {0}
+
+
+async def deployed_between_two_runs(stage, edited):
+    """Starts a job with this word before its step. The file that the word names is created after the job's first run."""
+    switch = stage.gate.path.with_name(f"{stage.host.name}.deployed")
+    script = f"{edited}={switch} @turn=pay=add {stage.gate} later {stage.outcomes}"
+    job = await quark.start(stage.client.actor("Probe", "ann", timeout=LIMIT).work, script)
+    await stage.gate.reached()
+    switch.touch()
+    stage.gate.open()
+    return job, switch
+
+
+async def is_held_until_the_rollback(stage, edited, reason, outcomes):
+    job, switch = await deployed_between_two_runs(stage, edited)
+    end = time.monotonic() + LIMIT
+    while (info := await job.info()).waits_for != "a rollback or a fix":
+        keep_waiting(end, "the job is held")
+        await asyncio.sleep(0.01)
+    assert reason in info.error
+    switch.unlink()
+    await stage.outcomes.are(outcomes)
+    assert stage.stored()["count"] == 1
+
+
+@scenario(attempts=1)
+async def a_strict_job_is_held_at_a_new_step_in_the_past_until_the_rollback(stage):
+    await is_held_until_the_rollback(stage, "@new=mail", '"mail" is new, but the job has gone on to "pay"', "none 1")
+
+
+@scenario(attempts=1)
+async def a_stored_result_that_does_not_fit_holds_the_job_until_the_rollback(stage):
+    await is_held_until_the_rollback(stage, "@typed=price", "the stored result", "1 1")
+
+
+@scenario()
+async def a_new_step_with_if_past_is_skipped_in_the_past_and_runs_in_the_present(stage):
+    job, switch = await deployed_between_two_runs(stage, "@skip=mail")
+    await stage.outcomes.are("none 1")
+    await job.result(LIMIT)
+    await stage.run(f"job:ann @skip=mail={switch} {stage.outcomes}")
+    await stage.outcomes.are("1")

@@ -175,7 +175,7 @@ async fn problems(link: &StoreLink, actor_type: &Text, count: u64) -> Result<(u6
     let held: Vec<_> = known.iter().filter(|job| job.is_held()).collect();
     let hold = held.first().map(|job| {
         let count = held.len() as u64 + if held.len() == MAX_KNOWN { older } else { 0 };
-        trouble(job.id(), count, JobCause::Held { reason: job.history().problem.clone() })
+        trouble(job.id(), count, JobCause::Held { error: job.history().problem.clone() })
     });
     Ok((known.len() as u64 + older, doubt.into_iter().chain(failure).chain(hold).collect()))
 }

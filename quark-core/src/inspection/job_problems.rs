@@ -42,8 +42,8 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
                 Some(error),
             )
         }
-        JobCause::Held { reason } => {
-            (format!("the job {job} is held until a rollback or a fix{others}"), Some(reason))
+        JobCause::Held { error } => {
+            (format!("the job {job} is held until a rollback or a fix{others}"), Some(error))
         }
         JobCause::Paused => (format!("the job {job} is paused{others}; see `quark jobs paused`"), None),
         JobCause::PausedType => {

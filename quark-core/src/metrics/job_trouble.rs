@@ -33,7 +33,7 @@ pub enum JobCause {
         causes: usize,
     },
     /// Their code does not fit their stored steps.
-    Held { reason: String },
+    Held { error: String },
     /// An operator has paused them, one by one.
     Paused,
     /// An operator has paused their type.

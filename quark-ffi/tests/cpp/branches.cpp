@@ -168,6 +168,29 @@ static void helpers(const Job &job) {
     });
 }
 
+/// Returns a function that ends only when it is told to.
+static auto solver(const Job &job) {
+    return [&job] { return ++arrived, wait_until([&] { return job.is_cancelled(); }), 5; };
+}
+
+static void is_told_that_it_is_not_needed(const Job &job, bool is_race) {
+    const int before = arrived;
+    steps::StepGroup group(job);
+    group.step("solve", solver(job));
+    group.step("other", [&] {
+        wait_until([&] { return arrived > before; });
+        if (!is_race) throw quark::Error::refusal("bad mesh");
+    });
+    CHECK(is_race ? group.wait_first("race") == 1 : fails(group.try_wait_all(), QUARK_HANDLER_FAILED, "bad mesh"));
+}
+
+/// More steps with an undo than threads. Those that have not begun when the job is cancelled never do.
+static void many_undos(const Job &job) {
+    steps::StepGroup group(job);
+    for (int n = 0; n < 300; ++n) group.step(Step(std::to_string(n)).undo(quark::letter<Video>("1", &Video::refund, 1)), solver(job));
+    group.wait_all();
+}
+
 void Video::run(Job job, std::string what) {
     if (what == "all") all(job);
     if (what == "first") first(job);
@@ -182,11 +205,23 @@ void Video::run(Job job, std::string what) {
     if (what == "obeys") obeys_its_timeout(job);
     if (what == "refusal") refusal_beside_a_thread(job);
     if (what == "helpers") helpers(job);
-    if (what == "for ever") steps::sleep(job, "long", 24h);
+    if (what == "loses" || what == "beside a refusal") is_told_that_it_is_not_needed(job, what == "loses");
+    if (what == "many undos") many_undos(job);
+    if (what == "for ever") steps::sleep(job, "long", std::chrono::hours::max());
     if (what == "threads") std::async(std::launch::async, [&] { steps::sleep(job, "nap", 300ms); }).get();
     if (what == "lock") std::scoped_lock{encoder}, steps::step(job, Step("a").retry(quick), [&] { job.operation().attempt() > 1 ? void() : throw std::runtime_error("busy"); });
     if (what == "undo") steps::step(job, Step("pay").undo_with<int>([](int n) { return quark::letter<Video>("1", &Video::unlisted, n); }), [] { return 7; });
     if (what.rfind("Video:", 0) == 0) ++arrived, Jobs(job.own_silo()).result(what);
+}
+
+/// Nobody knows that the job's own thread only waits for the other, so the suspension that ends both takes minutes.
+static void a_refusal_beside_a_waiting_thread_ends_the_job() {
+    const quark::TestNetwork network = quark::TestNetwork::create("embargo", 1min).value();
+    quark::Config config("a");
+    quark::Silo silo(quark::add_actor<Video>(config.membership(network.url()).storage(network.url())));
+    const std::string refused = Jobs(silo).start(quark::letter<Video>("1", &Video::run, "refusal"));
+    network.advance(6min).value();
+    CHECK(fails(Jobs(silo).try_result(refused), QUARK_HANDLER_FAILED, "a virus"));
 }
 
 static void jobs_do_not_block_an_event_loop() {
@@ -247,12 +282,18 @@ int main(int argc, char **) {
         return racing.stop(), 0;
     }
 
-    const std::string refused = begin("refusal");
-    for (const char *what : {"between", "helpers", "never waits", "wide", "wide race", "twice", "obeys"}) jobs.result(begin(what));
+    for (const char *what : {"between", "helpers", "never waits", "wide", "wide race", "twice", "obeys", "loses", "beside a refusal"}) jobs.result(begin(what));
     CHECK(fails(jobs.try_result(begin("undo")), QUARK_HANDLER_FAILED, "does not list"));
     CHECK(fails(jobs.try_result(begin("two undos")), QUARK_HANDLER_FAILED, "sold out"));
     wait_until([] { return refunded > 0; });
     CHECK(refunded == 20);
+
+    arrived = refunded = 0;
+    const std::string renders = begin("many undos");
+    wait_until([] { return arrived > 0; });
+    jobs.cancel(renders);
+    CHECK(quark::jobs::status_of(jobs.try_result(renders).error()) == "cancelled" && arrived < 300);
+    wait_until([] { return refunded == arrived; });
 
     std::atomic<int> ended = 0;
     for (int n = 0; n < 24; ++n) jobs.result_then(begin(n % 2 ? "threads" : "lock"), [&](quark::Result<void> result) { ended += result.has_value(); });
@@ -263,8 +304,8 @@ int main(int argc, char **) {
     wait_until([&] { return arrived > before; });
     jobs.cancel(waiter);
     CHECK(quark::jobs::status_of(jobs.try_result(waiter, 10s).error()) == "cancelled");
-    CHECK(fails(jobs.try_result(refused), QUARK_HANDLER_FAILED, "a virus"));
 
+    a_refusal_beside_a_waiting_thread_ends_the_job();
     callbacks_block_what_the_main_thread_waits_for(jobs);
     jobs_do_not_block_an_event_loop();
     if (std::getenv("QUARK_TEST_DEEP") != nullptr) the_earliest_wins_a_race_after_an_outage();

@@ -104,11 +104,15 @@ public:
         steps::sleep(job, "warned", day);
     }
 
-    /// As after a deploy that has changed the type of a result.
+    /// As after a deploy that has changed the type of a result, and after its rollback.
     static void retyped(quark::Beside<Order> job) {
         static std::atomic<int> runs;
         if (++runs == 1) steps::step(job, "a", [] { return std::string("text"); });
-        CHECK(fails(steps::try_step(job, "a", [] { return 1; }), QUARK_INVALID_ARGUMENT, "step \"a\" does not fit its type"));
+        if (runs == 2) {
+            CHECK(fails(steps::try_step(job, "a", [] { return 1; }), QUARK_CANCELLED, "cancelled"));
+            return;
+        }
+        CHECK(steps::step(job, "a", [] { return std::string(); }) == "text");
         ++finished;
     }
 

@@ -343,7 +343,7 @@ impl OpenSteps {
                 step.outer != JOB && self.steps.get(&step.outer).is_some_and(|outer| outer.is_finishing);
             if has_lost || step.need != Need::Wanted {
                 chain.into_iter().for_each(|number| {
-                    _ = self.steps.entry(number).and_modify(|step| step.need = Need::Told)
+                    _ = self.steps.entry(number).and_modify(|step| step.need = Need::Told);
                 });
                 return true;
             }

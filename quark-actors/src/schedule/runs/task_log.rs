@@ -81,7 +81,7 @@ impl<'a> TaskLog<'a> {
             }
             (Ending::Held(_), _) if self.run.stored_job().is_held() => {}
             (Ending::Held(_), _) => {
-                self.warn(&format!("is held: {}", self.run.read(|run| run.history().problem.clone())))
+                self.warn(&format!("is held: {}", self.run.read(|run| run.history().problem.clone())));
             }
             (Ending::GivenUp(error), _) => self.given_up(error),
             (Ending::Released, _) if self.run.read(Run::was_withdrawn) => {

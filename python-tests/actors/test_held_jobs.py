@@ -1,0 +1,316 @@
+"""Deploys that change a running job: it is held where it cannot follow its journal, and resumes after a rollback."""
+
+import asyncio
+import dataclasses
+import re
+
+import pytest
+
+import quark
+from quark.admin import Admin
+from support import LIMIT, until
+
+DAY = 86_400
+ROUNDS = 6
+#: A job that is held tries again every hour, so that days of that take few runs.
+HOURLY = quark.Retry(attempts=2, pauses=(3600, 3600))
+
+effects = []
+
+
+@pytest.fixture(autouse=True)
+def no_effects():
+    effects.clear()
+
+
+@dataclasses.dataclass
+class Receipt:
+    round: int
+
+
+@dataclasses.dataclass
+class PricedReceipt:
+    round: int
+    price: int
+
+
+class Declined(quark.ActorError):
+    pass
+
+
+class CardDeclined(quark.ActorError):
+    pass
+
+
+async def effect(name: str, round: int) -> Receipt:
+    effects.append((name, round))
+    return Receipt(round)
+
+
+@quark.task
+async def refund_of_held_job(round: int) -> None:
+    effects.append(("refund", round))
+
+
+def subscription(edit=None, edited=range(ROUNDS), strict=True):
+    """Returns a version of a task. It has the edit in the rounds that are `edited`."""
+
+    async def try_card(round: int) -> None:
+        effects.append(("card", round))
+        raise (CardDeclined if edit == "exception" else Declined)()
+
+    async def one_round(round, edit):
+        def step(name):
+            return quark.step(f"{name} {round}", effect, name, round)
+
+        try:
+            await quark.step(f"card {round}", try_card, round)
+        except CardDeclined if edit == "exception" else Declined:
+            pass
+        if edit == "reorder":
+            await step("mail")
+        try:
+            charge = step("debit" if edit == "rename" else "charge").undo(refund_of_held_job, round)
+            await (charge.returns(PricedReceipt) if edit == "type" else charge)
+        except Exception:
+            await step("dunning")
+        if edit in ("add", "skip", "run"):
+            await (step("receipt") if edit == "add" else step("receipt").if_past(edit))
+        if edit not in ("remove", "reorder"):
+            await step("mail")
+        if edit == "add a wait":
+            await quark.sleep(f"pause {round}", DAY / 100)
+        if edit == "kind of wait":
+            if await quark.until(f"month {round}", timeout=DAY):
+                await step("cancelled")
+        elif edit != "remove the wait":
+            await quark.sleep(f"{'period' if edit == 'rename the wait' else 'month'} {round}", DAY)
+
+    async def run(customer: str) -> None:
+        for round in range(ROUNDS):
+            await one_round(round, edit if round in edited else None)
+
+    async def with_plan(customer: str, plan: str) -> None:
+        await run(customer)
+
+    function = with_plan if edit == "signature" else run
+    return quark.task(name="held_subscription", strict=strict, retry=HOURLY)(function)
+
+
+async def deploy(cluster, task, days, job=None):
+    """Runs a version for some days. Returns the id of the job, and what is known of it then."""
+    async with cluster.silo("a", tasks=[task, refund_of_held_job]) as silo:
+        job = job or (await task.astart("ann")).id
+        await cluster.advance(days=days)
+        return job, await silo.job(job).info()
+
+
+def rounds_of(name):
+    return [round for one, round in effects if one == name]
+
+
+#: What a strict job does that is waiting in round 2: words of its reason if it is held, or None if it goes on.
+EDITS = {
+    "add": '"receipt [02]" is new',
+    "remove": None,
+    "rename": '"debit [02]" is new',
+    "reorder": None,
+    "type": "stored result of the step 'charge [02]' is no PricedReceipt",
+    "signature": "stored call does not fit.*plan",
+    "exception": 'stored error of "card [02]"',
+    "add a wait": '"pause [02]" is new',
+    "remove the wait": '"card 3" is new.*"month 2"',
+    "rename the wait": '"period [02]" is new',
+    "kind of wait": None,
+}
+
+
+@pytest.mark.parametrize("edited", [range(ROUNDS), [2]], ids=["in a loop", "once"])
+@pytest.mark.parametrize("edit", EDITS)
+async def test_a_strict_job_repeats_nothing_after_an_edit_and_goes_on_after_the_rollback(quark_cluster, edit, edited):
+    job, _ = await deploy(quark_cluster, subscription(), 2.5)
+    before = list(effects)
+    _, info = await deploy(quark_cluster, subscription(edit, edited), 1, job)
+    if EDITS[edit] is None:
+        assert (info.waits_for, {round for _, round in effects[len(before) :]}) == ("month 3", {3})
+    else:
+        assert (info.status, info.waits_for, effects) == ("waiting", "a rollback or a fix", before)
+        assert re.search(EDITS[edit], info.error), info.error
+    if edit == "remove" and 3 in edited:
+        # For the old code, the step that round 3 has gone without is a new one in the past.
+        _, info = await deploy(quark_cluster, subscription(), 1, job)
+        assert '"mail 3" is new' in info.error and rounds_of("mail") == [0, 1, 2]
+        return
+    _, info = await deploy(quark_cluster, subscription(), ROUNDS, job)
+    assert info.status == "done"
+    assert sorted(effects) == [(name, round) for name in ("card", "charge", "mail") for round in range(ROUNDS)]
+
+
+@pytest.mark.parametrize("edit", ["type", "signature", "exception"])
+async def test_a_job_that_is_not_strict_is_held_too_if_what_it_has_stored_does_not_fit(quark_cluster, edit):
+    job, _ = await deploy(quark_cluster, subscription(strict=False), 2.5)
+    before = list(effects)
+    _, info = await deploy(quark_cluster, subscription(edit, strict=False), 2, job)
+    assert (info.waits_for, info.attempts, effects) == ("a rollback or a fix", 0, before)
+
+
+@pytest.mark.parametrize(("choice", "rounds"), [("skip", [3, 4, 5]), ("run", [0, 1, 2, 3, 4, 5])])
+async def test_if_past_says_whether_a_new_step_runs_for_old_rounds(quark_cluster, choice, rounds):
+    job, _ = await deploy(quark_cluster, subscription(), 2.5)
+    _, info = await deploy(quark_cluster, subscription(choice), ROUNDS, job)
+    assert (info.status, rounds_of("receipt")) == ("done", rounds)
+
+
+@pytest.mark.parametrize(("edited", "warnings"), [(range(ROUNDS), 1), ([1], 0)], ids=["in a loop", "once"])
+async def test_without_either_a_new_step_runs_and_a_second_place_is_warned_of(quark_cluster, caplog, edited, warnings):
+    job, _ = await deploy(quark_cluster, subscription(strict=False), 2.5)
+    await deploy(quark_cluster, subscription("add", edited, strict=False), ROUNDS, job)
+    assert rounds_of("receipt") == list(edited)
+    await until("it is logged", lambda: caplog.text.count("at several places in its past") == warnings)
+
+
+async def test_a_step_that_was_added_in_the_past_does_not_make_the_past_the_present(quark_cluster):
+    def version(is_new):
+        async def run(customer: str) -> None:
+            for round in range(ROUNDS):
+                if is_new:
+                    await quark.sleep(f"pause {round}", 7200).if_past("run")
+                    await quark.step(f"receipt {round}", effect, "receipt", round).if_past("skip")
+                await quark.sleep(f"month {round}", DAY)
+
+        return quark.task(name="held_pauses", strict=True)(run)
+
+    job, _ = await deploy(quark_cluster, version(False), 2.5)
+    _, info = await deploy(quark_cluster, version(True), ROUNDS, job)
+    assert (info.status, rounds_of("receipt")) == ("done", [3, 4, 5])
+
+
+async def test_a_held_job_is_a_problem_that_only_a_forced_retry_or_a_fix_ends(quark_cluster, cluster_name, caplog):
+    job, _ = await deploy(quark_cluster, subscription(), 2.5)
+    problems = Admin(quark_cluster.url, cluster_name).jobs(status="problem")
+    async with quark_cluster.silo("a", tasks=[subscription("remove the wait", [2])]) as silo:
+        await quark_cluster.advance(days=1)
+        with pytest.raises(quark.HandlerFailedError, match=f"{job} is held.*retry --force"):
+            await quark_cluster.settle()
+        for action in (problems.dismiss, problems.run_again):
+            assert (await asyncio.to_thread(action)).done == 0
+        await asyncio.to_thread(problems.retry)
+        await quark_cluster.advance(minutes=5)
+        assert [one.id for one in await asyncio.to_thread(list, problems)] == [job]
+        await asyncio.to_thread(problems.retry, force=True)
+        await quark_cluster.advance(hours=2)
+        assert await asyncio.to_thread(list, problems) == []
+        steps = {step.name: step.status for step in await silo.job(job).steps()}
+    assert (steps["month 2"], steps["month 3"], rounds_of("charge")) == ("skipped", "waiting", [0, 1, 2, 3])
+    assert "a job is held" in caplog.text
+
+
+async def test_a_held_job_can_be_cancelled_and_then_sends_its_undos(quark_cluster):
+    job, _ = await deploy(quark_cluster, subscription(), 1.5)
+    async with quark_cluster.silo("a", tasks=[subscription("type"), refund_of_held_job]) as silo:
+        await quark_cluster.advance(days=1)
+        assert rounds_of("refund") == []
+        await silo.job(job).cancel()
+        await quark_cluster.advance(minutes=1)
+        await quark_cluster.settle()
+        assert (await silo.job(job).status(), sorted(rounds_of("refund"))) == ("cancelled", [0, 1])
+
+
+@pytest.mark.parametrize("is_async", [False, True], ids=["def", "async"])
+async def test_a_hold_within_a_step_stores_no_failure_and_the_timeout_still_ends_the_job(quark_cluster, is_async):
+    def version(kind):
+        def on_thread() -> None:
+            quark.step("charge", effect, "charge", 0).returns(kind).blocking()
+            quark.sleep("night", DAY).blocking()
+
+        async def on_loop() -> None:
+            await quark.step("charge", effect, "charge", 0).returns(kind)
+            await quark.sleep("night", DAY)
+
+        async def run(customer: str) -> None:
+            await quark.step("outer", on_loop if is_async else on_thread).retry(quark.Retry(attempts=1))
+
+        return quark.task(name="held_within", timeout=3 * DAY, retry=HOURLY)(run)
+
+    job, _ = await deploy(quark_cluster, version(Receipt), 0.5)
+    _, info = await deploy(quark_cluster, version(PricedReceipt), 2, job)
+    assert info.waits_for == "a rollback or a fix"
+    _, info = await deploy(quark_cluster, version(PricedReceipt), 1, job)
+    assert (info.status, effects) == ("cancelled", [("charge", 0)])
+
+
+async def test_the_result_of_a_child_that_does_not_fit_holds_its_parent_until_a_fix(quark_cluster):
+    @quark.task
+    async def child_of_held_job() -> Receipt:
+        return await effect("child", 0)
+
+    def version(kind):
+        async def run() -> int:
+            return (await quark.step("child", child_of_held_job).returns(kind)).round
+
+        return quark.task(name="held_parent", retry=HOURLY)(run)
+
+    async with quark_cluster.silo("a", tasks=[parent := version(PricedReceipt), child_of_held_job]):
+        job = await parent.astart()
+        await quark_cluster.advance(hours=5)
+        assert "the result of the child 'child' does not fit" in (await job.info()).error
+    async with quark_cluster.silo("a", tasks=[version(Receipt)]) as silo:
+        await quark_cluster.advance(hours=2)
+        assert (await silo.job(job.id).result(LIMIT), effects) == (0, [("child", 0)])
+
+
+async def test_the_retry_of_a_strict_job_runs_its_failed_step_although_others_have_followed(quark_cluster):
+    async def ship() -> None:
+        if not effects:
+            raise ConnectionError("down")
+
+    @quark.task(strict=True)
+    async def strict_shipping() -> None:
+        try:
+            await quark.step("ship", ship).retry(quark.Retry(attempts=1))
+        except quark.StepFailed:
+            await quark.step("alert", effect, "alert", 0)
+            raise
+        await quark.step("bill", effect, "bill", 0)
+
+    async with quark_cluster.silo("a", tasks=[strict_shipping]):
+        job = await strict_shipping.astart()
+        with pytest.raises(quark.JobFailed):
+            await job.result(LIMIT)
+        await asyncio.to_thread(job._find().retry, None, False)
+        await quark_cluster.advance(minutes=1)
+        assert (await job.status(), effects) == ("done", [("alert", 0), ("bill", 0)])
+
+
+async def test_branches_have_no_past_and_a_strict_job_says_so_once(quark_cluster, caplog):
+    async def branch(number, slots):
+        async with slots:
+            await quark.step(f"work {number}", effect, "work", number)
+            await quark.sleep(f"rest {number}", 3600)
+
+    @quark.task(strict=True)
+    async def strict_fan_out() -> None:
+        slots = asyncio.Semaphore(2)
+        await asyncio.gather(*(branch(number, slots) for number in range(5)))
+        with pytest.raises(quark.InvalidArgumentError, match="if_past.*skip.*beside other branches"):
+            await asyncio.gather(quark.sleep("late", 1).if_past("skip"))
+
+    async with quark_cluster.silo("a", tasks=[strict_fan_out]):
+        job = await strict_fan_out.astart()
+        await quark_cluster.advance(hours=4)
+        assert (await job.status(), sorted(rounds_of("work"))) == ("done", [0, 1, 2, 3, 4])
+    await until("it is logged", lambda: caplog.text.count("a strict job has branches") == 1)
+
+
+async def test_bad_options_are_named(quark_cluster):
+    with pytest.raises(TypeError, match="strict='yes': must be bool"):
+        quark.job(strict="yes")
+
+    @quark.task
+    async def wrong_if_past() -> None:
+        with pytest.raises(quark.InvalidArgumentError, match="if_past='later': must be 'skip' or 'run'"):
+            (wait := quark.sleep("night", 0)).if_past("later")
+        await wait
+
+    async with quark_cluster.silo("a", tasks=[wrong_if_past]):
+        await (await wrong_if_past.astart()).result(LIMIT)
