@@ -94,7 +94,7 @@ def subscription(edit=None, edited=range(ROUNDS), strict=True):
         await run(customer)
 
     function = with_plan if edit == "signature" else run
-    return quark.task(name="held_subscription", strict=strict, retry=HOURLY)(function)
+    return quark.task(name="held_subscription", strict=strict, retry=HOURLY, keep_jobs=30 * DAY)(function)
 
 
 async def deploy(cluster, task, days, job=None):
@@ -185,9 +185,9 @@ async def test_a_step_that_was_added_in_the_past_does_not_make_the_past_the_pres
     assert (info.status, rounds_of("receipt")) == ("done", [3, 4, 5])
 
 
-async def test_a_held_job_is_a_problem_that_only_a_forced_retry_or_a_fix_ends(quark_cluster, cluster_name, caplog):
+async def test_a_held_job_is_a_problem_that_only_a_forced_retry_or_a_fix_ends(quark_cluster, caplog):
     job, _ = await deploy(quark_cluster, subscription(), 2.5)
-    problems = Admin(quark_cluster.url, cluster_name).jobs(status="problem")
+    problems = Admin(quark_cluster.url).jobs(status="problem")
     async with quark_cluster.silo("a", tasks=[subscription("remove the wait", [2])]) as silo:
         await quark_cluster.advance(days=1)
         with pytest.raises(quark.HandlerFailedError, match=f"{job} is held.*retry --force"):

@@ -115,7 +115,13 @@ class _Run:
         if waits_in == ("asyncio.locks.", "acquire") and self._holds(frames[-1].f_locals["self"]):
             return True
         is_group = waits_in[0].startswith("anyio.") and waits_in[1] == "__aexit__"
-        return (is_group or waits_in[0] in ("asyncio.locks.", "asyncio.queues.")) and _is_owned(frames)
+        is_coordination = is_group or waits_in[0] in ("asyncio.locks.", "asyncio.queues.")
+        return is_coordination and (_is_owned(frames) or len(frames) == 1 and self._is_awaited_by_owner(task))
+
+    def _is_awaited_by_owner(self, task: "asyncio.Task[Any]") -> bool:
+        """A task such as ``create_task(event.wait())`` has no frame of the code that has made it."""
+        waits = (frames for frames in map(_frames_of, self.tasks) if frames and frames[-1].f_code.co_name == "_wait")
+        return any(task in frames[-1].f_locals.get("fs", ()) and _is_owned(frames) for frames in waits)
 
     def _is_own(self, future: Any) -> bool:
         """Returns whether only tasks of this run can end a future."""

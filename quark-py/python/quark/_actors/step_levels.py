@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 _Result = TypeVar("_Result")
 #: Their frames are left out when a line of the program is named.
 _LIBRARIES = ("quark", "django", "sqlalchemy", "contextlib", "asgiref", "functools")
+#: In a branch: the identity of its level, and the name of the last step that it has passed, which tells it from the others.
+last_in_branch: "contextvars.ContextVar[Tuple[int, str]]" = contextvars.ContextVar("quark_last_in_branch", default=(0, ""))
 
 
 class CurrentStep(NamedTuple):
@@ -99,6 +101,11 @@ class Level:
         """Returns whether this task is not its own, or is not the only one that takes steps."""
         others = (other for other in self._branches if other is not task and not other.done())
         return id(task) != self.task or bool(self.unawaited) or next(others, None) is not None
+
+    @property
+    def live_branches(self) -> int:
+        """The number of tasks that have taken steps, and have not ended."""
+        return sum(not task.done() for task in self._branches)
 
     def is_in_step(self, task: "asyncio.Task[Any]") -> bool:
         return task in self._tasks

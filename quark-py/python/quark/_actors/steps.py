@@ -22,7 +22,7 @@ from .encoding import EMPTY, checked, result_converter
 from .interleaving import View
 from .refusals import failure, first_verdict, is_own
 from .retries import Retry, RetryLater, final, is_final, sole_member
-from .step_levels import CurrentStep, Level, check_unchanged, current_level, effect_so_far, line_of_program, running_task
+from .step_levels import CurrentStep, Level, check_unchanged, current_level, effect_so_far, last_in_branch, line_of_program, running_task
 from .step_options import Limit, Undo
 from .step_work import Misfit, Unstorable, Withdrawn, Work, results_of, returned_by, work_of
 
@@ -56,10 +56,6 @@ class _Plan:
     signal: Optional[str] = None
     if_past: Optional[str] = None
     is_in_branch: bool = False
-
-
-#: In a branch: the name of the last step or wait that it has passed, which tells it from the others in each run.
-last_in_branch: "contextvars.ContextVar[str]" = contextvars.ContextVar("quark_last_in_branch", default="")
 
 
 def _import_for_loops() -> "Tuple[Any, Callable[[], _quark.Bridge]]":
@@ -182,8 +178,8 @@ class _Entry(Coroutine[Any, Any, _Result]):
             finally:
                 self._level.leave(task)
                 step.end()
-            if self._plan.is_in_branch:
-                last_in_branch.set(self._plan.name)
+            if id(task) != self._level.task:
+                last_in_branch.set((id(self._level), self._plan.name))
             return self._result(given)
         except Misfit as misfit:
             reason = str(misfit)

@@ -24,8 +24,8 @@ from pydantic_ai.tools import AgentDepsT
 
 from .._actors.idleness import owns_its_branches
 from .._actors.retries import Retry, final
-from .._actors.step_levels import current_level, needs_steps
-from .._actors.steps import last_in_branch, sleep, step
+from .._actors.step_levels import current_level, last_in_branch, needs_steps
+from .._actors.steps import sleep, step
 from .._runtime.clock import now
 from .._runtime.requests import operation_id
 from .._runtime.types import Seconds
@@ -160,7 +160,12 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
         await sleep(self._name_for("pause"), max(seconds, 0))
 
     def get_default_run_id(self, **_: Any) -> Optional[str]:
-        return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{operation_id()} {self._name_for('id')}")) if needs_steps() else None
+        if not needs_steps():
+            return None
+        # Unlike `wrap_run`, this runs in the task that has called the agent.
+        if id(asyncio.current_task()) != current_level("QuarkDurability").task:
+            current_names().called_in_branch.add(self.name)
+        return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{operation_id()} {self._name_for('id')}"))
 
     def get_default_conversation_id(self, run_id: str, **_: Any) -> Optional[str]:
         return conversation_id_from_run_id(run_id) if needs_steps() else None
@@ -171,11 +176,9 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
     async def get_run_start_time(self, run_id: str, **_: Any) -> Optional[datetime]:
         if not needs_steps():
             return None
-        # This runs in the task that has called the agent.
-        origin, is_in_branch = last_in_branch.get(), id(asyncio.current_task()) != current_level("QuarkDurability").task
+        origin = last_in_branch.get()  # The name of this step depends on the order of the branches.
         began: datetime = await step(self._name_for("start"), now)
         last_in_branch.set(origin)
-        current_names().origins[self.name] = origin if is_in_branch else None
         return began
 
     def _name_for(self, purpose: str) -> str:

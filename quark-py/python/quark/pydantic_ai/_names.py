@@ -9,7 +9,7 @@ import itertools
 import re
 import weakref
 from collections import Counter
-from typing import Any, Iterator, Optional, Set
+from typing import Any, Iterator, Set
 
 from pydantic_ai import RunContext, UserError
 from pydantic_ai import durable_exec as library
@@ -39,8 +39,9 @@ class Names:
         #: The number of each run that is under way, and those that are used up.
         self._running: dict[str, int] = {}
         self._taken: Set[tuple[str, int]] = set()
-        #: For an agent that runs in a branch: the step that the branch has passed before, if any.
-        self.origins: dict[str, Optional[str]] = {}
+        #: The agents that a branch has called, and for each run under way the step that its branch has passed before, if any.
+        self.called_in_branch: Set[str] = set()
+        self.origins: dict[str, str] = {}
         self._earlier: dict[str, str] = {}
 
     def keep_name(self, agent: str, earlier: str) -> None:

@@ -9,7 +9,7 @@ from typing import Any
 
 from pydantic_ai import RunContext
 
-from .._actors.step_levels import current_level
+from .._actors.step_levels import current_level, last_in_branch
 from .._actors.steps import hold
 from ._changes import NOTE, ORIGIN, prompt_digest
 from ._names import current_names
@@ -18,9 +18,10 @@ from ._rounds import current_rounds
 
 async def number_of_run(agent: str, context: RunContext[Any]) -> int:
     """Returns the number of the run that is about to begin. Holds the job if that may be the one of another branch."""
-    names = current_names()
-    origin = names.origins.get(agent)
-    if origin is None:
+    names, level = current_names(), current_level("QuarkDurability")
+    of_level, last = last_in_branch.get()
+    origin = names.origins[agent] = last if of_level == id(level) else ""
+    if not origin and agent not in names.called_in_branch:
         return next(names.free_numbers(agent))
     notes, prompt = await _notes(agent), prompt_digest(context)
     free = []
@@ -39,9 +40,11 @@ async def number_of_run(agent: str, context: RunContext[Any]) -> int:
         return best
     if not origin or free[0] not in notes:
         return free[0]
-    if not all(notes[number].get(ORIGIN) for number in stored):
+    if not all(notes[number].get(ORIGIN) for number in stored):  # Quark 0.3 has stored none.
+        if level.live_branches < 2:
+            return free[0]
         problem = f"the agent {agent!r} runs in a branch, and its stored runs have other prompts"
-        await hold(current_level("QuarkDurability"), f"{problem}; it may get the answers of another branch")
+        await hold(level, f"{problem}; it may get the answers of another branch")
     return next(number for number in free if number not in notes)
 
 
