@@ -433,6 +433,14 @@ quark_status_t quark_config_set_actor_job_timeout_ms(quark_config_t *config,
                                                      uint64_t time_ms);
 
 /**
+ * Has a job held before it runs a new step or wait in the past; see `quark_step_set_if_past`. Call it after
+ * `quark_config_set_actor_job`.
+ */
+quark_status_t quark_config_set_actor_job_strict(quark_config_t *config,
+                                                 const char *actor_type,
+                                                 const char *method_name);
+
+/**
  * Sets how long after its first failure a message or job that still fails is set aside, in milliseconds. Default 24
  * hours.
  */
@@ -925,7 +933,9 @@ bool quark_turn_drops_result(const quark_turn_t *turn);
 /**
  * Returns whether this run of a job was cancelled, by `quark_turn_cancel_jobs`, a move or a stop. It gets no more
  * turns, its further calls fail with `QUARK_CANCELLED`, and it should end soon, in any way. Also true in a step
- * whose timeout has passed. False for other turns and for NULL.
+ * whose timeout has passed, or whose result nobody wants because its race is lost or its group has failed; that result is not
+ * stored. In a step with an undo it is true after its timeout, and after its job's cancellation, whose undos then include it.
+ * False for other turns and for NULL.
  */
 bool quark_turn_is_cancelled(const quark_turn_t *turn);
 
@@ -1081,6 +1091,16 @@ quark_status_t quark_client_call_with_key_async(const quark_client_t *client,
 #define QUARK_STEP_UNTIL 4
 
 /**
+ * A new step or wait in the past stores an empty result. In a group, with a callback or on another thread, that is an error.
+ */
+#define QUARK_IF_PAST_SKIP 1
+
+/**
+ * It runs, also in a strict job.
+ */
+#define QUARK_IF_PAST_RUN 2
+
+/**
  * A step or a wait of a job, for `quark_turn_step`, which frees it. That also reports the invalid arguments of the
  * functions that have made and changed it. Only one thread may use it at a time.
  */
@@ -1164,6 +1184,15 @@ quark_status_t quark_step_set_timeout_ms(quark_step_t *step,
                                          uint64_t timeout_ms);
 
 /**
+ * Says what a step or a wait does if it is new, and the job has not yet come to the newest one that it has stored: a
+ * `QUARK_IF_PAST_...` constant. Without it, such a step holds a strict job and runs in any other; see docs/VERSIONING.md.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`.
+ */
+quark_status_t quark_step_set_if_past(quark_step_t *step,
+                                      int32_t choice);
+
+/**
  * Stores a message with the step's result, which the job sends if it ends without success. Such a step contains no other.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, also for a wait.
@@ -1243,7 +1272,8 @@ quark_status_t quark_turn_step(quark_turn_t *turn,
 /**
  * The same as `quark_turn_step`, without waiting. `callback` gets `user_data`, and the result or the error. Functions and
  * conditions run where jobs do. Several steps may run side by side; a job that ends `turn` before all their callbacks
- * has failed.
+ * has failed. They count as branches, which have no past. Begin each from the job's function or from such a callback, because the job
+ * is suspended once they all wait.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_CANCELLED` and `QUARK_NOT_RUNNING` if the step cannot begin. `callback` is
  * then not called.
@@ -1253,6 +1283,18 @@ quark_status_t quark_turn_step_async(quark_turn_t *turn,
                                      quark_reply_fn callback,
                                      void *user_data,
                                      quark_error_t **error);
+
+/**
+ * Holds the job, because the program cannot use a stored result: the run ends as at a suspension, and the job is a problem with this
+ * `reason` until another version of the program lets it go on. `turn` is that of a job, or of a step's function. Blocks until the
+ * steps that run have been stored.
+ *
+ * Errors: always. `QUARK_CANCELLED` if the job is held: end `turn` in any way. `QUARK_INVALID_ARGUMENT` outside of a job, and
+ * within a turn.
+ */
+quark_status_t quark_turn_hold(quark_turn_t *turn,
+                               const char *reason,
+                               quark_error_t **error);
 
 /**
  * Returns the name of the step for which a turn runs, behind those of its outer steps: `agent/ask`. There
@@ -1288,8 +1330,8 @@ const char *quark_error_exception_text(const quark_error_t *error);
  * works; their functions run on the threads for jobs. Once all that are left only wait, the job is suspended, so that it
  * holds no thread. `results` may be NULL; otherwise it has room for `count` results, which you own.
  *
- * The error of one step ends the others: those that wait are cancelled, and running functions are waited for. Children run
- * on until the job ends.
+ * The error of one step ends the others: those that wait are cancelled, and running functions see
+ * `quark_turn_is_cancelled` and are waited for. Children run on until the job ends.
  *
  * Errors: those of `quark_turn_step`; of several, that of the first step in the list.
  */

@@ -253,7 +253,7 @@ async def test_an_agent_whose_branch_outlives_an_interrupted_run_asks_no_model(s
         await quark.until("never", lambda: False)
 
     await shop.deploy(work)
-    await shop.cluster.advance(60)
+    await shop.cluster.advance(minutes=6)  # The branch keeps the run in memory for five.
     is_over.set()
     await asyncio.gather(*branches, return_exceptions=True)
     assert (len(branches), shop.requests, shop.paid) == (1, 0, [])
