@@ -278,10 +278,14 @@ fn take_step<'a>(
 async fn take_edited(tally: &Beside<Tally>, kind: &str, name: &str, switch: &str) -> Result<Option<i64>> {
     let (one, absent) = (steps::step(tally, name, || async { Ok(1) }), format!("no {name}"));
     match (kind, std::path::Path::new(switch).exists()) {
-        ("@typed", true) => steps::step(tally, name, || async { Ok(Vec::<String>::new()) }).await.map(|_| None),
+        ("@typed", true) => {
+            steps::step(tally, name, || async { Ok(Vec::<String>::new()) }).await.map(|_| None)
+        }
         ("@typed", false) | ("@new", true) => one.await.map(Some),
         ("@skip", true) => one.if_past(steps::IfPast::Skip).await,
-        ("@skip", false) => steps::if_past(steps::IfPast::Skip, steps::sleep(tally, absent, Duration::ZERO)).await.map(|()| None),
+        ("@skip", false) => steps::if_past(steps::IfPast::Skip, steps::sleep(tally, absent, Duration::ZERO))
+            .await
+            .map(|()| None),
         _ => steps::sleep(tally, absent, Duration::ZERO).await.map(|()| None),
     }
 }

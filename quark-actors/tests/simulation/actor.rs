@@ -331,10 +331,10 @@ struct JobRun {
     attempt: u32,
 }
 
-/// The same actor for stores that keep no jobs, with which a type that has some does not start.
-pub(crate) struct WithoutJobs(pub(crate) Journal);
+/// The same actor with strict jobs, or with none. On a store that keeps no jobs, a type that has some does not start.
+pub(crate) struct Variant<const HAS_STRICT_JOBS: bool>(pub(crate) Journal);
 
-impl Actor for WithoutJobs {
+impl<const HAS_STRICT_JOBS: bool> Actor for Variant<HAS_STRICT_JOBS> {
     type State = State;
     const NAME: &'static str = Journal::NAME;
     const INTERLEAVED: &'static [&'static str] = Journal::INTERLEAVED;
@@ -343,8 +343,12 @@ impl Actor for WithoutJobs {
 
     fn operation_options() -> OperationOptions {
         let mut options = Journal::operation_options();
-        options.jobs.clear();
-        options.job_timeouts.clear();
+        if HAS_STRICT_JOBS {
+            options.strict_jobs = options.jobs.clone();
+        } else {
+            options.jobs.clear();
+            options.job_timeouts.clear();
+        }
         options
     }
 

@@ -10,7 +10,7 @@ use quark_actors::storage::Store;
 use quark_actors::{Caller, Client, LoopbackNetwork, MembershipUrl, Silo, WithActors as _};
 use tokio::task::JoinHandle;
 
-use crate::actor::{Journal, TURN_TIMEOUT, WithoutJobs};
+use crate::actor::{Journal, TURN_TIMEOUT, Variant};
 use crate::database::Database;
 use crate::event::{Event, SiloId};
 use crate::gate::Gate;
@@ -196,8 +196,9 @@ impl Cluster {
         };
         let new = move |actor: &str| Journal::new(run.clone(), actor, id, schema);
         let silo = match has_queues {
-            true => silo.actor_with(options, new),
-            false => silo.actor_with(options, move |actor| WithoutJobs(new(actor))),
+            true if plan.has(Feature::Deploy) => silo.actor_with(options, new),
+            true => silo.actor_with(options, move |actor| Variant::<true>(new(actor))),
+            false => silo.actor_with(options, move |actor| Variant::<false>(new(actor))),
         };
         match silo.start().await {
             Ok(silo) => self.members.insert(name, Member { id, silo, gate }).is_none(),

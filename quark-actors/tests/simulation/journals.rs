@@ -165,6 +165,8 @@ pub(crate) struct StoredJournal {
     pub(crate) job: MessageId,
     pub(crate) is_due_at_once: bool,
     pub(crate) has_ended: bool,
+    /// The reason, while the job is held.
+    pub(crate) hold: Option<String>,
     pub(crate) entries: Vec<Entry>,
 }
 
@@ -174,6 +176,8 @@ impl StoredJournal {
             job: row.id.message(),
             is_due_at_once: row.due() == Some(SystemTime::UNIX_EPOCH),
             has_ended: row.state.status.has_ended(),
+            hold: (row.state.is_problem && !row.state.status.has_ended())
+                .then(|| row.state.error.to_string()),
             entries: entries.into_iter().map(Entry::of).filter(|entry| !entry.path.is_empty()).collect(),
         }
     }

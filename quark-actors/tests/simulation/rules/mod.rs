@@ -91,6 +91,7 @@ pub(crate) const RULES: &[(&str, Rule)] = &[
     ("only the holder of the claim stores entries", steps::only_the_holder_stores_entries),
     ("an entry stays as long as its job", steps::entries_stay),
     ("a step that the job's code has cancelled stays cancelled", ways::cancelled_steps_stay_cancelled),
+    ("no unchanged job is held", ways::no_job_is_held),
     ("only a deploy makes a run skip a step", ways::only_a_deploy_skips_steps),
     ("a wait begins again only after its timeout and a failure around it", ways::only_timeouts_are_renewed),
     ("no step begins while an error waits for a step with an undo", ways::nothing_begins_behind_an_error),

@@ -32,6 +32,12 @@ pub(super) fn cancelled_steps_stay_cancelled(model: &Model, event: &Event) -> Op
         .then(|| "it goes on".into())
 }
 
+/// The jobs are strict unless a deploy adds steps to them, and no deploy changes a type or an error.
+pub(super) fn no_job_is_held(_: &Model, event: &Event) -> Option<String> {
+    let Event::Written(write) = event else { return None };
+    write.journals.iter().find_map(|journal| journal.hold.clone())
+}
+
 pub(super) fn only_a_deploy_skips_steps(model: &Model, event: &Event) -> Option<String> {
     let Event::Written(write) = event else { return None };
     let (_, entry) = model.journals().added(write).find(|(_, entry)| entry.is_skip())?;

@@ -61,7 +61,7 @@ pub(super) struct Saga(pub(super) Arc<Book>, pub(super) SiloId);
 
 #[actor(retry_policy = policy())]
 impl Saga {
-    #[job]
+    #[job(strict)]
     async fn run(&self, job: Beside<()>, script: Script) -> Result<Vec<usize>> {
         let (Self(book, silo), mut done) = (self, Vec::new());
         match script {
