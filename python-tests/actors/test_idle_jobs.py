@@ -213,3 +213,17 @@ async def test_a_step_with_an_undo_is_told_of_a_cancellation_and_its_result_is_u
     await flow.cancel()
     await quark_cluster.settle()
     assert runs == ["computes", "half done"]
+
+
+async def test_the_clock_moves_on_beside_an_event_loop_that_cannot_answer(quark_cluster, silo, caplog):
+    async def script(self):
+        waiting = asyncio.ensure_future(quark.sleep("night", DAY))
+        await quark.step("first", work, "first")
+        advance = threads.submit(asyncio.run, quark_cluster.advance(hours=1))
+        results.append(advance.exception(LIMIT))
+        await waiting
+
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        await start(silo, script)
+        await until("the advance has ended", lambda: results == [None])
+    assert WARNING not in caplog.text

@@ -1,13 +1,14 @@
 //! Whether the result of an attempt has come too late. No I/O, clocks or locks.
 //!
 //! 1. **A result after the timeout counts as a timeout.**
-//! 2. **The late value of a step with an undo is taken**, because its effect could not be undone otherwise.
+//! 2. **The late value of a step with an undo is taken**, because its effect could not be undone otherwise. So is that of a turn
+//!    or a call, which another attempt would only fetch again.
 //! 3. **A function that has learned of its timeout has no result**, because it may have left its work half done.
 
 use tokio::time::Instant;
 
 use super::Report;
-use crate::host::step_plan::StepPlan;
+use crate::host::step_plan::{StepKind, StepPlan};
 
 /// That of one attempt.
 #[derive(Clone, Copy, Default)]
@@ -49,7 +50,9 @@ impl Lateness {
     pub(super) fn judge(self, report: Report, plan: &StepPlan, now: Instant) -> Report {
         match (self, report) {
             (Self::Told, _) => Report::TimedOut,
-            (_, Report::Value(value)) if plan.has_undo => Report::Value(value),
+            (_, Report::Value(value)) if plan.has_undo || plan.kind != StepKind::Function => {
+                Report::Value(value)
+            }
             // What its host could have interrupted has ended in time, however late that is reported.
             (Self::Running(_), report) if plan.interrupts => report,
             _ if self.is_over_time(plan, now) => Report::TimedOut,
@@ -65,7 +68,6 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::host::step_plan::StepKind;
 
     #[test]
     fn a_late_value_counts_only_with_an_undo_and_only_if_its_function_was_not_told() {

@@ -1,15 +1,15 @@
 //! The entries of a journal. They are stored, so their form is frozen. No I/O or clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::ops::Bound;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use prost::Message;
-use quark_core::{Error, Result, Text};
+use quark_core::{Error, Result};
 
 use super::past::{Aside, Past, Trail};
+use super::path::StepPath;
 use super::signals::{Signal, Signals, name_in};
 use crate::letter::{OutgoingMessage, StoredError};
 use crate::limit::Limit;
@@ -18,68 +18,8 @@ use crate::step_failed::StepFailed;
 use crate::storage::jobs::{EntryKey, JobId, StoredEntry};
 use crate::storage::{from_millis, to_millis};
 
-const MAX_NAME: usize = 1_024;
 /// The most names of unread signals that a job shows.
 const MAX_NAMED: usize = 20;
-
-/// The name of a step behind those of its outer steps, a line for each. The default stands for the job itself.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct StepPath(Text);
-
-impl StepPath {
-    /// Returns the path of an inner step.
-    ///
-    /// # Errors
-    /// `INVALID_ARGUMENT` if the name cannot be used.
-    pub(crate) fn with(&self, name: &str) -> Result<Self> {
-        Self::check_name("name", name)?;
-        Ok(Self(if self.0.is_empty() { name.into() } else { format!("{}\n{name}", self.0).into() }))
-    }
-
-    /// Checks the name of a step or a signal.
-    pub(crate) fn check_name(argument: &str, name: &str) -> Result<()> {
-        if !(1..=MAX_NAME).contains(&name.len()) || name.contains(char::is_control) {
-            let problem = format!("must have 1 to {MAX_NAME} bytes, and no control characters");
-            return Err(Error::invalid(argument, name, &problem));
-        }
-        Ok(())
-    }
-
-    /// Reverses [`as_str`](Self::as_str).
-    pub(crate) fn stored(path: String) -> Self {
-        Self(path.into())
-    }
-
-    pub(crate) fn as_str(&self) -> &str {
-        &self.0
-    }
-
-    /// Returns the name of the step, without those of its outer steps.
-    pub(crate) fn name(&self) -> &str {
-        self.0.rsplit('\n').next().unwrap_or_default()
-    }
-
-    pub(super) fn outer_paths(&self) -> impl Iterator<Item = Self> {
-        self.0.match_indices('\n').map(|(end, _)| Self(self.0[..end].into()))
-    }
-
-    /// Returns the number of steps that this one is, and is within.
-    pub(crate) fn depth(&self) -> usize {
-        self.0.lines().count()
-    }
-
-    /// Returns true for this step itself, and for those within it. The job contains all.
-    pub(super) fn contains(&self, other: &Self) -> bool {
-        let is_within = |rest: &str| rest.is_empty() || rest.starts_with('\n');
-        self.0.is_empty() || other.0.strip_prefix(self.as_str()).is_some_and(is_within)
-    }
-}
-
-impl fmt::Display for StepPath {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.replace('\n', "/"))
-    }
-}
 
 /// A step has one entry of each kind. Of those with a number, the highest counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -149,7 +89,7 @@ const KINDS: [&str; 17] = [
 
 impl EntryKind {
     pub(crate) fn key(self, path: &StepPath) -> EntryKey {
-        EntryKey { kind: KINDS[self as usize].into(), name: path.0.clone() }
+        EntryKey { kind: KINDS[self as usize].into(), name: path.text() }
     }
 
     /// Returns true for the entries that others add.
@@ -431,7 +371,7 @@ impl Entry {
     }
 
     pub(crate) fn path(&self) -> StepPath {
-        StepPath(self.path.as_str().into())
+        self.path.as_str().into()
     }
 
     pub(crate) fn due(&self) -> Option<SystemTime> {
@@ -574,7 +514,7 @@ impl Entries {
     }
 
     pub(crate) fn get(&self, path: &StepPath, kind: EntryKind) -> Option<&Entry> {
-        let known = if path.0.is_empty() { &self.of_job } else { self.steps.get(path)? };
+        let known = if path.is_job() { &self.of_job } else { self.steps.get(path)? };
         known.iter().find(|entry| entry.kind() == kind)
     }
 
@@ -721,7 +661,7 @@ impl Entries {
         }
         let cancelled = within.filter(|path| self.mark(path) == Some(Mark::Cancelled));
         let mut entries: Vec<_> = cancelled.map(|path| self.marked(path, Mark::Resumed)).collect();
-        if outer.0.is_empty() {
+        if outer.is_job() {
             entries.push(self.marked(outer, Mark::Cancelled));
         } else {
             entries.extend(self.renewed_waits(outer));

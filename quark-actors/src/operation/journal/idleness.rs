@@ -22,6 +22,8 @@ struct Inner {
     witness: Option<Witness>,
     /// The further threads that have taken steps, each with the line of its first.
     threads: Vec<(Weak<()>, String)>,
+    /// The run has ended. A witness may refer to the journal, which must then not keep it.
+    is_released: bool,
 }
 
 impl Idleness {
@@ -32,7 +34,8 @@ impl Idleness {
     }
 
     pub(crate) fn set_witness(&self, witness: Witness) {
-        self.lock().witness = Some(witness);
+        let mut inner = self.lock();
+        inner.witness = Some(witness).filter(|_| !inner.is_released);
     }
 
     /// Records that this thread is a branch for as long as it lives.
@@ -60,6 +63,6 @@ impl Idleness {
     }
 
     pub(super) fn release(&self) {
-        *self.lock() = Inner::default();
+        *self.lock() = Inner { is_released: true, ..Inner::default() };
     }
 }

@@ -9,10 +9,11 @@ use quark_core::{Error, Result};
 use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
-use super::entries::{Entries, Entry, EntryKind, Mark, StepPath};
+use super::entries::{Entries, Entry, EntryKind, Mark};
 use super::idleness::Idleness;
 use super::open_steps::{Activity, Arrival, Level, OpenSteps, Rest, Wait};
 use super::pace::{Slow, Stopwatches};
+use super::path::StepPath;
 use super::places::Places;
 use super::signals::{Signal, name_in};
 use super::way::{Cancellation, Way};

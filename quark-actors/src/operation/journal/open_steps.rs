@@ -9,8 +9,9 @@ use std::time::SystemTime;
 use quark_core::{Error, ErrorKind, Result};
 use tokio::sync::Notify;
 
-use super::entries::{Entries, StepPath};
+use super::entries::Entries;
 use super::past::{Aside, Past};
+use super::path::StepPath;
 use crate::persist::StoredState;
 
 /// The number of the job itself.

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use super::entries::StepPath;
+use super::path::StepPath;
 
 /// The levels for which an entry does not count as the newest. Bit 0 stands for that of the job.
 #[derive(Clone, Copy, Default)]

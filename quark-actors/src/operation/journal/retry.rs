@@ -10,7 +10,8 @@ use std::time::SystemTime;
 
 use quark_core::Error;
 
-use super::entries::{Entries, Entry, EntryKind, Mark, StepPath};
+use super::entries::{Entries, Entry, EntryKind, Mark};
+use super::path::StepPath;
 use crate::step_failed::{JobError, StepFailed};
 use crate::storage::jobs::{EntryKey, JobId};
 

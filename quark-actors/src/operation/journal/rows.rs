@@ -2,7 +2,8 @@
 
 use quark_core::Text;
 
-use super::entries::{Entry, EntryKind, StepPath};
+use super::entries::{Entry, EntryKind};
+use super::path::StepPath;
 use super::signals::Signal;
 use crate::limit::Limit;
 use crate::operation::digest;

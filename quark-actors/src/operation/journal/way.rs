@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread::ThreadId;
 use std::time::Duration;
 
-use super::entries::{Entries, Mark, StepPath};
+use super::entries::{Entries, Mark};
 use super::open_steps::Level;
+use super::path::StepPath;
 
 /// The real time that the code of a run may need to get from one stored step to the next.
 pub(crate) const CATCHING_UP: Duration = Duration::from_secs(2);

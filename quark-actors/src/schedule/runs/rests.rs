@@ -71,12 +71,22 @@ impl<'a> Rests<'a> {
 
     async fn suspend_after(&self, rest: u64) {
         let (job, began) = (self.job(), self.job().context().now());
-        let longest = self.clock().timer(haste::wait(job.read(|run| run.history().longest_rest())));
+        let (end, doubted) = (
+            self.clock().instant() + haste::wait(job.read(|run| run.history().longest_rest())),
+            Notify::new(),
+        );
+        // A host that gives no answer is blocked, and could not end the run either.
+        let longest = async {
+            doubted.notified().await;
+            let timer = self.clock().timer(end.saturating_duration_since(self.clock().instant()));
+            timer.ring().await;
+            timer
+        };
         // A timer that has rung keeps a test clock still until the run is suspended.
         let (_timer, unsure_since) = tokio::select! {
             biased;
-            timer = self.rest_when_idle(rest) => (Some(timer), None),
-            () = longest.ring() => (None, Some(began)),
+            timer = self.rest_when_idle(rest, &doubted) => (timer, None),
+            timer = longest => (timer, Some(began)),
         };
         match self.journal().suspend(rest) {
             None => {}
@@ -90,7 +100,7 @@ impl<'a> Rests<'a> {
     }
 
     /// Waits until the run is known to be idle, and has had its usual rest.
-    async fn rest_when_idle(&self, rest: u64) -> OneTime {
+    async fn rest_when_idle(&self, rest: u64, doubted: &Notify) -> OneTime {
         let (job, journal) = (self.job(), self.journal());
         let (waits, patience) = (journal.rest(), haste::wait(job.context().job_policy().rest));
         let has_crashed = job.read(|run| run.history().crashes > 0);
@@ -102,7 +112,7 @@ impl<'a> Rests<'a> {
         if can_wait {
             sleep(patience).await;
         }
-        self.outwait_live_code(rest).await;
+        self.outwait_live_code(rest, doubted).await;
         self.acquitted.notify_one();
         journal.unused_places().iter().for_each(|path| self.store.free_place(path, None));
         if has_crashed {
@@ -125,18 +135,19 @@ impl<'a> Rests<'a> {
     }
 
     /// Waits until the host says that the run is idle. A test clock waits for that only for a while, and only once for each job.
-    async fn outwait_live_code(&self, rest: u64) {
+    async fn outwait_live_code(&self, rest: u64, doubted: &Notify) {
         let (journal, id) = (self.journal(), self.job().work().id().0);
         let asking = async {
             let mut pause = ASKING.0;
             while let Some(line) = journal.idleness().live_code().await {
                 *self.line.lock().expect("no panic while locked") = line;
+                doubted.notify_one();
                 journal.give_up_place_in(rest);
                 (self.make_room)();
+                sleep(pause).await;
                 if self.clock().has_waited_for(id) {
                     journal.free_clock();
                 }
-                sleep(pause).await;
                 pause = ASKING.1.min(2 * pause);
             }
         };
