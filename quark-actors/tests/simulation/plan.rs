@@ -422,11 +422,7 @@ impl Plan {
 
     /// Returns the time after which a run that has only waited is suspended. Timers count whole milliseconds.
     pub(crate) fn suspension(&self) -> Duration {
-        let (grace, patience) = (millis(20), millis(10_000));
-        [grace, patience]
-            .iter()
-            .map(|time| millis((*time / self.haste).as_micros().div_ceil(1_000) as u64))
-            .sum()
+        millis((millis(10_000) / self.haste).as_micros().div_ceil(1_000) as u64)
     }
 
     /// Returns the first and the longest pause before a repetition.

@@ -180,6 +180,7 @@ fn run_turn(
     let scope = turn.take_scope();
     let reason = if let TurnKind::End(reason) = turn.kind { Some(reason) } else { None };
     let is_start = matches!(turn.kind, TurnKind::Start);
+    turn.give_to_this_thread();
     let turn = Box::into_raw(turn);
     let call = || {
         // SAFETY: quark.h requires functions that may be called with this data, and which own the turn. The

@@ -98,6 +98,10 @@ pub(crate) enum TurnKind {
 }
 
 impl quark_turn_t {
+    pub(crate) fn give_to_this_thread(&mut self) {
+        self.thread = std::thread::current().id();
+    }
+
     pub(crate) fn is_on_own_thread(&self) -> bool {
         self.thread == std::thread::current().id()
     }
