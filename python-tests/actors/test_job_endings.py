@@ -186,6 +186,19 @@ async def test_run_again_keeps_a_delay_and_spares_a_newer_job(quark_cluster):
         assert [text for text, _ in TOLD] == ["new", "late"]
 
 
+async def test_a_retry_spares_a_newer_job_that_replaces_it(quark_cluster):
+    async with quark_cluster.silo("a", tasks=TASKS):
+        debounced, failed = (
+            endings_work.using(id=1, if_exists="replace"),
+            Admin(quark_cluster.url, "quark").jobs(endings_work),
+        )
+        await debounced.astart("failed")
+        await quark_cluster.advance(50)
+        await (await debounced.astart("done")).result(LIMIT)
+        assert "has a newer job" in (await ask(failed.retry)).skipped[0].reason
+        assert (await ask(lambda: failed.retry(force=True))).done == 1
+
+
 async def test_a_bulk_retry_keeps_the_order_of_an_id_and_a_bulk_cancellation_lets_none_begin(quark_cluster):
     ran, is_down = [], True
 

@@ -143,3 +143,27 @@ async def test_a_signal_that_a_replay_would_repeat_causes_a_warning(quark_cluste
     async with quark_cluster.silo("a", tasks=[signals_voter]):
         await signals_voter.astart()
         await until("the warning", lambda: "sends the signal 'vote'" in caplog.text)
+
+
+@pytest.mark.parametrize("cancels", [True, False])
+async def test_the_loser_of_a_race_leaves_its_signal_to_the_next_round(quark_cluster, each_store, cancels):  # noqa: F811
+    async def either() -> list:
+        waits = [asyncio.create_task(quark.until(name, signal=name)) for name in ("comment", "vote")]
+        done, pending = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        for one in pending if cancels else ():
+            one.cancel()
+        return [one.result() for one in done]
+
+    @quark.task
+    async def signals_thread() -> list:
+        seen = []
+        while len(seen) < 60:
+            seen += await quark.step(f"after {len(seen)}", either)
+        return seen
+
+    async with quark_cluster.silo("a", tasks=[signals_thread], **each_store):
+        job = await signals_thread.astart()
+        for number in range(60):
+            await job.signal("vote" if number % 2 else "comment", number)
+        seen = await job.result(LIMIT)
+    assert sorted(seen, key=lambda number: number % 2) == [*range(0, 60, 2), *range(1, 60, 2)]

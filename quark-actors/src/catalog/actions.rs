@@ -182,7 +182,7 @@ impl<'a> Batch<'a> {
                 entries = reads::entries(self.link, job.id()).await?;
                 Change::Resume { entries: &entries, is_forced }
             }
-            Action::Retry => Change::Retry,
+            Action::Retry => Change::Retry { is_forced },
             Action::RunAgain => {
                 entries = reads::entries(self.link, job.id()).await?;
                 Change::RunAgain { entries: &entries, is_forced }

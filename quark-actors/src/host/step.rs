@@ -362,6 +362,7 @@ impl Shared {
 
     fn cancel(&self) {
         if !*self.is_over.borrow() {
+            self.give_signal_back();
             let (level, path, mark) = (self.steps.level(), self.path.clone(), self.cancellation());
             self.journal().cancel_step(Cancellation { level, path, mark, open_for: self.began.elapsed() });
         }

@@ -101,6 +101,19 @@ impl Shared {
         Ok(Some(Next::Convert(JSON.to_owned(), signal.value().clone())))
     }
 
+    /// Frees the signal that a wait has taken, and that the job's code will not get. If an earlier run has taken it outside of steps,
+    /// that may have got it.
+    pub(super) fn give_signal_back(&self) {
+        let journal = self.journal();
+        let is_unseen = || {
+            journal.offered_signal(self.number).is_some()
+                || self.path.depth() > 1 && journal.entries(|all| all.taken_signal(&self.path).is_some())
+        };
+        if self.plan.signal.is_some() && !self.job().is_cancelled() && is_unseen() {
+            self.steps.store().add(journal.entries(|all| all.renewed_wait(&self.path)), Vec::new());
+        }
+    }
+
     /// Waits until the step has both the slot of its limit and that of its silo. It keeps the first only while it can expect the second.
     pub(super) async fn wait_for_slots(&self, limit: &Limit) -> Result<()> {
         loop {

@@ -47,7 +47,9 @@ pub(crate) enum Change<'a> {
         is_forced: bool,
     },
     /// Takes back its end. The rest is [left to its silo](StoredJob::retried_after).
-    Retry,
+    Retry {
+        is_forced: bool,
+    },
     /// The retry of a job that is held.
     Resume {
         entries: &'a Entries,
@@ -99,6 +101,11 @@ impl Command<'_> {
         match self {
             Self::Start { .. } | Self::Admit if may_meet => &Stage::OPEN,
             Self::Change(Change::RunAgain { is_forced: false, .. }) if may_meet => &Stage::ALL,
+            Self::Change(Change::Retry { is_forced: false })
+                if job.body().if_exists() == IfExists::Replace =>
+            {
+                &Stage::ALL
+            }
             Self::Change(Change::Erase(_)) => &[Stage::Ended],
             _ => &[],
         }
@@ -140,11 +147,15 @@ impl Change<'_> {
             _ if job.status() == JobStatus::Done => "has succeeded",
             _ if !job.progress().run_again_as.is_empty() => "was run again already",
             _ if job.body().parent.is_some() => "is a child, which follows its parent",
-            Self::Retry if job.progress().has_sent_undos => "has sent undos, so it can only be run again",
-            Self::Retry => return Ok(job.rows(vec![verdicts::retried(job.id(), job.row().state.retries)])),
+            Self::Retry { .. } if job.progress().has_sent_undos => {
+                "has sent undos, so it can only be run again"
+            }
             Self::RunAgain { .. } if job.may_lack_arguments() => "has no stored arguments",
-            Self::RunAgain { .. } if others.iter().any(|other| is_successor(other, job)) => {
-                "has a newer job with its id, which its arguments would overwrite; --force runs it again anyway"
+            _ if others.iter().any(|other| is_successor(other, job)) => {
+                "has a newer job with its id, which its arguments would overwrite; dismiss it, or use --force"
+            }
+            Self::Retry { .. } => {
+                return Ok(job.rows(vec![verdicts::retried(job.id(), job.row().state.retries)]));
             }
             Self::RunAgain { entries, .. } => return Ok(run_again(job, entries, now)),
         };

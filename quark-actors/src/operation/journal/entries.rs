@@ -441,7 +441,6 @@ impl Entries {
                     .add(Signal::of_request(name_in(&entry.path), entry.value, entry.other).sent_at(sent));
             }
             EntryKind::Wait if !entry.other.is_empty() => self.signals.add_queue(&entry.other),
-            EntryKind::Outcome if !entry.other.is_empty() => self.signals.take(&entry.other),
             _ => {}
         }
         let path = entry.path();
@@ -449,6 +448,16 @@ impl Entries {
             entry.kind() == EntryKind::Outcome && entry.number < self.number(&path, EntryKind::Wait);
         if is_outdated || entry.kind() == EntryKind::Head {
             return;
+        }
+        let outcome = self.get(&path, EntryKind::Outcome).filter(|old| old.number < entry.number);
+        if let Some(id) = outcome
+            .filter(|_| matches!(entry.kind(), EntryKind::Wait | EntryKind::Outcome))
+            .map(|old| old.other.clone())
+        {
+            self.signals.give_back(&id, &path);
+        }
+        if entry.kind() == EntryKind::Outcome && !entry.other.is_empty() {
+            self.signals.take(&entry.other, &path);
         }
         if !entry.path.is_empty() && (entry.kind() == EntryKind::Outcome || !self.has(&path)) {
             self.order.push(path.clone());
@@ -552,11 +561,15 @@ impl Entries {
 
     /// Returns the signal that a wait has got, or would get now. `queue` is the signal that it names.
     pub(crate) fn signal_for(&self, path: &StepPath, queue: Option<&str>) -> Option<&Signal> {
-        match (queue, self.get(path, EntryKind::Outcome)) {
-            (None, _) => self.signals.first(path.name()),
-            (Some(_), Some(outcome)) => self.signals.with_id(&outcome.other),
-            (Some(name), None) => self.signals.untaken(name).next(),
+        match queue {
+            None => self.signals.first(path.name()),
+            Some(_) if self.has_ended(path) => self.taken_signal(path),
+            Some(name) => self.signals.untaken(name).next(),
         }
+    }
+
+    pub(crate) fn taken_signal(&self, wait: &StepPath) -> Option<&Signal> {
+        self.signals.with_id(&self.get(wait, EntryKind::Outcome)?.other)
     }
 
     /// Returns true for a step whose child was started, and has not ended. It keeps its place of a limit beyond its run.
@@ -682,12 +695,13 @@ impl Entries {
             .rev()
             .filter(|path| *path != outer && outer.contains(path) && self.has_ended(path));
         let timed_out: BTreeSet<_> = ended.take_while(has_timed_out).collect();
-        let renewed = |path| Entry {
-            number: self.number(path, EntryKind::Wait) + 1,
-            count: 1,
-            ..Entry::new(path, EntryKind::Wait, None)
-        };
-        timed_out.into_iter().map(renewed).collect()
+        timed_out.into_iter().map(|path| self.renewed_wait(path)).collect()
+    }
+
+    /// Returns the entry that lets a wait begin again, and takes its outcome away.
+    pub(crate) fn renewed_wait(&self, path: &StepPath) -> Entry {
+        let number = self.number(path, EntryKind::Wait) + 1;
+        Entry { number, count: 1, ..Entry::new(path, EntryKind::Wait, None) }
     }
 
     // ---- What the end of a job needs -----------------------------------------------------------------------------

@@ -308,6 +308,10 @@ impl Journal {
             }
             inner.is_unsure |= is_stored.is_none();
             if is_stored == Some(true) {
+                let given_back = (entry.kind() == EntryKind::Wait)
+                    .then(|| inner.entries.taken_signal(&path).cloned())
+                    .flatten();
+                given_back.inspect(|signal| inner.open.wake_for_signal(signal.name()));
                 inner.entries.add(entry.set_aside(inner.open.aside(&path)));
                 inner.open.wake(&path).inspect(|signal| signal.notify_one());
             } else if is_stored.is_none() {

@@ -3,6 +3,7 @@
 //! 1. **Every signal is kept**, once for each request.
 //! 2. **A wait under the signal's own name reads the first**, and takes nothing.
 //! 3. **A wait that names a signal takes the oldest that no such wait has taken.** Such a name is a *queue*.
+//! 4. **A wait that begins again gives its signal back**, as one does that has lost a race in the last moment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -13,6 +14,7 @@ use prost::Message;
 use quark_core::Text;
 use serde_json::Value;
 
+use super::StepPath;
 use crate::storage::queues::MessageId;
 use crate::storage::{from_millis, to_millis};
 
@@ -118,7 +120,8 @@ pub(crate) struct Signals {
     /// Those of each name in their order.
     by_name: BTreeMap<String, Vec<Signal>>,
     ids: BTreeSet<String>,
-    taken: BTreeSet<String>,
+    /// Their ids, each with the waits that have it.
+    taken: BTreeMap<String, BTreeSet<StepPath>>,
     queues: BTreeSet<String>,
 }
 
@@ -135,9 +138,13 @@ impl Signals {
     }
 
     /// Records that such a wait has taken the signal with this [id](Signal::id).
-    pub(super) fn take(&mut self, id: &str) {
+    pub(super) fn take(&mut self, id: &str, wait: &StepPath) {
         self.add_queue(name_in(id));
-        self.taken.insert(id.to_owned());
+        self.taken.entry(id.to_owned()).or_default().insert(wait.clone());
+    }
+
+    pub(super) fn give_back(&mut self, id: &str, wait: &StepPath) {
+        self.taken.get_mut(id).map(|waits| waits.remove(wait));
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Signal> {
@@ -154,7 +161,11 @@ impl Signals {
     }
 
     pub(crate) fn untaken(&self, name: &str) -> impl Iterator<Item = &Signal> + use<'_> {
-        self.by_name.get(name).into_iter().flatten().filter(|signal| !self.taken.contains(&signal.id()))
+        self.by_name
+            .get(name)
+            .into_iter()
+            .flatten()
+            .filter(|signal| self.taken.get(&signal.id()).is_none_or(BTreeSet::is_empty))
     }
 
     pub(crate) fn is_queue(&self, name: &str) -> bool {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-use quark_core::Result;
+use quark_core::{Error, Result};
 
 use crate::operation::job::{Change, JobId, JobRecord, JobStatus, StoredJob};
 use crate::operation::journal::{Entry, Signal};
@@ -185,8 +185,10 @@ async fn retry(link: &StoreLink, id: &JobId, is_forced: bool, wake: Wake<'_>) ->
             return link.commit_rows(job.actor().clone(), job.hurried(now)).await.map(|_| job);
         }
         retries::check(link, &job, is_forced).await?;
-        if lines::apply(link, &job, Change::Retry, &|_, _| ()).await? != Applied::Outdated {
-            return Ok(job);
+        match lines::apply(link, &job, Change::Retry { is_forced }, &|_, _| ()).await? {
+            Applied::Outdated => {}
+            Applied::Stored => return Ok(job),
+            Applied::Skipped(skipped) => return Err(Error::invalid("id", id.to_string(), skipped.words())),
         }
     }
 }

@@ -172,6 +172,8 @@ class _Entry(Coroutine[Any, Any, _Result]):
                     if what == "done":
                         break
                     report = await self._do(step, given, task.get_loop())
+                if self._plan.signal is not None and self._level.is_within_finished:
+                    raise asyncio.CancelledError("the wait has lost its race, and leaves its signal to the next one")
             except asyncio.CancelledError:
                 step.cancel()
                 raise

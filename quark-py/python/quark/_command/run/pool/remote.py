@@ -237,4 +237,9 @@ class RemoteJob(Remote):
         proceed(ticket.give(turn, proceed))
 
 
-_STAND_INS: dict[str, type[Remote]] = {"Job": RemoteJob, "OpenStep": _OpenStep, "Witness": _OpenStep, "Request": _Request}
+_STAND_INS: dict[str, type[Remote]] = {
+    "Job": RemoteJob,
+    "OpenStep": _OpenStep,
+    "Witness": _OpenStep,
+    "Request": _Request,
+}
