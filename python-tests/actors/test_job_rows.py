@@ -204,6 +204,24 @@ async def test_an_import_brings_back_no_place_of_a_job_that_has_ended_since(quar
         assert (await job.status(), len(runs)) == ("done", 4)
 
 
+async def test_an_imported_job_uses_the_slot_of_a_rate_that_it_was_granted(quark_cluster, storage, tmp_path):
+    async def pay(self):
+        await quark.step("pay", work, "pay").limit(quark.Limit("gateway", rate=1, per=3600))
+
+    async with quark_cluster.silo("keeper", actors=[Stock], storage=storage):
+        async with quark_cluster.silo("a", actors=[Order], storage=storage) as silo:
+            for number in range(2):
+                await started(silo, pay, f"a-{number}")
+            await quark_cluster.advance(60)
+        await quark_cluster.advance(3600)
+    copy = f"sqlite:{tmp_path}/copy.db"
+    await state(copy, "import", input=(await state(storage, "export")).stdout)
+    assert len(runs) == 1
+    async with quark_cluster.silo("b", actors=[Order], storage=copy):
+        await quark_cluster.advance(60)
+        assert len(runs) == 2
+
+
 async def test_a_person_reads_a_job_in_the_views_of_postgres(quark_cluster, postgres_url, cluster_name):
     async with quark_cluster.silo("a", actors=[Order], storage=postgres_url, cluster=cluster_name) as silo:
         scripts["a"] = lambda self, customer: charge_later(self)
