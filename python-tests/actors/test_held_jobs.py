@@ -314,3 +314,74 @@ async def test_bad_options_are_named(quark_cluster):
 
     async with quark_cluster.silo("a", tasks=[wrong_if_past]):
         await (await wrong_if_past.astart()).result(LIMIT)
+
+
+@pytest.mark.parametrize(
+    ("ending", "strict"),
+    [("returns", True), ("refuses", True), ("raises", True), ("raises at once", True), ("wraps", False)],
+)
+async def test_a_job_does_not_end_in_its_past(quark_cluster, ending, strict):
+    edit = None
+
+    async def decline() -> None:
+        raise Declined()
+
+    @quark.task(strict=strict, retry=HOURLY)
+    async def ends_early() -> None:
+        if edit == "raises at once":
+            raise KeyError("plan")
+        for round in range(3):
+            await quark.step(f"charge {round}", effect, "charge", round).undo(refund_of_held_job, round)
+            try:
+                await quark.step(f"card {round}", decline)
+            except Declined as error:
+                if edit == "wraps":
+                    raise CardDeclined() from error
+            await quark.step(f"mail {round}", effect, "mail", round)
+            if edit == "returns":
+                return
+            if edit:
+                raise Declined() if edit == "refuses" else KeyError("price")
+            await quark.sleep(f"month {round}", DAY)
+
+    async with quark_cluster.silo("a", tasks=[ends_early, refund_of_held_job]):
+        job = await ends_early.astart()
+        await quark_cluster.advance(DAY + 60)
+        edit = ending
+        await quark_cluster.advance(2 * DAY)
+        assert (await job.info()).waits_for == "a rollback or a fix"
+        edit = None
+        await quark_cluster.advance(2 * DAY)
+        await job.result(LIMIT)
+    assert effects == [(name, round) for round in range(3) for name in ("charge", "mail")]
+
+
+async def test_a_stop_wins_only_after_the_replay_of_the_other_branch_and_before_later_signals(quark_cluster):
+    async def race() -> list:
+        drafts = []
+
+        async def rounds():
+            for round in range(9):
+                drafts.append((await quark.step(f"draft {round}", effect, "draft", round)).round)
+                await quark.until(f"round {round}", signal="review")
+
+        branches = [asyncio.create_task(one) for one in (rounds(), quark.until("stop"))]
+        await asyncio.wait(branches, return_when=asyncio.FIRST_COMPLETED)
+        branches[0].cancel()
+        return drafts
+
+    @quark.task
+    async def stopped_article() -> list:
+        return [await quark.step("race", race), await quark.until("last", signal="review")]
+
+    async with quark_cluster.silo("a", tasks=[stopped_article]):
+        job = await stopped_article.astart()
+        for _ in range(5):
+            await job.signal("review")
+        await quark_cluster.advance(60)
+    await job.signal("stop")
+    await quark_cluster.advance(1)
+    await job.signal("review", "late")
+    async with quark_cluster.silo("b", tasks=[stopped_article]):
+        assert await job.result(LIMIT) == [[*range(6)], "late"]
+    assert len(effects) == 6

@@ -25,7 +25,7 @@ use crate::clock::Clock;
 use crate::haste;
 use crate::letter::{Letter, OutgoingMessage};
 use crate::operation::journal::{
-    Activity, CATCHING_UP, Cancellation, Entries, Entry, EntryKind, Journal, Mark, StepPath,
+    Activity, CATCHING_UP, Cancellation, Entries, Entry, EntryKind, Journal, LOOK, Mark, StepPath,
 };
 use crate::operation::{Delivery, History, Operation, Run, digest};
 use crate::persist::StoredState;
@@ -36,8 +36,6 @@ use crate::turn_changes::TurnChanges;
 
 /// The most steps and waits of one job.
 const MAX_STEPS: usize = 100_000;
-/// In a rehearsal: how often a run looks whether its parallel branches have come to their stored steps.
-const LOOK: Duration = Duration::from_millis(2);
 /// The time that the job's code gets to react to an error. In a run that only settles its steps with an undo, it is also the time that
 /// other branches have to come to theirs, before one gets a stored error.
 const OTHER_BRANCHES: Duration = Duration::from_millis(50);
@@ -422,7 +420,10 @@ impl Shared {
             (Round::Looking(state), Report::Value(_)) if self.flush(state.as_ref()).await != Ok(true) => {
                 return Box::pin(self.look_at_store(Round::Confirming(state))).await;
             }
-            (_, Report::Value(value)) => {
+            (round, Report::Value(value)) => {
+                if !matches!(round, Round::Converting) {
+                    self.journal().outwait_replay().await;
+                }
                 let outcome = self.check_size(&value).map(|()| value).map_err(|error| self.failed(&error));
                 self.end_with(outcome).await?;
             }
@@ -548,6 +549,7 @@ impl Shared {
     /// Returns a stored outcome to the job's code.
     async fn give(&self, outcome: Result<Bytes>) -> Result<Next> {
         let (journal, mut has_paused) = (self.journal(), false);
+        journal.pass_signal(self.number);
         self.mark_if_lost().await?;
         // An error may make that code drop the steps beside this one.
         let must_wait = || !self.plan.spares_undos || journal.verdict().is_some();

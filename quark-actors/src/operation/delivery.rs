@@ -13,7 +13,7 @@ use super::job::verdicts::{children_cancelled, timed_out};
 use super::job::{JobEnd, JobRecord, StoredJob, places_freed};
 use super::journal::{Dismissal, Entries, Entry, EntryKind, JOB, Journal, Rest, StepPath, state_digest};
 use super::message::report_given_up;
-use super::run::{Context, Ending, Event, Run, State};
+use super::run::{Context, Ending, Event, Run, State, is_crash};
 use super::stored_work::StoredWork;
 use super::watched::Watched;
 use super::{Operation, OperationKind};
@@ -220,14 +220,36 @@ impl Delivery {
 
     /// Returns why the end of a job's method shows that its code does not fit its journal.
     fn misfit_of(&self, journal: &Journal, event: &Event) -> Option<String> {
-        match event {
-            Event::Refused(error) => journal.misfit_of_ending(JOB, error),
-            Event::Failed(error) | Event::Rejected(error) if error.kind() == ErrorKind::InvalidArgument => {
-                (self.work.history().has_steps && !journal.has_begun())
-                    .then(|| format!("its stored call does not fit: {}", error.message()))
+        let is_before_steps = || self.work.history().has_steps && !journal.has_begun();
+        let error = match event {
+            Event::Failed(error) | Event::Rejected(error)
+                if error.kind() == ErrorKind::InvalidArgument && is_before_steps() =>
+            {
+                return Some(format!("its stored call does not fit: {}", error.message()));
             }
-            _ => None,
+            Event::Failed(error) if error.kind() == ErrorKind::HandlerFailed && !is_crash(error) => {
+                Some(error)
+            }
+            Event::Refused(error) => Some(error),
+            Event::Returned => None,
+            _ => return None,
+        };
+        let uncaught = error.and_then(|error| journal.misfit_of_ending(JOB, error));
+        if uncaught.is_some() || !self.is_strict() || journal.verdict().is_some() {
+            return uncaught;
         }
+        let ending = error.map_or("return".to_owned(), |error| format!("end with {}", error.message()));
+        match journal.unreached_step() {
+            Some(newest) => Some(format!(
+                "it has gone on to \"{newest}\" before; if it is meant to end earlier, use `quark jobs retry --force`. It would {ending}"
+            )),
+            None => (matches!(event, Event::Failed(_)) && is_before_steps())
+                .then(|| format!("before its first stored step, it would {ending}")),
+        }
+    }
+
+    pub(crate) fn is_strict(&self) -> bool {
+        self.context.operations().strict_jobs.iter().any(|job| job == self.work.method())
     }
 
     /// Returns true for the error of a step that could leave the method only when a suspension had ended the job's other threads.

@@ -578,7 +578,7 @@ impl Run {
     }
 }
 
-fn is_crash(error: &Error) -> bool {
+pub(super) fn is_crash(error: &Error) -> bool {
     error.retry_advice() == Some(RetryAdvice::Crash)
 }
 

@@ -96,7 +96,12 @@ impl Shared {
             }
             journal.set_activity(self.number, Activity::Works);
         };
-        let Some(signal) = signal else { return self.end_with(Ok(Bytes::new())).await.map(|()| None) };
+        let Some(signal) = signal else {
+            journal.outwait_replay().await;
+            return self.end_with(Ok(Bytes::new())).await.map(|()| None);
+        };
+        journal.outwait_earlier_signals(self.number, signal.sent()).await;
+        self.check_is_needed().await?;
         *self.round.lock().expect("no panic while locked") = Round::Converting;
         Ok(Some(Next::Convert(JSON.to_owned(), signal.value().clone())))
     }

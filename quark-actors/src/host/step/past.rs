@@ -61,10 +61,6 @@ impl Shared {
             && wait.is_some_and(|wait| was_passed(&wait) && wait.due().is_some_and(|end| end <= self.now()))
     }
 
-    fn is_strict(&self) -> bool {
-        self.job().context().operations().strict_jobs.iter().any(|job| job == self.job().work().method())
-    }
-
     fn check_branch(&self) -> Result<()> {
         if self.plan.if_past == Some(IfPast::Skip) {
             let problem = format!(
@@ -74,9 +70,9 @@ impl Shared {
             return Err(Error::invalid("if_past", "skip", &problem));
         }
         let (actor_type, method) = (self.job().context().name(), self.job().work().method());
-        if self.is_strict() && self.job().context().is_first_warning(&format!("branches of {method}")) {
+        if self.job().is_strict() && self.job().context().is_first_warning(&format!("branches of {method}")) {
             tracing::warn!(target: quark_core::HANDLER, %actor_type, method, step = %self.path,
-                "a strict job has branches, in which a new step runs also for the past; put them into a step to protect them as a whole");
+                "a strict job has branches, in which a new step runs also for the past; make each branch a step, within which its code is sequential");
         }
         Ok(())
     }
@@ -85,7 +81,7 @@ impl Shared {
         match self.plan.if_past {
             Some(IfPast::Skip) => return self.end_with(Ok(Bytes::new())).await,
             Some(IfPast::Run) => {}
-            None if self.is_strict() => {
+            None if self.job().is_strict() => {
                 self.job().hold(format!(
                     "\"{}\" is new, but the job has gone on to \"{newest}\" before; give it if_past or, if that step was removed on purpose, use `quark jobs retry --force`",
                     self.path

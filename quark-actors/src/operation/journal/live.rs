@@ -3,7 +3,7 @@
 use std::collections::{HashMap, hash_map};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quark_core::{Error, Result};
 use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit};
@@ -11,12 +11,12 @@ use tokio::time::Instant;
 
 use super::entries::{Entries, Entry, EntryKind, Mark};
 use super::idleness::Idleness;
-use super::open_steps::{Activity, Arrival, Level, OpenSteps, Rest, Wait};
+use super::open_steps::{Activity, Arrival, JOB, Level, OpenSteps, Rest, Wait};
 use super::pace::{Slow, Stopwatches};
 use super::path::StepPath;
 use super::places::Places;
 use super::signals::{Signal, name_in};
-use super::way::{Cancellation, Way};
+use super::way::{CATCHING_UP, Cancellation, LOOK, Way};
 use crate::clock::WorkGuard;
 use crate::operation::watched::Watched;
 
@@ -90,6 +90,8 @@ struct Inner {
     news_seen: u64,
     /// The ids of the signals that open steps are about to take.
     offered_signals: Vec<(u64, String)>,
+    /// The open waits that have found their signals, with the times at which those were sent.
+    signalled: Vec<(u64, SystemTime)>,
     /// The store may have entries that are not here.
     is_unsure: bool,
     verdict: Option<Error>,
@@ -579,6 +581,35 @@ impl Journal {
         })
     }
 
+    /// Waits until the other waits have ended whose signals were sent before this one's. Otherwise a stop could come too late for
+    /// what a later signal has set off.
+    pub(crate) async fn outwait_earlier_signals(&self, step: u64, sent: SystemTime) {
+        self.lock().signalled.push((step, sent));
+        self.outwait_replay().await;
+        let is_first =
+            self.until(&self.decided, |inner| inner.signalled.iter().all(|(_, other)| *other >= sent));
+        // In Rust, the job may have stopped polling the other wait.
+        let _ = tokio::time::timeout(CATCHING_UP, is_first).await;
+    }
+
+    /// Lets the waits with later signals go on.
+    pub(crate) fn pass_signal(&self, step: u64) {
+        if self.lock().signalled.extract_if(.., |(other, _)| *other == step).count() > 0 {
+            self.decided.notify_waiters();
+        }
+    }
+
+    /// Waits until the run has come to its stored steps, or has stopped doing so. A wait that ends before could win a race against a
+    /// branch that had come further than it has now.
+    pub(crate) async fn outwait_replay(&self) {
+        while !self.is_leaving()
+            && self.ahead(|_| true).is_some()
+            && self.lock().way.is_replaying(Instant::now())
+        {
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
     /// Returns the id of the signal that a step is about to take.
     pub(crate) fn offered_signal(&self, step: u64) -> Option<String> {
         self.lock().offered_signals.iter().find(|(other, _)| *other == step).map(|(_, id)| id.clone())
@@ -611,6 +642,7 @@ impl Journal {
             }
             inner.stopwatches.close(step, Instant::now());
         });
+        self.pass_signal(step);
     }
 
     /// Times an attempt of a step, or the job's own code, which has no name.
@@ -738,9 +770,14 @@ impl Journal {
         let (source, newest) =
             open.past_within(step)?.source_of(|path| entries.has_ended_with(path, error))?;
         Some(format!(
-            "it would end with the stored error of \"{source}\", although it has gone on from that to \"{newest}\" before; catch it again: {}",
+            "it would end at the stored error of \"{source}\", although it has gone on from that to \"{newest}\" before; catch it again: {}",
             error.message()
         ))
+    }
+
+    /// Returns the newest step of the job itself, if the run has begun and has not come to that.
+    pub(crate) fn unreached_step(&self) -> Option<StepPath> {
+        self.lock().open.past_within(JOB)?.newest().cloned()
     }
 
     /// Returns an entry of this run as it is to be stored.

@@ -35,4 +35,4 @@ pub(crate) use self::places::Places;
 pub(crate) use self::retry::Retrial;
 pub(crate) use self::rows::{JournalRows, state_digest};
 pub(crate) use self::signals::{MAX_UNREAD, SIGNAL_KEY, Signal};
-pub(crate) use self::way::{CATCHING_UP, Cancellation};
+pub(crate) use self::way::{CATCHING_UP, Cancellation, LOOK};

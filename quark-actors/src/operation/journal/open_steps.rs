@@ -303,7 +303,12 @@ impl OpenSteps {
         let Some((path, outer)) = self.steps.get(&number).map(|step| (step.path.clone(), step.outer)) else {
             return Arrival::InBranch;
         };
-        let newest = self.past_around(number, entries).and_then(|past| past.reach(&path));
+        let newest = self.past_around(number, entries).and_then(|past| {
+            if entries.has(&path) {
+                past.pass_stored_step();
+            }
+            past.reach(&path)
+        });
         let arrival = match newest {
             _ if is_in_branch || self.steps.get(&outer).is_some_and(|outer| outer.inner.len() > 1) => {
                 Arrival::InBranch

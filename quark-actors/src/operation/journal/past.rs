@@ -81,7 +81,7 @@ impl Trail {
             return Past::default();
         };
         let reopened = counting(&self.reopened, position).into_iter().map(|(_, step)| step).collect();
-        Past { newest: Some(newest), reopened, errors: Vec::new() }
+        Past { newest: Some(newest), reopened, ..Past::default() }
     }
 }
 
@@ -93,6 +93,8 @@ pub(super) struct Past {
     reopened: Vec<StepPath>,
     /// The steps whose stored errors its code has got in the past.
     errors: Vec<StepPath>,
+    /// It has come to no stored step since the last of those.
+    is_at_error: bool,
 }
 
 impl Past {
@@ -109,13 +111,23 @@ impl Past {
         self.newest.clone()
     }
 
-    pub(super) fn give_error(&mut self, step: StepPath) {
-        self.errors.push(step);
+    pub(super) fn newest(&self) -> Option<&StepPath> {
+        self.newest.as_ref()
     }
 
-    /// Returns the step in the past whose error is the one that `matches`, and the newest.
+    pub(super) fn give_error(&mut self, step: StepPath) {
+        self.errors.push(step);
+        self.is_at_error = true;
+    }
+
+    pub(super) fn pass_stored_step(&mut self) {
+        self.is_at_error = false;
+    }
+
+    /// Returns the step in the past whose error is the one that `matches`, or has just been given, and the newest.
     pub(super) fn source_of(&self, matches: impl Fn(&StepPath) -> bool) -> Option<(StepPath, StepPath)> {
-        self.errors.iter().rev().find(|step| matches(step)).cloned().zip(self.newest.clone())
+        let source = self.errors.iter().rev().find(|step| self.is_at_error || matches(step));
+        source.cloned().zip(self.newest.clone())
     }
 }
 

@@ -10,12 +10,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread::ThreadId;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::entries::{Entries, Mark};
 use super::open_steps::Level;
 use super::path::StepPath;
 
 /// The real time that the code of a run may need to get from one stored step to the next.
 pub(crate) const CATCHING_UP: Duration = Duration::from_secs(2);
+/// How often a run looks whether its parallel branches have come to their stored steps.
+pub(crate) const LOOK: Duration = Duration::from_millis(2);
 
 /// A step that the job's code has cancelled.
 pub(crate) struct Cancellation {
@@ -50,6 +54,8 @@ pub(super) struct Way {
     added_at: Option<usize>,
     /// It has let a step run in the past on purpose, so the steps behind that are not skipped while it waits there.
     catches_up: bool,
+    /// The number of stored steps that it had passed at a look, and when that was first seen.
+    looked: Option<(usize, Instant)>,
     /// The run comes to no further step.
     is_over: bool,
 }
@@ -127,6 +133,12 @@ impl Way {
 
     pub(super) fn end(&mut self) {
         self.is_over = !self.catches_up;
+    }
+
+    /// Returns false once looks have shown that it passes no more stored steps.
+    pub(super) fn is_replaying(&mut self, now: Instant) -> bool {
+        self.looked.take_if(|(passed, _)| *passed != self.passed);
+        now < self.looked.get_or_insert((self.passed, now)).1 + CATCHING_UP
     }
 
     pub(super) fn ahead(&self) -> impl Iterator<Item = &StepPath> {
