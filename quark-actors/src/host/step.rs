@@ -230,7 +230,7 @@ impl Step {
         self.0.lateness().interrupt();
     }
 
-    /// Says that the job's code no longer wants the result of the running attempt.
+    /// Says that the job's code no longer wants its result. The host cancels it as soon as no attempt runs.
     pub fn abandon(&self) {
         self.0.journal().abandon(self.0.number);
     }

@@ -5,7 +5,7 @@
 //! 3. **Each run of the job gets the same.** The winner of a race is stored, and of several errors the first in the list counts.
 
 use std::ffi::c_char;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -66,20 +66,7 @@ async fn drive(step: &Arc<OpenStep>, mut is_dropped: watch::Receiver<bool>) -> O
             Some(Err(error)) if error.kind() == ErrorKind::Cancelled && *is_dropped.borrow() => return None,
             Some(Err(error)) => return Some(Err(error)),
             Some(Ok(next)) if !*is_dropped.borrow() => {
-                let mut attempt = std::pin::pin!(step.attempt_beside(next, move || !*dropped.borrow()));
-                let early = tokio::select! {
-                    biased;
-                    report = &mut attempt => Some(report),
-                    _ = is_dropped.wait_for(|is_dropped| *is_dropped) => None,
-                };
-                let ended = match early {
-                    Some(report) => report,
-                    None => {
-                        step.core().abandon();
-                        attempt.await
-                    }
-                };
-                match ended {
+                match step.attempt_beside(next, move || !*dropped.borrow()).await {
                     Ok(Report::Nothing) if *is_dropped.borrow() => {
                         step.core().cancel();
                         return None;
@@ -97,11 +84,12 @@ async fn drive(step: &Arc<OpenStep>, mut is_dropped: watch::Receiver<bool>) -> O
 }
 
 async fn all(steps: Vec<Arc<OpenStep>>) -> Result<Vec<Bytes>> {
-    let has_failed = &watch::Sender::new(false);
+    let (has_failed, group) = (&watch::Sender::new(false), &Vec::from_iter(steps.iter().map(Arc::downgrade)));
     let outcomes = join_all(steps.into_iter().map(|step| async move {
         let outcome = drive(&step, has_failed.subscribe()).await;
-        if matches!(outcome, Some(Err(_))) {
-            has_failed.send_replace(true);
+        // This precedes the end of the step, or the job would be suspended for the waits of the others.
+        if matches!(outcome, Some(Err(_))) && !has_failed.send_replace(true) {
+            group.iter().filter_map(Weak::upgrade).for_each(|other| other.core().abandon());
         }
         outcome
     }));

@@ -216,7 +216,7 @@ void Video::run(Job job, std::string what) {
 
 /// Nobody knows that the job's own thread only waits for the other, so the suspension that ends both takes minutes.
 static void a_refusal_beside_a_waiting_thread_ends_the_job() {
-    const quark::TestNetwork network = quark::TestNetwork::create("embargo", 1min).value();
+    quark::TestNetwork network = quark::TestNetwork::create("embargo", 1min).value();
     quark::Config config("a");
     quark::Silo silo(quark::add_actor<Video>(config.membership(network.url()).storage(network.url())));
     const std::string refused = Jobs(silo).start(quark::letter<Video>("1", &Video::run, "refusal"));

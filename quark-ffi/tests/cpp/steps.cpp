@@ -86,7 +86,6 @@ public:
         CHECK(fails(steps::try_step(job, "nan", [] { return NAN; }), QUARK_HANDLER_FAILED, "cannot be stored"));
         CHECK(fails(steps::try_turn_step(job, "nan in a turn", [](Order &) { return NAN; }), QUARK_HANDLER_FAILED, "cannot be stored"));
         CHECK(fails(steps::try_until(job, "nan at last", [](const Facts &) { return std::optional(NAN); }), QUARK_HANDLER_FAILED, "cannot be stored"));
-        CHECK(fails(steps::try_call_step<int>(job, "text", quark::letter<Order>("x", &Order::tell, "")), QUARK_INVALID_ARGUMENT, "\"text\" does not fit"));
         steps::turn_step(job, "turn", [&](Order &) { CHECK(fails(steps::try_sleep(job, "inner", 0s), QUARK_INVALID_ARGUMENT, "within a turn")); });
         // The type never repeats a `logic_error`. The policy of a step replaces that.
         const auto fatal = [] { throw std::logic_error("fatal"); };

@@ -697,7 +697,7 @@ impl Journal {
 
     /// Says that the code around a step no longer wants its result.
     pub(crate) fn abandon(&self, step: u64) {
-        self.lock().open.abandon(step);
+        self.change(|inner| inner.open.abandon(step));
     }
 
     /// See [`OpenSteps::tell_if_unwanted`].

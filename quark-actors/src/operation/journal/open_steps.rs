@@ -333,9 +333,12 @@ impl OpenSteps {
 
     // ---- Results that are no longer needed -----------------------------------------------------------------------
 
+    /// A step that waits works again, because its host is about to cancel it.
     pub(super) fn abandon(&mut self, number: u64) {
         if let Some(step) = self.steps.get_mut(&number).filter(|step| step.need == Need::Wanted) {
             step.need = Need::Abandoned;
+            let path = step.path.clone();
+            self.wake(&path);
         }
     }
 
