@@ -1,6 +1,7 @@
 """Deploys that change a running job: it is held where it cannot follow its journal, and resumes after a rollback."""
 
 import asyncio
+import contextlib
 import dataclasses
 import re
 
@@ -63,10 +64,9 @@ def subscription(edit=None, edited=range(ROUNDS), strict=True):
         def step(name):
             return quark.step(f"{name} {round}", effect, name, round)
 
-        try:
+        declined = CardDeclined if edit == "exception" else Declined
+        with contextlib.suppress(declined):
             await quark.step(f"card {round}", try_card, round)
-        except CardDeclined if edit == "exception" else Declined:
-            pass
         if edit == "reorder":
             await step("mail")
         try:

@@ -1,4 +1,4 @@
-"""A run is suspended for good only if its host knows that it is idle. And a step learns when nobody wants its result."""
+"""A run is suspended for good only if its host knows that it is idle. A step learns when nobody wants its result."""
 
 import asyncio
 import concurrent.futures

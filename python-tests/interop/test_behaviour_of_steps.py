@@ -177,7 +177,7 @@ async def more_jobs_sleep_at_once_than_there_are_threads(stage):
 
 
 async def deployed_between_two_runs(stage, edited):
-    """Starts a job with this word before its step. The file that the word names is created after the job's first run."""
+    """Starts a job with this word before its step. The word's file is created after the job's first run."""
     switch = stage.gate.path.with_name(f"{stage.host.name}.deployed")
     script = f"{edited}={switch} @turn=pay=add {stage.gate} later {stage.outcomes}"
     job = await quark.start(stage.client.actor("Probe", "ann", timeout=LIMIT).work, script)
