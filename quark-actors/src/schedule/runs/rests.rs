@@ -20,6 +20,8 @@ use crate::storage::ActorKey;
 
 /// The first pause before the host is asked again whether a run has become idle, and the longest.
 const ASKING: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(1));
+/// The real time that a thread which the job has just started gets to take its first step. No host can see it before that.
+const NEW_THREAD: Duration = Duration::from_millis(20);
 /// The real time for which a test clock waits for a run that is not known to be idle.
 const TEST_PATIENCE: Duration = Duration::from_secs(5);
 
@@ -111,6 +113,8 @@ impl<'a> Rests<'a> {
             && journal.unused_places().is_empty();
         if can_wait {
             sleep(patience).await;
+        } else if waits.thread != Thread::None {
+            sleep(haste::wait(NEW_THREAD)).await;
         }
         self.outwait_live_code(rest, doubted).await;
         self.acquitted.notify_one();
