@@ -690,11 +690,6 @@ impl Journal {
         self.lock().place = None;
     }
 
-    /// The same for a run that blocks a thread, if it is still in this rest.
-    pub(crate) fn give_up_place_in(&self, rest: u64) {
-        self.lock().place.take_if(|_| self.rest.get() == Some(rest));
-    }
-
     /// Says that the code around a step no longer wants its result.
     pub(crate) fn abandon(&self, step: u64) {
         self.change(|inner| inner.open.abandon(step));

@@ -7,8 +7,8 @@
 //!    commit of another state wakes it.
 //! 5. **What others add is *news*.** A run that is suspended or has left takes none. It stores how much it has taken, and so the job is
 //!    due if there is more.
-//! 6. **A run that blocks a thread keeps its place while it waits**, so that the places bound the threads. It is suspended as soon as
-//!    another job wants one.
+//! 6. **A run that blocks a thread keeps its place while it waits**, so that the places bound the threads. If it is idle, it is
+//!    suspended as soon as another job wants one.
 //! 7. **Only the host knows that a run is [idle](idleness).** Any other run rests for longer, and is due again after its suspension.
 //! 8. **A run that cannot follow its journal is *held*.** It leaves, and is tried again until a rollback or a fix lets it go on.
 

@@ -1,7 +1,7 @@
 //! Suspends a run that only waits.
 //!
 //! 1. **A run that is known to be idle is suspended until its waits end.**
-//! 2. **Any other stays in memory for far longer, without a slot.** Then it is suspended too, but is due again. So a wrong guess loses
+//! 2. **Any other stays in memory for far longer**, without a slot unless it blocks a thread. Then it is suspended too, but is due again. So a wrong guess loses
 //!    no live code.
 
 use std::sync::Mutex;
@@ -87,7 +87,7 @@ impl<'a> Rests<'a> {
         // A timer that has rung keeps a test clock still until the run is suspended.
         let (_timer, unsure_since) = tokio::select! {
             biased;
-            timer = self.rest_when_idle(rest, &doubted) => (timer, None),
+            timer = self.rest_when_idle(&doubted) => (timer, None),
             timer = longest => (timer, Some(began)),
         };
         match self.journal().suspend(rest) {
@@ -102,7 +102,7 @@ impl<'a> Rests<'a> {
     }
 
     /// Waits until the run is known to be idle, and has had its usual rest.
-    async fn rest_when_idle(&self, rest: u64, doubted: &Notify) -> OneTime {
+    async fn rest_when_idle(&self, doubted: &Notify) -> OneTime {
         let (job, journal) = (self.job(), self.journal());
         let (waits, patience) = (journal.rest(), haste::wait(job.context().job_policy().rest));
         let has_crashed = job.read(|run| run.history().crashes > 0);
@@ -116,7 +116,7 @@ impl<'a> Rests<'a> {
         } else if waits.thread != Thread::None {
             sleep(haste::wait(NEW_THREAD)).await;
         }
-        self.outwait_live_code(rest, doubted).await;
+        self.outwait_live_code(doubted).await;
         self.acquitted.notify_one();
         journal.unused_places().iter().for_each(|path| self.store.free_place(path, None));
         if has_crashed {
@@ -139,15 +139,13 @@ impl<'a> Rests<'a> {
     }
 
     /// Waits until the host says that the run is idle. A test clock waits for that only for a while, and only once for each job.
-    async fn outwait_live_code(&self, rest: u64, doubted: &Notify) {
+    async fn outwait_live_code(&self, doubted: &Notify) {
         let (journal, id) = (self.journal(), self.job().work().id().0);
         let asking = async {
             let mut pause = ASKING.0;
             while let Some(line) = journal.idleness().live_code().await {
                 *self.line.lock().expect("no panic while locked") = line;
                 doubted.notify_one();
-                journal.give_up_place_in(rest);
-                (self.make_room)();
                 sleep(pause).await;
                 if self.clock().has_waited_for(id) {
                     journal.free_clock();
