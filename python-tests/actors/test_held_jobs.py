@@ -380,7 +380,6 @@ async def test_a_stop_wins_only_after_the_replay_of_the_other_branch_and_before_
             await job.signal("review")
         await quark_cluster.advance(60)
     await job.signal("stop")
-    await quark_cluster.advance(1)
     await job.signal("review", "late")
     async with quark_cluster.silo("b", tasks=[stopped_article]):
         assert await job.result(LIMIT) == [[*range(6)], "late"]

@@ -100,7 +100,7 @@ impl Shared {
             journal.outwait_replay().await;
             return self.end_with(Ok(Bytes::new())).await.map(|()| None);
         };
-        journal.outwait_earlier_signals(self.number, signal.sent()).await;
+        journal.outwait_earlier_signals(self.number, &signal).await;
         self.check_is_needed().await?;
         *self.round.lock().expect("no panic while locked") = Round::Converting;
         Ok(Some(Next::Convert(JSON.to_owned(), signal.value().clone())))

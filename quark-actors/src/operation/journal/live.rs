@@ -3,7 +3,7 @@
 use std::collections::{HashMap, hash_map};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use quark_core::{Error, Result};
 use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit};
@@ -90,8 +90,8 @@ struct Inner {
     news_seen: u64,
     /// The ids of the signals that open steps are about to take.
     offered_signals: Vec<(u64, String)>,
-    /// The open waits that have found their signals, with the times at which those were sent.
-    signalled: Vec<(u64, SystemTime)>,
+    /// The open waits that have found their signals, with the places of those in their order.
+    signalled: Vec<(u64, usize)>,
     /// The store may have entries that are not here.
     is_unsure: bool,
     verdict: Option<Error>,
@@ -583,11 +583,12 @@ impl Journal {
 
     /// Waits until the other waits have ended whose signals were sent before this one's. Otherwise a stop could come too late for
     /// what a later signal has set off.
-    pub(crate) async fn outwait_earlier_signals(&self, step: u64, sent: SystemTime) {
-        self.lock().signalled.push((step, sent));
+    pub(crate) async fn outwait_earlier_signals(&self, step: u64, signal: &Signal) {
+        let place = self.entries(|all| all.signals().place_of(signal));
+        self.lock().signalled.push((step, place));
         self.outwait_replay().await;
         let is_first =
-            self.until(&self.decided, |inner| inner.signalled.iter().all(|(_, other)| *other >= sent));
+            self.until(&self.decided, |inner| inner.signalled.iter().all(|(_, other)| *other >= place));
         // In Rust, the job may have stopped polling the other wait.
         let _ = tokio::time::timeout(CATCHING_UP, is_first).await;
     }

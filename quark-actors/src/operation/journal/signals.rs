@@ -119,7 +119,8 @@ impl Signal {
 pub(crate) struct Signals {
     /// Those of each name in their order.
     by_name: BTreeMap<String, Vec<Signal>>,
-    ids: BTreeSet<String>,
+    /// Their ids, each with its place in the order of all.
+    places: BTreeMap<String, usize>,
     /// Their ids, each with the waits that have it.
     taken: BTreeMap<String, BTreeSet<StepPath>>,
     queues: BTreeSet<String>,
@@ -127,9 +128,14 @@ pub(crate) struct Signals {
 
 impl Signals {
     pub(super) fn add(&mut self, signal: Signal) {
-        if self.ids.insert(signal.id()) {
+        let next = self.places.len();
+        if *self.places.entry(signal.id()).or_insert(next) == next {
             self.by_name.entry(signal.name.clone()).or_default().push(signal);
         }
+    }
+
+    pub(super) fn place_of(&self, signal: &Signal) -> usize {
+        self.places.get(&signal.id()).copied().unwrap_or_default()
     }
 
     /// Records that a wait has named this signal.
