@@ -146,7 +146,7 @@ async def test_a_signal_that_a_replay_would_repeat_causes_a_warning(quark_cluste
 
 
 @pytest.mark.parametrize("cancels", [True, False])
-async def test_the_loser_of_a_race_leaves_its_signal_to_the_next_round(quark_cluster, each_store, cancels):  # noqa: F811
+async def test_the_loser_of_a_race_leaves_its_signal_to_the_next_round(quark_cluster, each_store, cancels):
     async def either() -> list:
         waits = [asyncio.create_task(quark.until(name, signal=name)) for name in ("comment", "vote")]
         done, pending = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
