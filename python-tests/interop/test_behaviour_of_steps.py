@@ -107,6 +107,8 @@ async def a_stored_step_that_a_later_run_leaves_out_is_skipped_and_named(stage):
         job = await quark.start(work, f"@turn=kept=add first @turn=optional=add {stage.gate}")
         await stage.gate.reached()
     await stage.start("b")
+    await held(job)  # It is strict, and would end in its past.
+    await asyncio.to_thread(job._find().retry, None, True)
     await job.result(LIMIT)
     assert [(step.name, step.status) for step in await job.steps()] == [("kept", "done"), ("optional", "skipped")]
     await until(
@@ -187,13 +189,17 @@ async def deployed_between_two_runs(stage, edited):
     return job, switch
 
 
-async def is_held_until_the_rollback(stage, edited, reason, outcomes):
-    job, switch = await deployed_between_two_runs(stage, edited)
+async def held(job):
     end = time.monotonic() + LIMIT
     while (info := await job.info()).waits_for != "a rollback or a fix":
         keep_waiting(end, "the job is held")
         await asyncio.sleep(0.01)
-    assert reason in info.error
+    return info
+
+
+async def is_held_until_the_rollback(stage, edited, reason, outcomes):
+    job, switch = await deployed_between_two_runs(stage, edited)
+    assert reason in (await held(job)).error
     switch.unlink()
     await stage.outcomes.are(outcomes)
     assert stage.stored()["count"] == 1
