@@ -549,7 +549,6 @@ impl Shared {
     /// Returns a stored outcome to the job's code.
     async fn give(&self, outcome: Result<Bytes>) -> Result<Next> {
         let (journal, mut has_paused) = (self.journal(), false);
-        journal.pass_signal(self.number);
         self.mark_if_lost().await?;
         // An error may make that code drop the steps beside this one.
         let must_wait = || !self.plan.spares_undos || journal.verdict().is_some();

@@ -202,6 +202,8 @@ pub(crate) struct Step {
     pub(crate) operation_id: Option<Text>,
     /// The entry with its outcome, and the silo that has written it.
     pub(crate) outcome: Option<(Entry, SiloId)>,
+    /// The silo that has stored its timeout, and when another one has let it begin again.
+    pub(crate) renewed_from: Option<(SiloId, Moment)>,
     /// What the first run has got that passed it.
     pub(crate) seen: Option<StepOutcome>,
     /// The stored state has met its condition from this time on.
@@ -412,6 +414,7 @@ impl Journals {
                             has_begun,
                             ended,
                             has_new_place,
+                            renewed_from: None,
                             was_dropped_later: false,
                             was_cancelled: false,
                             stays_cancelled: false,
@@ -523,6 +526,8 @@ impl Journals {
             step.has_new_place &= !entry.returns_place();
             step.stays_cancelled |= entry.is_cancellation() && step.was_cancelled;
             if entry.renews_wait() {
+                let other = step.outcome.as_ref().map(|(_, silo)| *silo).filter(|silo| *silo != write.silo);
+                step.renewed_from = other.map(|silo| (silo, now)).or(step.renewed_from);
                 (step.reached, step.outcome, step.seen, step.ended) = Default::default();
             }
             if entry.is_outcome() {

@@ -424,6 +424,8 @@ static quark_step_t *make_step(void) {
     return quark_step_new(name, QUARK_STEP_FUNCTION, on_turn, NULL);
 }
 
+static quark_step_t *make_wait_for_signal(void) { return quark_step_new_signal("wait"); }
+
 /* A list of one step. After a fork, the parent keeps it. */
 static quark_step_t *const *lend_steps(void) {
     static quark_step_t *lent[100];

@@ -356,7 +356,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
             return Some(format!("&out_{name}"));
         }
         ("const quark_actor_functions_t *", _) => "&actors",
-        ("quark_config_t *", _) if setter.starts_with("actor_") && setter != "actor_job_timeout_ms" => {
+        ("quark_config_t *", _) if setter.starts_with("actor_") && !setter.starts_with("actor_job_") => {
             "make_actors_config()"
         }
         ("const quark_request_t *", _) if function.name.starts_with("quark_request_send_part") => {
@@ -371,6 +371,9 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         }
         (_, "steps") => "lend_steps()",
         ("uint32_t", "cost") => "2",
+        ("quark_turn_t *", _) if function.name == "quark_turn_hold" => "lend_job()",
+        ("int32_t", "choice") => "QUARK_IF_PAST_SKIP",
+        ("quark_step_t *", _) if function.name == "quark_step_set_signal" => "make_wait_for_signal()",
         ("quark_step_t *", _) => "make_step()",
         ("const quark_letter_t *", _)
             if function.name.starts_with("quark_jobs_start") || function.name == "quark_turn_start_job" =>
@@ -386,7 +389,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         }
         ("const char *", "job_id") => "lend_job_id()",
         ("const char *", "status") => "\"done\"",
-        ("quark_config_t *", _) if setter == "actor_job_timeout_ms" => "make_jobs_config()",
+        ("quark_config_t *", _) if setter.starts_with("actor_job_") => "make_jobs_config()",
         ("quark_job_fn", _) => "on_listed_job",
         ("quark_undo_fn", _) => "write_undo",
         ("uint32_t", "at_once" | "rate") | ("uint64_t", "per_ms") => "5",
@@ -465,7 +468,8 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
             "transport" => "\"http2\"",
             "authority" | "certificate" => "\"certificate.pem\"",
             "name" | "file" | "zone" | "key" | "value" | "text" | "message" | "signature" | "encoding"
-            | "supervisor_type" | "supervisor_id" | "default_value" | "idempotency_key" => "\"x\"",
+            | "supervisor_type" | "supervisor_id" | "default_value" | "idempotency_key" | "signal"
+            | "reason" => "\"x\"",
             _ => return None,
         },
         ("quark_bytes_view_t", "bytes") => "quark_bytes_view(lend_bytes())",
@@ -550,6 +554,10 @@ fn call(
     (wanted, variant): (&str, &str),
     instead: impl Fn(usize) -> Option<String>,
 ) -> String {
+    // A job that is held would run again among the later cases. The table of hosts holds one.
+    if function.name == "quark_turn_hold" && wanted != "REFUSED" {
+        return String::new();
+    }
     let mut text = format!("    {{\n        begin(\"{}\", \"{argument}\", \"{variant}\");\n", function.name);
     let (mut after, mut arguments) = (String::new(), Vec::new());
     let mut message = "NULL";
@@ -593,7 +601,7 @@ fn call(
                 // certificates nor servers. The programs in python-tests/interop test certificates.
                 let is_any = argument != "nothing"
                     || ["tls", "redis_credentials", "postgres_credentials"].contains(&setting);
-                if ["actor_job", "actor_job_timeout", "actor_log", "actor_map"].contains(&setting) {
+                if setting.starts_with("actor_job") || ["actor_log", "actor_map"].contains(&setting) {
                     after += "        quark_config_set_storage(made, \"memory://sweep\");\n";
                 }
                 let wanted = if wanted == "FINE" && is_any && name != "listen" { "ANY" } else { wanted };

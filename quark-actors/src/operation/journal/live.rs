@@ -593,13 +593,6 @@ impl Journal {
         let _ = tokio::time::timeout(CATCHING_UP, is_first).await;
     }
 
-    /// Lets the waits with later signals go on.
-    pub(crate) fn pass_signal(&self, step: u64) {
-        if self.lock().signalled.extract_if(.., |(other, _)| *other == step).count() > 0 {
-            self.decided.notify_waiters();
-        }
-    }
-
     /// Waits until the run has come to its stored steps, or has stopped doing so. A wait that ends before could win a race against a
     /// branch that had come further than it has now.
     pub(crate) async fn outwait_replay(&self) {
@@ -643,7 +636,9 @@ impl Journal {
             }
             inner.stopwatches.close(step, Instant::now());
         });
-        self.pass_signal(step);
+        if self.lock().signalled.extract_if(.., |(other, _)| *other == step).count() > 0 {
+            self.decided.notify_waiters();
+        }
     }
 
     /// Times an attempt of a step, or the job's own code, which has no name.

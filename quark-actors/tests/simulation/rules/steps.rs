@@ -165,6 +165,11 @@ pub(super) fn waiting_jobs_hold_no_place(model: &Model, event: &Event) -> Option
 
 pub(super) fn one_stored_outcome(model: &Model, event: &Event) -> Option<String> {
     let (at, step, StepEvent::Passed(outcome)) = of_step(model, event)? else { return None };
+    // The store's answer to a run may come after the next run has taken the job, and has let the wait begin again.
+    let is_outdated = step.renewed_from.is_some_and(|(silo, renewal)| silo == at.silo && at.run < renewal);
+    if is_outdated && *outcome == StepOutcome::Value(None) {
+        return None;
+    }
     if let Some(seen) = step.seen.as_ref().filter(|seen| *seen != outcome) {
         return Some(format!("another run has got {seen:?}"));
     }
