@@ -277,7 +277,7 @@ fn take_step<'a>(
 
 async fn take_edited(tally: &Beside<Tally>, kind: &str, name: &str, switch: &str) -> Result<Option<i64>> {
     let (one, absent) = (steps::step(tally, name, || async { Ok(1) }), format!("no {name}"));
-    match (kind, std::path::Path::new(switch).exists()) {
+    match (kind, Path::new(switch).exists()) {
         ("@typed", true) => {
             steps::step(tally, name, || async { Ok(Vec::<String>::new()) }).await.map(|_| None)
         }
