@@ -173,7 +173,8 @@ def _job_view() -> Optional[View]:
 
 def level_in(context: contextvars.Context) -> Optional[Level]:
     """Returns the level to which the code of a context belongs, also within turns; None before the first step of a job."""
-    owner, level = context.get(running), context.get(running_step)
+    owner: Any = context.get(running)
+    level: Optional[Level] = context.get(running_step)
     view = owner.ticket._view if getattr(owner, "ticket", None) is not None else owner
     if not isinstance(view, View):
         return None
