@@ -201,10 +201,10 @@ fn the_promises_hold_in_further_seeds() {
 /// In these, a job ends while its request for a place is in doubt; an error drops a branch before it has begun; a job's actor does not
 /// start after a cancellation; a wait that has timed out lets many messages pass; a run that has lost its job keeps waiting; a message
 /// returns just after its timeout; a condition is true for a state that a conflict has just lost; a follower begins after a deletion
-/// during a hand-over; and a run gets a timeout that its successor has taken back.
+/// during a hand-over; a run gets a timeout that its successor has taken back; and a start arrives while an earlier one is admitted.
 #[test]
 fn the_promises_hold_in_seeds_with_rare_situations() {
-    [2953, 6059, 7598, 392, 8904, 345, 512, 722, 759, 682]
+    [2953, 6059, 7598, 392, 8904, 345, 512, 722, 759, 682, 1591]
         .into_iter()
         .for_each(|seed| check(&(seed..seed + 1)));
 }

@@ -204,7 +204,8 @@ impl Line {
     }
 
     fn change(&mut self, id: &JobId, change: impl FnOnce(&mut JobProgress)) {
-        let Some(job) = self.jobs.iter_mut().find(|job| job.id() == id) else { return };
+        let Some(place) = self.jobs.iter().position(|job| job.id() == id) else { return };
+        let job = &mut self.jobs[place];
         if !self.changed.contains(id) {
             self.changed.push(id.clone());
             self.rows.append(job.rows(Vec::new()));
@@ -215,6 +216,8 @@ impl Line {
         self.rows.push(job.written());
         if before != Phase::Ordered && Phase::of(job.row()) == Phase::Ordered {
             self.joined.get_or_insert_with(|| job.row().start.clone());
+            // The store gives it a new number, behind all others.
+            self.jobs[place..].rotate_left(1);
         }
     }
 }
