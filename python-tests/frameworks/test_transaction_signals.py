@@ -1,7 +1,5 @@
 """Signals and starts that commit with the application's transaction."""
 
-import asyncio
-
 import psycopg
 import psycopg_pool
 import pytest
@@ -10,7 +8,7 @@ import quark
 import quark.sql
 from django_project import project, shop  # noqa: F401
 from drivers import database, driver, server  # noqa: F401
-from support import LIMIT, until
+from support import LIMIT, eventually, until
 
 
 @quark.task
@@ -59,8 +57,7 @@ async def test_signals_wait_for_no_transaction_and_follow_their_own_starts(db):
 async def test_a_committed_signal_beats_the_timeout_although_no_silo_has_taken_it_in(db):
     async with db.silo(tasks=[seats]):
         job = await seats.using(id=7).astart(2.0)
-        while not await job.steps():
-            await asyncio.sleep(0.01)
+        await eventually(job.steps)
         # The silo's regular look waits for this lock.
         with psycopg.connect(db.url) as holder:
             holder.execute("SELECT pg_advisory_xact_lock(quark.intake_6(%s))", (db.cluster,))

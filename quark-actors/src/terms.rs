@@ -27,7 +27,7 @@ pub enum IfExists {
     Queue = 0,
     /// It adds nothing while such a job has not ended.
     Skip = 1,
-    /// It gives one that has not begun its own arguments and time, at most ten delays after the start of that job.
+    /// It gives one that has not begun its own arguments and time, within ten times the longest delay after the start of that job.
     Replace = 2,
 }
 
