@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quark_core::postgres::{Access, FromSql, PostgresError, Row};
 use quark_core::{BoxFuture, Result, Text};
 
-use super::lookups::{EntryLookup, JobLookup};
+use super::lookups::{EntryLookup, JobLookup, StageLookup};
 use super::{Inner, PostgresStore, rows, signed};
 use crate::storage::jobs::{
     Conversion, EntryKey, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart,
@@ -29,8 +29,8 @@ macro_rules! select {
         )
     };
 }
+pub(super) use select;
 
-const OF_ACTOR: &str = select!("quark.jobs_of_actor_10($1, $2, $3, $4, $5, $6)");
 const OF_ACTORS: &str = select!("quark.jobs_of_actors_10($1, $2, $3, $4, $5, $6, $7)");
 const DUE: &str = select!("quark.due_jobs_10($1, $2, $3, $4, $5, $6, $7)");
 /// Small tasks have their values. The `body` of the others is null.
@@ -146,8 +146,7 @@ async fn find(store: &Inner, query: JobQuery, after: Option<&JobCursor>, most: i
     let number = after.map_or(0, |after| after.number.cast_signed());
     match query {
         JobQuery::OfActor(actor, stage) => {
-            let (of, id) = (actor.actor_type.as_str(), actor.actor_id.as_str());
-            store.read(OF_ACTOR, &[&of, &id, &stage.as_str(), &number, &most]).await
+            store.stages.read(actor, StageLookup { stage, after: number, most }).await
         }
         JobQuery::OfActors { actor_type, id_prefix } => {
             let (of, id, stage) = after.map_or((&*actor_type, &*id_prefix, ""), |after| {

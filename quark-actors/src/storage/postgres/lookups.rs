@@ -7,10 +7,12 @@ use std::time::SystemTime;
 use quark_core::postgres::{Parameter, PostgresError, Row};
 use quark_core::{Error, ErrorKind, Result, Text};
 
+use super::jobs::select;
 use super::links::Links;
 use super::signed;
 use crate::storage::batches::Batches;
 use crate::storage::items::{PAGE_BYTES, Span};
+use crate::storage::jobs::Stage;
 use crate::storage::queues::{PageSize, Queue};
 use crate::storage::{ActorKey, MAX_LIST_BYTES, to_millis};
 
@@ -154,6 +156,29 @@ impl Lookup for JobLookup {
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
         vec![column(batch, |(_, Self(id))| &id[..])]
+    }
+}
+
+/// Asks for a page of the jobs at one stage.
+pub(super) struct StageLookup {
+    pub(super) stage: Stage,
+    pub(super) after: i64,
+    pub(super) most: i64,
+}
+
+impl Lookup for StageLookup {
+    const SQL: &str = select!(
+        "unnest($2, $3, $4, $5, $6) WITH ORDINALITY q (a_type, a_id, its_stage, after, most, nth),
+        quark.jobs_of_actor_10($1, a_type, a_id, its_stage, after, most)",
+        ", nth::int4"
+    );
+
+    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
+        vec![
+            column(batch, |(_, lookup)| lookup.stage.as_str()),
+            column(batch, |(_, lookup)| lookup.after),
+            column(batch, |(_, lookup)| lookup.most),
+        ]
     }
 }
 

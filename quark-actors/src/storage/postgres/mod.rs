@@ -20,7 +20,7 @@ use self::commits::Commits;
 use self::links::{Links, WRITERS};
 use self::lookups::{
     ActivationLookup, ActorLookup, DueLookup, EntryLookup, ItemLookup, JobLookup, KeyLookup, Lookups,
-    NamesLookup, QueueLookup, ReminderLookup,
+    NamesLookup, QueueLookup, ReminderLookup, StageLookup,
 };
 use self::upkeep::Upkeep;
 use super::by_commits::ByCommits;
@@ -83,6 +83,7 @@ struct Inner {
     due: Arc<Lookups<DueLookup>>,
     queues: Arc<Lookups<QueueLookup>>,
     jobs: Arc<Lookups<JobLookup>>,
+    stages: Arc<Lookups<StageLookup>>,
     entries: Arc<Lookups<EntryLookup>>,
     upkeep: Arc<Upkeep>,
     /// The id of the store, once a commit has joined a transaction.
@@ -105,6 +106,7 @@ impl PostgresStore {
             due: Lookups::new(links.clone(), cluster),
             queues: Lookups::new(links.clone(), cluster),
             jobs: Lookups::new(links.clone(), cluster),
+            stages: Lookups::new(links.clone(), cluster),
             entries: Lookups::new(links.clone(), cluster),
             upkeep: Arc::new(Upkeep::new(links.clone())),
             id: tokio::sync::OnceCell::new(),
