@@ -300,6 +300,7 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
         starter.cancel().boxed(),
         starter.pause_job().boxed(),
         starter.signal_in_turn().boxed(),
+        starter.race_signals().boxed(),
         starter.share_a_slot().boxed(),
         starter.pass_an_offer().boxed(),
         starter.undo().boxed(),

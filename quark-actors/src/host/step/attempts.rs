@@ -87,6 +87,10 @@ impl Shared {
         let report = self.lateness().judge(report, &self.plan, Instant::now());
         let has_succeeded = matches!(report, Report::Value(_));
         self.journal().stop_stopwatch(self.number, self.job().stored_job().method(), has_succeeded);
+        if has_succeeded {
+            let unseen = self.journal().unseen_signals(self.number, &self.path);
+            unseen.into_iter().for_each(|renewed| self.steps.store().add(renewed, Vec::new()));
+        }
         self.journal().end_attempt(self.number, &self.path, has_succeeded);
         self.free_place();
         if self.entry(EntryKind::Outcome).is_some() {
@@ -152,6 +156,8 @@ impl Shared {
     }
 
     pub(super) async fn end_with(&self, outcome: Result<Bytes>) -> Result<()> {
+        // No run comes to the waits within a step that has an outcome, so a crash would leave their signals taken.
+        self.journal().signals_given_back().await;
         self.report_recovery();
         let undo = self.undo.lock().expect("no panic while locked").take().filter(|_| outcome.is_ok());
         let number = self.journal().entries(|entries| entries.number(&self.path, EntryKind::Wait));

@@ -67,11 +67,14 @@ impl Shared {
             journal.signal_or_wait(self.number, self.plan.wait(end), self.plan.signal.is_some(), may_wait)
         };
         let mut end = journal.entries(|all| all.wait(&self.path).and_then(Entry::due));
+        // Otherwise this wait would pass over such a signal, and take a later one.
+        journal.signals_given_back().await;
         if look(end, false).is_none() {
             end = self.end_of_wait(timeout.map(|time| self.now() + time.min(Clock::MAX_ADVANCE))).await?;
             self.warn_of_effects(end);
         }
         let signal = loop {
+            journal.signals_given_back().await;
             let left = end.map(|end| end.duration_since(self.now()).unwrap_or_default());
             if journal.is_leaving() {
                 self.go_on().await?;

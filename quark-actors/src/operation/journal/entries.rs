@@ -399,6 +399,11 @@ impl Entry {
         self.undo.as_deref()
     }
 
+    /// See [`Entries::renewed_wait`].
+    pub(super) fn is_renewed_wait(&self) -> bool {
+        self.kind() == EntryKind::Wait && self.count == 1
+    }
+
     /// Returns true if the job may have something to undo from now on.
     pub(crate) fn promises_undo(&self) -> bool {
         self.has_undo || self.undo.is_some()
@@ -500,7 +505,7 @@ impl Entries {
             (_, Some(Mark::Skipped)) if entry.path.is_empty() => self.trail.skip_all(),
             _ if entry.path.is_empty() => {}
             (EntryKind::Mark, None) => self.trail.reopen(path.clone(), aside),
-            (Wait, _) if entry.count == 1 => self.trail.reopen(path.clone(), aside),
+            _ if entry.is_renewed_wait() => self.trail.reopen(path.clone(), aside),
             (Wait | Call | Attempt | Outcome | Begun | Asked, _) => self.trail.work(path.clone(), aside),
             _ => {}
         }
@@ -664,11 +669,16 @@ impl Entries {
         self.get(path, EntryKind::Wait).filter(|wait| wait.count == 0)
     }
 
+    /// Iterates over the steps within a step, or within the job.
+    pub(super) fn within(&self, outer: &StepPath) -> impl Iterator<Item = &StepPath> {
+        let later = self.steps.range((Bound::Excluded(outer), Bound::Unbounded)).map(|(path, _)| path);
+        later.take_while(|path| outer.contains(path))
+    }
+
     /// Returns the entries that give the next attempt of a step, or of the job, its chance. What was cancelled within it may have been
     /// the cause, as with a timeout of the host's language, so it may begin again.
     pub(crate) fn after_failure(&self, outer: &StepPath) -> Vec<Entry> {
-        let later = self.steps.range((Bound::Excluded(outer), Bound::Unbounded)).map(|(path, _)| path);
-        let mut within = later.take_while(|path| outer.contains(path)).peekable();
+        let mut within = self.within(outer).peekable();
         if within.peek().is_none() {
             return Vec::new();
         }

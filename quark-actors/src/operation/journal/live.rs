@@ -152,6 +152,14 @@ impl Inner {
         cancelled.map(|one| self.entries.cancelled(&one.path, one.mark, one.open_for)).collect()
     }
 
+    /// Returns true while a wait that has lost its race has an entry on its way. Its signal is neither taken nor free until then.
+    fn is_giving_signal_back(&self) -> bool {
+        self.undecided.iter().any(|(path, entries)| {
+            let took_signal = |entry: &Entry| entry.kind() == EntryKind::Outcome && !entry.other().is_empty();
+            entries.iter().any(|entry| entry.is_renewed_wait() || took_signal(entry) && !self.open.has(path))
+        })
+    }
+
     fn offer(&mut self, entry: &Entry) {
         self.undecided.entry(entry.path()).or_default().push(entry.clone());
     }
@@ -579,6 +587,23 @@ impl Journal {
             }
             found
         })
+    }
+
+    /// Returns the entries that free the signals of the waits to which an attempt has not come. In an earlier run, such a wait has lost
+    /// its race in the last moment.
+    pub(crate) fn unseen_signals(&self, step: u64, path: &StepPath) -> Vec<Entry> {
+        let Inner { open, entries, .. } = &*self.lock();
+        let is_unseen = |wait: &&StepPath| {
+            wait.depth() == path.depth() + 1
+                && entries.taken_signal(wait).is_some()
+                && !open.has_come_to(step, wait)
+        };
+        entries.within(path).filter(is_unseen).map(|wait| entries.renewed_wait(wait)).collect()
+    }
+
+    /// Waits until the signals of lost races are free again, also in the store.
+    pub(crate) async fn signals_given_back(&self) {
+        self.until(&self.decided, |inner| !inner.is_giving_signal_back()).await;
     }
 
     /// Waits until the other waits have ended whose signals were sent before this one's. Otherwise a stop could come too late for

@@ -371,6 +371,15 @@ impl OpenSteps {
         self.steps.contains_key(&number)
     }
 
+    pub(super) fn has(&self, path: &StepPath) -> bool {
+        self.numbers.contains_key(path)
+    }
+
+    /// Returns false if the present attempt of a step has not begun this inner one.
+    pub(super) fn has_come_to(&self, number: u64, inner: &StepPath) -> bool {
+        self.steps.get(&number).is_none_or(|step| step.names.contains(inner))
+    }
+
     /// Returns true while the code of a level runs.
     pub(super) fn goes_on(&self, level: Level) -> bool {
         self.steps.get(&level.step).is_some_and(|step| step.attempt == level.attempt && !step.is_finishing)

@@ -23,6 +23,8 @@ use crate::plan::{Situation, millis, one_in, pick, up_to};
 pub(crate) const LIMIT_KEYS: [&str; 2] = [FAMILIES, OFFERS];
 const FAMILIES: &str = "families";
 const OFFERS: &str = "offers";
+/// The signals of a race.
+const PARITIES: [&str; 2] = ["even", "odd"];
 
 fn one_slot(key: &'static str) -> Limit {
     Limit::new(LIMIT).key(key).at_once(1)
@@ -39,6 +41,8 @@ pub(super) enum Script {
         last: usize,
         timeout: Option<Duration>,
     },
+    /// Has waits for two signals race, until it has got so many. It returns their values.
+    Races(usize),
     /// Runs a piece within its limit.
     Limited(usize),
     /// Holds the slot for a child.
@@ -73,6 +77,19 @@ impl Saga {
                     if done.last() == Some(&last) {
                         break;
                     }
+                }
+            }
+            Script::Races(count) => {
+                let either = || async {
+                    let [even, odd] = PARITIES.map(|name| next_signal(&job, name, name, None));
+                    tokio::select! {
+                        biased;
+                        number = even => number,
+                        number = odd => number,
+                    }
+                };
+                for round in 0..count {
+                    done.extend(step::<Option<usize>, _, _>(&job, round.to_string(), either).await?);
                 }
             }
             Script::Limited(piece) => done.push(book.limited(&job, piece, *silo).await?),
@@ -206,6 +223,21 @@ impl Starter<'_> {
         }
         if let Err(problem) = expect_pieces(&job, &pieces).await {
             self.book.run.fail("waits take each signal once, and in order", problem);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn race_signals(&self) -> Result<(), String> {
+        const COUNT: usize = 6;
+        let job = self.start(Script::Races(COUNT).letter().delay(up_to(millis(1_000)))).await?;
+        for number in 0..COUNT {
+            let signal = Signal::new(PARITIES[number % 2], &number).idempotency_key(number.to_string());
+            insist(|| job.send(signal.clone())).await.map_err(|error| format!("signal: {error}"))?;
+        }
+        let mut got = job.result::<Vec<usize>>(None).await.map_err(|error| error.to_string())?;
+        got.sort_by_key(|number| number % 2);
+        if got != [0, 2, 4, 1, 3, 5] {
+            self.book.run.fail("the loser of a race leaves its signal to the next wait", format!("{got:?}"));
         }
         Ok(())
     }
