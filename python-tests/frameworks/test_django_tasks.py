@@ -426,3 +426,24 @@ if django.VERSION >= (6,):
         app.migrate()
         with app.silo():
             app.view(PROMISES)
+
+
+HINTS = """
+import psycopg, quark._quark
+from django.conf import settings
+from django.db import connection, transaction
+from shop.tasks import count
+
+channel, hint = quark._quark.postgres_hint(settings.QUARK["cluster"], "count")
+with psycopg.connect(connection.cursor().connection.info.dsn, autocommit=True) as ear:
+    ear.execute(f"LISTEN {channel}")
+    with transaction.atomic():
+        count.start()
+    print(next(ear.notifies()).payload == hint)
+"""
+
+
+@pytest.mark.parametrize("is_sqlite", [False])
+def test_a_hint_follows_the_commit_of_a_start(app, is_sqlite):
+    app.migrate()
+    assert app.view(HINTS) == "True"

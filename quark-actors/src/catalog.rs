@@ -39,7 +39,7 @@ pub use crate::schedule::jobs::forgetting::Erasure;
 use crate::schedule::jobs::lines::{self, Applied};
 use crate::schedule::jobs::{conversion, reads};
 use crate::schedule::{Wakeup, job_census};
-use crate::storage::jobs::JobCount;
+use crate::storage::jobs::{JobClass, JobCount};
 use crate::storage::queues::{Queue, QueueSummary};
 use crate::storage::{ActorKey, PARTITIONS, Store, to_millis};
 
@@ -49,6 +49,8 @@ const LARGE: usize = 10_000;
 const PAGE: usize = 1_000;
 /// The counts of jobs are used for this many times as long as they have taken, and at least for [`FRESH`].
 const REUSE: u32 = 5;
+/// The same for those of the jobs that have ended, of which a store may keep many more.
+const REUSE_OF_ENDED: u32 = 100;
 const FRESH: Duration = Duration::from_secs(1);
 
 /// The jobs of a store, and its queues as they were when each partition was last read.
@@ -63,6 +65,7 @@ pub struct Catalog {
 struct Counts {
     jobs: Vec<JobCount>,
     until: Instant,
+    ended_until: Instant,
 }
 
 /// The actors that a search is about.
@@ -162,16 +165,23 @@ impl Catalog {
         if counts.is_none() {
             conversion::check_is_done(&self.link).await?;
         }
-        let jobs = self.link.count_jobs(true).await?;
-        *counts =
-            Some(Counts { jobs: jobs.clone(), until: Instant::now() + FRESH.max(REUSE * began.elapsed()) });
+        let last = counts.as_ref().filter(|counts| began < counts.ended_until);
+        let mut jobs = self.link.count_jobs(last.is_none()).await?;
+        let reused = |factor| Instant::now() + FRESH.max(factor * began.elapsed());
+        if let Some(last) = last {
+            let has_ended = |count: &JobCount| matches!(count.class, JobClass::Status(it) if it.has_ended());
+            jobs.retain(|count| !has_ended(count));
+            jobs.extend(last.jobs.iter().filter(|count| has_ended(count)).cloned());
+        }
+        let ended_until = last.map_or_else(|| reused(REUSE_OF_ENDED), |last| last.ended_until);
+        *counts = Some(Counts { jobs: jobs.clone(), until: reused(REUSE), ended_until });
         Ok(jobs)
     }
 
     /// Has the jobs counted anew when somebody asks next.
     pub async fn outdate_counts(&self) {
         if let Some(counts) = &mut *self.counts.lock().await {
-            counts.until = Instant::now();
+            (counts.until, counts.ended_until) = (Instant::now(), Instant::now());
         }
     }
 

@@ -160,8 +160,8 @@ impl Jobs {
         Self { store: jobs.in_store_only().ok().cloned(), ..self }
     }
 
-    /// Uses the store itself, also while no silo runs. Workers notice a change of a task within a second, and silos that of
-    /// another job within 10 s.
+    /// Uses the store itself, also while no silo runs. Workers notice a change of a task at once or within seconds, and silos
+    /// that of another job within 10 s.
     #[must_use]
     pub fn in_store(store: &Arc<dyn Store>) -> Self {
         Self::through(StoreLink::for_tool(store))

@@ -430,6 +430,18 @@ pub(crate) struct StoredError {
     delivered: i32,
 }
 
+impl StoredError {
+    /// Leaves out the middle of a message that is longer than `most` bytes, and says so.
+    pub(crate) fn within(mut self, most: usize) -> Self {
+        let text = &self.message;
+        if text.len() > most {
+            let middle = text.floor_char_boundary(most / 2)..text.ceil_char_boundary(text.len() - most / 2);
+            self.message.replace_range(middle.clone(), &format!(" … ({} bytes left out) … ", middle.len()));
+        }
+        self
+    }
+}
+
 impl From<&Error> for StoredError {
     fn from(error: &Error) -> Self {
         let (code, delivered) = (error.kind().number(), error.delivered() as i32);

@@ -27,6 +27,8 @@ struct Shared {
     changed: Mutex<BTreeSet<u16>>,
     last_taken: Mutex<Option<Instant>>,
     is_closed: AtomicBool,
+    /// The store has failed a claim since the worker has last asked.
+    has_failure: AtomicBool,
 }
 
 impl TaskSlots {
@@ -42,7 +44,7 @@ impl TaskSlots {
             return Err(Error::invalid("max_tasks", count, &format!("must be 1 to {MAX_SLOTS}")));
         }
         let (free, alarm) = (Arc::new(Semaphore::new(count)), Alarm::new(clock.clone()));
-        let (changed, last_taken, is_closed) = Default::default();
+        let (changed, last_taken, is_closed, has_failure) = Default::default();
         Ok(Self(Arc::new(Shared {
             count,
             free,
@@ -51,6 +53,7 @@ impl TaskSlots {
             changed,
             last_taken,
             is_closed,
+            has_failure,
         })))
     }
 
@@ -90,6 +93,15 @@ impl TaskSlots {
         self.0.is_closed.load(Ordering::Acquire)
     }
 
+    /// Says that the store has failed a claim, so that the worker does not try the next one at once.
+    pub(crate) fn note_failure(&self) {
+        self.0.has_failure.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn take_failure(&self) -> bool {
+        self.0.has_failure.swap(false, Ordering::Relaxed)
+    }
+
     pub(crate) fn alarm(&self) -> &Arc<Alarm> {
         &self.0.alarm
     }
@@ -105,6 +117,12 @@ impl TaskSlots {
         if !self.0.clock.wake_pollers(Some(partition)) {
             self.0.request_poll(Some(partition));
         }
+    }
+
+    /// Adds partitions that a hint has named.
+    pub(crate) fn add_changed(&self, partitions: BTreeSet<u16>) {
+        let known = partitions.into_iter().filter(|partition| *partition < PARTITIONS);
+        self.0.changed.lock().expect("no panic while locked").extend(known);
     }
 
     pub(crate) fn take_changed(&self) -> Vec<u16> {

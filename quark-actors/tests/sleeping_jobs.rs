@@ -12,7 +12,8 @@ use quark_actors::messages::{self, Addressee as _};
 use quark_actors::steps::{sleep, step};
 use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome, RowChange};
 use quark_actors::storage::jobs::{
-    JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, NewJob, StoredEntry, WholeJob,
+    JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, NewJob, ReadyCount, StoredEntry,
+    WholeJob,
 };
 use quark_actors::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -173,6 +174,7 @@ impl JobStore for Watched {
         load_job(actor: ActorKey, id: Option<MessageId>) -> Option<WholeJob>, |_| 1;
         find_jobs(query: JobQuery, after: Option<JobCursor>, most: usize) -> Vec<JobRow>, Vec::len;
         read_entries(job: JobId, after: u64, most: usize) -> Vec<(u64, StoredEntry)>, Vec::len;
+        count_ready(now: SystemTime) -> Vec<ReadyCount>, Vec::len;
     }
 
     fn count_jobs(&self, with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {

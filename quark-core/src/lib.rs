@@ -27,6 +27,8 @@ mod clients;
 #[doc(hidden)]
 #[cfg(any(test, quark_fuzzing))]
 pub mod fuzzing;
+#[doc(hidden)]
+pub mod hints;
 pub mod host;
 mod inspection;
 mod membership;

@@ -72,7 +72,7 @@ const LAYERS: &[&[&str]] = &[
     &["routing", "host"],
     &["transport", "membership"],
     &["clients", "relay"],
-    &["requests", "tls"],
+    &["hints", "requests", "tls"],
     &["silo_info"],
     &["ring", "telemetry", "wakeups"],
     &["metrics"],

@@ -25,6 +25,7 @@ import task_queues
 import tasks
 import transfers
 import uvloop
+import workers
 from meter import Figures, Load
 
 TEMPORAL = ["temporal", "temporal-local"]
@@ -43,16 +44,18 @@ async def measure(peer: str | None, url: str, load: Load) -> Figures:
         return await long_job.measure(url, load)
     if load.work in tasks.WORKS:
         return await tasks.measure(peer, url, load)
+    if load.work in workers.WORKS:
+        return await workers.WORKS[load.work](url, load)
     if load.work in beside_sql.WORKS:
         return await beside_sql.WORKS[load.work](url, load)
     return await (peers.measure(peer, url, load) if peer else on_quark.measure(url, load))
 
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-parser.add_argument("work", choices=["serve", "job", "long-job", *on_quark.WORKS, *beside_sql.WORKS, *tasks.WORKS])
+parser.add_argument("work", choices=["serve", "job", "long-job", *on_quark.WORKS, *beside_sql.WORKS, *tasks.WORKS, *workers.WORKS])
 parser.add_argument("url")
 parser.add_argument("--callers", type=int, default=64)
-parser.add_argument("--size", type=int, default=1000, help="the number of actors, accounts, followers, messages or steps")
+parser.add_argument("--size", type=int, default=1000, help="the number of actors, accounts, followers, messages, steps or names of tasks")
 parser.add_argument("--seconds", type=float, default=2.0)
 parser.add_argument("--peer", choices=sorted(set().union(*PEERS.values())), help="makes the transfers, jobs or tasks with this instead of Quark")
 parser.add_argument("--asyncio", action="store_true", help="uses asyncio's own event loop instead of uvloop")

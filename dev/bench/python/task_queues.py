@@ -61,17 +61,17 @@ class OnPostgres(Queue):
 
     @contextlib.asynccontextmanager
     async def opened(self) -> AsyncIterator[None]:
-        async with pool_of(self._url, 1) as self._pool:
+        async with pool_of(self._url, 1) as self.pool:
             yield
 
     async def settle(self) -> None:
-        await self._pool.execute("ANALYZE")
+        await self.pool.execute("ANALYZE")
 
     async def is_busy(self) -> bool:
-        return await self._pool.fetchval(f"SELECT EXISTS (SELECT {self.BUSY})")
+        return await self.pool.fetchval(f"SELECT EXISTS (SELECT {self.BUSY})")
 
     async def done(self) -> int:
-        return await self._pool.fetchval(f"SELECT count(*) {self.DONE}")
+        return await self.pool.fetchval(f"SELECT count(*) {self.DONE}")
 
 
 class Quark(OnPostgres):
@@ -94,6 +94,12 @@ class Quark(OnPostgres):
 
     async def start(self, number: int) -> None:
         await self._task.astart(number)
+
+    async def fill(self, count: int) -> None:
+        # The first start creates the store.
+        await self.start(0)
+        rest = "SELECT count(quark.start_task('nothing', jsonb_build_array(n))) FROM generate_series(1, $1) n"
+        await self.pool.execute(rest, count - 1)
 
     async def work(self) -> None:
         async with quark.Silo("worker", membership=GOSSIP, storage=self._url, tasks=[self._task], max_tasks=self.slots):
@@ -118,7 +124,7 @@ class Pgqueuer(OnPostgres):
     It runs a whole batch at once, so that has the size of the slots. Its further limit, which costs time, stays off.
     """
 
-    pace = 8000
+    pace, options = 8000, {"batch_size": SLOTS}
     BUSY, DONE = "FROM pgqueuer", "FROM pgqueuer_log WHERE status = 'successful'"
 
     @contextlib.asynccontextmanager
@@ -147,7 +153,11 @@ class Pgqueuer(OnPostgres):
         async def nothing(job: Job) -> None:
             self._run(int(job.payload))
 
-        await manager.run(batch_size=SLOTS)
+        await manager.run(**self.options)
+
+
+class PgqueuerWithDefaults(Pgqueuer):
+    pace, options = 2000, {}
 
 
 class Procrastinate(OnPostgres):
@@ -222,4 +232,4 @@ class Celery(Queue):
         return self._started - sum(self._redis.pipeline().llen("celery").hlen("unacked").execute())
 
 
-PEERS = {"quark-def": QuarkOnThreads, "pgqueuer": Pgqueuer, "procrastinate": Procrastinate, "celery": Celery}
+PEERS = {"quark-def": QuarkOnThreads, "pgqueuer": Pgqueuer, "pgqueuer-defaults": PgqueuerWithDefaults, "procrastinate": Procrastinate, "celery": Celery}

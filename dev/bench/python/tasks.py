@@ -17,8 +17,9 @@ from time import monotonic
 
 import meter
 import task_queues
+import workers
 from meter import Figures, Load, check
-from task_queues import Queue
+from task_queues import OnPostgres, Queue
 
 #: The shortest and the longest pause between the starts for an idle worker, in seconds. After shorter ones, Quark's
 #: worker would still poll faster than when it is idle.
@@ -107,7 +108,17 @@ async def wait(queue: Queue, load: Load) -> Figures:
     return {"ms": median(worker.began[number] - time for number, time in sent.items()) * 1000}
 
 
-WORKS = {"task-start": starts, "task-backlog": backlog, "task-wait": wait}
+async def idle(queue: Queue, load: Load) -> Figures:
+    """The transactions a second of an idle worker, between two tasks."""
+    assert isinstance(queue, OnPostgres)
+    await queue.start(0)
+    async with Worker().running(queue, 2):
+        figures = await workers.transactions_a_second(queue.pool, load.seconds)
+        await queue.start(1)
+    return figures
+
+
+WORKS = {"task-idle": idle, "task-start": starts, "task-backlog": backlog, "task-wait": wait}
 
 
 async def measure(peer: str | None, url: str, load: Load) -> Figures:

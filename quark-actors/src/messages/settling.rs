@@ -10,7 +10,7 @@ use crate::clock::Clock;
 use crate::operation::job::StoredJob;
 use crate::operation::{QueuedMessage, StoredWork};
 use crate::rehearsal::Rehearsal;
-use crate::storage::jobs::{JobClass, JobQuery, JobStore};
+use crate::storage::jobs::{JobClass, JobQuery, JobStore, ReadyQuery};
 use crate::storage::queues::{Queue, QueueStore, QueueSummary};
 use crate::storage::{ActorKey, PARTITIONS, Store, no_queues};
 
@@ -130,7 +130,7 @@ async fn due_job(
     let all: Vec<_> = (0..PARTITIONS).collect();
     let names: BTreeSet<_> =
         store.count_jobs(false).await?.into_iter().map(|count| count.actor_type).collect();
-    let query = JobQuery::Ready { names: names.into_iter().collect(), now, changed: all.clone() };
+    let query = JobQuery::Ready(ReadyQuery::of(names, now, all.clone()));
     let mut due = store.find_jobs(query, None, 1).await?;
     due.retain(|task| task.due() <= Some(now));
     due.extend(store.find_jobs(JobQuery::Due { partitions: all, until: now }, None, ALL).await?);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use quark_core::hints::Listener;
 use quark_core::{Delivered, Result, Text};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -15,7 +16,8 @@ use crate::storage::commit::{
     Commit, Condition, Found, FoundWithKeys, Outcome, RecordChange, RowChange, StateChange, TransactionStore,
 };
 use crate::storage::jobs::{
-    FoundTask, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, StoredEntry, WholeJob,
+    FoundTask, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, ReadyQuery, StoredEntry,
+    WholeJob,
 };
 use crate::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueSummary, StoredKey, StoredMessage,
@@ -298,13 +300,17 @@ impl StoreLink {
         self.committer.read_jobs("list_jobs", |store| store.find_jobs(query, after, most)).await
     }
 
-    pub(crate) async fn find_tasks(
-        &self,
-        query: JobQuery,
-        most: usize,
-        taken: Vec<u64>,
-    ) -> Result<Vec<FoundTask>> {
-        self.committer.read_jobs("list_jobs", |store| store.find_tasks(query, most, taken)).await
+    pub(crate) async fn find_tasks(&self, query: ReadyQuery) -> Result<Vec<FoundTask>> {
+        self.committer.read_jobs("list_jobs", |store| store.find_tasks(query)).await
+    }
+
+    pub(crate) async fn count_ready(&self, now: SystemTime) -> Result<Vec<ReadyCount>> {
+        self.committer.read_jobs("list_jobs", |store| store.count_ready(now)).await
+    }
+
+    /// Returns a listener for the store's [hints](crate::storage::hints).
+    pub(crate) fn listener(&self) -> Listener {
+        self.committer.listener()
     }
 
     pub(crate) async fn read_entries(

@@ -286,6 +286,7 @@ impl Handler for ScannerHandler {
     fn collect_metrics(&self, metrics: &mut MetricSet) {
         if self.is_for_messages {
             census::collect(self.shared.queues.backlogs(), metrics);
+            self.shared.queues.job_census().collect(metrics);
         }
     }
 }

@@ -14,6 +14,7 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use quark_core::hints::Hints;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
 use super::items::{Generation, ItemStore, ItemWrite};
@@ -395,6 +396,11 @@ pub trait CommitStore: Send + Sync + 'static {
 
     /// Returns the part of the store that works with the transactions of applications.
     fn transactions(&self) -> Option<&dyn TransactionStore> {
+        None
+    }
+
+    /// Returns the way to tell other processes of changes. Without it, they poll.
+    fn hints(&self) -> Option<&Hints> {
         None
     }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
+use quark_core::hints::{Hint, Hints, Listener};
 use quark_core::host::Spawner;
 use quark_core::metrics::Durations;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
@@ -23,7 +24,7 @@ use super::items::{ItemPage, Span};
 use super::jobs::JobStore;
 use super::queues::QueueStore;
 use super::transactions::Transaction;
-use super::{ActorKey, Store, whole_millis};
+use super::{ActorKey, Store, hints, whole_millis};
 
 /// The time limit of a read, and of a commit with its wait and its repetition. Quark's own stores give up earlier, and say
 /// why.
@@ -173,6 +174,10 @@ impl Committer {
         let _ = timeout(DEADLINE, self.0.store.maintain(partitions)).await;
     }
 
+    pub(crate) fn listener(&self) -> Listener {
+        self.0.store.hints().map(Hints::listener).unwrap_or_default()
+    }
+
     pub(crate) fn has_strangers(&self) -> bool {
         self.0.store.has_strangers()
     }
@@ -207,8 +212,10 @@ impl Committer {
         commit.check_size(self.max_state().unwrap_or(usize::MAX))?;
         let (actor, expects) =
             (commit.actor.clone(), commit.record.as_ref().and_then(|change| change.expects));
+        let hints = self.0.hints_of(std::slice::from_ref(&commit));
         let joined = store.join(commit, self.now().await? + COMMIT_LIFETIME, transaction);
         if timeout(DEADLINE, joined).await.unwrap_or_else(|_| Err(no_answer()))? {
+            self.0.send_hints(hints);
             return Ok(Outcome::Stored);
         }
         // A transaction that has failed returns no verdicts.
@@ -307,6 +314,7 @@ impl Shared {
 
     async fn send_batch(&self, batch: Vec<Commit>) -> Vec<Result<Outcome>> {
         let Some(clock) = &self.clock else { return self.store.commit(batch, SystemTime::UNIX_EPOCH).await };
+        let hints = self.hints_of(&batch);
         let results = match clock.now().await {
             Ok(now) => self.store.commit(batch, now + COMMIT_LIFETIME).await,
             Err(error) => return vec![Err(error.with_delivered(Delivered::No)); batch.len()],
@@ -316,8 +324,19 @@ impl Shared {
         }
         if results.iter().any(|result| result.as_ref().is_ok_and(Outcome::is_stored)) {
             self.health.report_write();
+            self.send_hints(hints);
         }
         results
+    }
+
+    fn hints_of(&self, commits: &[Commit]) -> Vec<Hint> {
+        self.store.hints().map(|_| commits.iter().flat_map(hints::of).collect()).unwrap_or_default()
+    }
+
+    fn send_hints(&self, all: Vec<Hint>) {
+        if let Some(hints) = self.store.hints().filter(|_| !all.is_empty()) {
+            hints.send(all);
+        }
     }
 
     fn lanes(&self) -> MutexGuard<'_, BTreeMap<u64, Lane>> {

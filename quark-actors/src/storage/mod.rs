@@ -34,6 +34,7 @@ pub mod commit;
 mod committer;
 mod forwarding;
 pub(crate) mod health;
+pub(crate) mod hints;
 mod identity;
 #[doc(hidden)]
 pub mod items;
@@ -181,6 +182,16 @@ pub fn open_files() -> usize {
 #[must_use]
 pub fn postgres_schema() -> String {
     [quark_core::postgres::MEMBERSHIP_PART.script(), postgres::STORE_PART.script()].join("\n")
+}
+
+/// Returns the channel and the payload of the `NOTIFY` that follows a transaction which has started this task or, without one, has
+/// sent other work. Not a stable interface.
+#[cfg(feature = "postgres")]
+#[doc(hidden)]
+#[must_use]
+pub fn postgres_hint(cluster: &str, task: Option<&str>) -> (String, String) {
+    let channel = quark_core::postgres::PostgresHints::channel(postgres::STORE_PART.name, cluster);
+    (channel, task.map_or_else(hints::intake, hints::task).to_string())
 }
 
 /// The error of an operation that was not carried out.

@@ -14,3 +14,4 @@ mod store_clock;
 mod stored;
 mod stored_messages;
 mod timers;
+mod workers;

@@ -17,6 +17,7 @@ use quark_actors::storage::{
 use quark_actors::{BoxFuture, Result};
 use tokio::time::Instant;
 
+use crate::air::Air;
 use crate::event::{Event, Moment, SiloId, Write};
 use crate::journals::{self, Claim, JobRecord, StoredJournal};
 use crate::ledger::{Mail, Queued, label};
@@ -60,6 +61,7 @@ impl Clock {
 pub(crate) struct Database {
     run: Arc<Run>,
     memory: MemoryStore,
+    air: Air,
     clock: Clock,
     /// For each actor, all that was stored since it was last deleted.
     copies: Mutex<Vec<Vec<Copy>>>,
@@ -75,12 +77,16 @@ impl Database {
             let clock = clock.clone();
             move || clock.now()
         });
-        Arc::new(Self { run, memory, clock, copies, expired: Mutex::default() })
+        Arc::new(Self { run, memory, air: Air::new(), clock, copies, expired: Mutex::default() })
     }
 
     /// Returns the store itself. Whoever writes to it calls [`decided`](Self::decided).
     pub(crate) fn memory(&self) -> &MemoryStore {
         &self.memory
+    }
+
+    pub(crate) fn air(&self) -> &Air {
+        &self.air
     }
 
     /// Lets the lifetime of tombstones pass on the store's clock.

@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime};
 use quark_actors::storage::commit::{Commit, CommitStore, Found, FoundWithKeys, Outcome, RowChange};
 use quark_actors::storage::items::{ItemPage, ItemStore, Span};
 use quark_actors::storage::jobs::{
-    FoundTask, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, StoredEntry, WholeJob,
+    FoundTask, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, ReadyQuery,
+    StoredEntry, WholeJob,
 };
 use quark_actors::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -15,6 +16,7 @@ use quark_actors::storage::{
     ActorKey, DueReminder, Record, Reminder, ReminderChange, ReminderStore, Store, Tag,
 };
 use quark_actors::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
+use quark_core::hints::Hints;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -45,11 +47,13 @@ pub(crate) struct Gate {
     /// The current fault, and its end.
     trouble: Arc<Mutex<Option<(Fault, Instant)>>>,
     edges: Arc<Edges>,
+    hints: Option<Hints>,
 }
 
 impl Gate {
     pub(crate) fn new(run: Arc<Run>, database: Arc<Database>, silo: SiloId) -> Self {
-        Self { edges: Arc::new(Edges::new(run.clone())), run, database, silo, trouble: Arc::default() }
+        let hints = (!one_in(4)).then(|| Hints::new(database.air().with_own_losses()));
+        Self { edges: Arc::new(Edges::new(run.clone())), run, database, silo, hints, trouble: Arc::default() }
     }
 
     /// Lets a fault of stores hit the operations that are sent in the next `time`.
@@ -277,6 +281,10 @@ impl CommitStore for Gate {
     fn jobs(&self) -> Option<&dyn JobStore> {
         Some(self)
     }
+
+    fn hints(&self) -> Option<&Hints> {
+        self.hints.as_ref()
+    }
 }
 
 impl JobStore for Gate {
@@ -290,13 +298,13 @@ impl JobStore for Gate {
         self.ask(move |database| database.memory().find_jobs(query, after, most))
     }
 
-    fn find_tasks(&self, query: JobQuery, most: usize, taken: Vec<u64>) -> Answer<Vec<FoundTask>> {
+    fn find_tasks(&self, query: ReadyQuery) -> Answer<Vec<FoundTask>> {
         let is_whole = one_in(2);
         self.ask(move |database| {
             let memory = database.memory().clone();
             Box::pin(async move {
                 let mut found = Vec::new();
-                for row in memory.find_jobs(query, None, most + taken.len()).await? {
+                for row in memory.find_jobs(JobQuery::Ready(query), None, usize::MAX).await? {
                     let task = memory.load_job(row.id.actor().clone(), Some(row.id.message())).await?;
                     found.push(task.filter(|_| is_whole).map_or(FoundTask::Listed(row), FoundTask::Whole));
                 }
@@ -316,6 +324,10 @@ impl JobStore for Gate {
 
     fn count_jobs(&self, with_ended: bool) -> Answer<Vec<JobCount>> {
         self.ask(move |database| database.memory().count_jobs(with_ended))
+    }
+
+    fn count_ready(&self, now: SystemTime) -> Answer<Vec<ReadyCount>> {
+        self.ask(move |database| database.memory().count_ready(now))
     }
 }
 

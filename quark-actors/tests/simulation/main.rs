@@ -8,6 +8,7 @@
 //! `flows` and `actor::flow`. A new promise is a function in `rules`.
 
 mod actor;
+mod air;
 mod calls;
 mod cluster;
 mod database;

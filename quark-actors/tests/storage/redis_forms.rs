@@ -200,8 +200,8 @@ async fn the_documented_rights_suffice_and_a_missing_one_is_named() {
     let refused: Vec<redis::Value> = server.ask("ACL LOG").await;
     assert!(refused.is_empty(), "{refused:?}");
 
-    // These are for other deployments, or only for options.
-    let elsewhere = ["role", "cluster|slots", "asking", "select", "wait"];
+    // These are for other deployments, or only for options and hints.
+    let elsewhere = ["role", "cluster|slots", "asking", "select", "wait", "publish", "subscribe"];
     let commands: Vec<_> = words.iter().filter_map(|word| word.strip_prefix('+')).collect();
     assert!(commands.len() > 10, "{commands:?}");
     for command in commands.into_iter().filter(|command| !elsewhere.contains(command)) {

@@ -56,6 +56,15 @@ impl Relay {
         }))
     }
 
+    pub(crate) fn address(&self) -> &str {
+        &self.0.address
+    }
+
+    /// Returns true while it has sockets or probes.
+    pub(crate) fn expects_pieces(&self) -> bool {
+        self.switchboard().expects_pieces()
+    }
+
     /// Returns the address if pieces may come for it.
     pub(crate) fn address_in_use(&self) -> Option<&str> {
         self.0.pump.get().map(|_| self.0.address.as_str())

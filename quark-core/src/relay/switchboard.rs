@@ -189,8 +189,11 @@ impl Switchboard {
 
     pub(super) fn next_exchange(&mut self) -> Option<Instant> {
         self.probes.retain(|_, echo| !echo.is_closed());
-        self.pace
-            .next_exchange(Waiting::of(&self.unsent), !self.sockets.is_empty() || !self.probes.is_empty())
+        self.pace.next_exchange(Waiting::of(&self.unsent), self.expects_pieces())
+    }
+
+    pub(super) fn expects_pieces(&self) -> bool {
+        !self.sockets.is_empty() || !self.probes.is_empty()
     }
 
     /// Returns the pieces to send.

@@ -26,6 +26,12 @@ impl TaskDefinition {
         self.module.rsplit('.').zip(other.module.rsplit('.')).all(|(own, other)| own == other)
     }
 
+    /// Returns the queue.
+    #[must_use]
+    pub fn queue(&self) -> &str {
+        &self.queue
+    }
+
     /// Returns true if both name the same queue.
     #[must_use]
     pub fn has_queue_of(&self, other: &Self) -> bool {
@@ -69,6 +75,11 @@ impl TaskDefinitions {
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&TaskDefinition> {
         self.groups.iter().find(|group| group.names.contains(name)).map(|group| &group.definition)
+    }
+
+    /// Iterates over the names and their definitions.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &TaskDefinition)> {
+        self.groups.iter().flat_map(|group| group.names.iter().map(|name| (name.as_str(), &group.definition)))
     }
 
     /// Returns when the silo got its tasks, in Unix microseconds by its own clock. So all observers put silos in the same order.

@@ -82,6 +82,12 @@ pub(crate) fn job_id(py: Python<'_>, actor_type: &str, actor_id: &str, message: 
     Ok(Request::job_id(actor_type, actor_id, message.parse().or_raise(py)?).to_string())
 }
 
+/// See [`storage::postgres_hint`].
+#[pyfunction]
+pub(crate) fn postgres_hint(cluster: &str, task: Option<&str>) -> (String, String) {
+    storage::postgres_hint(cluster, task)
+}
+
 /// Returns the type and the id of its actor.
 #[pyfunction]
 pub(crate) fn actor_of_job(id: &Bound<'_, PyAny>) -> PyResult<(String, String)> {

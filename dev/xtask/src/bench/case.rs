@@ -26,7 +26,7 @@ pub(super) struct Case {
     pub(super) work: &'static str,
     pub(super) store: Store,
     pub(super) callers: u32,
-    /// The number of actors, followers, rows, messages, steps or children.
+    /// The number of actors, followers, rows, messages, steps, children or names of tasks.
     pub(super) size: u32,
     /// Whether the silo has a process of its own, apart from the callers.
     pub(super) is_apart: bool,
@@ -63,7 +63,9 @@ impl Case {
     pub(super) fn seconds(&self) -> f64 {
         match self.work {
             "backlog" => 10.0,
-            "task-backlog" => 2.5,
+            "task-backlog" | "task-bulk" | "task-bulk-def" | "task-bulk-pool" => 2.5,
+            "task-idle" | "task-rest" => 20.0,
+            "task-rows" => 6.0,
             "task-start" => 1.8,
             "task-wait" => 6.0,
             "job" if self.needs_temporal() => 3.0,

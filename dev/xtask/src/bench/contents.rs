@@ -38,7 +38,7 @@ pub(super) fn growth(many: u32) -> Vec<Table> {
 }
 
 pub(super) fn jobs() -> Vec<Table> {
-    vec![tasks(), five_steps(), goals_of_jobs()]
+    vec![tasks(), workers(), five_steps(), goals_of_jobs()]
 }
 
 /// Transfers on PostgreSQL. Quark, like its peers, runs in the process of the callers.
@@ -116,6 +116,37 @@ fn tasks() -> Table {
     table
 }
 
+/// A work of `quark run` with its defaults, and with so many names of tasks.
+fn worker(work: &'static str, names: u32) -> Case {
+    Case::new(Python, work, Store::Postgres).callers(1).size(names).in_one_process()
+}
+
+/// The rate of a backlog, and the transactions of an idle worker.
+fn pgqueuer_with_defaults() -> [Figure; 2] {
+    let case = |work| Case::new(Peer("pgqueuer-defaults"), work, Store::Postgres).in_one_process();
+    [rate(case("task-backlog")), Figure::of(case("task-idle"), "transactions")]
+}
+
+fn workers() -> Table {
+    let mut table = Table::new(
+        "workers",
+        ["a backlog: tasks a second", "rows read to find a task of 0.2 s", "idle: transactions a second"],
+    );
+    for (name, names) in [("Quark, `async def`", 1), ("the same with 100 names", 100)] {
+        let [rows, idle] = [("task-rows", "rows"), ("task-rest", "transactions")]
+            .map(|(work, figure)| Figure::of(worker(work, names), figure));
+        table.row(name, [rate(worker("task-bulk", names)), rows, idle].map(Cell::Value));
+    }
+    for (name, work) in
+        [("Quark, `def`", "task-bulk-def"), ("the same with `--pool process`", "task-bulk-pool")]
+    {
+        table.row(name, [Cell::Value(rate(worker(work, 1))), Cell::Empty, Cell::Empty]);
+    }
+    let [backlog, idle] = pgqueuer_with_defaults().map(Cell::Value);
+    table.row("pgqueuer", [backlog, Cell::Empty, idle]);
+    table
+}
+
 fn five_steps() -> Table {
     let mut table = Table::new("jobs", ["one alone", "a second, 64 callers"]);
     let mut row = |name, case| table.row(name, [time_alone(case), rate(case)].map(Cell::Value));
@@ -143,8 +174,19 @@ fn goals_of_jobs() -> Table {
             // The tasks of pgqueuer are coroutines, and need no thread.
             _ => table.goal(&label, [backlog, its_backlog], AtLeast(0.87)),
         }
-        table.goal(&format!("{name}: from a start to its run / pgqueuer"), [wait, its_wait], AtMost(TIE));
+        let label = format!("{name}: from a start to its run / pgqueuer");
+        table.binding_goal(&label, [wait, its_wait], AtMost(TIE), AtMost(2.0));
     }
+    let [its_backlog, _] = pgqueuer_with_defaults();
+    table.goal(
+        "a backlog with the defaults / pgqueuer",
+        [rate(worker("task-bulk", 1)), its_backlog],
+        AtLeast(1.5),
+    );
+    let rows = [100, 1].map(|names| Figure::of(worker("task-rows", names), "rows"));
+    table.binding_goal("rows read for a task with 100 names / with one", rows, AtMost(TIE), AtMost(3.0));
+    let idle = Figure::of(worker("task-rest", 100), "transactions");
+    table.row("transactions a second of an idle worker, of 10 allowed", [Cell::Value(idle)]);
     for language in LANGUAGES {
         let inserts = [language, SQL].map(job);
         for (name, dbos) in DBOS {

@@ -52,6 +52,8 @@ impl Selection {
                         || case.work == "job"
                         || case.work == "task-backlog" && matches!(cell, Cell::Goal(..));
                     let rounds = match is_repeated {
+                        // These count, and do not depend on the machine.
+                        true if matches!(case.work, "task-idle" | "task-rest" | "task-rows") => 1,
                         true if is_comparison => ROUNDS_OF_COMPARISONS,
                         true => ROUNDS_OF_GOALS,
                         false => 1,

@@ -30,6 +30,9 @@ use crate::terms::{TASK_METHOD, Terms, id_made_of};
 use crate::type_context::TypeContext;
 use crate::typed_calls::JSON;
 
+/// The most bytes that a failed job keeps of its error's message. Every list of jobs reads them.
+const MAX_FAILURE: usize = 16 << 10;
+
 /// The method that is told of the end, if the actor has it.
 pub(crate) const ON_JOB_END: &str = "on_job_end";
 /// The most undos in one commit, and the size after which it takes no further one.
@@ -206,9 +209,10 @@ impl JobEnd<'_> {
         let (job, status, now) = (self.job, status_of(self.outcome), self.context.now());
         let (body, policy, options) = (job.body(), job.policy(), self.context.operations());
         let has_listener = body.parent.is_some() || body.is_tracked && policy.trusts_handles;
+        let most = if status == JobStatus::Failed { MAX_FAILURE } else { usize::MAX };
         let mut progress = JobProgress {
             ended: Some(to_millis(now)),
-            error: self.outcome.as_ref().err().map(StoredError::from),
+            error: self.outcome.as_ref().err().map(|error| StoredError::from(error).within(most)),
             doubts: self.entries.doubts(self.outcome.is_ok()),
             unread_signals: self.entries.unread_signals(),
             has_sent_undos: self.outcome.is_err() && !self.entries.undos().is_empty(),

@@ -160,9 +160,15 @@ impl StoredJob {
 
     /// Returns false once its time is over, while it lacks entries, and if it only leads to another job.
     pub(crate) fn is_known(&self, now: SystemTime) -> bool {
-        let is_over = self.status().has_ended()
-            && self.progress.kept_until.is_some_and(|until| from_millis(until) <= now);
-        !is_over && !self.progress.is_incomplete && self.replaced_by().is_none()
+        now < self.known_until()
+    }
+
+    /// Returns the time from which it is not [known](Self::is_known).
+    pub(crate) fn known_until(&self) -> SystemTime {
+        match self.progress.kept_until.filter(|_| self.status().has_ended()) {
+            _ if self.progress.is_incomplete || self.replaced_by().is_some() => SystemTime::UNIX_EPOCH,
+            until => until.map_or(*NEVER, from_millis),
+        }
     }
 
     /// Returns the job that runs in its place.

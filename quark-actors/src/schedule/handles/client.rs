@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use quark_core::hints::Listener;
 use quark_core::host::CallKey;
 use quark_core::{Actor, Caller, Error, ErrorKind, MAX_TIMEOUT, Result};
 use tokio::time::Instant;
@@ -14,11 +15,11 @@ use crate::operation::job::{JobId, JobRecord};
 use crate::operation::journal::Signal;
 use crate::schedule::messages::intake;
 use crate::schedule::wakeup::is_unknown;
-use crate::storage::ActorKey;
+use crate::storage::{ActorKey, hints};
 
 /// The time for which a silo holds back the answer about an outcome.
 pub(crate) const HOLD: Duration = Duration::from_secs(10);
-/// The first pause between two looks at the store for an outcome, and the longest.
+/// The first pause between two looks at the store for an outcome, and the longest. A hint ends it.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(250));
 /// Every so many questions about an outcome make sure that the job is still there.
 const CHECK_EVERY: u32 = 6;
@@ -121,7 +122,10 @@ impl JobClient {
         let end = timeout.map(|timeout| Instant::now() + timeout.min(MAX_TIMEOUT));
         let (mut polls, mut pause) = (if is_known { CHECK_EVERY - 1 } else { 0 }, PAUSES.0);
         let (mut job, mut problem, mut has_asked) = (job.clone(), String::new(), false);
+        let mut listener =
+            if let Self::Store(client) = self { client.listener() } else { Listener::default() };
         loop {
+            listener.follow(hints::end(&job));
             let is_known = polls % CHECK_EVERY != 0;
             let question = Question {
                 topic: Topic::Outcome as i32,
@@ -161,7 +165,7 @@ impl JobClient {
                 Err(error) if !self.may_pass(&error) => return Err(error),
                 Ok(_) if matches!(self, Self::Silos(_)) => polls += 1,
                 Ok(_) => {
-                    tokio::time::sleep(pause).await;
+                    drop(tokio::time::timeout(pause, listener.next()).await);
                     pause = PAUSES.1.min(pause + pause / 2);
                 }
                 Err(_) => tokio::time::sleep(HOLD / 20).await,

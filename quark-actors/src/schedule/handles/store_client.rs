@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use quark_core::hints::Listener;
 use quark_core::host::{self, CallKey};
 use quark_core::{Caller, Delivered, Error, ErrorKind, Result, TransportConfig, View};
 use tokio::sync::OnceCell;
@@ -104,6 +105,10 @@ impl StoreClient {
     /// Returns it with a silo or a client that tells the cluster of changes.
     pub(crate) fn telling(&self, caller: &Caller) -> Self {
         Self { caller: Some(caller.clone()), ..self.clone() }
+    }
+
+    pub(super) fn listener(&self) -> Listener {
+        self.link.listener()
     }
 
     pub(crate) async fn ask(&self, actor: &ActorKey, question: &Question) -> Result<Answer> {

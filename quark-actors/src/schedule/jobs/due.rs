@@ -16,24 +16,45 @@ use crate::storage::jobs::{JobClass, JobQuery, JobRow, JobStatus, Stage};
 /// The number of jobs that are read, and woken, at a time.
 const PAGE: usize = 1_000;
 
-/// `until` is the latest time that counts as soon.
+/// `until` is the latest time that counts as soon. Returns the partitions that have jobs to [forget].
 pub(crate) async fn look(
     caller: &Caller,
     link: &StoreLink,
     partitions: Vec<u16>,
     now: SystemTime,
     until: SystemTime,
-) -> Result<()> {
-    let orders = KnownOrders::of(caller);
+) -> Result<Vec<u16>> {
+    let (orders, mut with_expired) = (KnownOrders::of(caller), Vec::new());
     let mut pages = JobPages::of(link, JobQuery::Due { partitions, until });
-    while let Some(page) = pages.next(PAGE).await? {
-        let (ended, mut open): (Vec<_>, Vec<_>) =
-            page.into_iter().partition(|row| row.state.stage() == Stage::Ended);
-        open.retain(|row| {
-            row.verdict.is_some() || orders.is_paused(&row.id.actor().actor_type) != Some(true)
+    while let Some(mut page) = pages.next(PAGE).await? {
+        with_expired
+            .extend(page.iter().filter(|row| has_expired(row, now)).map(|row| row.id.actor().partition()));
+        with_expired.dedup();
+        page.retain(|row| {
+            row.state.stage() != Stage::Ended
+                && (row.verdict.is_some() || orders.is_paused(&row.id.actor().actor_type) != Some(true))
         });
-        wake(caller, &open).await;
-        let expired = ended.into_iter().filter(|row| row.due() <= Some(now)).map(|row| expire(link, row));
+        wake(caller, &page).await;
+    }
+    Ok(with_expired)
+}
+
+fn has_expired(row: &JobRow, now: SystemTime) -> bool {
+    row.state.stage() == Stage::Ended && row.due() <= Some(now)
+}
+
+/// Forgets the jobs whose time is over, unless the silo stops. That may take long, so no look waits for it.
+pub(crate) async fn forget(
+    caller: &Caller,
+    link: &StoreLink,
+    partitions: Vec<u16>,
+    now: SystemTime,
+) -> Result<()> {
+    let mut pages = JobPages::of(link, JobQuery::Due { partitions, until: now });
+    while caller.is_running()
+        && let Some(page) = pages.next(PAGE).await?
+    {
+        let expired = page.into_iter().filter(|row| has_expired(row, now)).map(|row| expire(link, row));
         try_join_all(expired.collect::<Vec<_>>()).await?;
     }
     Ok(())

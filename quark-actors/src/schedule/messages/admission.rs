@@ -3,33 +3,43 @@
 use std::time::Duration;
 
 use quark_core::{Caller, Result, View};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::intake::MESSAGES;
 use crate::clock::WorkGuard;
 use crate::persist::StoreLink;
 use crate::schedule::jobs::signals;
 use crate::schedule::wakeup::Wakeup;
+use crate::storage::hints;
 
-/// The pause after a look that has found nothing.
+/// The pause after a look that has found nothing. While hints reach the silo, it doubles up to the second.
 const INTERVAL: Duration = Duration::from_millis(50);
+const CALM_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after one that has failed. The silos that are not in charge look this often, too, in case the one that is hangs.
 const LONG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the silo stops. The scanner makes up for wake-ups that a crash loses.
 pub(crate) async fn run(caller: Caller, link: StoreLink) {
-    let mut has_failed = false;
+    let (mut has_failed, mut listener) = (false, link.listener());
+    let (mut pause, mut is_poll) = (Duration::ZERO, false);
+    listener.follow(hints::intake());
     while caller.is_running() {
         let admitted = admit(&caller, &link).await;
         if let (false, Err(error)) = (std::mem::replace(&mut has_failed, admitted.is_err()), &admitted) {
             tracing::warn!(target: quark_core::HANDLER, %error, "messages from transactions cannot be read");
         }
+        let longest = if listener.is_calm() { CALM_INTERVAL } else { INTERVAL };
+        if admitted == Ok(true) && is_poll && pause >= longest {
+            listener.note_miss();
+        }
+        pause = if admitted == Ok(true) { INTERVAL / 10 } else { (2 * pause).clamp(INTERVAL, longest) };
         let looked = Instant::now();
-        sleep(if admitted == Ok(true) { INTERVAL / 10 } else { INTERVAL }).await;
+        is_poll = timeout(pause, listener.next()).await.is_err();
         while looked.elapsed() < LONG_INTERVAL
             && caller.is_running()
             && (has_failed || !is_in_charge(&caller, &caller.view()))
         {
+            is_poll = false;
             sleep(4 * INTERVAL).await;
         }
     }

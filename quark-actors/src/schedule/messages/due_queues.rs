@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::join_all;
 use quark_core::metrics::Backlog;
 use quark_core::{Caller, Result};
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::census::{Census, DueCount};
@@ -45,13 +46,15 @@ pub(crate) struct DueQueues {
     lines: Mutex<(u64, BTreeSet<ActorKey>)>,
     /// The time from which a count that begins finds no pause of before a set-back of the clock.
     trusted_from: Mutex<Option<Instant>>,
+    /// By lane.
+    forgetting: Mutex<BTreeMap<u64, JoinHandle<()>>>,
     has_failed: AtomicBool,
 }
 
 impl DueQueues {
     pub(crate) fn new(link: StoreLink, clock: &Clock) -> Self {
-        let (census, job_census, lines, trusted_from, has_failed) = Default::default();
-        Self { link, clock: clock.clone(), census, job_census, lines, trusted_from, has_failed }
+        let (census, job_census, lines, trusted_from, forgetting, has_failed) = Default::default();
+        Self { link, clock: clock.clone(), census, job_census, lines, trusted_from, forgetting, has_failed }
     }
 
     pub(crate) fn census(&self) -> &Census {
@@ -82,11 +85,13 @@ impl DueQueues {
         caller: Caller,
         store: Arc<dyn Store>,
         lanes: BTreeMap<u64, Vec<u16>>,
-        _work: WorkGuard,
+        work: WorkGuard,
     ) -> bool {
         self.census.keep_lanes(|lane| lanes.contains_key(&lane));
-        let looks =
-            lanes.into_iter().map(|(lane, partitions)| self.look_at(&caller, &*store, lane, partitions));
+        let work = &Arc::new(work);
+        let looks = lanes
+            .into_iter()
+            .map(|(lane, partitions)| self.look_at(&caller, &*store, lane, partitions, work));
         // It waits for the pause after the last count, which the next look must not.
         let (this, counter) = (self.clone(), caller.clone());
         tokio::spawn(async move { this.job_census.refresh(&counter, &this.link).await });
@@ -104,6 +109,7 @@ impl DueQueues {
         store: &dyn Store,
         lane: u64,
         partitions: Vec<u16>,
+        work: &Arc<WorkGuard>,
     ) -> Result<()> {
         self.link.maintain(partitions.clone()).await;
         let Some(clock) = store.reminders() else { return Ok(()) };
@@ -125,7 +131,8 @@ impl DueQueues {
             }
         }
         self.census.set_due(lane, due);
-        due::look(caller, &self.link, partitions.clone(), now, until).await?;
+        let with_expired = due::look(caller, &self.link, partitions.clone(), now, until).await?;
+        self.forget(caller, lane, with_expired, now, work.clone());
         if partitions.contains(&job_census::PARTITION) {
             due::end_stale_pauses(caller, &self.link, now + CLOCK_TOLERANCE, self.distrusts(Instant::now()))
                 .await?;
@@ -150,6 +157,24 @@ impl DueQueues {
             }
         }
         Ok(())
+    }
+
+    /// Has expired jobs forgotten in the background, unless that is under way in this lane. What fails is left to the next look.
+    fn forget(
+        &self,
+        caller: &Caller,
+        lane: u64,
+        partitions: Vec<u16>,
+        now: SystemTime,
+        work: Arc<WorkGuard>,
+    ) {
+        let mut running = self.forgetting.lock().expect("no panic while locked");
+        running.retain(|_, task| !task.is_finished());
+        if !partitions.is_empty() && !running.contains_key(&lane) {
+            let (caller, link) = (caller.clone(), self.link.clone());
+            let forget = async move { drop((due::forget(&caller, &link, partitions, now).await, work)) };
+            running.insert(lane, tokio::spawn(forget));
+        }
     }
 
     fn distrusts(&self, time: Instant) -> bool {

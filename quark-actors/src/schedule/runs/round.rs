@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::join_all;
-use quark_core::Result;
+use quark_core::{ErrorKind, Result};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
@@ -68,6 +68,7 @@ impl Round<'_> {
         work: &mut WorkGuard,
     ) -> Next {
         let Courier { context, caller, actor, alarm, .. } = &self.courier;
+        let slots = context.task_slots().filter(|_| matches!(source, Source::Task(..)));
         let next = match kind {
             _ if !self.has_arrived().await => Ok(Next::Awaited(woken)),
             Kind::Jobs if self.courier.active.are_jobs_closed() => Ok(Next::Nothing),
@@ -76,6 +77,9 @@ impl Round<'_> {
             Kind::Verdicts => Box::pin(self.carry_out_verdicts()).await,
             Kind::Delays => Box::pin(self.end_delays()).await,
         };
+        if next.as_ref().is_err_and(|error| error.kind() == ErrorKind::StorageUnavailable) {
+            slots.inspect(|slots| slots.note_failure());
+        }
         if self.courier.is_here() {
             return next.unwrap_or_else(|_| self.after(Progress::Interrupted));
         }

@@ -17,18 +17,23 @@ mod change;
 mod entry;
 mod id;
 mod query;
+mod ready;
 mod row;
 mod status;
 mod tables;
+
+use std::time::SystemTime;
 
 use quark_core::{BoxFuture, Result};
 
 pub use self::change::{JobChange, JobCondition, NewJob};
 pub use self::entry::{EntryKey, StoredEntry};
 pub use self::id::JobId;
-pub(crate) use self::query::order_of_tasks;
+pub(super) use self::query::end_of_prefix;
 pub use self::query::{JobClass, JobCount, JobCursor, JobQuery};
-pub(super) use self::query::{end_of_prefix, ready_tasks};
+pub(crate) use self::ready::order_of_tasks;
+pub(super) use self::ready::ready_tasks;
+pub use self::ready::{Demand, Occasion, ReadyCount, ReadyQuery};
 pub use self::row::{FoundTask, JobRow, JobStart, JobState, Stage, WholeJob};
 pub use self::status::JobStatus;
 pub(super) use self::tables::{Effect, JobTables};
@@ -54,14 +59,9 @@ pub trait JobStore: Send + Sync {
     ) -> BoxFuture<'static, Result<Vec<JobRow>>>;
 
     /// Answers [`JobQuery::Ready`] as [`find_jobs`](Self::find_jobs) does. A store may return small tasks whole, which spares their
-    /// worker a read of each. `taken` has the numbers of those that it has already. They may be left out, and otherwise add to `most`.
-    fn find_tasks(
-        &self,
-        query: JobQuery,
-        most: usize,
-        taken: Vec<u64>,
-    ) -> BoxFuture<'static, Result<Vec<FoundTask>>> {
-        let rows = self.find_jobs(query, None, most + taken.len());
+    /// worker a read of each.
+    fn find_tasks(&self, query: ReadyQuery) -> BoxFuture<'static, Result<Vec<FoundTask>>> {
+        let rows = self.find_jobs(JobQuery::Ready(query), None, usize::MAX);
         Box::pin(async move { Ok(rows.await?.into_iter().map(FoundTask::Listed).collect()) })
     }
 
@@ -77,6 +77,9 @@ pub trait JobStore: Send + Sync {
     /// Returns the numbers of jobs that are not 0, in any order. Without `with_ended`, those of the statuses after a job's end may be
     /// missing.
     fn count_jobs(&self, with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>>;
+
+    /// Counts the tasks that [wait for a worker](JobRow::waits_for_worker), and are due by `now`. A name may have several counts.
+    fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>>;
 
     /// Returns how far the store is with the jobs of earlier releases. It changes nothing.
     fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {

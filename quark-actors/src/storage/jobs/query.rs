@@ -1,14 +1,14 @@
 //! The questions about many jobs. A store has an index for each.
 
-use std::cmp::Reverse;
 use std::time::SystemTime;
 
 use quark_core::Text;
 
 use super::id::JobId;
+use super::ready::ReadyQuery;
 use super::row::{JobRow, Stage};
 use super::status::JobStatus;
-use crate::storage::{ActorKey, to_millis};
+use crate::storage::ActorKey;
 
 /// The jobs to find. Where the order is not given, it is stable.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,16 +30,8 @@ pub enum JobQuery {
         /// The latest time.
         until: SystemTime,
     },
-    /// The tasks that [wait for a worker](JobRow::waits_for_worker). This has no pages, and `most` counts for each name: its tasks that are
-    /// due by `now`, in the order of `order_of_tasks`. For each priority that this reaches, the next task to become due is added.
-    Ready {
-        /// Their types.
-        names: Vec<Text>,
-        /// The latest time that counts as due.
-        now: SystemTime,
-        /// Partitions that have just changed. A store with an index for each may take a second to notice a change of another.
-        changed: Vec<u16>,
-    },
+    /// The tasks that [wait for a worker](JobRow::waits_for_worker). This has no pages, and `most` counts for each name.
+    Ready(ReadyQuery),
     /// The jobs of a class, with the [latest](JobRow::since) first.
     Newest {
         /// The class.
@@ -47,35 +39,6 @@ pub enum JobQuery {
         /// `None` for all types.
         actor_type: Option<Text>,
     },
-}
-
-/// Sorts the tasks of one name that are due: by priority; then those that were due at a time, since new ones could keep them waiting
-/// for ever; then as they have come.
-pub(crate) fn order_of_tasks(priority: i16, due: SystemTime) -> impl Ord + Copy {
-    (Reverse(priority), due == SystemTime::UNIX_EPOCH, due)
-}
-
-/// Answers [`JobQuery::Ready`] for one name from an index by priority and due time. `highest` returns the highest priority up to one,
-/// and `read` the first tasks of a priority whose due times are within two Unix milliseconds.
-pub(in crate::storage) fn ready_tasks<E>(
-    now: SystemTime,
-    most: usize,
-    highest: impl Fn(i16) -> Result<Option<i16>, E>,
-    read: impl Fn(i16, (i64, i64), usize) -> Result<Vec<JobRow>, E>,
-) -> Result<Vec<JobRow>, E> {
-    let (now, mut found, mut room, mut limit) = (to_millis(now), Vec::new(), most, Some(i16::MAX));
-    while room > 0
-        && let Some(priority) = limit.map(&highest).transpose()?.flatten()
-    {
-        for times in [(1, now), (0, 0)] {
-            let due = read(priority, times, room)?;
-            room -= due.len();
-            found.extend(due);
-        }
-        found.extend(read(priority, (now + 1, i64::MAX), 1)?);
-        limit = priority.checked_sub(1);
-    }
-    Ok(found)
 }
 
 /// Returns a string above those that begin with `prefix`, and below all others that follow it.

@@ -54,6 +54,14 @@ impl JobRow {
         self.start.is_task && matches!(self.state.status, JobStatus::Queued | JobStatus::Waiting)
     }
 
+    /// Returns the time from which a task that is due could have run. That of one which news has woken is not stored.
+    ///
+    /// PostgreSQL, SQLite and `count_ready.lua` of Redis have the same rule.
+    pub(in crate::storage) fn ready_since(&self) -> Option<SystemTime> {
+        let is_known = |due: &SystemTime| *due > SystemTime::UNIX_EPOCH || !self.state.was_claimed;
+        self.due().filter(is_known).map(|due| due.max(self.start.sent))
+    }
+
     /// Returns the time under which the scanners find it. They leave a task to the workers, unless it has a verdict.
     pub(in crate::storage) fn due_for_scanner(&self) -> Option<SystemTime> {
         self.due().filter(|_| !self.waits_for_worker() || self.verdict.is_some())

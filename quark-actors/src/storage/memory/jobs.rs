@@ -9,8 +9,8 @@ use bytes::Bytes;
 use quark_core::Text;
 
 use crate::storage::jobs::{
-    EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobTables, NewJob, Stage, StoredEntry,
-    WholeJob, ready_tasks,
+    Demand, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobTables, NewJob, ReadyCount,
+    Stage, StoredEntry, WholeJob, ready_tasks,
 };
 use crate::storage::queues::MessageId;
 use crate::storage::{ActorKey, to_millis};
@@ -85,8 +85,8 @@ impl Jobs {
                 let due = partitions.iter().flat_map(of_partition).filter(|(key, _)| Some(**key) > after);
                 due.take(most).map(|(_, id)| self.jobs[id].whole.row.clone()).collect()
             }
-            JobQuery::Ready { names, now, .. } => {
-                names.iter().flat_map(|name| self.ready(name, *now, most)).collect()
+            JobQuery::Ready(query) => {
+                query.demands.iter().flat_map(|demand| self.ready(demand, query.now, most)).collect()
             }
             // Only people ask this, and the stores of tests are small.
             JobQuery::Newest { class, actor_type } => {
@@ -119,7 +119,18 @@ impl Jobs {
         counts.into_iter().map(|((actor_type, class), count)| JobCount { actor_type, class, count }).collect()
     }
 
-    fn ready(&self, name: &Text, now: SystemTime, most: usize) -> Vec<JobRow> {
+    pub(super) fn count_ready(&self, now: SystemTime) -> Vec<ReadyCount> {
+        let due = self.ready.iter().filter(|((_, _, due, _), _)| *due <= to_millis(now));
+        let count = |((name, ..), id): (&(Text, _, _, _), _)| ReadyCount {
+            name: name.clone(),
+            count: 1,
+            since: self.jobs[id].whole.row.ready_since(),
+        };
+        due.map(count).collect()
+    }
+
+    fn ready(&self, demand: &Demand, now: SystemTime, most: usize) -> Vec<JobRow> {
+        let name = &demand.name;
         let between = |(low, from), (high, to)| {
             self.ready.range((name.clone(), low, from, 0)..=(name.clone(), high, to, u64::MAX))
         };
@@ -128,7 +139,7 @@ impl Jobs {
             let ids = between((priority, from), (priority, to)).take(most);
             Ok::<_, Infallible>(ids.map(|(_, id)| self.jobs[id].whole.row.clone()).collect())
         };
-        let Ok(found) = ready_tasks(now, most, highest, read);
+        let Ok(found) = ready_tasks(now, demand, most, highest, read);
         found
     }
 

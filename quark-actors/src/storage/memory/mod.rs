@@ -21,7 +21,7 @@ use super::commit::{
 };
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, JobTables as _, StoredEntry, WholeJob,
+    JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, JobTables as _, ReadyCount, StoredEntry, WholeJob,
 };
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -335,6 +335,10 @@ impl JobStore for MemoryStore {
 
     fn count_jobs(&self, _with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {
         self.run(|tables| tables.jobs.count())
+    }
+
+    fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {
+        self.run(move |tables| tables.jobs.count_ready(now))
     }
 }
 

@@ -8,42 +8,25 @@ use quark_core::postgres::{Access, FromSql, PostgresError, Row};
 use quark_core::{BoxFuture, Result, Text};
 
 use super::lookups::{EntryLookup, JobLookup, StageLookup};
+use super::rows::select;
 use super::{Inner, PostgresStore, rows, signed};
 use crate::storage::jobs::{
     Conversion, EntryKey, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart,
-    JobState, JobStatus, JobStore, StoredEntry, WholeJob, end_of_prefix,
+    JobState, JobStatus, JobStore, ReadyCount, ReadyQuery, StoredEntry, WholeJob, end_of_prefix,
 };
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{ActorKey, from_millis, to_millis};
 
-/// Completes a statement that reads jobs without their values.
-macro_rules! select {
-    ($rest:literal $(, $values:literal)?) => {
-        concat!(
-            "SELECT job, type, id, sender, sent, method, encoding, parent, priority, is_task, version, status, holder,
-            was_claimed, is_delayed, has_undos, is_problem, news_read, wakes, retry_at, watched, began, ended, attempts, retries, waits_for,
-            error, replaced_by, note, number, is_first, news, verdict",
-            $($values,)?
-            " FROM ",
-            $rest
-        )
-    };
-}
-pub(super) use select;
-
 const OF_ACTORS: &str = select!("quark.jobs_of_actors_10($1, $2, $3, $4, $5, $6, $7)");
 const DUE: &str = select!("quark.due_jobs_10($1, $2, $3, $4, $5, $6, $7)");
-/// Small tasks have their values. The `body` of the others is null.
-const READY: &str = select!(
-    "quark.ready_tasks_10($1, $2, $3, $4, $5), LATERAL (SELECT result IS NULL AND octet_length(arguments) + octet_length(body) <= 2048) size (is_small)",
-    ", CASE WHEN is_small THEN arguments END AS arguments, CASE WHEN is_small THEN body END AS body"
-);
 const NEWEST: &str = select!(
     "quark.newest_jobs_10($1, $2, $3, $4, $5, $6) ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT $6"
 );
 const COUNT: &str = "SELECT type, status AS class, count(*) FROM quark.job
         WHERE status <> '' AND status = ANY (string_to_array($2, ' ')) AND cluster = $1 GROUP BY status, type
     UNION ALL SELECT type, 'problem', count(*) FROM quark.job WHERE is_problem AND cluster = $1 GROUP BY type";
+const COUNT_READY: &str = "SELECT type, count(*), min(greatest(due, sent)) FILTER (WHERE due > 0 OR NOT was_claimed) AS since FROM quark.job
+    WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') GROUP BY type";
 const CONVERSION: &str = r"SELECT format >= 10, EXISTS (SELECT FROM quark.queue WHERE cluster = $1 AND (
         name = 'jobs' OR name = 'events' AND type <> 'quark.limit' OR (name LIKE 'journal-%' OR name LIKE 'ended-%') AND name NOT LIKE '%/%'))
     FROM quark.format WHERE part = 'store'";
@@ -75,15 +58,9 @@ impl JobStore for PostgresStore {
         })
     }
 
-    fn find_tasks(
-        &self,
-        query: JobQuery,
-        most: usize,
-        taken: Vec<u64>,
-    ) -> BoxFuture<'static, Result<Vec<FoundTask>>> {
+    fn find_tasks(&self, query: ReadyQuery) -> BoxFuture<'static, Result<Vec<FoundTask>>> {
         self.run(move |store| async move {
-            let JobQuery::Ready { names, now, .. } = query else { return Ok(Vec::new()) };
-            let rows = ready(&store, &names, now, signed(most), &taken).await?;
+            let rows = store.ready_tasks.read(&store, &query, usize::MAX).await?;
             rows.iter().map(|row| Columns::of(row).task()).collect()
         })
     }
@@ -116,6 +93,13 @@ impl JobStore for PostgresStore {
                 .iter()
                 .map(|row| Columns::of(row).count())
                 .collect()
+        })
+    }
+
+    fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {
+        self.run(move |store| async move {
+            let rows = store.read(COUNT_READY, &[&to_millis(now)]).await?;
+            rows.iter().map(|row| Columns::of(row).ready_count()).collect()
         })
     }
 
@@ -161,18 +145,15 @@ async fn find(store: &Inner, query: JobQuery, after: Option<&JobCursor>, most: i
             let due = after.and_then(|after| after.due).map_or(-1, to_millis);
             store.read(DUE, &[&parts, &to_millis(until), &first, &due, &number, &most]).await
         }
-        JobQuery::Ready { names, now, .. } => ready(store, &names, now, most, &[]).await,
+        JobQuery::Ready(query) => {
+            store.ready_tasks.read(store, &query, most.try_into().unwrap_or(usize::MAX)).await
+        }
         JobQuery::Newest { class, actor_type } => {
             let since = after.map_or(i64::MAX, |after| to_millis(after.since));
             let of = actor_type.as_ref().map_or("", Text::as_str);
             store.read(NEWEST, &[&class.as_str(), &of, &since, &number, &most]).await
         }
     }
-}
-
-async fn ready(store: &Inner, names: &[Text], now: SystemTime, most: i64, taken: &[u64]) -> Result<Vec<Row>> {
-    let taken: Vec<_> = taken.iter().map(|number| number.cast_signed()).collect();
-    store.read(READY, &[&names.join("\n").as_str(), &to_millis(now), &most, &taken]).await
 }
 
 /// A row whose columns are read by their names. What is null is empty.
@@ -268,6 +249,10 @@ impl<'a> Columns<'a> {
     fn count(&self) -> Result<JobCount> {
         let class = JobClass::named(self.get("class")?).ok_or_else(|| PostgresError::unreadable("status"))?;
         Ok(JobCount { actor_type: self.text("type")?, class, count: self.number("count")? })
+    }
+
+    fn ready_count(&self) -> Result<ReadyCount> {
+        Ok(ReadyCount { name: self.text("type")?, count: self.number("count")?, since: self.time("since")? })
     }
 
     fn get<T: FromSql<'a>>(&self, column: &str) -> Result<T> {

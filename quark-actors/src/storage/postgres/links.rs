@@ -1,4 +1,4 @@
-//! The connections of a store: one for reads, and up to two for commits, so that one batch is decided while
+//! The connections of a store: one for reads and hints, and up to two for commits, so that one batch is decided while
 //! the other waits for the disk.
 
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(super) const WRITERS: usize = 2;
 const EMPTIED: &str = "has lost the schema quark, and with it the states of actors; bring it back, or restart all silos to begin anew";
 
 pub(super) struct Links {
-    reads: PostgresLink,
+    reads: Arc<PostgresLink>,
     /// Each with the number of its statements under way.
     writes: [(PostgresLink, AtomicUsize); WRITERS],
     /// Without the password, for errors.
@@ -38,7 +38,7 @@ impl Links {
         let database = PostgresDatabase::new("storage", url, options.postgres_credentials, installation)?;
         let writes =
             [(); WRITERS].map(|()| (PostgresLink::new(Arc::clone(&database), true), AtomicUsize::new(0)));
-        Ok(Self { reads: PostgresLink::new(database, false), writes, url: url.to_string() })
+        Ok(Self { reads: PostgresLink::new(database, false).into(), writes, url: url.to_string() })
     }
 
     /// Adds the URL to an error.
@@ -52,7 +52,7 @@ impl Links {
         unavailable(&self.url, problem)
     }
 
-    pub(super) fn reads(&self) -> &PostgresLink {
+    pub(super) fn reads(&self) -> &Arc<PostgresLink> {
         &self.reads
     }
 

@@ -7,8 +7,8 @@ use std::time::SystemTime;
 use quark_core::postgres::{Parameter, PostgresError, Row};
 use quark_core::{Error, ErrorKind, Result, Text};
 
-use super::jobs::select;
 use super::links::Links;
+use super::rows::select;
 use super::signed;
 use crate::storage::batches::Batches;
 use crate::storage::items::{PAGE_BYTES, Span};

@@ -6,6 +6,7 @@ mod job_batch;
 mod jobs;
 mod links;
 mod lookups;
+mod ready_tasks;
 mod rows;
 mod transactions;
 mod upkeep;
@@ -13,7 +14,8 @@ mod upkeep;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use quark_core::postgres::{Parameter, PostgresPart, Row};
+use quark_core::hints::Hints;
+use quark_core::postgres::{Parameter, PostgresHints, PostgresPart, Row};
 use quark_core::{BoxFuture, Delivered, PostgresUrl, Result, Text};
 
 use self::commits::Commits;
@@ -22,6 +24,7 @@ use self::lookups::{
     ActivationLookup, ActorLookup, DueLookup, EntryLookup, ItemLookup, JobLookup, KeyLookup, Lookups,
     NamesLookup, QueueLookup, ReminderLookup, StageLookup,
 };
+use self::ready_tasks::ReadyTasks;
 use self::upkeep::Upkeep;
 use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, FoundWithKeys, Outcome, TransactionStore, within_limit};
@@ -85,6 +88,8 @@ struct Inner {
     jobs: Arc<Lookups<JobLookup>>,
     stages: Arc<Lookups<StageLookup>>,
     entries: Arc<Lookups<EntryLookup>>,
+    ready_tasks: ReadyTasks,
+    hints: Hints,
     upkeep: Arc<Upkeep>,
     /// The id of the store, once a commit has joined a transaction.
     id: tokio::sync::OnceCell<String>,
@@ -108,6 +113,8 @@ impl PostgresStore {
             jobs: Lookups::new(links.clone(), cluster),
             stages: Lookups::new(links.clone(), cluster),
             entries: Lookups::new(links.clone(), cluster),
+            ready_tasks: ReadyTasks::default(),
+            hints: Hints::new(PostgresHints::new(links.reads().clone(), STORE_PART.name, cluster)),
             upkeep: Arc::new(Upkeep::new(links.clone())),
             id: tokio::sync::OnceCell::new(),
             cluster: cluster.to_owned(),
@@ -194,6 +201,10 @@ impl CommitStore for PostgresStore {
 
     fn transactions(&self) -> Option<&dyn TransactionStore> {
         Some(self)
+    }
+
+    fn hints(&self) -> Option<&Hints> {
+        Some(&self.0.hints)
     }
 
     fn max_state(&self) -> Option<usize> {

@@ -406,9 +406,59 @@ AS $$ BEGIN
     ORDER BY p.n LIMIT most;
 END $$;
 
--- Returns up to `most` tasks of each name that wait for a worker, and are due by `until`: by priority, and first those that were due at
--- a time. For each priority that it reaches, it adds the next one to become due. `names` has a line for each. The tasks whose numbers
--- are `taken` are left out.
+-- Returns up to `mosts` tasks of each name that wait for a worker, are due by `until`, and have at least the priority in `lowests`: by
+-- priority, and first those that were due at a time. It adds the next one to become due, among the priorities that it reaches. The tasks
+-- whose numbers are `taken` are left out.
+CREATE OR REPLACE FUNCTION quark.ready_tasks_11(cl text, names text[], mosts int8[], lowests int4[], until int8, taken int8[])
+RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$
+DECLARE
+    name text; lowest int4; its_priority int4; room int8; times int8[]; n int8; later record; next_one record;
+    next_due int8 := 9223372036854775807;
+BEGIN
+    FOR name, room, lowest, its_priority IN
+        SELECT w.*, top.priority FROM unnest(names, mosts, lowests) w (a_type, most, low), LATERAL (
+            SELECT priority FROM quark.job
+            WHERE cluster = cl AND type = w.a_type AND priority >= w.low AND due IS NOT NULL AND is_task AND status IN ('queued', 'waiting')
+            ORDER BY priority DESC LIMIT 1) top
+    LOOP
+        WHILE its_priority IS NOT NULL LOOP
+            FOREACH times SLICE 1 IN ARRAY ARRAY[[1, until], [0, 0]] LOOP
+                RETURN QUERY SELECT * FROM quark.job
+                WHERE cluster = cl AND type = name AND priority = its_priority AND due BETWEEN times[1] AND times[2]
+                    AND is_task AND status IN ('queued', 'waiting') AND number NOT IN (SELECT unnest(taken))
+                ORDER BY due, number LIMIT room;
+                GET DIAGNOSTICS n = ROW_COUNT;
+                room := room - n;
+            END LOOP;
+            SELECT job, type, id, due INTO later FROM quark.job
+            WHERE cluster = cl AND type = name AND priority = its_priority AND due > until AND due < next_due
+                AND is_task AND status IN ('queued', 'waiting')
+            ORDER BY due, number LIMIT 1;
+            IF FOUND THEN next_one := later; next_due := later.due; END IF;
+            EXIT WHEN room = 0;
+            SELECT priority INTO its_priority FROM quark.job
+            WHERE cluster = cl AND type = name AND priority < its_priority AND priority >= lowest
+                AND due IS NOT NULL AND is_task AND status IN ('queued', 'waiting')
+            ORDER BY priority DESC LIMIT 1;
+        END LOOP;
+    END LOOP;
+    IF next_due < 9223372036854775807 THEN
+        RETURN QUERY SELECT * FROM quark.read_job_10(cl, next_one.type, next_one.id, next_one.job);
+    END IF;
+END $$;
+
+-- Returns true if a task with one of these names is queued, and was started after `since`. It passes over no older ones.
+CREATE OR REPLACE FUNCTION quark.has_new_tasks_11(cl text, names text[], since int8) RETURNS bool LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    RETURN EXISTS (SELECT FROM unnest(names) name, LATERAL (
+        SELECT FROM quark.job WHERE status <> '' AND status = 'queued' AND cluster = cl AND type = name AND coalesce(ended, sent) > since
+        ORDER BY coalesce(ended, sent) DESC LIMIT 1) new_one);
+END $$;
+
+-- The predecessor of `ready_tasks_11`, for silos of Quark 0.3.0.
 CREATE OR REPLACE FUNCTION quark.ready_tasks_10(cl text, names text, until int8, most int8, taken int8[]) RETURNS SETOF quark.job
 LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off

@@ -9,24 +9,21 @@ use tokio::time::Instant;
 use super::links::Links;
 use crate::storage::STORAGE;
 
-/// The server's views of what can hold vacuum back, each with a statement that lists the holders and the ages of their snapshots. A
+/// The server's views of what can hold vacuum back, each with a statement that lists the holders, the ages of their snapshots, and
+/// whether they are its cause: all later snapshots are as old as a transaction that has written and is still open, in any database. A
 /// running `VACUUM` has a snapshot, but holds nothing back.
 const HOLDERS: [(&str, &str); 3] = [
     (
         "pg_stat_activity",
-        "SELECT format('the transaction of process %s (user %s, application %L)', pid, usename, application_name),
-            greatest(age(backend_xmin), age(backend_xid))
-        FROM pg_stat_activity WHERE usename IS NOT NULL AND (datname = current_database() OR datname IS NULL)
+        "SELECT format('the transaction of process %s (user %s, application %L)', pid, usename, application_name), held.*
+        FROM pg_stat_activity, LATERAL (VALUES (age(backend_xid), true), (age(backend_xmin), false)) held (age, is_cause)
+        WHERE usename IS NOT NULL AND (is_cause OR datname = current_database() OR datname IS NULL) AND pid <> pg_backend_pid()
             AND coalesce(leader_pid, pid) NOT IN (SELECT pid FROM pg_stat_progress_vacuum)",
     ),
-    ("pg_replication_slots", "SELECT format('the replication slot %s', slot_name), age(xmin) FROM pg_replication_slots"),
-    (
-        "pg_prepared_xacts",
-        "SELECT format('the prepared transaction %L', gid), age(transaction) FROM pg_prepared_xacts
-        WHERE database = current_database()",
-    ),
+    ("pg_replication_slots", "SELECT format('the replication slot %s', slot_name), age(xmin), false FROM pg_replication_slots"),
+    ("pg_prepared_xacts", "SELECT format('the prepared transaction %L', gid), age(transaction), true FROM pg_prepared_xacts"),
 ];
-/// The number of later transactions from which a holder is named.
+/// The number of later transactions from which a holder is named. Tasks share theirs, so it is also named once it slows their reads.
 const OLD: i32 = 100_000;
 
 pub(super) struct Upkeep {
@@ -39,8 +36,10 @@ pub(super) struct Upkeep {
 
 #[derive(Default)]
 struct Findings {
-    /// What holds vacuum back.
-    holder: Option<String>,
+    /// What holds vacuum back most, with its age.
+    holder: Option<(i32, String)>,
+    /// The reads of tasks pass over many rows that vacuum cannot free.
+    has_slow_reads: bool,
     /// Why the sweep cannot run.
     obstacle: Option<String>,
     /// The views that the role may not read.
@@ -66,10 +65,21 @@ impl Upkeep {
             Findings { obstacle: Some(obstacle), .. } => {
                 Some(format!("keys and rows that have ended cannot be deleted: {obstacle}"))
             }
-            Findings { holder: Some(holder), .. } => Some(format!(
-                "{holder} keeps vacuum from freeing rows, so tables grow and messages get slower; end it"
-            )),
+            Findings { holder: Some((age, holder)), has_slow_reads, .. } if *age > OLD || *has_slow_reads => {
+                Some(format!(
+                    "{holder} keeps vacuum from freeing rows, so tables grow, and tasks and messages get slower; end it unless it is a backup"
+                ))
+            }
             _ => None,
+        }
+    }
+
+    pub(super) fn set_slow_reads(self: &Arc<Self>, has_slow_reads: bool) {
+        let mut findings = self.findings();
+        if !std::mem::replace(&mut findings.has_slow_reads, has_slow_reads) && has_slow_reads {
+            // The last look may have come before the cause.
+            findings.holder.take_if(|(age, _)| *age <= OLD);
+            self.begin();
         }
     }
 
@@ -100,15 +110,15 @@ impl Upkeep {
     }
 
     async fn look(&self) -> Result<(), PostgresError> {
-        let mut oldest = None;
+        let mut oldest = None::<(i32, bool, String)>;
         for (view, holders) in HOLDERS {
             if self.findings().hidden.contains(&view) {
                 continue;
             }
             let sql = format!(
-                "SELECT age, holder FROM ({holders}) holders (holder, age) WHERE age > $1 ORDER BY age DESC LIMIT 1"
+                "SELECT age, is_cause, holder FROM ({holders}) holders (holder, age, is_cause) WHERE age > 0 ORDER BY 1 DESC, 2 DESC LIMIT 1"
             );
-            match self.links.reads().read(&sql, &[&OLD]).await {
+            match self.links.reads().read(&sql, &[]).await {
                 Err(error) if error.is_forbidden() => {
                     tracing::info!(target: STORAGE, view,
                         "the role may not read this view of PostgreSQL, so the health cannot name all that holds vacuum back");
@@ -116,12 +126,12 @@ impl Upkeep {
                 }
                 rows => {
                     for row in rows? {
-                        oldest = oldest.max(Some((row.try_get::<_, i32>(0)?, row.try_get::<_, String>(1)?)));
+                        oldest = oldest.max(Some((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?)));
                     }
                 }
             }
         }
-        self.findings().holder = oldest.map(|(_, holder)| holder);
+        self.findings().holder = oldest.map(|(age, _, holder)| (age, holder));
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
-use quark_core::{Error, RedisCommand, RedisValue, Result, Text};
+use quark_core::{Error, RedisCommand, RedisValue, Result};
 use tokio::sync::Mutex;
 
 use super::connection::LazyConnection;
@@ -14,11 +14,12 @@ use super::ready_tasks::ReadyTasks;
 use super::script::{Part, Script, Table, text};
 use super::{MAX_READS, format, mail_format};
 use crate::storage::jobs::{
-    JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, Stage, StoredEntry, WholeJob, end_of_prefix,
+    JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, Occasion, ReadyCount, ReadyQuery, Stage,
+    StoredEntry, WholeJob, end_of_prefix,
 };
 use crate::storage::names::{escape, unescape};
 use crate::storage::queues::MessageId;
-use crate::storage::{ActorKey, MAX_LIST_BYTES, PARTITIONS};
+use crate::storage::{ActorKey, MAX_LIST_BYTES, PARTITIONS, from_millis, to_millis};
 
 /// The most entries, or jobs of one type, that a script reads, because it stops the server.
 const MAX_PAGE: usize = 1_000;
@@ -61,7 +62,7 @@ impl<'a> Jobs<'a> {
         after: Option<JobCursor>,
         most: usize,
     ) -> Result<Vec<JobRow>> {
-        if let JobQuery::Ready { .. } = query {
+        if let JobQuery::Ready(_) = query {
             let rows = self.rows(&self.search(query, None, most).await?).await?;
             return Ok(rows
                 .into_iter()
@@ -134,6 +135,28 @@ impl<'a> Jobs<'a> {
         Ok(counts.into_iter().map(count).collect())
     }
 
+    pub(super) async fn count_ready(&self, now: SystemTime) -> Result<Vec<ReadyCount>> {
+        let parse = |values: &[&Bytes]| {
+            let [name, count, since] = values else { return None };
+            let name = unescape(std::str::from_utf8(name).ok()?, ':').into();
+            Some(ReadyCount {
+                name,
+                count: mail_format::parse(count)?,
+                since: mail_format::parse(since).map(from_millis),
+            })
+        };
+        let mut counts = Vec::new();
+        for partitions in Vec::from_iter(0..PARTITIONS).chunks(MAX_READS) {
+            let lists = self.on_each(partitions, Part::CountReady, &[text(to_millis(now))]).await?;
+            for (partition, list) in partitions.iter().zip(lists) {
+                for values in self.connection.answers().strings(&list)?.chunks(3) {
+                    counts.push(parse(values).ok_or_else(|| self.unreadable(*partition))?);
+                }
+            }
+        }
+        Ok(counts)
+    }
+
     /// Returns the next [places](place) of a query.
     async fn search(&self, query: &JobQuery, after: Option<Place>, most: usize) -> Result<Vec<Place>> {
         let (partitions, bounds) = match query {
@@ -152,9 +175,7 @@ impl<'a> Jobs<'a> {
                 )
             }
             JobQuery::Due { partitions, until } => (partitions, mail_format::due_by(*until)),
-            JobQuery::Ready { names, now, changed } => {
-                return self.ready_tasks(names, *now, changed, most).await;
-            }
+            JobQuery::Ready(query) => return self.ready_tasks(query, most).await,
             JobQuery::Newest { class, actor_type } => {
                 let class = job_format::class_name(*class, actor_type.as_deref());
                 return self.newest(class, after, most).await;
@@ -163,15 +184,12 @@ impl<'a> Jobs<'a> {
         listing::find(self.connection, self.cluster, JOB_INDEX, partitions, bounds, after, most).await
     }
 
-    async fn ready_tasks(
-        &self,
-        names: &[Text],
-        now: SystemTime,
-        changed: &[u16],
-        most: usize,
-    ) -> Result<Vec<Place>> {
+    async fn ready_tasks(&self, query: &ReadyQuery, most: usize) -> Result<Vec<Place>> {
         let (mut ready, answers) = (self.ready.lock().await, self.connection.answers());
-        for partitions in ready.partitions_to_read(changed, Instant::now()).chunks(MAX_READS) {
+        // In a Redis Cluster, a change may reach its shard after its hint.
+        let is_calm = query.occasion == Occasion::CalmPoll && self.connection.cluster().is_none();
+        for partitions in ready.partitions_to_read(&query.changed, is_calm, Instant::now()).chunks(MAX_READS)
+        {
             let first = |partition: &u16| {
                 listing::first_of(&format::partition_key(self.cluster, *partition, JOB_INDEX), 'r')
             };
@@ -197,7 +215,7 @@ impl<'a> Jobs<'a> {
                 ready.set(partition, entries.collect());
             }
         }
-        Ok(names.iter().flat_map(|name| ready.take(name, now, most)).collect())
+        Ok(query.demands.iter().flat_map(|demand| ready.take(demand, query.now, most)).collect())
     }
 
     async fn newest(&self, class: String, after: Option<Place>, most: usize) -> Result<Vec<Place>> {
@@ -296,7 +314,7 @@ fn place(query: &JobQuery, job: &JobCursor) -> Option<Place> {
         JobQuery::OfActor(..) | JobQuery::OfActors { .. } => job_format::stage_entry(job),
         JobQuery::Due { .. } => job_format::due_entry(job)?,
         JobQuery::Newest { .. } => job_format::age(job),
-        JobQuery::Ready { .. } => return None,
+        JobQuery::Ready(_) => return None,
     };
     Some((job.id.actor().partition(), entry))
 }

@@ -7,6 +7,7 @@ mod commits;
 mod connection;
 mod conversion;
 mod format;
+mod hints;
 mod items;
 mod job_format;
 mod job_steps;
@@ -24,6 +25,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use quark_core::hints::Hints;
 use quark_core::{
     BoxFuture, Delivered, Error, RedisClient, RedisCommand, RedisUrl, RedisValue, Result, Text,
 };
@@ -32,6 +34,7 @@ use tokio::sync::Mutex;
 use self::checks::Checks;
 use self::commits::{Setup, Unknown};
 use self::connection::LazyConnection;
+use self::hints::RedisHints;
 use self::jobs::Jobs;
 use self::queues::Queues;
 use self::ready_tasks::ReadyTasks;
@@ -41,7 +44,7 @@ use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, StoredEntry, WholeJob,
+    Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, StoredEntry, WholeJob,
 };
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -71,6 +74,7 @@ struct Inner {
     /// Only in a Redis Cluster.
     relay: Option<Arc<Relay>>,
     ready_tasks: Mutex<ReadyTasks>,
+    hints: Hints,
     cluster: String,
     replicas: u16,
     max_state: usize,
@@ -79,11 +83,10 @@ struct Inner {
 impl RedisStore {
     pub(super) fn new(url: &RedisUrl, replicas: u16, cluster: &str, options: StoreOptions) -> Result<Self> {
         let checks = Arc::new(Checks::new(url.to_string(), cluster));
-        let connection = || -> Result<_> {
-            let client = RedisClient::new("storage", url.clone(), options.redis_credentials.clone())?;
-            Ok(Arc::new(LazyConnection::new(client, checks.clone())))
-        };
+        let client = || RedisClient::new("storage", url.clone(), options.redis_credentials.clone());
+        let connection = || client().map(|client| Arc::new(LazyConnection::new(client, checks.clone())));
         let reads = connection()?;
+        let hints = Hints::new(RedisHints::new(client()?, reads.clone(), cluster));
         let writes = if replicas > 0 { connection()? } else { reads.clone() };
         let sweeper = Arc::new(Sweeper::new(cluster, reads.clone()));
         let relay =
@@ -96,6 +99,7 @@ impl RedisStore {
             sweeper,
             relay,
             ready_tasks: Mutex::default(),
+            hints,
             cluster,
             replicas,
             max_state,
@@ -145,6 +149,10 @@ impl CommitStore for RedisStore {
 
     fn queues(&self) -> Option<&dyn QueueStore> {
         Some(self)
+    }
+
+    fn hints(&self) -> Option<&Hints> {
+        Some(&self.0.hints)
     }
 
     fn max_state(&self) -> Option<usize> {
@@ -208,6 +216,10 @@ impl JobStore for RedisStore {
 
     fn count_jobs(&self, _with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {
         self.run(move |store| async move { store.job_reads().count().await })
+    }
+
+    fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {
+        self.run(move |store| async move { store.job_reads().count_ready(now).await })
     }
 
     fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {

@@ -4,14 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant, SystemTime};
 
-use quark_core::Text;
-
 use super::job_format;
 use crate::storage::PARTITIONS;
-use crate::storage::jobs::order_of_tasks;
+use crate::storage::jobs::{Demand, order_of_tasks};
 
-/// The time within which each partition has its turn.
+/// The time within which each partition has its turn, and the same while hints tell of changes.
 const ROUND: Duration = Duration::from_secs(1);
+const CALM_ROUND: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct ReadyTasks {
@@ -32,9 +31,9 @@ struct Listed {
 
 impl ReadyTasks {
     /// Returns the partitions to read now.
-    pub(super) fn partitions_to_read(&mut self, changed: &[u16], now: Instant) -> Vec<u16> {
-        let (first, last_turn) = self.turn;
-        let share = last_turn.map_or(1.0, |last| (now - last).div_duration_f32(ROUND).min(1.0));
+    pub(super) fn partitions_to_read(&mut self, changed: &[u16], is_calm: bool, now: Instant) -> Vec<u16> {
+        let ((first, last_turn), round) = (self.turn, if is_calm { CALM_ROUND } else { ROUND });
+        let share = last_turn.map_or(1.0, |last| (now - last).div_duration_f32(round).min(1.0));
         let count = (share * f32::from(PARTITIONS)) as u16;
         if count > 0 {
             self.turn = ((first + count) % PARTITIONS, Some(now));
@@ -60,13 +59,13 @@ impl ReadyTasks {
     }
 
     /// Returns the entries of the first tasks of a name that are due, and that of the next one to become due.
-    pub(super) fn take(&mut self, name: &Text, now: SystemTime, most: usize) -> Vec<(u16, String)> {
+    pub(super) fn take(&mut self, demand: &Demand, now: SystemTime, most: usize) -> Vec<(u16, String)> {
         let all =
             self.by_partition.iter().flat_map(|(partition, all)| all.iter().map(|task| (*partition, task)));
-        let (mut due, later): (Vec<_>, Vec<_>) =
-            all.filter(|(_, task)| task.name == **name).partition(|(_, task)| task.due <= now);
+        let wanted = all.filter(|(_, task)| task.name == *demand.name && task.priority >= demand.lowest);
+        let (mut due, later): (Vec<_>, Vec<_>) = wanted.partition(|(_, task)| task.due <= now);
         due.sort_by_key(|(_, task)| (order_of_tasks(task.priority, task.due), task.sent));
-        due.truncate(most);
+        due.truncate(demand.room(most));
         self.stale.extend(due.iter().map(|(partition, _)| *partition));
         due.extend(later.into_iter().min_by_key(|(_, task)| task.due));
         due.into_iter().map(|(partition, task)| (partition, task.entry.clone())).collect()

@@ -74,6 +74,7 @@ parts! {
     ReadEntries: "read_entries";
     NewestJobs: "newest_jobs";
     CountJobs: "count_jobs";
+    CountReady: "count_ready" needs Steps, Job;
     ReadyTasks: "ready_tasks";
 }
 

@@ -10,8 +10,8 @@ use rusqlite::types::Type;
 use rusqlite::{Connection, OptionalExtension as _, Params, Result, Row, ToSql, params};
 
 use crate::storage::jobs::{
-    EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart, JobState, JobStatus,
-    JobTables, NewJob, Stage, StoredEntry, WholeJob, end_of_prefix, ready_tasks,
+    Demand, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart, JobState, JobStatus,
+    JobTables, NewJob, ReadyCount, Stage, StoredEntry, WholeJob, end_of_prefix, ready_tasks,
 };
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{ActorKey, MAX_LIST_BYTES, from_millis, to_millis};
@@ -69,6 +69,9 @@ const PROBLEMS: &str = select!(
 const NEXT_TYPE: &str = "SELECT min(type) FROM job INDEXED BY job_id WHERE cluster = ?1 AND type > ?2";
 const COUNT: &str =
     "SELECT count(*) FROM job INDEXED BY job_status WHERE cluster = ?1 AND type = ?2 AND status = ?3";
+const COUNT_READY: &str =
+    "SELECT type, count(*), min(max(ready_ms, since_ms)) FILTER (WHERE ready_ms > 0 OR NOT was_claimed)
+    FROM job INDEXED BY job_ready WHERE cluster = ?1 AND ready_ms <= ?2 GROUP BY type";
 const COUNT_PROBLEMS: &str =
     "SELECT count(*) FROM job INDEXED BY job_problem WHERE cluster = ?1 AND type = ?2 AND is_problem";
 const HAS_UNDOS: &str = "SELECT 1 FROM job INDEXED BY job_order
@@ -153,9 +156,10 @@ impl<'a> Jobs<'a> {
                 }
             }
             JobQuery::Due { partitions, until } => self.due(partitions, *until, after, most),
-            JobQuery::Ready { names, now, .. } => Ok(names
+            JobQuery::Ready(query) => Ok(query
+                .demands
                 .iter()
-                .map(|name| self.ready(name, *now, most))
+                .map(|demand| self.ready(demand, query.now, most))
                 .collect::<Result<Vec<_>>>()?
                 .concat()),
             JobQuery::Newest { class, actor_type } => {
@@ -219,6 +223,14 @@ impl<'a> Jobs<'a> {
         Ok(counts)
     }
 
+    pub(super) fn count_ready(&self, now: SystemTime) -> Result<Vec<ReadyCount>> {
+        let mut statement = self.connection.prepare_cached(COUNT_READY)?;
+        let counts = statement.query_map((self.cluster, to_millis(now)), |row| {
+            Ok(ReadyCount { name: text(row, 0)?, count: unsigned(row, 1)?, since: time(row, 2)? })
+        });
+        counts?.collect()
+    }
+
     fn of_actor(&self, actor: &ActorKey, stage: Stage, after: u64, most: usize) -> Result<Vec<JobRow>> {
         let values =
             (self.cluster, &*actor.actor_type, &*actor.actor_id, stage.as_str(), after.cast_signed());
@@ -246,11 +258,12 @@ impl<'a> Jobs<'a> {
         Ok(found)
     }
 
-    fn ready(&self, name: &str, now: SystemTime, most: usize) -> Result<Vec<JobRow>> {
+    fn ready(&self, demand: &Demand, now: SystemTime, most: usize) -> Result<Vec<JobRow>> {
+        let name = demand.name.as_str();
         let highest = |limit| {
             self.connection.prepare_cached(HIGHEST)?.query_row((self.cluster, name, limit), |row| row.get(0))
         };
-        ready_tasks(now, most, highest, |priority, (from, to), most| {
+        ready_tasks(now, demand, most, highest, |priority, (from, to), most| {
             self.rows(READY, (self.cluster, name, priority, from, to), most)
         })
     }

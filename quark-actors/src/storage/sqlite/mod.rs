@@ -31,7 +31,7 @@ use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, StoredEntry, WholeJob,
+    Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, StoredEntry, WholeJob,
 };
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -186,6 +186,10 @@ impl JobStore for SqliteStore {
 
     fn count_jobs(&self, with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {
         self.query_table("job", move |connection, cluster| Jobs::new(connection, cluster).count(with_ended))
+    }
+
+    fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {
+        self.query_table("job", move |connection, cluster| Jobs::new(connection, cluster).count_ready(now))
     }
 
     fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {

@@ -6,7 +6,7 @@ use quark_actors::storage::ActorKey;
 use quark_actors::storage::commit::{Commit, Condition, Outcome, StateChange};
 use quark_actors::storage::jobs::{
     EntryKey, FoundTask, JobChange, JobClass, JobCondition, JobId, JobQuery, JobRow, JobStart, JobState,
-    JobStatus, JobStore, NewJob, Stage, StoredEntry, WholeJob,
+    JobStatus, JobStore, NewJob, ReadyQuery, Stage, StoredEntry, WholeJob,
 };
 use quark_actors::storage::queues::Queue;
 
@@ -494,13 +494,9 @@ impl CheckJobs<'_> {
             self.change(task, JobChange::Start(NewJob { start, delayed_until: time.map(at), ..new_job(1) }))
                 .await?;
         }
+        let query = || ReadyQuery::of([actor.actor_type.clone()], at(1_000), vec![actor.partition()]);
         let are_ready = async |most, expected: &[&JobId], when: &str| -> Checked {
-            let query = JobQuery::Ready {
-                names: vec![actor.actor_type.clone()],
-                now: at(1_000),
-                changed: vec![actor.partition()],
-            };
-            let rows = done("find_jobs", self.store.find_jobs(query, None, most).await)?;
+            let rows = done("find_jobs", self.store.find_jobs(JobQuery::Ready(query()), None, most).await)?;
             let found: Vec<_> =
                 rows.iter().filter(|row| row.due() <= Some(at(1_000))).map(|row| &row.id).collect();
             let is_right = found.len() == expected.len() && expected.iter().all(|task| found.contains(task));
@@ -524,6 +520,20 @@ impl CheckJobs<'_> {
         are_ready(1, &[high], "at first").await?;
         are_ready(2, &[high, due], "at first").await?;
         are_ready(9, &[high, due, plain, low], "at first").await?;
+        let mut urgent = query();
+        urgent.demands[0].lowest = 1;
+        let found = done("find_tasks", self.store.find_tasks(urgent).await)?;
+        ensure!(
+            found.iter().map(|task| &task.row().id).eq([high]),
+            "the tasks from priority 1 on are {found:?}"
+        );
+        let counted = async || -> Checked<(u64, Option<SystemTime>)> {
+            let mut counts = done("count_ready", self.store.count_ready(at(1_000)).await)?;
+            counts.retain(|count| count.name == actor.actor_type);
+            Ok((counts.iter().map(|it| it.count).sum(), counts.iter().filter_map(|it| it.since).min()))
+        };
+        let count = counted().await?;
+        ensure!(count == (4, Some(new_job(1).start.sent)), "at first, the ready tasks are {count:?}");
         ensure!(scanned().await?.is_empty(), "scanners find tasks that wait for a worker");
         self.tasks_are_found_as_they_are_stored(high, due).await?;
 
@@ -535,9 +545,12 @@ impl CheckJobs<'_> {
         self.change(low, tell(key("signal", "go"))).await?;
         self.change(due, JobChange::Forget).await?;
         are_ready(9, &[behind, low], "after a signal").await?;
+        self.change(behind, JobChange::Forget).await?;
+        let count = counted().await?;
+        ensure!(count == (1, None), "a task that a signal has woken counts as {count:?}");
         self.change(low, tell(EntryKey::VERDICT)).await?;
         ensure!(scanned().await?.contains(low), "scanners do not find a task that is cancelled");
-        for task in [plain, behind, low, high, later] {
+        for task in [plain, low, high, later] {
             self.change(task, JobChange::Forget).await?;
         }
         Ok(())
@@ -545,9 +558,10 @@ impl CheckJobs<'_> {
 
     async fn tasks_are_found_as_they_are_stored(&self, first: &JobId, second: &JobId) -> Checked {
         let find = async |taken| {
-            let (names, changed) = (vec![first.actor().actor_type.clone()], vec![first.actor().partition()]);
-            let query = JobQuery::Ready { names, now: at(1_000), changed };
-            done("find_tasks", self.store.find_tasks(query, 1, taken).await)
+            let (name, changed) = (first.actor().actor_type.clone(), vec![first.actor().partition()]);
+            let mut query = ReadyQuery::of([name], at(1_000), changed);
+            (query.demands[0].most, query.demands[0].taken) = (1, taken);
+            done("find_tasks", self.store.find_tasks(query).await)
         };
         let mut taken = Vec::new();
         for (task, size) in [(first, 10), (second, 10_000)] {

@@ -3,6 +3,7 @@
 //! 1. One statement is under way at a time, also if its caller has gone. PgBouncer before 1.21 gives the server to another client
 //!    in the middle of a statement that was sent behind another.
 //! 2. Statements have no names, and leave nothing in the session, so that a pooler may give each to another server process.
+//!    Only a connection without a pooler listens.
 //! 3. A statement without an answer in time ends the connection. It is also cancelled, because a server process that waits for a
 //!    lock does not notice that end. A durable write is not: it may wait for a standby, and others would then see it too early.
 
@@ -10,19 +11,25 @@ use std::future::poll_fn;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, broadcast};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tokio_postgres::{AsyncMessage, CancelToken, Client, Row};
 
+use super::dialer::leads_to;
 use super::error::{Cause, PostgresError};
 use super::parameter::Parameter;
 use super::statement::Statement;
 
 /// The time limit of a request to cancel.
 const CANCEL_LIMIT: Duration = Duration::from_secs(3);
+
+/// The most notifications that wait for their listener. Further ones end the listening.
+const MAX_UNHEARD: usize = 256;
 
 /// Sends a request to cancel to the server process with this id, if the connection leads straight to it.
 pub(super) type Canceller = Box<dyn Fn(CancelToken, i32) -> BoxFuture<'static, ()> + Send + Sync>;
@@ -53,6 +60,8 @@ struct Shared {
     end: Arc<OnceLock<PostgresError>>,
     canceller: OnceLock<Canceller>,
     server_process: OnceLock<i32>,
+    /// Only the driver can send, so that they end with it.
+    notifications: broadcast::WeakSender<String>,
 }
 
 impl Connection {
@@ -62,7 +71,8 @@ impl Connection {
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let end = Arc::<OnceLock<_>>::default();
-        let reason = end.clone();
+        let (reason, notify) = (end.clone(), broadcast::Sender::new(MAX_UNHEARD));
+        let notifications = notify.downgrade();
         let driver = tokio::spawn(async move {
             let error = loop {
                 match poll_fn(|cx| socket.poll_message(cx)).await {
@@ -70,6 +80,7 @@ impl Connection {
                     Some(Ok(AsyncMessage::Notice(notice))) if notice.file() == Some("syncrep.c") => {
                         break PostgresError::new(Cause::Disconnect, notice.message());
                     }
+                    Some(Ok(AsyncMessage::Notification(it))) => drop(notify.send(it.payload().to_owned())),
                     Some(Ok(_)) => {}
                     Some(Err(error)) => break error.into(),
                     None => return,
@@ -83,6 +94,7 @@ impl Connection {
             end,
             canceller: OnceLock::new(),
             server_process: OnceLock::new(),
+            notifications,
         });
         Self { shared, turn: Arc::default(), overrides_isolation: false }
     }
@@ -133,6 +145,29 @@ impl Connection {
             ended.map(|()| Vec::new()).map_err(|error| PostgresError::from(error).ending_connection())
         };
         self.in_turn(Access::DurableWrite, limit, Box::pin(answer)).await.map(drop)
+    }
+
+    /// Returns the payloads of a channel; `None` behind a pooler, and after an error.
+    pub(super) async fn listen(&self, channel: &str, limit: Duration) -> Option<BoxStream<'static, String>> {
+        let payloads = self.shared.notifications.upgrade()?.subscribe();
+        let next = async |mut payloads: broadcast::Receiver<_>| Some((payloads.recv().await.ok()?, payloads));
+        self.change_session(format!("LISTEN {channel}"), limit)
+            .await
+            .then(|| stream::unfold(payloads, next).boxed())
+    }
+
+    pub(super) async fn unlisten(&self, limit: Duration) {
+        self.change_session("UNLISTEN *".to_owned(), limit).await;
+    }
+
+    /// Runs a command whose effect stays in the session, unless that is a pooler's. Returns true if it has succeeded.
+    async fn change_session(&self, command: String, limit: Duration) -> bool {
+        let (shared, Some(process)) = (self.shared.clone(), self.shared.server_process.get()) else {
+            return false;
+        };
+        let answer = async move { Ok(shared.client.batch_execute(&command).await.map(|()| Vec::new())?) };
+        leads_to(self.shared.client.cancel_token(), *process).await
+            && self.in_turn(Access::Read, limit, Box::pin(answer)).await.is_ok()
     }
 
     async fn in_turn(

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicI32, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
 
+use futures_util::stream::BoxStream;
 use tokio_postgres::Row;
 
 use super::connection::{Access, Connection};
@@ -252,8 +253,24 @@ impl PostgresLink {
         Ok(rows.first().ok_or_else(|| PostgresError::unreadable("clock"))?.try_get(0)?)
     }
 
+    /// See [`Connection::listen`].
+    pub(super) async fn listen(&self, channel: &str) -> Option<BoxStream<'static, String>> {
+        self.session().await.ok()?.connection.listen(channel, self.database.installation.limit()).await
+    }
+
+    pub(super) async fn unlisten(&self) {
+        if let Some(session) = self.open() {
+            session.connection.unlisten(self.database.installation.limit()).await;
+        }
+    }
+
     /// Tries twice if the connection has ended.
-    async fn ask(&self, sql: &str, values: &[&dyn Parameter], needs_part: bool) -> Result<Vec<Row>> {
+    pub(super) async fn ask(
+        &self,
+        sql: &str,
+        values: &[&dyn Parameter],
+        needs_part: bool,
+    ) -> Result<Vec<Row>> {
         let attempt = || async {
             let (session, installation) = (self.session().await?, &self.database.installation);
             if needs_part && session.format() == 0 {

@@ -22,6 +22,7 @@ use tokio_postgres::Config;
 use tokio_postgres::config::ChannelBinding;
 
 use self::cancellation::canceller;
+pub(super) use self::cancellation::leads_to;
 use self::login::{Failure, Login, Methods};
 use super::connection::Connection;
 use super::error::{Cause, PostgresError};

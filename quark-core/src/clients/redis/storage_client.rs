@@ -1,13 +1,20 @@
 //! The public Redis client for data other than membership, such as actor state.
 
-use ::redis::aio::ConnectionLike as _;
+use std::time::Duration;
+
+use ::redis::aio::{ConnectionLike as _, PubSubSink, PubSubStream};
 use ::redis::{Cmd, RedisResult, Value};
 use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::{self, BoxStream};
 
-use super::connection::{CommandConnection, Connector, PrimaryWatch, Reply};
+use super::connection::{CommandConnection, Connector, PrimaryWatch, RESPONSE_TIMEOUT, Reply};
 use super::store_error::{StoreError, StoreResult};
 use crate::clients::{RedisCredentials, RedisUrl};
 use crate::types::error::{Delivered, Error, ErrorKind, Result};
+
+/// A subscription that has been silent for this long makes sure that its server is still there.
+const PING_AFTER: Duration = Duration::from_secs(5);
 
 /// Connects to the Redis deployment that a URL names: a single server, the primary that sentinels report, or a cluster.
 pub struct RedisClient(Connector);
@@ -35,6 +42,20 @@ impl RedisClient {
         let connection = self.0.connect_watched().await;
         let refused = |error: StoreError| unavailable(&error, Delivered::No, !error.is_permanent());
         connection.map(|(commands, watch)| RedisConnection { commands, watch }).map_err(refused)
+    }
+
+    /// Returns the messages of a channel, until their connection ends; `None` if Redis is away or refuses that.
+    #[doc(hidden)]
+    pub async fn subscribe(&self, channel: String) -> Option<BoxStream<'static, String>> {
+        let next = async |(mut sink, mut messages): (PubSubSink, PubSubStream)| loop {
+            match tokio::time::timeout(PING_AFTER, messages.next()).await {
+                Ok(message) => return Some((message?.get_payload().unwrap_or_default(), (sink, messages))),
+                Err(_) => {
+                    drop(tokio::time::timeout(RESPONSE_TIMEOUT, sink.ping::<Value>()).await.ok()?.ok()?)
+                }
+            }
+        };
+        Some(stream::unfold(self.0.subscribe(&[channel]).await.ok()?.split(), next).boxed())
     }
 }
 

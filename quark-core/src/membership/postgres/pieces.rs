@@ -1,11 +1,15 @@
 //! The table `quark.link`, through which links go between machines that cannot dial each other.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use tokio::time::Instant;
 
 use crate::clients::postgres::{Access, Parameter, PostgresDatabase, PostgresError, PostgresLink, Row};
+use crate::hints::{Hint, Hints};
 use crate::relay::{Piece, PieceKind, PieceStore};
 use crate::telemetry::{LINK, LogThrottle};
 use crate::types::error::{Error, ErrorKind, Result};
@@ -15,19 +19,27 @@ const EXCHANGE: &str = "SELECT * FROM quark.exchange_pieces_2($1, $2, $3, $4, $5
 const LACKING_GRANT: &str = "SELECT format('GRANT SELECT, INSERT, UPDATE, DELETE ON quark.link TO %I', current_user)
     FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p WHERE NOT has_table_privilege('quark.link', p) LIMIT 1";
 
+/// A peer that has got a piece within this time is expected to look for further ones.
+const ATTENTIVE_FOR: Duration = Duration::from_secs(60);
+
 /// Has a connection of its own, which is opened on first use.
 pub(super) struct PostgresPieces {
     link: PostgresLink,
     /// The snapshot of the last exchange that has taken all the pieces that it saw.
     seen: Mutex<Option<String>>,
+    hints: Hints,
+    /// When each peer was last sent a piece.
+    peers: Mutex<HashMap<String, Instant>>,
     warnings: LogThrottle,
 }
 
 impl PostgresPieces {
-    pub(super) fn new(database: Arc<PostgresDatabase>) -> Self {
+    pub(super) fn new(database: Arc<PostgresDatabase>, hints: Hints) -> Self {
         Self {
             link: PostgresLink::new(database, false),
             seen: Mutex::default(),
+            hints,
+            peers: Mutex::default(),
             warnings: LogThrottle::default(),
         }
     }
@@ -66,8 +78,18 @@ impl PostgresPieces {
             &each(sent, |piece| piece.bytes.as_slice()),
         ];
         let rows = self.link.write(Access::Write, EXCHANGE, &values).await?;
+        self.tell_peers(sent);
         let snapshot = rows.first().ok_or_else(|| PostgresError::unreadable("pieces"))?.try_get(0)?;
         Ok((snapshot, rows.iter().filter_map(piece_in).collect()))
+    }
+
+    /// Each hint wakes all listeners of the database, so the probes and pings of an idle cluster get none.
+    fn tell_peers(&self, sent: &[Piece]) {
+        let (mut peers, now) = (self.peers.lock().expect("no panic while locked"), Instant::now());
+        peers.retain(|_, last| now < *last + ATTENTIVE_FOR);
+        let needs_hint =
+            |piece: &&Piece| peers.insert(piece.peer.clone(), now).is_none() || piece.is_urgent();
+        self.hints.send(sent.iter().filter(needs_hint).map(|piece| Hint::new(&piece.peer)));
     }
 
     async fn explain(&self, error: PostgresError) -> Error {

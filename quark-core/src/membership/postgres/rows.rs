@@ -1,6 +1,6 @@
 //! The rows of silos in PostgreSQL: the statements that call the functions of `membership.sql`.
 //!
-//! Subscribers poll a table of events on the same connection, because `LISTEN` hears nothing behind a pooler.
+//! Subscribers read a table of events on the same connection: after a hint, and at intervals, because a pooler passes none on.
 //!
 //! A copy of the database has the rows of silos that run on the original. So each row ends with its *place*, and one from another
 //! place counts as missing. A restart or a failover also changes the place, after which the silos write their rows again.
@@ -18,8 +18,10 @@ use super::MEMBERSHIP_PART;
 use super::pieces::PostgresPieces;
 use crate::clients::PostgresUrl;
 use crate::clients::postgres::{
-    Access, Cause, FromSql, Installation, Parameter, PostgresDatabase, PostgresError, PostgresLink, Row,
+    Access, Cause, FromSql, Installation, Parameter, PostgresDatabase, PostgresError, PostgresHints,
+    PostgresLink, Row,
 };
+use crate::hints::{Hint, Hints, Listener};
 use crate::membership::failure_detector::SiloRow;
 use crate::membership::shared_rows::agent::{MAX_OVERDUE, VOTE_TTL};
 use crate::membership::shared_rows::change_log::{ChangeRecord, ChangeSet};
@@ -37,8 +39,11 @@ use crate::types::names::SiloId;
 
 /// The time limit of a statement.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
-/// The pause between two polls at rest.
+/// The pause between two polls at rest, and that of a [calm](Listener::is_calm) subscriber.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const CALM_INTERVAL: Duration = Duration::from_secs(1);
+/// The topic of the hint at an event.
+const EVENT: &str = "event";
 /// The pause for [`LIVELY_FOR`] after a vote or a message, when more are likely to follow.
 const LIVELY_INTERVAL: Duration = Duration::from_millis(15);
 const LIVELY_FOR: Duration = Duration::from_millis(300);
@@ -93,7 +98,8 @@ pub(in crate::membership) struct PostgresRows(Arc<Shared>);
 
 struct Shared {
     url: PostgresUrl,
-    link: PostgresLink,
+    link: Arc<PostgresLink>,
+    hints: Hints,
     pieces: Arc<PostgresPieces>,
     relay: Relay,
     cluster: String,
@@ -115,12 +121,15 @@ impl PostgresRows {
         let (credentials, any_id) = (config.postgres_credentials.clone(), Box::new(|_: Option<&str>| Ok(())));
         let installation = Installation::new(&MEMBERSHIP_PART, ANSWER_LIMIT, any_id, true);
         let database = PostgresDatabase::new("membership", &url, credentials, installation)?;
-        let pieces = Arc::new(PostgresPieces::new(database.clone()));
+        let link = Arc::new(PostgresLink::new(database.clone(), false));
+        let hints = Hints::new(PostgresHints::new(link.clone(), MEMBERSHIP_PART.name, &config.cluster));
+        let pieces = Arc::new(PostgresPieces::new(database, hints.clone()));
         Ok(Self(Arc::new(Shared {
             url,
             relay: Relay::new(pieces.clone(), Box::new(move |trouble| views.set_relay_trouble(trouble))),
             pieces,
-            link: PostgresLink::new(database, false),
+            link,
+            hints,
             cluster: config.cluster.clone(),
             unreadable: UnreadableRows::default(),
             durations,
@@ -161,6 +170,13 @@ impl PostgresRows {
         self.run(operation, Access::Write, sql, values).await
     }
 
+    /// The same for a statement that may add an event.
+    async fn publish(&self, operation: &str, sql: &str, values: &[&dyn Parameter]) -> StoreResult<()> {
+        self.write(operation, sql, values).await?;
+        self.0.hints.send_now(Hint::new(EVENT)).await;
+        Ok(())
+    }
+
     /// Returns the text of the row that has prevented the write, and whether this incarnation was there before.
     async fn write_silo(
         &self,
@@ -194,39 +210,23 @@ impl PostgresRows {
         Ok(column::<i64>(rows.first(), 0)?.unwrap_or(0).unsigned_abs())
     }
 
-    /// Returns the number of the last event, and the messages after `since`. Also tells the relay of the pieces for `address`.
-    async fn poll(&self, since: i64, address: Option<&str>) -> StoreResult<(i64, Vec<String>)> {
+    /// Returns the number of the last event, the messages after `since`, and what waits for `address`.
+    async fn poll(&self, since: i64, address: Option<&str>) -> StoreResult<(i64, Vec<String>, Waiting)> {
         let seen = self.0.pieces.seen();
         let rows = match address {
             Some(address) => self.read("poll", POLL_AND_PEEK, &[&since, &address, &seen.as_deref()]).await?,
             None => self.read("poll", "SELECT * FROM quark.poll_1($1, $2)", &[&since]).await?,
         };
-        if address.is_some() {
-            self.0.relay.report(match column(rows.first(), 2)? {
-                None => Waiting::Nothing,
-                Some(false) => Waiting::Routine,
-                Some(true) => Waiting::Urgent,
-            });
-        }
-        Ok((column(rows.first(), 0)?.unwrap_or(0), column(rows.first(), 1)?.unwrap_or_default()))
+        let waiting = match column(address.and(rows.first()), 2)? {
+            None => Waiting::Nothing,
+            Some(false) => Waiting::Routine,
+            Some(true) => Waiting::Urgent,
+        };
+        Ok((column(rows.first(), 0)?.unwrap_or(0), column(rows.first(), 1)?.unwrap_or_default(), waiting))
     }
 
     fn liven(&self) {
         self.0.lively_until.send_replace(Instant::now() + LIVELY_FOR);
-    }
-
-    /// Waits until the poll after the one at `last` is due.
-    async fn next_poll(&self, last: Instant) {
-        let mut lively_until = self.0.lively_until.subscribe();
-        let silos = self.0.silos.load(Ordering::Relaxed).min(300) as u32;
-        loop {
-            let pause =
-                if last < *lively_until.borrow_and_update() { LIVELY_INTERVAL } else { POLL_INTERVAL };
-            let due = last + pause.max(PAUSE_PER_SILO * silos);
-            if tokio::time::timeout_at(due, lively_until.changed()).await.is_err() {
-                return;
-            }
-        }
     }
 }
 
@@ -266,25 +266,60 @@ impl StoreBackend for PostgresRows {
     }
 
     async fn subscribe(&self) -> StoreResult<Events> {
-        let (last, _) = self.poll(i64::MAX, None).await?;
-        Ok(Events { rows: self.clone(), last, polled: Instant::now(), messages: VecDeque::new() })
+        let ((last, ..), mut listener) = (self.poll(i64::MAX, None).await?, self.0.hints.listener());
+        listener.follow(Hint::new(EVENT));
+        listener.follow(Hint::new(self.relay().address()));
+        let (polled, messages) = (Instant::now(), VecDeque::new());
+        Ok(Events { rows: self.clone(), listener, has_hint: false, last, polled, messages })
     }
 }
 
 pub(in crate::membership) struct Events {
     rows: PostgresRows,
+    listener: Listener,
+    /// One has come since the last poll.
+    has_hint: bool,
     /// The number of the last event that was read.
     last: i64,
     polled: Instant,
     messages: VecDeque<String>,
 }
 
+impl Events {
+    /// Waits until the next poll is due. Returns true if it is one at rest.
+    async fn next_poll(&mut self) -> bool {
+        let mut lively_until = self.rows.0.lively_until.subscribe();
+        let silos = self.rows.0.silos.load(Ordering::Relaxed).min(300) as u32;
+        loop {
+            let pause = match self.polled < *lively_until.borrow_and_update() {
+                _ if self.has_hint => Duration::ZERO,
+                true => LIVELY_INTERVAL,
+                false if self.listener.is_calm() => CALM_INTERVAL,
+                false => POLL_INTERVAL,
+            };
+            tokio::select! {
+                () = tokio::time::sleep_until(self.polled + pause.max(PAUSE_PER_SILO * silos)) => {
+                    return pause >= POLL_INTERVAL;
+                }
+                _ = self.listener.next() => self.has_hint = true,
+                _ = lively_until.changed() => {}
+            }
+        }
+    }
+}
+
 impl Subscription for Events {
     async fn next(&mut self) -> Option<String> {
         while self.messages.is_empty() {
-            self.rows.next_poll(self.polled).await;
-            let (last, messages) =
-                self.rows.poll(self.last, self.rows.relay().address_in_use()).await.ok()?;
+            let is_at_rest = self.next_poll().await;
+            let (relay, address) = (self.rows.relay(), self.rows.relay().address_in_use());
+            let (last, messages, waiting) = self.rows.poll(self.last, address).await.ok()?;
+            // Few probes and pings have a hint. A relay that expects some looks often enough by itself.
+            let is_probed = waiting == Waiting::Routine && !relay.expects_pieces();
+            if is_probed || is_at_rest && (waiting == Waiting::Urgent || !messages.is_empty()) {
+                self.listener.note_miss();
+            }
+            address.inspect(|_| relay.report(waiting));
             // The server has lost events, and gives out their numbers again.
             if last < self.last {
                 return None;
@@ -293,6 +328,7 @@ impl Subscription for Events {
                 self.rows.liven();
             }
             (self.last, self.polled, self.messages) = (last, Instant::now(), messages.into());
+            self.has_hint = false;
         }
         self.messages.pop_front()
     }
@@ -342,14 +378,12 @@ impl MembershipStore for PostgresRows {
 
     async fn end_incarnation(&self, silo: &SiloInfo) -> StoreResult<()> {
         let sql = "SELECT FROM quark.end_silo_1($1, $2, $3)";
-        self.write("end_incarnation", sql, &[&silo.silo_id.as_str(), &signed(silo.incarnation)])
-            .await
-            .map(drop)
+        self.publish("end_incarnation", sql, &[&silo.silo_id.as_str(), &signed(silo.incarnation)]).await
     }
 
     async fn announce(&self, announcement: Announcement, id: &SiloId) -> StoreResult<()> {
         let message = announcement.message(id);
-        self.write("publish", PUBLISH, &[&message.as_str(), &id.as_str()]).await.map(drop)
+        self.publish("publish", PUBLISH, &[&message.as_str(), &id.as_str()]).await
     }
 
     async fn version(&self) -> StoreResult<Option<i64>> {
@@ -410,7 +444,7 @@ impl MembershipStore for PostgresRows {
 
     async fn publish_suspicion(&self, id: &SiloId, incarnation: u64) -> StoreResult<()> {
         let message = format!("suspect:{incarnation}:{id}");
-        self.write("publish", PUBLISH, &[&message.as_str(), &None::<&str>]).await.map(drop)
+        self.publish("publish", PUBLISH, &[&message.as_str(), &None::<&str>]).await
     }
 
     async fn scan(&self, (): ()) -> StoreResult<(Vec<SiloId>, Option<()>)> {

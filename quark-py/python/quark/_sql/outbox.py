@@ -12,7 +12,7 @@ from .._actors.step_levels import running_job, running_task
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.properties import cached_property
 from .._runtime.requests import current, running_cluster
-from . import stand_in
+from . import hints, stand_in
 from .statements import Execute, Statement, explained
 
 _CALL = "SELECT quark.%s({}, {}, {}, key => {}, cluster => {}, encoded => {}, encoding => {}, traceparent => {})"
@@ -61,8 +61,15 @@ class Message:
             sent = await execute(self._statement(letter, None))
         return sent if self._has_handle else None
 
+    def hint(self, cluster: Optional[str]) -> Optional[Statement]:
+        """Returns what should follow the commit, if anything."""
+        return hints.statement(self._cluster_name(cluster), self.letter.actor_type if self.is_task else None)
+
+    def _cluster_name(self, cluster: Optional[str]) -> str:
+        return self._cluster or running_cluster() or cluster or _quark.variable("QUARK_CLUSTER") or "quark"
+
     def _statement(self, letter: messages.Letter, cluster: Optional[str]) -> Statement:
-        cluster = self._cluster or running_cluster() or cluster or _quark.variable("QUARK_CLUSTER") or "quark"
+        cluster = self._cluster_name(cluster)
         if letter.terms is not None:
             common = (*_values_of(letter.terms), self._key, cluster, bytes(letter.payload), letter.traceparent)
             if letter.terms.is_task:

@@ -196,12 +196,21 @@ def _send_on(connection: Any, message: Message) -> Optional[str]:
         return job or message.id
     if stand_in.current() is not None or _settings.has_one_transaction():
         job = message.send(execute, _settings.cluster(), functools.partial(transaction.on_commit, using=connection.alias))
+        if stand_in.current() is None and (connection.in_atomic_block or connection.get_autocommit()):
+            transaction.on_commit(functools.partial(_send_hint, connection, message), connection.alias)
         return job
     if _has_transaction(connection):
         _pending.keep(connection, message, _store)
     else:
         transaction.on_commit(functools.partial(_store, [message]), using=connection.alias)
     return message.id
+
+
+def _send_hint(connection: Any, message: Message) -> None:
+    """Uses the driver's own connection, so that it does not count among the queries of the application."""
+    if connection.connection is not None and (hint := message.hint(_settings.cluster())):
+        with contextlib.suppress(connection.Database.Error), connection.connection.cursor() as cursor:
+            cursor.execute(hint.text("%s"), hint.values)
 
 
 def _is_held(connection: Any) -> bool:
@@ -214,7 +223,7 @@ def _has_schema(connection: Any) -> bool:
 
 
 def _store(messages: list[Message]) -> None:
-    """Has a store of its own take what a transaction has sent. Workers look for tasks often, but silos seldom for other work."""
+    """Has a store of its own take what a transaction has sent. That tells workers of tasks, but not silos of other work."""
     if messages:
         Location(_settings.storage(), _settings.cluster()).jobs().store_all([one.request() for one in messages])
     actors = {message.letter[:2] for message in messages if not message.is_task}

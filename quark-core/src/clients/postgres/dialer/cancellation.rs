@@ -24,17 +24,21 @@ pub(super) fn canceller(server: &Server, tls: Option<PostgresTls>) -> Canceller 
     })
 }
 
+/// Returns true if a connection leads straight to the server process with this id. A pooler makes up another.
+pub(in crate::clients::postgres) async fn leads_to(token: CancelToken, process: i32) -> bool {
+    request_to_cancel(token).await.is_ok_and(|request| request.get(8..12) == Some(&process.to_be_bytes()))
+}
+
 async fn cancel(
     server: &Server,
     tls: Option<PostgresTls>,
     token: CancelToken,
     process: i32,
 ) -> io::Result<()> {
-    let request = request_to_cancel(token).await?;
-    // A pooler makes up the id of the process.
-    if request.get(8..12) != Some(&process.to_be_bytes()) {
+    if !leads_to(token.clone(), process).await {
         return Ok(());
     }
+    let request = request_to_cancel(token).await?;
     if server.is_socket() {
         return send(UnixStream::connect(server.to_string()).await?, &request).await;
     }

@@ -1,20 +1,26 @@
 //! Counts the jobs of the whole cluster that have not ended, and names those that need an operator. One silo does that for all.
 
+mod problems;
+mod ready_tasks;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::metrics::{Backlog, JobCause, JobTrouble};
+use futures_util::future::try_join_all;
+use quark_core::metrics::{Backlog, JobCause, JobTrouble, MetricSet};
 use quark_core::{Caller, Result, Text, View};
 use tokio::time::Instant;
 
+use self::problems::Problems;
+use self::ready_tasks::ReadyTasks;
 use super::controls::{self, Orders};
 use super::jobs::pauses;
 use super::messages::intake::{MESSAGES, partition_id};
 use super::reminders::{cron_jobs, declared_crons};
-use crate::operation::job::{JobId, StoredJob};
+use crate::operation::job::JobId;
 use crate::persist::StoreLink;
 use crate::storage::ActorKey;
 use crate::storage::jobs::{JobClass, JobCount, JobQuery, Stage};
@@ -23,12 +29,8 @@ use crate::storage::jobs::{JobClass, JobCount, JobQuery, Stage};
 pub(super) const CHANGED: &str = "quark.changed";
 /// It is the one with this partition.
 pub(super) const PARTITION: u16 = 0;
-/// The most problems of a type that are read.
-const MAX_KNOWN: usize = 1_000;
 /// The most jobs of a cron that are looked at.
 const MAX_CRONS: usize = 20;
-/// The maximum length of an error, in characters.
-const MAX_TEXT: usize = 300;
 /// A count is followed by a pause that is this many times as long, within these bounds.
 const PAUSE_FACTOR: u32 = 5;
 const MIN_PAUSE: Duration = Duration::from_millis(100);
@@ -42,10 +44,19 @@ pub(crate) fn announce(caller: &Caller) {
 #[derive(Default)]
 pub(crate) struct JobCensus {
     findings: Mutex<Findings>,
-    /// Locked during a count. It has the time from which the next may begin.
-    counting: tokio::sync::Mutex<Option<Instant>>,
+    ready_tasks: Mutex<ReadyTasks>,
+    /// Locked during a count.
+    last: tokio::sync::Mutex<LastCount>,
     /// A count waits for that.
     is_asked_for: AtomicBool,
+}
+
+#[derive(Default)]
+struct LastCount {
+    /// The time from which the next may begin.
+    next: Option<Instant>,
+    /// By type.
+    problems: BTreeMap<Text, Problems>,
 }
 
 #[derive(Default)]
@@ -55,6 +66,10 @@ struct Findings {
 }
 
 impl Findings {
+    fn is_paused(&self, name: &str) -> bool {
+        self.troubles.iter().any(|it| matches!(it.cause, JobCause::PausedType) && it.actor_type == name)
+    }
+
     fn add_types_without_silos(&mut self, view: &View) {
         let waiting =
             self.backlogs.iter().filter(|(name, it)| it.waiting_jobs > 0 && view.ring(name).is_empty());
@@ -72,6 +87,18 @@ impl JobCensus {
         self.findings.lock().expect("no panic while locked")
     }
 
+    fn ready_tasks(&self) -> MutexGuard<'_, ReadyTasks> {
+        self.ready_tasks.lock().expect("no panic while locked")
+    }
+
+    pub(super) fn collect(&self, metrics: &mut MetricSet) {
+        self.ready_tasks().collect(metrics);
+    }
+
+    fn forget(&self) {
+        (*self.findings(), *self.ready_tasks()) = Default::default();
+    }
+
     pub(super) fn backlogs(&self) -> BTreeMap<String, Backlog> {
         self.findings().backlogs.clone()
     }
@@ -84,26 +111,34 @@ impl JobCensus {
     pub(super) async fn refresh(&self, caller: &Caller, link: &StoreLink) -> Result<()> {
         let is_in_charge = || caller.owns(MESSAGES, &partition_id(PARTITION)).unwrap_or(false);
         if !is_in_charge() {
-            *self.findings() = Findings::default();
+            self.forget();
             return Ok(());
         }
         if self.is_asked_for.swap(true, Ordering::AcqRel) {
             return Ok(());
         }
-        let mut next = self.counting.lock().await;
-        tokio::time::sleep_until(next.unwrap_or_else(Instant::now)).await;
+        let mut last = self.last.lock().await;
+        tokio::time::sleep_until(last.next.unwrap_or_else(Instant::now)).await;
         self.is_asked_for.store(false, Ordering::Release);
         let began = Instant::now();
-        let mut findings = count(link).await?;
+        let mut findings = count(link, &mut last.problems).await?;
+        let has_jobs = findings.backlogs.values().any(|backlog| backlog.waiting_jobs > 0);
+        let mut ready = if has_jobs { link.count_ready(link.now().await?.shown).await? } else { Vec::new() };
+        // More workers would not run them.
+        ready.retain(|tasks| !findings.is_paused(&tasks.name));
         findings.add_types_without_silos(&caller.view());
-        *next = Some(Instant::now() + (PAUSE_FACTOR * began.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE));
-        *self.findings() = if is_in_charge() { findings } else { Findings::default() };
+        last.next = Some(Instant::now() + (PAUSE_FACTOR * began.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE));
+        *self.findings() = findings;
+        self.ready_tasks().update(ready, &caller.view(), link.estimated_time());
+        if !is_in_charge() {
+            self.forget();
+        }
         Ok(())
     }
 }
 
-async fn count(link: &StoreLink) -> Result<Findings> {
-    let mut findings = Findings::default();
+async fn count(link: &StoreLink, problems: &mut BTreeMap<Text, Problems>) -> Result<Findings> {
+    let (mut findings, mut known) = (Findings::default(), std::mem::take(problems));
     for JobCount { actor_type, class, count } in link.count_jobs(false).await? {
         match class {
             JobClass::Status(status) if status.has_ended() => {}
@@ -112,15 +147,20 @@ async fn count(link: &StoreLink) -> Result<Findings> {
                 findings.backlogs.entry(actor_type.into()).or_default().add(&jobs);
             }
             JobClass::Problem => {
-                let (count, troubles) = problems(link, &actor_type, count).await?;
+                let read =
+                    known.remove(&actor_type).unwrap_or_default().read(link, &actor_type, count).await?;
+                let (count, troubles) = read.troubles(link.now().await?.shown);
+                problems.insert(actor_type.clone(), read);
                 findings.backlogs.entry(actor_type.into()).or_default().failed_jobs = count;
                 findings.troubles.extend(troubles);
             }
         }
     }
-    for actor_type in findings.backlogs.iter().filter(|(_, it)| it.waiting_jobs > 0).map(|(name, _)| name) {
-        findings.troubles.extend(skipping_crons(link, actor_type).await?);
-    }
+    let with_jobs = findings.backlogs.iter().filter(|(_, it)| it.waiting_jobs > 0);
+    // All at once, so that they share a statement.
+    let skipping =
+        try_join_all(with_jobs.map(|(name, _)| skipping_crons(link, name)).collect::<Vec<_>>()).await?;
+    findings.troubles.extend(skipping.into_iter().flatten());
     for actor_type in controls::read::<Orders>(link).await?.paused.into_keys() {
         let count = findings.backlogs.get(&actor_type).map_or(0, |backlog| backlog.waiting_jobs);
         findings.troubles.push(JobTrouble {
@@ -150,32 +190,4 @@ async fn skipping_crons(link: &StoreLink, actor_type: &str) -> Result<Vec<JobTro
         troubles.extend((times > 0).then(|| trouble(&row.id, 1, JobCause::Skipped { method, times })));
     }
     Ok(troubles)
-}
-
-/// Returns the number of a type's problems that are still known, and names one of each kind: of failures, the newest with the commonest cause.
-async fn problems(link: &StoreLink, actor_type: &Text, count: u64) -> Result<(u64, Vec<JobTrouble>)> {
-    let query = JobQuery::Newest { class: JobClass::Problem, actor_type: Some(actor_type.clone()) };
-    let (newest, now) = (link.find_jobs(query, None, MAX_KNOWN).await?, link.now().await?.shown);
-    let known: Vec<_> = newest.into_iter().map(StoredJob::listed).filter(|job| job.is_known(now)).collect();
-    let older = if known.len() == MAX_KNOWN { count.saturating_sub(MAX_KNOWN as u64) } else { 0 };
-    let doubtful: Vec<_> = known.iter().filter(|job| !job.record().doubts.is_empty()).collect();
-    let in_doubt = doubtful.len() as u64 + if doubtful.len() == MAX_KNOWN { older } else { 0 };
-    let doubt = doubtful
-        .first()
-        .map(|job| trouble(job.id(), in_doubt, JobCause::Doubt { steps: job.record().doubts }));
-    let failed: Vec<_> = known.iter().filter(|job| job.record().has_failed()).collect();
-    let (causes, mut counts) =
-        (failed.iter().map(|job| job.cause()).collect::<Vec<_>>(), BTreeMap::<_, u64>::new());
-    causes.iter().for_each(|cause| *counts.entry(cause).or_default() += 1);
-    let commonest = failed.iter().zip(&causes).rev().max_by_key(|(_, cause)| counts[cause]);
-    let failure = commonest.map(|(job, _)| {
-        let error = job.row().state.error.chars().take(MAX_TEXT).collect();
-        trouble(job.id(), failed.len() as u64 + older, JobCause::Failed { error, causes: counts.len() })
-    });
-    let held: Vec<_> = known.iter().filter(|job| job.is_held()).collect();
-    let hold = held.first().map(|job| {
-        let count = held.len() as u64 + if held.len() == MAX_KNOWN { older } else { 0 };
-        trouble(job.id(), count, JobCause::Held { error: job.history().problem.clone() })
-    });
-    Ok((known.len() as u64 + older, doubt.into_iter().chain(failure).chain(hold).collect()))
 }

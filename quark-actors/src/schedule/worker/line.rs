@@ -1,0 +1,150 @@
+//! What a worker knows of the tasks with one name.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+use std::time::SystemTime;
+
+use foldhash::HashSet;
+use quark_core::Text;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::shares::Share;
+use crate::schedule::dispatcher::Dispatcher;
+use crate::schedule::growth::PATIENCE;
+use crate::schedule::wakeup::Wakeup;
+use crate::storage::jobs::{Demand, FoundTask, JobRow};
+
+#[derive(Default)]
+pub(super) struct Line {
+    name: Text,
+    dispatcher: Weak<Dispatcher>,
+    /// What the last read has found.
+    ready: VecDeque<FoundTask>,
+    /// If it has left out further tasks, the highest priority that they may have.
+    more: Option<i16>,
+    /// What it has asked for.
+    share: Share,
+    /// The number of tasks that have begun since.
+    begun: usize,
+    /// The ids that have had a round since the last read was sent. That may show them as they were before their claims.
+    busy: HashSet<Text>,
+    /// The ids and the numbers of the tasks that have begun, and may not have ended.
+    taken: Vec<(Text, u64)>,
+    /// The numbers of the ready tasks that the running read need not bring again. If such a task changes meanwhile, its claim fails.
+    kept: HashSet<u64>,
+}
+
+impl Line {
+    pub(super) fn new(dispatcher: &Arc<Dispatcher>) -> Self {
+        Self {
+            name: dispatcher.context().name().clone(),
+            dispatcher: Arc::downgrade(dispatcher),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn name(&self) -> &Text {
+        &self.name
+    }
+
+    pub(super) fn can_run(&self) -> bool {
+        self.dispatcher.upgrade().is_some_and(|dispatcher| dispatcher.can_run())
+    }
+
+    /// Returns the priority of what the last read has left out.
+    pub(super) fn backlog(&self) -> Option<i16> {
+        self.more
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.ready.len()
+    }
+
+    pub(super) fn begun(&self) -> usize {
+        self.begun
+    }
+
+    pub(super) fn next_priority(&self) -> Option<i16> {
+        self.ready.front().map(|task| task.row().start.priority)
+    }
+
+    /// Returns the priority of the tasks that only a further read can bring.
+    pub(super) fn unread(&self) -> Option<i16> {
+        self.more.filter(|_| self.ready.is_empty() && (self.begun > 0 || self.share.skipped().is_some()))
+    }
+
+    /// Returns true if the last read has brought only tasks that cannot begin.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.more.is_some() && self.ready.is_empty() && self.unread().is_none()
+    }
+
+    /// Precedes a read. Without a share, that leaves the name out.
+    pub(super) fn demand(&mut self, share: Option<Share>, may_keep: bool) -> Option<Demand> {
+        self.busy = self.dispatcher.upgrade().map(|it| it.ids_with_job_rounds()).unwrap_or_default();
+        self.taken.retain(|(id, _)| self.busy.contains(id));
+        let keeps = share.filter(|share| may_keep && self.more.is_some() && share.skipped().is_none());
+        let whole = self.ready.iter().take_while(|task| matches!(task, FoundTask::Whole(_)));
+        self.kept = whole.take(keeps.map_or(0, |share| 2 * share.most())).map(|it| it.row().number).collect();
+        self.share = share.unwrap_or_default().beside(self.kept.len());
+        let taken = self.taken.iter().map(|(_, number)| number).chain(&self.kept).copied().collect();
+        Some(Demand { name: self.name.clone(), most: self.share.most(), lowest: share?.lowest()?, taken })
+    }
+
+    /// Takes the due tasks that the read has found.
+    pub(super) fn fill<K: Ord>(
+        &mut self,
+        found: Vec<FoundTask>,
+        order: impl Fn(&JobRow) -> K,
+        is_foreign: impl Fn(&JobRow) -> bool,
+    ) {
+        let Some(dispatcher) = self.dispatcher.upgrade() else { return };
+        let has_more = !found.is_empty() && found.len() >= self.share.most();
+        let mut kept = std::mem::take(&mut self.kept);
+        found.iter().for_each(|task| _ = kept.remove(&task.row().number));
+        let is_kept = |task: &FoundTask| kept.contains(&task.row().number);
+        let mut tasks: Vec<_> = self.ready.drain(..).filter(is_kept).chain(found).collect();
+        if !kept.is_empty() {
+            // An old task that has just been woken goes before those that were kept.
+            tasks.sort_by_key(|task| task.row().number);
+        }
+        tasks.sort_by_cached_key(|task| order(task.row()));
+        // What the read has left out may be more urgent than those that were kept.
+        while has_more && tasks.pop_if(|task| is_kept(task)).is_some() {}
+        self.more =
+            tasks.last().filter(|_| has_more).map(|it| it.row().start.priority).or(self.share.skipped());
+        self.begun = 0;
+        for task in tasks {
+            let (row, id) = (task.row(), &task.row().id.actor().actor_id);
+            if row.state.is_delayed && row.verdict.is_none() {
+                dispatcher.wake(id.clone(), Wakeup::Delays);
+            } else if !self.busy.contains(id) {
+                // Its owner is likely to be faster, and a read finds that out at less cost than a claim.
+                self.ready.push_back(if is_foreign(row) { FoundTask::Listed(row.clone()) } else { task });
+            }
+        }
+    }
+
+    /// Younger tasks may be on their way to an idle worker.
+    pub(super) fn tell_of_waiting(&self, now: SystemTime) {
+        let is_old =
+            |task: &&FoundTask| task.row().start.sent.max(task.row().due().unwrap_or(now)) + PATIENCE <= now;
+        if let Some(dispatcher) = self.dispatcher.upgrade().filter(|_| self.share.skipped().is_none()) {
+            dispatcher.set_waiting_tasks(self.ready.iter().filter(is_old).count());
+        }
+    }
+
+    /// Has the next task claimed and run. Returns the slot if that cannot be.
+    pub(super) fn begin(&mut self, slot: OwnedSemaphorePermit) -> Option<OwnedSemaphorePermit> {
+        let (Some(task), Some(dispatcher)) = (self.ready.pop_front(), self.dispatcher.upgrade()) else {
+            return Some(slot);
+        };
+        let (id, number) = (task.row().id.actor().actor_id.clone(), task.row().number);
+        let spare = dispatcher.take_task(task, slot);
+        if spare.is_none() {
+            self.begun += 1;
+            self.busy.insert(id.clone());
+            self.taken.push((id, number));
+        }
+        spare
+    }
+}

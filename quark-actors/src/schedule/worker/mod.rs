@@ -1,0 +1,322 @@
+//! Claims tasks from the store while its silo has a free slot. A silo has one worker for all its tasks.
+//!
+//! 1. **Nothing is claimed ahead**, so no task waits for one worker while another is idle.
+//! 2. **The highest priority goes first, and the names take turns.** Among equals, a worker prefers the ids that its silo owns, so that
+//!    workers seldom reach for the same task.
+//! 3. **A worker only takes what has no holder.** The owner of a task's id frees the claim of a silo that has ended.
+//! 4. **It needs no wake-up.** A [hint](hints) only ends its pause, and lets it poll less often.
+//! 5. **It keeps only what it can begin.** A task whose code does not begin is released, and none is claimed until the host answers.
+
+mod line;
+mod shares;
+
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use foldhash::HashMap;
+use futures_util::future::OptionFuture;
+use quark_core::hints::{Listener, MERGED_FOR};
+use quark_core::{Caller, Result, host};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use self::line::Line;
+use self::shares::Share;
+use super::controls::KnownOrders;
+use super::dispatcher::Dispatcher;
+use crate::haste;
+use crate::persist::StoreLink;
+use crate::storage::hints;
+use crate::storage::jobs::{Demand, JobRow, Occasion, ReadyQuery, order_of_tasks};
+use crate::task_slots::TaskSlots;
+use crate::type_context::TypeContext;
+
+/// The pause after a look that has begun a task. It doubles up to the second, or while the worker is [calm](Listener::is_calm), the third.
+const PAUSES: [Duration; 3] =
+    [Duration::from_millis(2), Duration::from_millis(100), Duration::from_millis(250)];
+/// For this long, tasks are taken from the last read. An urgent one may wait as long.
+const FRESH: Duration = Duration::from_millis(50);
+/// The time between two reads without a free slot, which let delayed tasks join their order; and after a read that has failed.
+const LONG_PAUSE: Duration = Duration::from_secs(1);
+/// The least and the most that a worker reads, beyond its free slots.
+const WINDOW: (usize, usize) = (32, 512);
+/// The most workers for which that is multiplied, because the others take some.
+const RIVALS: usize = 4;
+
+/// The dispatchers of a silo's tasks.
+#[derive(Default)]
+struct Tasks(Mutex<Vec<Weak<Dispatcher>>>);
+
+/// Has the silo's worker claim the jobs of this type, if it is that of a task.
+pub(crate) fn add(dispatcher: &Arc<Dispatcher>, caller: &Caller) {
+    let (context, tasks) = (dispatcher.context(), host::silo_data::<Tasks>(caller));
+    let Some(slots) = context.task_slots().cloned() else { return };
+    let mut all = tasks.0.lock().expect("no panic while locked");
+    all.push(Arc::downgrade(dispatcher));
+    // At once, so that a test clock waits for the first look.
+    slots.alarm().set(slots.alarm().now());
+    if all.len() == 1 {
+        slots.follow_clock();
+        let (caller, tasks) = (caller.clone(), tasks.clone());
+        let (listener, lines) =
+            (context.link().map(StoreLink::listener).unwrap_or_default(), VecDeque::new());
+        let worker = Worker {
+            context: context.clone(),
+            caller,
+            slots,
+            tasks,
+            lines,
+            read_at: None,
+            is_idle: false,
+            listener,
+        };
+        context.spawn(worker.run());
+    }
+}
+
+/// Returns the names of the tasks that a silo runs at the moment, each with their number. Not a stable interface.
+#[must_use]
+pub fn running_tasks(caller: &Caller) -> Vec<(String, usize)> {
+    let all = host::silo_data::<Tasks>(caller).0.lock().expect("no panic while locked").clone();
+    let counts = all
+        .iter()
+        .filter_map(Weak::upgrade)
+        .map(|one| (one.context().name().to_string(), one.running_jobs()));
+    counts.filter(|(_, count)| *count > 0).collect()
+}
+
+struct Worker {
+    /// That of any task: they share the store, the clock and the stop.
+    context: Arc<TypeContext>,
+    caller: Caller,
+    slots: TaskSlots,
+    tasks: Arc<Tasks>,
+    /// One for each name, the one that has had a task last at the end.
+    lines: VecDeque<Line>,
+    read_at: Option<Instant>,
+    /// The last look has read, and has found nothing that is due.
+    is_idle: bool,
+    listener: Listener,
+}
+
+/// Why a worker looks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    /// A slot is free, a task is due, or its own silo has told it.
+    Alarm,
+    Hint,
+    Poll,
+}
+
+impl Worker {
+    async fn run(mut self) {
+        let (context, alarm) = (self.context.clone(), self.slots.alarm().clone());
+        tokio::select! {
+            biased;
+            () = context.stop_begins() => {}
+            () = self.work() => {}
+        }
+        alarm.end();
+    }
+
+    async fn work(&mut self) {
+        let (alarm, mut pause, mut deaf_until) = (self.slots.alarm().clone(), PAUSES[0], None);
+        loop {
+            let hint = async {
+                OptionFuture::from(deaf_until.map(sleep_until)).await;
+                self.slots.add_changed(self.listener.next().await);
+            };
+            let cause = tokio::select! {
+                biased;
+                _ = alarm.wait() => Cause::Alarm,
+                () = hint => Cause::Hint,
+                () = sleep(pause) => Cause::Poll,
+            };
+            let (work, is_calm) = (alarm.work(), self.listener.is_calm());
+            let occasion = match cause {
+                Cause::Poll if self.is_idle && is_calm => Occasion::CalmPoll,
+                Cause::Poll if self.is_idle => Occasion::Poll,
+                _ => Occasion::News,
+            };
+            let looked = if self.slots.take_failure() { None } else { self.look(occasion).await.ok() };
+            let Some(has_begun) = looked else {
+                // The silo's health names the trouble.
+                drop(work);
+                sleep(haste::pause(LONG_PAUSE)).await;
+                (pause, self.is_idle) = (PAUSES[0], false);
+                self.slots.take_failure();
+                continue;
+            };
+            let longest = PAUSES[if is_calm { 2 } else { 1 }];
+            if has_begun && occasion != Occasion::News && pause >= longest {
+                self.listener.note_miss();
+            }
+            // Otherwise all idle workers would read for each task that one of them takes.
+            let is_in_vain = cause == Cause::Hint && !has_begun;
+            deaf_until = deaf_until.filter(|time| *time > Instant::now());
+            deaf_until = is_in_vain.then(|| Instant::now() + MERGED_FOR).or(deaf_until);
+            pause = if has_begun { PAUSES[0] } else { longest.min(2 * pause) };
+        }
+    }
+
+    /// Fills the free slots. Returns true if it has begun a task.
+    async fn look(&mut self, occasion: Occasion) -> Result<bool> {
+        let view = self.caller.view();
+        self.is_idle = false;
+        if self.slots.is_closed()
+            || host::is_absent(&self.caller)
+            || view.silo(self.caller.id().as_str()).is_none_or(|own| own.is_draining())
+        {
+            return Ok(false);
+        }
+        let is_exact = self.is_exact();
+        let has_begun = !is_exact && self.age() < FRESH && self.begin_tasks();
+        if is_exact || self.slots.free() > 0 || self.age() >= LONG_PAUSE || has_begun && self.runs_low() {
+            self.read(occasion).await?;
+            return Ok(self.begin_tasks() || has_begun);
+        }
+        Ok(has_begun)
+    }
+
+    /// Returns the time since the last read.
+    fn age(&self) -> Duration {
+        self.read_at.map_or(Duration::MAX, |read_at| read_at.elapsed())
+    }
+
+    /// Returns true if a backlog must be read again, so that no slot has to wait for that.
+    fn runs_low(&self) -> bool {
+        let Some(highest) = self.lines.iter().filter_map(Line::backlog).max() else { return false };
+        let next = || self.lines.iter().filter(|line| line.backlog() == Some(highest));
+        4 * next().map(Line::len).sum::<usize>() < next().map(Line::begun).sum() || self.age() > FRESH * 4 / 5
+    }
+
+    async fn read(&mut self, occasion: Occasion) -> Result<()> {
+        let added = self.tasks.0.lock().expect("no panic while locked")[self.lines.len()..].to_vec();
+        for dispatcher in added.iter().map_while(Weak::upgrade) {
+            self.listener.follow(hints::task(dispatcher.context().name()));
+            self.lines.push_back(Line::new(&dispatcher));
+        }
+        let (link, workers) =
+            (self.context.link()?.clone(), self.caller.view().ring(self.context.name()).len());
+        let now = link.now().await?.shown;
+        KnownOrders::of(&self.caller).let_run(&self.context).await;
+        let query =
+            ReadyQuery { demands: self.demands(workers), now, changed: self.slots.take_changed(), occasion };
+        let (mut due, mut next) = (HashMap::<_, Vec<_>>::default(), None);
+        for task in self.keep_slots_filled(link.find_tasks(query)).await? {
+            match task.row().due() {
+                Some(time) if time > now => next = next.into_iter().chain([time]).min(),
+                _ => due.entry(task.row().id.actor().actor_type.clone()).or_default().push(task),
+            }
+        }
+        self.read_at = Some(Instant::now());
+        if let Some(next) = next {
+            let alarm = self.slots.alarm();
+            alarm.set(alarm.now() + next.duration_since(self.context.now()).unwrap_or_default());
+        }
+        let is_foreign = |row: &JobRow| {
+            let actor = row.id.actor();
+            workers > 1 && !self.caller.owns(&actor.actor_type, &actor.actor_id).unwrap_or(false)
+        };
+        let order = |row: &JobRow| {
+            let priority = row.start.priority;
+            (Reverse(priority), is_foreign(row), order_of_tasks(priority, row.due().unwrap_or(now)))
+        };
+        let has_found = !due.is_empty();
+        for line in &mut self.lines {
+            line.fill(due.remove(line.name()).unwrap_or_default(), order, is_foreign);
+            line.tell_of_waiting(now);
+        }
+        self.is_idle =
+            !has_found && self.lines.iter().all(|line| line.len() == 0 && line.backlog().is_none());
+        // They have had their turn.
+        self.lines.make_contiguous().sort_by_key(Line::is_blocked);
+        Ok(())
+    }
+
+    /// Returns what the next read is to bring.
+    fn demands(&mut self, workers: usize) -> Vec<Demand> {
+        let (rivals, orders) = (workers.clamp(1, RIVALS), KnownOrders::of(&self.caller));
+        let (window, backlogs) =
+            (self.window() * rivals, self.lines.iter().map(Line::backlog).collect::<Vec<_>>());
+        let shares = match self.is_exact() {
+            true => vec![Share::whole(window); backlogs.len()],
+            false => Share::all(&backlogs, window, rivals),
+        };
+        // Rivals would take some of what is kept, and a claim that fails costs more than a read.
+        let may_keep = workers == 1 && !self.is_exact() && self.begun() > 0 && self.age() < 2 * FRESH;
+        let demand = |(line, share): (&mut Line, Share)| {
+            let may_run = line.can_run() && orders.is_paused(line.name()) == Some(false);
+            line.demand(may_run.then_some(share), may_keep)
+        };
+        self.lines.iter_mut().zip(shares).filter_map(demand).collect()
+    }
+
+    /// A test must see each task in its order, and at its time.
+    fn is_exact(&self) -> bool {
+        self.context.options().clock.is_test_clock()
+    }
+
+    /// Waits for a read, and meanwhile begins what is left of the last one.
+    async fn keep_slots_filled<T>(&mut self, read: impl Future<Output = T>) -> T {
+        let (mut read, alarm, mut was_woken) = (std::pin::pin!(read), self.slots.alarm().clone(), false);
+        loop {
+            tokio::select! {
+                biased;
+                found = &mut read => {
+                    // The read may have missed what has caused that.
+                    if was_woken {
+                        alarm.set(alarm.now());
+                    }
+                    return found;
+                }
+                true = alarm.wait(), if !self.is_exact() && self.next_line().is_some() => {
+                    was_woken = true;
+                    if self.age() < FRESH {
+                        self.begin_tasks();
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the number of tasks that have begun since the last read.
+    fn begun(&self) -> usize {
+        self.lines.iter().map(Line::begun).sum()
+    }
+
+    /// Returns how many tasks this worker is likely to begin while a read is fresh.
+    fn window(&self) -> usize {
+        let age = self.age().max(FRESH / 4);
+        let expected = (self.begun() as f64 * FRESH.div_duration_f64(age)) as usize;
+        self.slots.free() + expected.clamp(WINDOW.0, WINDOW.1)
+    }
+
+    /// Returns true if it has begun any.
+    fn begin_tasks(&mut self) -> bool {
+        let (mut has_begun, mut spare) = (false, None);
+        while let Some(place) = self.next_line()
+            && let Some(slot) = spare.take().or_else(|| self.slots.take())
+        {
+            spare = self.lines[place].begin(slot);
+            if spare.is_none() {
+                has_begun = true;
+                let line = self.lines.remove(place);
+                self.lines.extend(line);
+            }
+        }
+        has_begun
+    }
+
+    /// Returns `None` if the next task needs a read, because a line has run out of more urgent ones.
+    fn next_line(&self) -> Option<usize> {
+        let unread = self.lines.iter().filter_map(Line::unread).max();
+        let fronts = self
+            .lines
+            .iter()
+            .enumerate()
+            .filter_map(|(place, line)| Some((Reverse(line.next_priority()?), place)));
+        fronts.min().filter(|(Reverse(priority), _)| Some(*priority) >= unread).map(|(_, place)| place)
+    }
+}

@@ -1,0 +1,106 @@
+//! The questions about the tasks that [wait for a worker](JobRow::waits_for_worker).
+
+use std::cmp::Reverse;
+use std::time::SystemTime;
+
+use quark_core::Text;
+
+use super::row::JobRow;
+use crate::storage::to_millis;
+
+/// Asks for the tasks of each name that are due, in the order of `order_of_tasks`. The answer also has the next task to become due, among
+/// the priorities that this reaches, and may have further such ones.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReadyQuery {
+    /// One for each name.
+    pub demands: Vec<Demand>,
+    /// The latest time that counts as due.
+    pub now: SystemTime,
+    /// Partitions that have just changed. A store with an index for each may take a second to notice a change of another.
+    pub changed: Vec<u16>,
+    /// Why the worker asks.
+    pub occasion: Occasion,
+}
+
+impl ReadyQuery {
+    /// Asks for all tasks with these names.
+    pub fn of(names: impl IntoIterator<Item = Text>, now: SystemTime, changed: Vec<u16>) -> Self {
+        let demand = |name| Demand { name, most: usize::MAX, lowest: i16::MIN, taken: Vec::new() };
+        Self { demands: names.into_iter().map(demand).collect(), now, changed, occasion: Occasion::News }
+    }
+}
+
+/// What a worker wants of one name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Demand {
+    /// The type.
+    pub name: Text,
+    /// The number of tasks.
+    pub most: usize,
+    /// Their lowest priority.
+    pub lowest: i16,
+    /// The numbers of those that the worker has already. They may be left out, and otherwise add to `most`.
+    pub taken: Vec<u64>,
+}
+
+impl Demand {
+    /// Returns the number of tasks to read in a store that does not leave out the taken ones.
+    pub(in crate::storage) fn room(&self, most: usize) -> usize {
+        self.most.saturating_add(self.taken.len()).min(most)
+    }
+}
+
+/// Why a worker reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occasion {
+    /// It expects tasks.
+    News,
+    /// Its last read has found none, and nothing has told it of one. If reads are expensive, a store may take five seconds to notice
+    /// a task that is not new.
+    Poll,
+    /// The same while hints reach it. That may then hold for any task.
+    CalmPoll,
+}
+
+/// Some of the tasks of one name that are due.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReadyCount {
+    /// The type.
+    pub name: Text,
+    /// Their number.
+    pub count: u64,
+    /// The earliest time from which one could have run, as far as that is known.
+    pub since: Option<SystemTime>,
+}
+
+/// Sorts the tasks of one name that are due: by priority; then those that were due at a time, since new ones could keep them waiting
+/// for ever; then as they have come.
+pub(crate) fn order_of_tasks(priority: i16, due: SystemTime) -> impl Ord + Copy {
+    (Reverse(priority), due == SystemTime::UNIX_EPOCH, due)
+}
+
+/// Answers a [`ReadyQuery`] for one name from an index by priority and due time. `highest` returns the highest priority up to one,
+/// and `read` the first tasks of a priority whose due times are within two Unix milliseconds.
+pub(in crate::storage) fn ready_tasks<E>(
+    now: SystemTime,
+    demand: &Demand,
+    most: usize,
+    highest: impl Fn(i16) -> Result<Option<i16>, E>,
+    read: impl Fn(i16, (i64, i64), usize) -> Result<Vec<JobRow>, E>,
+) -> Result<Vec<JobRow>, E> {
+    let (now, mut found, mut room, mut limit) =
+        (to_millis(now), Vec::new(), demand.room(most), Some(i16::MAX));
+    while room > 0
+        && let Some(priority) = limit.map(&highest).transpose()?.flatten()
+        && priority >= demand.lowest
+    {
+        for times in [(1, now), (0, 0)] {
+            let due = read(priority, times, room)?;
+            room -= due.len();
+            found.extend(due);
+        }
+        found.extend(read(priority, (now + 1, i64::MAX), 1)?);
+        limit = priority.checked_sub(1);
+    }
+    Ok(found)
+}

@@ -1,0 +1,79 @@
+//! The reads of the tasks that wait for a worker.
+//!
+//! While an old snapshot is open, as during a backup, each such read passes over all tasks that have run since. A poll then only looks
+//! whether a task is new, and the [upkeep](super::upkeep) names the snapshot.
+
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, SystemTime};
+
+use quark_core::Result;
+use quark_core::postgres::Row;
+
+use super::rows::select;
+use super::{Inner, rows, signed};
+use crate::storage::jobs::{Occasion, ReadyQuery};
+use crate::storage::to_millis;
+
+/// Small tasks have their values. The `body` of the others is null. Without a task, there is a row that only has `passed`.
+const READ: &str = select!(
+    "(SELECT index, pg_stat_get_xact_tuples_returned(index) FROM to_regclass('quark.job_ready') index OFFSET 0) start (index, before)
+    LEFT JOIN quark.ready_tasks_11($1, $2, $3, $4, $5, $6) ON true,
+    LATERAL (SELECT result IS NULL AND octet_length(arguments) + octet_length(body) <= 2048) size (is_small)",
+    ", CASE WHEN is_small THEN arguments END AS arguments, CASE WHEN is_small THEN body END AS body,
+    pg_stat_get_xact_tuples_returned(index) - before AS passed"
+);
+const HAS_NEW: &str = "quark.has_new_tasks_11($1, $2, $3)";
+/// A read is slow if it passes over this many entries of the index for nothing.
+const MANY: usize = 5_000;
+/// For this long after such reads, a poll misses a task that was started earlier than [`SLACK`] before them.
+const SPARED_FOR: Duration = Duration::from_secs(5);
+const SLACK: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct ReadyTasks(Mutex<LastRead>);
+
+#[derive(Clone, Copy, Default)]
+enum LastRead {
+    #[default]
+    Fast,
+    /// It may have met rows that nobody sees any more, and that the next one skips.
+    Slow,
+    /// So was the one before.
+    SlowAgain(SystemTime),
+}
+
+impl ReadyTasks {
+    fn last(&self) -> MutexGuard<'_, LastRead> {
+        self.0.lock().expect("no panic while locked")
+    }
+
+    /// Returns at most `most` of each name.
+    pub(super) async fn read(&self, store: &Inner, query: &ReadyQuery, most: usize) -> Result<Vec<Row>> {
+        let (ReadyQuery { demands, now, .. }, last) = (query, *self.last());
+        let names: Vec<_> = demands.iter().map(|demand| demand.name.as_str()).collect();
+        if let LastRead::SlowAgain(time) = last
+            && query.occasion != Occasion::News
+            && (time..time + SPARED_FOR).contains(now)
+        {
+            let has_new = store.read(HAS_NEW, &[&names, &to_millis(time - SLACK)]).await?;
+            if !has_new.first().map_or(Ok(false), |row| rows::field(row, 0))? {
+                return Ok(Vec::new());
+            }
+        }
+        let mosts: Vec<_> = demands.iter().map(|demand| signed(demand.most.min(most))).collect();
+        let lowests: Vec<_> = demands.iter().map(|demand| i32::from(demand.lowest)).collect();
+        let taken: Vec<_> =
+            demands.iter().flat_map(|demand| &demand.taken).map(|it| it.cast_signed()).collect();
+        let mut found = store.read(READ, &[&names, &mosts, &lowests, &to_millis(*now), &taken]).await?;
+        let passed = found.first().and_then(|row| row.try_get::<_, i64>("passed").ok()).unwrap_or(0);
+        let next = match last {
+            _ if passed < signed(MANY + found.len() + taken.len()) => LastRead::Fast,
+            LastRead::Fast => LastRead::Slow,
+            _ => LastRead::SlowAgain(*now),
+        };
+        *self.last() = next;
+        store.upkeep.set_slow_reads(matches!(next, LastRead::SlowAgain(_)));
+        found.retain(|row| matches!(row.try_get::<_, Option<&[u8]>>(0), Ok(Some(_))));
+        Ok(found)
+    }
+}

@@ -1,0 +1,222 @@
+//! How soon a worker begins, and what it asks of its store. Time is simulated.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use futures_util::future::{self, FutureExt as _};
+use futures_util::stream::{self, BoxStream, StreamExt as _};
+use quark_actors::host::{Options, TaskSlots};
+use quark_actors::jobs::{JobHandle, Jobs};
+use quark_actors::messages::Letter;
+use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome, RowChange};
+use quark_actors::storage::jobs::{JobChange, JobStore};
+use quark_actors::storage::queues::QueueStore;
+use quark_actors::storage::{ActorKey, MemoryStore, Record, ReminderStore, Store, Tag, forward};
+use quark_actors::{
+    __add_type, Beside, BoxFuture, Delivered, Error, ErrorKind, LoopbackNetwork, Result, Silo, Text, actor,
+};
+use quark_core::hints::{HintChannel, Hints};
+use tokio::sync::broadcast;
+use tokio::time::{Instant, sleep};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// What the processes of a test share.
+struct World {
+    memory: MemoryStore,
+    air: broadcast::Sender<String>,
+    loses_hints: AtomicBool,
+    is_full: AtomicBool,
+    hangs_in_deletions: AtomicBool,
+    commits: AtomicUsize,
+    /// When each job has begun.
+    runs: Mutex<Vec<Instant>>,
+}
+
+struct Air(Arc<World>);
+
+impl HintChannel for Air {
+    fn send(&self, text: String) -> future::BoxFuture<'_, bool> {
+        let _ = (!self.0.loses_hints.load(Relaxed)).then(|| self.0.air.send(text));
+        future::ready(true).boxed()
+    }
+
+    fn listen(&self) -> future::BoxFuture<'_, Option<BoxStream<'static, String>>> {
+        let next = async |mut texts: broadcast::Receiver<_>| Some((texts.recv().await.ok()?, texts));
+        future::ready(Some(stream::unfold(self.0.air.subscribe(), next).boxed())).boxed()
+    }
+}
+
+/// The store as one process has it.
+#[derive(Clone)]
+struct Connection(Arc<World>, Hints);
+
+impl Store for Connection {
+    forward!(|this| this.0.memory => id, load, save, delete, list);
+
+    fn reminders(&self) -> Option<&dyn ReminderStore> {
+        self.0.memory.reminders()
+    }
+
+    fn commits(&self) -> Option<Arc<dyn CommitStore>> {
+        Some(Arc::new(self.clone()))
+    }
+}
+
+impl CommitStore for Connection {
+    fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>> {
+        self.0.memory.read(actor)
+    }
+
+    fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {
+        self.0.commits.fetch_add(1, Relaxed);
+        let deletes =
+            |row: &RowChange| matches!(row, RowChange::Job(_, change) if **change == JobChange::Forget);
+        if self.0.is_full.load(Relaxed) {
+            let full = Error::new(ErrorKind::StorageUnavailable, "full").with_delivered(Delivered::No);
+            return sleep(SECOND / 1_000).map(move |()| vec![Err(full); batch.len()]).boxed();
+        } else if self.0.hangs_in_deletions.load(Relaxed) && batch[0].rows.iter().any(deletes) {
+            return future::pending().boxed();
+        }
+        self.0.memory.commit(batch, expires)
+    }
+
+    fn batches_at_once(&self) -> Option<usize> {
+        None
+    }
+
+    fn queues(&self) -> Option<&dyn QueueStore> {
+        self.0.memory.queues()
+    }
+
+    fn jobs(&self) -> Option<&dyn JobStore> {
+        self.0.memory.jobs()
+    }
+
+    fn hints(&self) -> Option<&Hints> {
+        Some(&self.1)
+    }
+}
+
+struct Chore(Arc<World>);
+
+#[actor(keep_jobs = 5 * SECOND)]
+impl Chore {
+    #[job]
+    async fn run(&self, _job: Beside<()>, millis: u64) -> Result<()> {
+        self.0.runs.lock().unwrap().push(Instant::now());
+        sleep(Duration::from_millis(millis)).await;
+        Ok(())
+    }
+}
+
+impl World {
+    fn new(loses_hints: bool) -> Arc<Self> {
+        let (date, began) = (SystemTime::now(), Instant::now());
+        let (is_full, hangs_in_deletions, commits, runs) = Default::default();
+        let (memory, air) =
+            (MemoryStore::with_clock(move || date + began.elapsed()), broadcast::Sender::new(64));
+        Arc::new(Self {
+            memory,
+            air,
+            loses_hints: loses_hints.into(),
+            is_full,
+            hangs_in_deletions,
+            commits,
+            runs,
+        })
+    }
+
+    fn store(self: &Arc<Self>) -> Arc<dyn Store> {
+        Arc::new(Connection(self.clone(), Hints::new(Air(self.clone()))))
+    }
+
+    /// Without slots, `Chore` is an actor.
+    async fn silo(self: &Arc<Self>, slots: Option<usize>) -> Silo {
+        let (options, this) = (Options { store: Some(self.store()), ..Options::default() }, self.clone());
+        let slots = slots.map(|count| TaskSlots::new(count, &options.clock).unwrap());
+        let membership = format!("memory://workers-{}", fastrand::u64(..));
+        let builder =
+            Silo::builder("a").membership(membership.parse().unwrap()).network(&LoopbackNetwork::new());
+        __add_type(builder, options, slots.as_ref(), move |_| Chore(this.clone())).start().await.unwrap()
+    }
+
+    async fn start(self: &Arc<Self>, letter: Letter) -> JobHandle {
+        Jobs::in_store(&self.store()).start(letter).await.unwrap()
+    }
+
+    /// Returns the longest time from a start to its run, and from the end of that to its result.
+    async fn longest_waits(self: &Arc<Self>) -> [Duration; 2] {
+        let mut longest = [Duration::ZERO; 2];
+        for round in 0..10 {
+            sleep(SECOND + Duration::from_millis(37) * round).await;
+            let sent = Instant::now();
+            self.start(Letter::task("Chore", (1_000,))).await.result::<()>(None).await.unwrap();
+            let began = self.runs.lock().unwrap().pop().unwrap();
+            longest = [longest[0].max(began - sent), longest[1].max(began.elapsed() - SECOND)];
+        }
+        longest
+    }
+}
+
+/// Returns how many times a second a silo lists jobs.
+async fn polls(silo: &Silo) -> u64 {
+    let count = || {
+        let text = quark_core::metrics::to_text(&silo.metrics());
+        let line = text.lines().find(|line| line.contains("_count{") && line.contains("list_jobs"));
+        line.and_then(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).unwrap()
+    };
+    sleep(SECOND).await;
+    let before = count();
+    sleep(20 * SECOND).await;
+    (count() - before) / 20
+}
+
+#[tokio::test(start_paused = true)]
+async fn hints_wake_a_worker_and_those_who_wait_and_polls_make_up_for_lost_ones() {
+    let world = World::new(false);
+    let silo = world.silo(Some(8)).await;
+    let waits = world.longest_waits().await;
+    assert!(waits.iter().all(|wait| *wait < SECOND / 100), "{waits:?}");
+    assert_eq!(polls(&silo).await, 4);
+
+    world.loses_hints.store(true, Relaxed);
+    let waits = world.longest_waits().await;
+    assert!(waits.iter().all(|wait| (SECOND / 20..SECOND * 26 / 100).contains(wait)), "{waits:?}");
+    assert_eq!(polls(&silo).await, 10);
+    sleep(600 * SECOND).await;
+    assert_eq!(polls(&silo).await, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_without_an_echo_polls_often_from_the_start() {
+    assert_eq!(polls(&World::new(true).silo(Some(8)).await).await, 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_whose_claims_fail_tries_once_a_second() {
+    let world = World::new(false);
+    let job = world.start(Letter::task("Chore", (0,))).await;
+    world.is_full.store(true, Relaxed);
+    let _silo = world.silo(Some(8)).await;
+    sleep(20 * SECOND).await;
+    assert!((10..=45).contains(&world.commits.load(Relaxed)), "{:?}", world.commits);
+    world.is_full.store(false, Relaxed);
+    job.result::<()>(Some(2 * SECOND)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_due_job_does_not_wait_for_the_deletion_of_expired_ones() {
+    let world = World::new(false);
+    let _silo = world.silo(None).await;
+    let chore = || Letter::new(("Chore", "a"), "run", (0,));
+    world.start(chore()).await.result::<()>(None).await.unwrap();
+    world.hangs_in_deletions.store(true, Relaxed);
+    let commits = world.commits.load(Relaxed);
+    while world.commits.load(Relaxed) == commits {
+        sleep(SECOND / 10).await;
+    }
+    world.start(chore()).await.result::<()>(Some(11 * SECOND)).await.unwrap();
+}
