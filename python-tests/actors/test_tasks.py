@@ -80,6 +80,22 @@ def test_a_task_is_a_plain_function_and_needs_no_worker_to_be_started_or_cancell
     assert double_of.job(kept.id).info().status == "done"
 
 
+def test_the_two_fixtures_are_one_cluster(quark_worker, quark_cluster):
+    assert quark_worker is quark_cluster
+
+
+def test_an_edited_cell_of_a_notebook_replaces_its_task():
+    def run_cell(number, namespace):
+        exec(compile(f"@quark.task\ndef in_a_cell(): return {number}", f"<cell {number}>", "exec"), namespace)
+
+    notebook = {"__name__": "__main__", "quark": quark}
+    run_cell(1, notebook)
+    run_cell(2, notebook)
+    assert notebook["in_a_cell"]() == 2
+    with pytest.raises(quark.InvalidArgumentError, match="tasks with the same name"):
+        run_cell(3, {"__name__": "other", "quark": quark})
+
+
 def test_the_fixture_runs_all_tasks_that_are_imported(quark_worker):
     assert double_of.using(delay=timedelta(days=1)).start(1).status() == "queued"
     assert double_of.start(21).result(LIMIT) == 42

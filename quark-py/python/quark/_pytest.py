@@ -9,21 +9,19 @@ if TYPE_CHECKING:
 
 
 @pytest.fixture
-def quark_cluster() -> "Iterator[Cluster]":
+def quark_cluster(request: pytest.FixtureRequest) -> "Iterator[Cluster]":
     """A cluster in this process with simulated faults; see :class:`quark.testing.Cluster`."""
     from .testing import Cluster
 
-    with Cluster() as cluster:
+    with Cluster(restart_jobs="quark_worker" in request.fixturenames) as cluster:
         yield cluster
 
 
 @pytest.fixture
-def quark_worker() -> "Iterator[Cluster]":
-    """A cluster in which a silo runs all tasks that are imported. Each begins again after each step and wait, as it may in production."""
-    from .testing import Cluster
-
-    with Cluster(restart_jobs=True) as cluster, cluster.worker():
-        yield cluster
+def quark_worker(quark_cluster: "Cluster") -> "Iterator[Cluster]":
+    """That cluster, with a silo that runs all imported tasks. Each is replayed after each step and wait, as it may be in production."""
+    with quark_cluster.worker():
+        yield quark_cluster
 
 
 @pytest.fixture

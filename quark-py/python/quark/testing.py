@@ -9,8 +9,8 @@ network between them can be cut, delayed and reset, and silos can be killed:
                 cluster.kill(a)
                 await b.call("Counter", "1", "get")
 
-The pytest fixture ``quark_cluster`` provides a cluster and closes it at the end of the test. ``quark_worker`` is one in which a silo runs
-all tasks.
+The pytest fixture ``quark_cluster`` provides a cluster and closes it at the end of the test. ``quark_worker`` is the same cluster, with a silo
+that runs all tasks.
 """
 
 import contextlib

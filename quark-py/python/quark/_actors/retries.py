@@ -21,7 +21,7 @@ class Retry:
         class Mailer(quark.Actor):
             retry_policy = quark.Retry(attempts=5, pauses=(10, 600), never=ValueError)
 
-    Times are seconds or a ``timedelta``.
+    Times are seconds or a ``timedelta``. The default pauses are shorter than those of a task without a policy, which are ``(10, 600)``.
     """
 
     #: Quark gives up when the method has failed this often, so 1 means no repetition. None sets no limit.

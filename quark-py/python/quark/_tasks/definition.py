@@ -23,7 +23,7 @@ METHOD = "run"
 _RETRY = Retry(attempts=5, pauses=(10, 600))
 _NO_LIMIT = 10 * 365 * 86_400
 
-#: The tasks at the top level of modules, by their names.
+#: The tasks that modules and their classes define, by their names.
 defined: "weakref.WeakValueDictionary[str, Definition]" = weakref.WeakValueDictionary()
 
 
@@ -52,6 +52,8 @@ class Definition:
         self._on_failure = None if on_failure is None else _checked_handler(on_failure)
         #: The text and the zone of a ``@quark.cron`` above ``@quark.task``.
         self.cron: Optional[tuple[str, Optional[str]]] = None
+        #: Its :class:`Task` without options.
+        self.task: Any = None
         _quark.check_task_name(self.name)
         if "<locals>" not in function.__qualname__:
             self._claim_name()
@@ -62,9 +64,8 @@ class Definition:
         return f"{self.function.__module__}.{self.function.__qualname__}"
 
     def _claim_name(self) -> None:
-        """A file may be imported twice, or changed and loaded again."""
         other = defined.get(self.name)
-        if other is not None and _source(other.function) != _source(self.function):
+        if other is not None and not _is_version_of(self.function, other.function):
             problem = f"{other.place} and {self.place} are tasks with the same name"
             raise InvalidArgumentError(f'name={self.name!r}: {problem}; give one @quark.task(name="…")')
         defined[self.name] = self
@@ -125,9 +126,11 @@ def _module_name(function: Any) -> str:
     return name if file is None else str(os.path.splitext(os.path.basename(file))[0])
 
 
-def _source(function: Any) -> tuple[object, str]:
-    code = getattr(inspect.unwrap(function), "__code__", None)
-    return getattr(code, "co_filename", None), function.__qualname__
+def _is_version_of(function: Any, other: Any) -> bool:
+    """A file may be imported twice. A notebook runs an edited cell in the same namespace, but under a new file name."""
+    new, old = inspect.unwrap(function), inspect.unwrap(other)
+    is_same_place = new.__globals__ is old.__globals__ or new.__code__.co_filename == old.__code__.co_filename
+    return bool(is_same_place and function.__qualname__ == other.__qualname__)
 
 
 def _check_function(function: Any) -> None:

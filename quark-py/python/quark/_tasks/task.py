@@ -62,6 +62,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         self._key: Optional[str] = None
         #: The task without options.
         self._quark_plain: Task[..., Any] = self
+        definition.task = self
 
     @property
     def name(self) -> str:
@@ -316,7 +317,7 @@ def task(
     Args:
         name: The name under which its jobs are stored; by default that of the function, without the module.
         queue: The name by which ``quark run --queue`` selects it.
-        retry: By default five attempts, with pauses that double from 10 s.
+        retry: By default ``Retry(attempts=5, pauses=(10, 600))``. A policy of your own replaces the pauses too.
         timeout: The job is cancelled if it has not ended this long after its first run has begun.
         keep_jobs: How long a job is remembered after its end; 72 hours by default. One that has failed or timed out
             stays until it is retried or dismissed.
@@ -328,5 +329,5 @@ def task(
 
 
 def all_tasks() -> "list[Task[..., Any]]":
-    """Returns the tasks at the top level of the modules that are imported."""
-    return [Task(definition) for definition in list(defined.values())]
+    """Returns the tasks of the imported modules and of their classes, but none that a function has made."""
+    return [definition.task for definition in list(defined.values())]
