@@ -1,6 +1,7 @@
 """Spans and metrics for the OpenTelemetry SDK and prometheus_client of the program."""
 
 import re
+import time
 from pathlib import Path
 from typing import Any, AsyncIterator, Dict, Iterator, List
 
@@ -225,7 +226,17 @@ async def test_an_answer_in_parts_is_in_the_trace_of_its_caller(spans: InMemoryS
     assert caller is not None and parent is not None and parent.span_id == caller.span_id
 
 
-async def test_the_span_of_a_request_includes_its_save(spans: InMemorySpanExporter, tmp_path: Path) -> None:
+async def test_the_span_of_a_request_includes_its_save_and_ends_before_the_stop(
+    spans: InMemorySpanExporter, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    export = spans.export
+
+    def export_slowly(ended: Any) -> Any:
+        time.sleep(0.1 if ended[0].kind == trace.SpanKind.SERVER else 0)
+        return export(ended)
+
+    monkeypatch.setattr(spans, "export", export_slowly)
+
     class Note(quark.Actor[str]):
         async def write(self) -> None:
             self.state = "x"
@@ -237,6 +248,5 @@ async def test_the_span_of_a_request_includes_its_save(spans: InMemorySpanExport
         await a.actor(Note, "1").write()
         with pytest.raises(quark.PayloadTooLargeError):
             await a.actor(Note, "1").grow()
-        await until("all spans have ended", lambda: len(named(spans)) == 4)
     errors = [(named(spans)[f"SERVER Note/{name}"].attributes or {}).get("error.type") for name in ("write", "grow")]
     assert errors == [None, "PAYLOAD_TOO_LARGE"]

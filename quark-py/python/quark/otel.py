@@ -7,13 +7,15 @@
 Spans need the package ``opentelemetry-api``, metrics ``opentelemetry-sdk`` 1.46 or later.
 """
 
+import asyncio
+import concurrent.futures
 import contextlib
 import contextvars
 import functools
 import inspect
 import re
 import time
-from typing import TYPE_CHECKING, Any, Callable, Dict, Iterator, List, Mapping, Optional, Tuple
+from typing import TYPE_CHECKING, Any, Callable, Dict, Iterator, List, Mapping, Optional, Set, Tuple
 
 from opentelemetry import context, trace
 from opentelemetry.trace import Span, SpanKind, Status, StatusCode, Tracer, TracerProvider
@@ -25,7 +27,7 @@ from ._quark import HelperThread, Request, __version__
 from ._runtime import requests
 from ._runtime.errors import CallCancelledError, QuarkError
 from ._runtime.parts import sending_parts
-from ._silo.base import Base
+from ._silo.base import Base, SiloBase
 from ._silo.metrics import BOUNDS, Durations, Metric
 
 if TYPE_CHECKING:
@@ -40,6 +42,10 @@ _served: "contextvars.ContextVar[Optional[Span]]" = contextvars.ContextVar("quar
 _attempted: "contextvars.ContextVar[Tuple[Optional[Span], Any]]" = contextvars.ContextVar("quark_step_span", default=(None, None))
 #: The attributes that `instrument` has patched, with their original values.
 _replaced: List[Tuple[Any, str, Any]] = []
+#: One for each span that ends after its answer, on a thread of Quark.
+_endings: "Set[concurrent.futures.Future[None]]" = set()
+#: The seconds for which a stop waits for those, since the program's exporter may hang.
+_LAST_SPANS = 2.0
 
 
 def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
@@ -60,6 +66,7 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
     for methods in (asyncio_api._AsyncMethods, blocking._BlockingMethods):
         for name in ("call", "notify"):
             _replace(methods, name, _traced_call(tracer, getattr(methods, name)))
+        _replace(methods, "stop", _stop_with_spans(methods.stop))
     _replace(Base, "_call_parts", _traced_parts(tracer, Base._call_parts))
     helper = HelperThread()
     wrap, runner = handlers.wrap, lifecycle.Runner
@@ -79,7 +86,7 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
         span = _served.get()
         if span is not None and job.request is not None:  # The answer follows the save, which may fail.
             _served.set(None)
-            job.request._after_answer(helper, functools.partial(_end, span))
+            job.request._after_answer(helper, _ending(span))
         return following
 
     def fail_traced(self: Any, job: Any, actor: Any, method: Any, error: BaseException, *others: Any, **named: Any) -> Any:
@@ -288,6 +295,45 @@ def _end(span: Span, error: Optional[BaseException]) -> None:
     if error is not None:
         _fail(span, error)
     span.end()
+
+
+def _ending(span: Span) -> Callable[[Optional[BaseException]], None]:
+    """Returns the function that ends a span, and lets a stop wait for that."""
+    ended: "concurrent.futures.Future[None]" = concurrent.futures.Future()
+    _endings.add(ended)
+
+    def end(error: Optional[BaseException]) -> None:
+        try:
+            _end(span, error)
+        finally:
+            _endings.discard(ended)
+            ended.set_result(None)
+
+    return end
+
+
+def _stop_with_spans(original: Callable[..., Any]) -> Callable[..., Any]:
+    """A program may shut down its tracer provider, or exit, as soon as its silo has stopped."""
+
+    def wait() -> None:
+        _endings.difference_update(concurrent.futures.wait(_endings.copy(), _LAST_SPANS).not_done)
+
+    def has_to_wait(host: Any) -> bool:
+        return bool(_endings) and isinstance(host, SiloBase) and not requests.is_in_handler_of(host._context)
+
+    @functools.wraps(original)
+    async def stop(self: Any, *values: Any, **names: Any) -> None:
+        await original(self, *values, **names)
+        if has_to_wait(self):
+            await asyncio.to_thread(wait)
+
+    @functools.wraps(original)
+    def stop_blocking(self: Any, *values: Any, **names: Any) -> None:
+        original(self, *values, **names)
+        if has_to_wait(self):
+            wait()
+
+    return stop if inspect.iscoroutinefunction(original) else stop_blocking
 
 
 def _traced_handler(tracer: Tracer, handler: Callable[[Request], Any]) -> Callable[[Request], Any]:
