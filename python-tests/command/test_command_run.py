@@ -60,7 +60,7 @@ def test_a_file_with_a_class_answers_calls_and_keeps_its_states() -> None:
     with running("./shop.py:Cart") as second:
         second.wait_for("^running Cart")
         assert printed("call", "Cart", "ann", "add") == "2\n"
-    assert "no `quark run` runs in this folder" in wrong("call", "Cart", "ann", "add", code=2), "it was killed"
+    assert "no worker runs in this folder" in wrong("call", "Cart", "ann", "add", code=2), "it was killed"
 
 
 def test_a_connection_string_is_not_printed_as_the_name_of_the_store(postgres_url: str, cluster_name: str) -> None:
@@ -194,7 +194,7 @@ def test_a_silo_that_waits_for_others_says_so_and_stops_on_a_signal() -> None:
     [
         ("shops", "", "there is no module shops"),
         ("shop:Basket", "", "shop has no 'Basket'; it has Cart"),
-        ("other", "from shop import Cart", "defines no subclass of quark.Actor .* quark run shop:Cart"),
+        ("other", "from shop import Cart", "defines no task, and no subclass of quark.Actor .* quark run shop:Cart"),
         ("other:app", "app = 3", "other:app must be a subclass"),
         ("other", SHOP + "    def __init__(self, prices): ...", r"functools.partial\(Cart, …\), and run that as MODULE:NAME"),
     ],

@@ -2,10 +2,12 @@
 
 import contextlib
 import json
+import re
 import signal
 import subprocess
 import sys
 import time
+from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -112,7 +114,7 @@ def test_a_misspelt_value_of_a_signal_is_refused_and_a_misspelt_name_is_told():
         while "more" not in printed("jobs", "show", job):
             keep_waiting(end, "the wait is stored")
         for value in ("False", "None", "“false”", "'true'", "{'ok': False}"):
-            assert "is no JSON" in wrong("jobs", "signal", job, "more", value, code=2)
+            assert "is not JSON" in wrong("jobs", "signal", job, "more", value, code=2)
         misspelt = run("jobs", "signal", job, "more ", '"False"')
         assert misspelt.stdout == "sent\n" and "waits for 'more', not for 'more '" in misspelt.stderr
         right = run("jobs", "signal", job, "more", "1")
@@ -127,13 +129,13 @@ def test_a_call_does_not_pass_the_false_of_python_as_a_true_string(folder):
         )
     with worker():
         for words in (["for_real=False"], ["{}", "why", "None"]):
-            assert "is no JSON; write true, false or null" in wrong("call", "purge", *words, code=2)
+            assert "is not JSON; write true, false or null" in wrong("call", "purge", *words, code=2)
         assert (
             printed("call", "purge", "{}", "False", "false")
             == printed("call", "purge", "reason=False")
             == '["False",false]\n'
         )
-        assert "True is no JSON, so it is passed as a string" in run("call", "purge", "for_real=True").stderr
+        assert "True is not JSON, so it is passed as a string" in run("call", "purge", "for_real=True").stderr
 
 
 def test_spaces_around_an_id_a_type_or_a_filter_are_dropped_or_named():
@@ -159,3 +161,84 @@ def test_one_variable_joins_the_workers_of_different_folders(request, server, cl
         assert len(json.loads(run("status", "--json", env=variables).stdout)["silos"]) == 2
         assert int(printed("call", "pid", env=variables)) in (one.process.pid, other.process.pid)
         assert "only silos in this folder" not in one.text
+
+
+def test_a_call_names_the_tasks_for_a_misspelt_one_and_cancels_a_job_whose_arguments_do_not_fit():
+    with worker():
+        assert "no worker runs a task named welcom; the workers run approve, pid, welcome" in wrong(
+            "call", "welcom", "Ann", code=2
+        )
+        for words, problem in [
+            ((), "approve: amount is missing"),
+            (("five",), "amount='five'"),
+            (("1", "2", "3"), "3 is one argument too many"),
+            (("1", "amount=1"), "amount is given twice"),
+            (("1", "tip=1"), "tip=1 has no parameter"),
+        ]:
+            assert problem in wrong("call", "approve", *words, code=2)
+        end = time.monotonic() + LIMIT
+        while (jobs := printed("jobs", "list")).count("cancelled") < 5:
+            keep_waiting(end, jobs)
+
+
+def test_a_call_tells_why_its_task_has_not_ended(folder):
+    with (folder / "hello.py").open("a") as source:
+        source.write("@quark.task(retry=quark.Retry(pauses=(600, 600)))\ndef down():\n    raise OSError('no mail')\n")
+    with worker():
+        with child("call", "down", "--key", "k", "--timeout", "1h", stderr=subprocess.STDOUT) as call:
+            call.wait_for("^quark: warning: down has failed, and will be retried: OSError: no mail")
+        said = run("call", "down", "--key", "k", "--timeout", "0.5")
+        assert said.returncode == 1
+        assert re.search(r"its last error: OSError: no mail \(hint: .*quark jobs show down:\S+\)$", said.stderr)
+    assert "no worker has begun it yet" in wrong("call", "--task", "pid", "--timeout", "0.1")
+
+
+def test_durations_take_units_and_times_take_a_date():
+    with worker():
+        job = printed("call", "pid", "--delay", "5m", "--enqueue").strip()
+    shown = json.loads(printed("jobs", "show", job, "--json"))
+    due, sent = (datetime.fromisoformat(shown[name].replace("Z", "+00:00")) for name in ("due", "sent"))
+    assert round((due - sent) / timedelta(minutes=1)) == 5
+    assert job in printed("jobs", "list", "--since", f"{sent:%Y-%m-%d}")
+    assert job not in printed("jobs", "list", "--until", f"{sent - timedelta(days=1):%Y-%m-%d}")
+
+
+def test_the_status_has_the_tasks_also_while_no_worker_runs():
+    with worker():
+        printed("call", "approve", "5", "--enqueue")
+        end = time.monotonic() + 2 * LIMIT
+        while not re.search(
+            r"\ntask +workers +running +unfinished +failed\napprove +1 +\d +1 +0\n", run("status").stdout
+        ):
+            keep_waiting(end, "the job is counted")
+    status = run("status")
+    assert (status.returncode, status.stderr) == (1, "")
+    assert "0 silos\n\n1 job of approve waits, because no silo runs this type or task" in status.stdout
+
+
+@pytest.mark.parametrize("server", ["postgres_url", "redis_url"])
+def test_the_status_of_a_database_without_workers_has_its_waiting_jobs(request, server, cluster_name):
+    variables = {"QUARK_STORAGE": request.getfixturevalue(server), "QUARK_CLUSTER": cluster_name}
+    python("pid.start(), pid.start()", **variables)
+    [problem] = json.loads(run("status", "--json", env=variables).stdout)["problems"]
+    assert problem["text"].startswith("2 jobs of pid wait")
+
+
+def test_a_worker_runs_the_tasks_in_classes_and_names_those_of_a_submodule(folder):
+    (folder / "shop").mkdir()
+    (folder / "shop" / "mail.py").write_text("import quark\n@quark.task\ndef send(): ...\n")
+    (folder / "shop" / "__init__.py").write_text(
+        "import quark\nfrom . import mail\nclass Reports:\n    @staticmethod\n    @quark.task\n    def digest(): ...\n"
+    )
+    with child("run", "shop", stderr=subprocess.STDOUT) as started:
+        started.wait_for("^running digest; ")
+        assert "send is only imported, and does not run here; add shop.mail:send" in started.text
+
+
+@pytest.mark.slow
+def test_a_worker_names_the_line_at_which_its_import_waits(folder):
+    (folder / "hello.py").write_text(HELLO.replace('if __name__ == "__main__":', "if True:"))
+    with child("run", "hello", stderr=subprocess.STDOUT) as started:
+        started.wait_for(
+            r"no task runs until hello is imported, and that waits at \S*hello.py:18: print\(welcome.start"
+        )

@@ -2,6 +2,8 @@
 
 import collections
 import os
+import shlex
+import subprocess
 import threading
 from pathlib import Path
 
@@ -9,6 +11,7 @@ import psycopg
 import pytest
 
 from django_project import project, shop  # noqa: F401
+from support import LIMIT
 
 pytestmark = pytest.mark.one_python
 
@@ -164,3 +167,14 @@ def test_each_of_several_workers_finds_the_tasks_that_only_the_urls_import(proje
     project.configure(more="ROOT_URLCONF = 'urls'")
     with project.silo("--workers", "2") as workers:
         assert "running Cart, Awaited, of_a_view;" in workers.text
+
+
+@pytest.mark.parametrize("options", [(), ("--workers", "2")])
+def test_a_worker_suggests_commands_that_run_and_names_a_file_that_it_has_not_loaded(project, options):
+    project.configure(database={"ENGINE": "django.db.backends.sqlite3", "NAME": str(project.folder / "db")})
+    project.write({"shop/tasks.py": "from .own import periodic\n", "plain/tasks.py": "import celery\n"})
+    with project.silo(*options) as running:
+        suggested = shlex.split(running.wait_for("^  (.* actors)$")[1])
+        ended = subprocess.run(suggested, cwd=project.folder / "plain", capture_output=True, text=True, timeout=LIMIT)
+        assert "Cart on " in ended.stdout, ended
+        assert "the word `quark` is not in the source: shop.tasks (hint" in running.text

@@ -61,7 +61,7 @@ def _stored(details: Dict[str, Any]) -> Iterator[str]:
     for reminder in details["reminders"]:
         every = f", every {reminder['every']:g} s" if reminder["every"] else ""
         every += f", {reminder['cron']}" if reminder.get("cron") else ""
-        when = f"set aside: {reminder['error']}" if reminder["error"] else _due(reminder["due_in"])
+        when = f"dead letter: {reminder['error']}" if reminder["error"] else _due(reminder["due_in"])
         yield f"reminder: {reminder['name']}{every}, {when}"
     yield from map(_queue, details["queues"])
     if details["error"]:
@@ -74,7 +74,7 @@ def _stored(details: Dict[str, Any]) -> Iterator[str]:
 
 
 def _queue(queue: Dict[str, Any]) -> str:
-    label = {"jobs": "job", "aside": "set aside"}.get(queue["status"], "message")
+    label = {"jobs": "job", "aside": "dead letter"}.get(queue["status"], "message")
     parts = [queue["method"] + (f" from {queue['sender']}" if queue["sender"] else ""), f"{duration(queue['age'])} old"]
     if queue["length"] > 1:
         parts.append(f"{queue['length'] - 1:,} more behind it")

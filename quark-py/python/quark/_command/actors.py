@@ -13,9 +13,9 @@ from .options import Options, add_cluster, seconds
 #: The text output lists methods only if there are at most this many types.
 FEW = 10
 
-HELP = "show the actor types with their silos and methods"
+HELP = "show the tasks and actor types with their silos and methods"
 DESCRIPTION = f"""\
-Shows the types that silos run as actors, the silos of each, and its methods. Without TYPE, the methods are shown only if
+Shows the tasks and actor types, the silos that run each, and its methods. Without TYPE, the methods are shown only if
 there are at most {FEW} types. Types served by handlers are not listed."""
 
 

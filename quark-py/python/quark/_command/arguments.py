@@ -11,7 +11,7 @@ from .options import Options
 _MISSPELT = re.compile(r"\W*(true|false|null|none|nil)\W*$|\s*[\[{\"'“”„‘’«»]", re.IGNORECASE)
 #: As strings, these would count as true.
 _FALSE_IN_PYTHON = ("False", "FALSE", "None")
-_ADVICE = """write true, false or null, and a text in straight double quotes, as in '"False"'"""
+_ADVICE = """write true, false or null, and a string in straight double quotes, as in '"False"'"""
 #: A parameter of a signature that takes only strings, in Python, Rust or C++.
 _STRING = re.compile(r"(\*{0,2}\w+: )?(str|String|(std::)?string)( = (?!None$).*)?")
 
@@ -19,7 +19,7 @@ _STRING = re.compile(r"(\*{0,2}\w+: )?(str|String|(std::)?string)( = (?!None$).*
 def value(options: Options, word: str) -> str:
     """Returns the JSON of a value for which no type is known."""
     if _is_misspelt(word):
-        raise options.refused(output.printable(f"the value {word} is no JSON; {_ADVICE}"))
+        raise options.refused(output.printable(f"the value {word} is not JSON; {_ADVICE}"))
     return _as_json(word)
 
 
@@ -34,7 +34,7 @@ def payload(options: Options, signature: Callable[[], str] = str) -> bytes:
         if _is_misspelt(word) and not _takes_string(signature(), place):
             if word in _FALSE_IN_PYTHON:
                 return value(options, word)
-            output.warn(output.printable(f"{word} is no JSON, so it is passed as a string"))
+            output.warn(output.printable(f"{word} is not JSON, so it is passed as a string"))
         return _as_json(word)
 
     for word in options.payload:

@@ -9,46 +9,47 @@ from types import SimpleNamespace
 from typing import List, Optional
 
 from .._quark import Jobs, Parts, variable
-from .._runtime.errors import InvalidArgumentError
+from .._silo import local_cluster
 from ..blocking import Client
-from . import arguments, output, stores
+from . import arguments, output, stores, tasks
 from .options import Options, UsageError, add_cluster, count, seconds
 
-HELP = "call an actor or start a task, and print the reply"
+HELP = "start a task or call an actor, and print the result"
 DESCRIPTION = """\
-Calls an actor, wherever it lives, and prints the bytes of its reply. On a terminal, a line break follows if the reply
-does not end with one; a pipe or a file gets only the bytes. An answer in parts is printed as it comes.
+Starts a task or calls an actor, and prints the result as a line of JSON, or nothing if it is null.
 
-For the types that `quark actors` lists, each PAYLOAD is one argument of the method, or NAME=VALUE for an argument by
-name. What is not JSON is text: apple is the same as '"apple"', but 3 is a number, true a boolean, and '"3"' the text.
-The reply is a line of JSON, or nothing if it is null. A job is started, and its result is printed; it goes on after --timeout.
+  quark call TASK [ARGUMENT ...]             as in: quark call welcome Ann
+  quark call TYPE ID METHOD [ARGUMENT ...]   as in: quark call Cart ann add apple quantity=2
 
-With --key, the call takes effect once, however often the command is run. With --enqueue, it is stored as a message, and the
-command does not wait for the method. Both take arguments, also for a type that no silo runs at the moment.
+An ARGUMENT is JSON, or else a string: 3 is a number, true a boolean, and apple and '"3"' are strings. NAME=VALUE is a
+keyword argument. A job continues after --timeout.
 
-A task has no ID and METHOD: quark call welcome Ann. With --enqueue, the id of its job is printed."""
+With --key, the work takes effect once, however often the command is run. With --enqueue, it is only stored, and the id
+of a task's job is printed.
+
+A handler takes one PAYLOAD instead of arguments, and its reply is printed as bytes. On a terminal, a line break follows
+if the reply does not end with one. A streamed reply is printed as it comes."""
 
 
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
-    sub.add_argument("actor_type", metavar="TYPE", help="the actor's type, as in Counter, or the name of a task")
-    sub.add_argument("actor_id", metavar="ID", nargs="?", help="the actor's id, as in 42")
-    sub.add_argument("method", metavar="METHOD", nargs="?", help="the method to call")
+    sub.add_argument("actor_type", metavar="TYPE", help="the name of a task, or an actor's type")
+    sub.add_argument("actor_id", metavar="ID", nargs="?", help="the actor's id; a task has none")
+    sub.add_argument("method", metavar="METHOD", nargs="?", help="the actor's method; a task has none")
     sub.add_argument(
         "payload",
         metavar="PAYLOAD",
         nargs="*",
         default=[],
-        help="text, @FILE for the content of a file, or - for standard input (default: nothing); or arguments, see"
-        " above",
+        help="the arguments; for a handler a string, @FILE for the content of a file, or - for standard input",
     )
     add_cluster(sub)
-    sub.add_argument("--timeout", metavar="S", type=seconds, help="the timeout of a call, in seconds (default: 30)")
+    sub.add_argument("--timeout", metavar="S", type=seconds, help="how long to wait for the result, in seconds (default: 30)")
     sub.add_argument("--key", metavar="KEY", dest="idempotency_key", help="an idempotency key, as in order-17")
     sub.add_argument("--enqueue", action="store_true", help="store a message or a job, instead of calling")
     sub.add_argument("--task", action="store_true", help="TYPE is a task; needed only while no worker runs it")
     sub.add_argument("--id", metavar="ID", dest="task_id", help="the id of a task")
-    sub.add_argument("--delay", metavar="S", type=seconds, help="the delay of a task, in seconds")
+    sub.add_argument("--delay", metavar="S", type=seconds, help="the delay of a task, as in 30 (seconds), 5m or 2h")
     sub.add_argument("--priority", metavar="N", type=int, help="the priority of a task, from -100 to 100")
     sub.add_argument(
         "--repeat",
@@ -67,10 +68,9 @@ def run(options: Options) -> int:
     try:
         options.url()
     except UsageError:
-        if not options.task:
-            _check_is_call(options)
-            raise
         options.storage = variable("QUARK_STORAGE")
+        if not options.task or not (options.storage or local_cluster.storage()):
+            raise
         return _run_task(options, stores.opened(options).jobs(), None)
     if is_once:
         options.check_discovery()
@@ -78,28 +78,27 @@ def run(options: Options) -> int:
     try:
         client.start()
         takes_arguments = any(options.actor_type in silo.actors for silo in client.silos())
-        if options.task or takes_arguments and _is_task(options, client):
+        if options.task or takes_arguments and tasks.is_task(client, options.actor_type, options.timeout):
             return _run_task(options, client._native.jobs(options.timeout), client)
-        _check_is_call(options)
+        _check_is_call(options, client)
         return _run_once(options, client, takes_arguments) if is_once else _run_calls(options, client, takes_arguments)
     finally:
         client.stop(0.0)  # No calls are in progress.
 
 
-def _check_is_call(options: Options) -> None:
-    hint = "(hint: --task starts a task that no worker runs)"
-    if options.method is None:
-        raise options.refused(f"the following arguments are required: {'ID, METHOD' if options.actor_id is None else 'METHOD'} {hint}")
-    if (options.task_id, options.delay, options.priority) != (None, None, None):
-        raise options.refused(f"--id, --delay and --priority are for tasks {hint}")
-
-
-def _is_task(options: Options, client: Client) -> bool:
-    """Asks a silo of the type. Those of earlier releases refuse the question."""
-    try:
-        return client.call(options.actor_type, options.actor_id or "-", "quark.is_task", timeout=options.timeout) == b"true"
-    except InvalidArgumentError:
-        return False
+def _check_is_call(options: Options, client: Client) -> None:
+    """Refuses what can only be meant for a task, since no worker runs one of this name."""
+    name, has_terms = options.actor_type, (options.task_id, options.delay, options.priority) != (None, None, None)
+    if options.method is not None and not has_terms:
+        return
+    if not any(silo.actor_types is None or name in silo.actor_types for silo in client.silos()):
+        others = sorted({other for silo in client.silos() for other in silo.actors})
+        there = f"; the workers run {', '.join(others)}" if others else ", or any other"
+        raise options.refused(output.printable(f"no worker runs a task named {name}{there}. With --task, it waits for one"))
+    if has_terms:
+        raise options.refused(output.printable(f"--id, --delay and --priority are for tasks, and {name} is a type of actors"))
+    missing = "ID, METHOD" if options.actor_id is None else "METHOD"
+    raise options.refused(output.printable(f"{name} is a type of actors, so the following arguments are required: {missing}"))
 
 
 def _run_task(options: Options, jobs: Jobs, client: Optional[Client]) -> int:
@@ -112,7 +111,7 @@ def _run_task(options: Options, jobs: Jobs, client: Optional[Client]) -> int:
     if options.enqueue:
         print(output.printable(job.id))
     else:
-        _print_reply(job.result(None, options.timeout or 30.0)[1], True)
+        _print_reply(tasks.result(options, job), True)
     return 0
 
 

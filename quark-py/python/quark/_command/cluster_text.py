@@ -15,6 +15,18 @@ def problems(report: Report) -> List[str]:
     return [output.printable(name + problem["text"]) for name, problem in zip(names, report["problems"])]
 
 
+def tasks(report: Report, names: Sequence[str], most: int) -> List[str]:
+    """Returns a table of at most ``most`` tasks. Those with the most jobs come first."""
+    types, rows = {kind["name"]: kind for kind in report["types"]}, []
+    for name in names:
+        kind, stored = types.get(name, {}), report["messages"].get(name, {})
+        rows.append((name, kind.get("silos", 0), kind.get("running", 0), stored.get("waiting_jobs", 0), stored.get("failed_jobs", 0)))
+    rows.sort(key=lambda row: -sum(row[2:]))
+    cells = [[output.printable(name), *(f"{count:,}" for count in counts)] for name, *counts in rows[:most]]
+    lines = output.table([["task", "workers", "running", "unfinished", "failed"], *cells], names=(0,)) if rows else []
+    return lines + [f"and {len(rows) - most} other tasks"] * (len(rows) > most)
+
+
 def silos(report: Report, with_rates: bool) -> List[str]:
     """Returns a table of the silos."""
     rows = [["silo", "status", "health", "share", "actors", "running", "queued"]]

@@ -5,11 +5,12 @@ import sys
 import traceback
 from typing import Callable, List, Optional, Sequence, Tuple, Type
 
-from .._actors.refusals import ActorError
+from .._actors.refusals import ActorError, JobFailed
 from .._quark import holds_secret
 from .._runtime import errors
 from . import output
 from .options import Options
+from .tasks import Unfinished
 
 
 #: The error codes with which Redis rejects a login. These errors need no hint.
@@ -45,7 +46,7 @@ def show(message: str) -> None:
 def _what(error: BaseException) -> str:
     if isinstance(error, ActorError) and isinstance(error, errors.HandlerFailedError):
         return error.message  # Names the class of the ActorError and its fields.
-    if isinstance(error, errors.QuarkError):
+    if isinstance(error, (errors.QuarkError, Unfinished)):
         return str(error)
     if isinstance(error, OSError) and error.strerror:
         return f"{error.filename}: {error.strerror}" if error.filename else error.strerror
@@ -61,7 +62,7 @@ def _hint(error: BaseException, options: Optional[Options]) -> str:
         if options is not None and isinstance(error, kind):
             refused = any(word in str(error) for word in _REFUSALS)
             return "" if refused else hint(options)
-    expected = isinstance(error, (errors.QuarkError, OSError))
+    expected = isinstance(error, (errors.QuarkError, OSError, Unfinished))
     return "" if expected else "QUARK_DEBUG=1 shows the traceback"
 
 
@@ -73,7 +74,7 @@ def _is_logged(error: errors.HandlerFailedError) -> bool:
 def _no_silo(options: Options) -> str:
     if (options.membership or "").startswith("memory:"):
         return "memory:// is within one process; silos elsewhere are found by postgresql://, redis:// or gossip://"
-    return "no silo serves that type; `quark actors` lists the types, and `quark ring` who serves them"
+    return "no silo serves that type; `quark actors` lists the tasks and types, and `quark ring` who serves them"
 
 
 def _membership(options: Options) -> str:
@@ -109,6 +110,7 @@ _HINTS: List[Tuple[Type[BaseException], Callable[[Options], str]]] = [
     (errors.QuarkTimeoutError, _timeout),
     (errors.OverloadedError, lambda options: "try again later"),
     (errors.PayloadTooLargeError, lambda options: "silos and clients take 4 MiB unless max_payload says otherwise"),
+    (JobFailed, lambda options: "the log of its worker has the traceback"),
     (errors.HandlerFailedError, lambda options: "the actor's handler raised this; the log of its silo has more"),
     (errors.NotOwnerError, lambda options: "the cluster is changing; try again"),
     (errors.MembershipUnavailableError, _membership),

@@ -14,7 +14,7 @@ arguments, results, steps and children. It says what that is, and asks first.
   quark forget Customer/ann
   quark forget JOB
 
-It refuses while a job may have to send undos. Other actors keep their states, also those that ran a child."""
+It refuses while a job may have to send compensations. Other actors keep their states, also those that ran a child."""
 
 
 def add_options(sub: argparse.ArgumentParser) -> None:

@@ -2,6 +2,7 @@
 
 import argparse
 import functools
+import math
 import re
 import sys
 import time
@@ -13,11 +14,10 @@ from ..admin import Admin, JobSelection, Progress
 from ..admin._filter import STATUSES
 from ..admin._selection import carry_out
 from . import output
-from .options import Options, seconds
+from .options import Options, duration
 
 FILTERS = ("id", "method", "status", "since", "until", "error", "cause", "argument")
 DONE = {"retry": "retried", "run-again": "run again", "cancel": "cancelled", "dismiss": "dismissed"}
-_UNITS = {"s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400}
 #: The seconds between two reports of progress.
 _REPORTS = 2.0
 
@@ -45,7 +45,12 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     add_filter("--method", metavar="NAME", type=trimmed, help="the job's method")
     # Released programs may rely on its last value.
     group.add_argument("--status", metavar="STATUS", type=trimmed, choices=STATUSES, help=", ".join(STATUSES))
-    add_filter("--since", metavar="TIME", type=_time, help="ended, or else started, since 2h or 2026-03-01T14:00Z")
+    add_filter(
+        "--since",
+        metavar="TIME",
+        type=_time,
+        help="ended, or else started, since 2h, 2026-03-01 (UTC) or 2026-03-01T14:00Z",
+    )
     add_filter("--until", metavar="TIME", type=_time, help="the same for the other end")
     add_filter("--error", metavar="TEXT", help="a part of the error")
     add_filter("--cause", metavar="TEXT", help="a whole cause, as `causes` prints it")
@@ -62,19 +67,25 @@ def trimmed(word: str) -> str:
 
 def _rate(text: str) -> float:
     try:
-        return seconds(text)
-    except argparse.ArgumentTypeError:
-        raise argparse.ArgumentTypeError(f"{text!r} must be a positive number of jobs a second") from None
+        rate = float(text)
+    except ValueError:
+        rate = math.nan
+    if not 0 < rate < math.inf:
+        raise argparse.ArgumentTypeError(f"{text!r} must be a positive number of jobs a second")
+    return rate
 
 
 def _time(text: str) -> Union[datetime, timedelta]:
     text = text.strip()
     try:
-        if found := re.fullmatch(r"(\d+(?:\.\d+)?) ?(s|m|min|h|d)", text):
-            return timedelta(seconds=float(found[1]) * _UNITS[found[2]])
+        if (age := duration(text)) is not None:
+            return timedelta(seconds=age)
+        if re.fullmatch(r"\d{4}-\d\d-\d\d", text):  # In UTC, as the command prints its times.
+            return datetime.fromisoformat(f"{text}T00:00+00:00")
         given = datetime.fromisoformat(re.sub("Z$", "+00:00", text))
     except (ValueError, OverflowError):
-        raise argparse.ArgumentTypeError(f"{text!r} must be an age such as 90m, or 2026-03-01T14:00Z") from None
+        problem = "must be an age such as 90m, a date, or 2026-03-01T14:00Z"
+        raise argparse.ArgumentTypeError(f"{text!r} {problem}") from None
     if given.tzinfo is None:
         raise argparse.ArgumentTypeError(
             f"{text!r} needs a time zone, as in 2026-03-01T14:00Z or 2026-03-01T14:00+01:00"

@@ -21,23 +21,24 @@ HELP = "find jobs, and retry, cancel or pause one or many"
 DESCRIPTION = """\
 Reads and changes the jobs that silos with storage= keep, also while they run.
 
-  quark jobs list [TYPE]      those that have not ended, and those that are remembered
+  quark jobs list [TYPE]      those that have not ended, and those that are retained
   quark jobs causes [TYPE]    the failures by their causes, with counts
   quark jobs show JOB         one job, with its steps and waits
 
   quark jobs retry JOBS       resumes them at the steps that have failed; one JOB that waits looks again
-  quark jobs run-again JOBS   starts a new job with the arguments of each that has sent its undos
-  quark jobs cancel JOBS      cancels them; they then send the undos of their steps
-  quark jobs dismiss JOBS     ends the alarm about jobs that you have dealt with
+  quark jobs run-again JOBS   starts a new job with the arguments of each that has sent its compensations
+  quark jobs cancel JOBS      cancels them; they then send the compensations of their steps
+  quark jobs dismiss JOBS     clears the alert about jobs that you have dealt with
 
   quark jobs pause TYPE|JOB   lets no further step begin, until
   quark jobs resume TYPE|JOB
   quark jobs paused           what is paused
   quark jobs wake JOB [STEP]  ends its delay, sleep or timeout, or the pause before its next attempt
   quark jobs signal JOB NAME [VALUE]
-                              stores a value for its quark.until(NAME): JSON or text, by default true
+                              stores a value for its quark.until(NAME): JSON or a string, by default true
 
-JOB is an id from the list. JOBS are such ids, or a TYPE and filters; the command then counts them, and asks first."""
+JOB is an id from the list. TYPE is a task or an actor type. JOBS are ids, or a TYPE and filters; the command then
+counts them, and asks first."""
 
 ACTIONS = ("list", "causes", "show", *BULK, "pause", "resume", "paused", "wake", "signal")
 #: The actions that each flag is for.
@@ -61,7 +62,7 @@ _WORDS = {
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
     sub.add_argument("action", metavar="ACTION", choices=ACTIONS, help=", ".join(ACTIONS))
-    subject = "a type, as in Order, or the id of a job"
+    subject = "a task, an actor type, or the id of a job"
     sub.add_argument("subject", metavar="TYPE | JOB", nargs="?", type=job_filters.trimmed, help=subject)
     sub.add_argument("words", metavar="WORD", nargs="*", default=[], help="further ids, a step, or a signal")
     stores.add_option(sub)
@@ -161,7 +162,7 @@ def cancel(options: Options, store: _quark.Store, id: str, is_forced: bool) -> N
     if info.ended is not None:
         raise options.refused(f"the job has ended already, as {info.status}")
     if not is_forced and _quark.Catalog(store).story(id)[1]["is_undo"]:
-        raise options.refused("the job is the undo of another job; `quark jobs cancel --force` cancels it anyway")
+        raise options.refused("the job is a compensation of another job; `quark jobs cancel --force` cancels it anyway")
     job.cancel(None)
 
 
@@ -226,7 +227,7 @@ def _job_row(job: JobInfo) -> tuple[str, ...]:
         job.is_paused and "paused",
         job.waits_for and f"waits for {job.waits_for}",
         job.run_again_as and "was run again",
-        job.doubts and f"undo in doubt: {', '.join(job.doubts)}",
+        job.doubts and f"unknown outcome: {', '.join(job.doubts)}",
         job.unread_signals and f"unread signals: {', '.join(job.unread_signals)}",
         job.error,
     ]

@@ -15,16 +15,16 @@ from ..blocking import Client
 from . import cluster_text, output, stores
 from .options import Options, add_cluster
 
-HELP = "show, retry and drop the messages and jobs that wait or were set aside"
+HELP = "show, retry and drop waiting messages and dead letters"
 DESCRIPTION = """\
 Reads and changes the messages and jobs that silos with storage= keep, also while they run.
 
   quark messages list [TYPE [ID [MESSAGE]]]    with sender, age, failed attempts and last error
-  quark messages retry [TYPE [ID [MESSAGE]]]   repeats those that have failed or were set aside, now
+  quark messages retry [TYPE [ID [MESSAGE]]]   retries those that have failed, and dead letters, now
   quark messages drop TYPE ID MESSAGE          deletes one, without sending its on_error
-  quark messages drop [TYPE [ID]] --aside      deletes those that were set aside; with --all, those that wait too
+  quark messages drop [TYPE [ID]] --aside      deletes the dead letters; with --all, those that wait too
 
-TYPE and ID name the receiver. A message that was set aside goes behind those of its sender that wait. Silos notice a change
+TYPE and ID name the receiver. A retried dead letter goes behind the waiting messages of its sender. Silos notice a change
 within 10 s, or at once if --membership names their cluster."""
 
 ACTIONS = ("list", "retry", "drop")
@@ -58,7 +58,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("action", metavar="ACTION", choices=ACTIONS, help=", ".join(ACTIONS))
     sub.add_argument("words", metavar="TYPE ID MESSAGE", nargs="*", default=[], help="a receiver, as in Account ann")
     stores.add_option(sub)
-    sub.add_argument("--aside", action="store_true", help="only the messages that were set aside")
+    sub.add_argument("--aside", action="store_true", help="only dead letters")
     sub.add_argument("--all", action="store_true", help=f"list more than {MOST} of each sender; drop waiting messages too")
     sub.add_argument("--json", action="store_true", help="list lines of JSON, with the arguments")
     sub.add_argument(
@@ -143,7 +143,7 @@ def _change(options: Options, messages: _quark.Messages) -> int:
 
 def _missing(options: Options) -> Exception:
     actor_type, actor_id, message = options.words
-    return options.refused(output.printable(f"{actor_type}/{actor_id} has no message {message}{' set aside' * options.aside}"))
+    return options.refused(output.printable(f"{actor_type}/{actor_id} has no {'dead letter' if options.aside else 'message'} {message}"))
 
 
 def why_unchanged(action: str, message: Message) -> str:

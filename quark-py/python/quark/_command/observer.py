@@ -3,14 +3,16 @@
 import argparse
 import contextlib
 import json
-from typing import Any, Callable, Dict, Iterator, Optional, Tuple
+from typing import Any, Callable, Dict, Iterator, List, Optional, Tuple
 
 from ..blocking import Client
-from . import output
+from . import output, tasks
 from .options import Options, add_cluster
 
 #: Returns the report on an actor, or on the cluster.
 Look = Callable[[Optional[Tuple[str, str]]], Dict[str, Any]]
+#: The seconds for which a silo may take to say what its tasks are. The report names one that does not answer.
+_PATIENCE = 2.0
 
 
 def add_options(sub: argparse.ArgumentParser) -> None:
@@ -29,6 +31,16 @@ def connected(options: Options) -> Iterator[Look]:
     with options.client(Client) as client:
         native = client._native
         yield lambda actor: dict(json.loads(native.look(None) if actor is None else native.look_at_actor(None, *actor)))
+
+
+def cluster_and_tasks(options: Options) -> Tuple[Dict[str, Any], List[str]]:
+    """Returns the report on the cluster, and the names of its tasks. An HTTP server does not tell those."""
+    if options.via is not None:
+        return _fetch(options, None), []
+    options.check_discovery()
+    with options.client(Client) as client:
+        report = dict(json.loads(client._native.look(None)))
+        return report, tasks.among(client, sorted({name for silo in client.silos() for name in silo.actors}), _PATIENCE)
 
 
 def _fetch(options: Options, actor: Optional[Tuple[str, str]]) -> Dict[str, Any]:

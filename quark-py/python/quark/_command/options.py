@@ -3,6 +3,7 @@
 import argparse
 import importlib
 import math
+import re
 from typing import TYPE_CHECKING, Any, Callable, List, NoReturn, Optional, Sequence, Tuple, Type
 
 from .._quark import variable
@@ -12,6 +13,8 @@ from . import output
 if TYPE_CHECKING:
     from ..blocking import Client
 
+_UNITS = {"s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400}
+
 
 class UsageError(Exception):
     """The command line is invalid."""
@@ -19,6 +22,10 @@ class UsageError(Exception):
     def __init__(self, message: str, program: str) -> None:
         super().__init__(message)
         self.program = program
+
+
+class NoCluster(UsageError):
+    """The command names no cluster, and none runs in its folder."""
 
 
 class Options(argparse.Namespace):
@@ -99,10 +106,12 @@ class Options(argparse.Namespace):
                 return storage
             if storage is not None and local_cluster.file_url(storage):
                 runs = runs or local_cluster.runs_of_file(storage)
+            missing = "--membership URL is missing, and QUARK_MEMBERSHIP is not set"
+            if not runs and local_cluster.all_runs():
+                raise self.refused(f"{missing}; the `quark run` in this folder has one from its program")
             if not runs:
-                here = "no `quark run` runs in this folder"
-                here = "the `quark run` in this folder has one from its program" if local_cluster.all_runs() else here
-                raise self.refused(f"--membership URL is missing, and QUARK_MEMBERSHIP is not set; {here}")
+                problem = f"no worker runs in this folder; `quark run MODULE` starts one. For workers elsewhere, {missing}"
+                raise NoCluster(problem, f"quark {self.command}")
             self.cluster = runs[0].cluster if self.cluster == "quark" else self.cluster
             self.membership = local_cluster.membership(runs)
         return self.membership
@@ -156,12 +165,13 @@ class Parser(argparse.ArgumentParser):
 EPILOG = """\
 QUARK_MEMBERSHIP, QUARK_CLUSTER, QUARK_ALLOW_PLAINTEXT, QUARK_TLS_AUTHORITY, QUARK_TLS_CERTIFICATE and QUARK_TLS_KEY are the
 defaults of --membership, --cluster, --allow-plaintext, --tls-authority, --tls-certificate and --tls-key.
+A duration S is a number of seconds, or has a unit, as in 5m, 2h and 1d.
 QUARK_DEBUG=1 shows the traceback of an error.
 Exit codes: 0 success, 1 failure, 2 invalid usage, 130 interrupted."""
 
 
 #: Each is a module of this package.
-COMMANDS = ("run", "silo", "call", "follow", "actors", "status", "top", "web", "state", "messages", "jobs", "schedules", "limits", "forget", "ring", "certs", "schema", "version")
+COMMANDS = ("run", "call", "status", "jobs", "web", "top", "schedules", "limits", "forget", "actors", "state", "messages", "follow", "silo", "ring", "certs", "schema", "version")
 
 
 def _command(name: str) -> Any:
@@ -184,7 +194,7 @@ def parse(argv: Sequence[str]) -> Options:
         parser.set_defaults(command=name, run=command.run)
         return _unmarked(parser.parse_intermixed_args(_marked(argv[1:]), Options()))
     about = "".join(f"\n  quark {name:9} {_command(name).HELP}" for name in COMMANDS)
-    parser = Parser("quark", f"Runs actors, calls them and looks into a Quark cluster.\n{about}", EPILOG)
+    parser = Parser("quark", f"Runs and starts tasks, workflows and actors, and shows what they do.\n{about}", EPILOG)
     parser.add_argument("--version", action="version", version=_command("version").text(), help="the same as quark version")
     parser.add_argument("command", metavar="COMMAND", choices=list(COMMANDS), help="described by quark COMMAND --help")
     return parser.parse_args(argv, Options())
@@ -256,14 +266,20 @@ def actor_key(options: Options, text: str) -> Tuple[str, str]:
 
 
 def seconds(text: str) -> float:
-    """Parses a positive, finite number of seconds."""
+    """Parses a positive, finite duration. A number without a unit is in seconds."""
     try:
-        number = float(text)
+        number = duration(text) or float(text)
     except ValueError:
         number = math.nan
     if not 0 < number < math.inf:
-        raise argparse.ArgumentTypeError(f"{text!r} must be a positive, finite number of seconds")
+        raise argparse.ArgumentTypeError(f"{text!r} must be a positive, finite number of seconds, or a duration such as 5m, 2h or 1d")
     return number
+
+
+def duration(text: str) -> Optional[float]:
+    """Returns the seconds of a number with a unit, or None for any other string."""
+    found = re.fullmatch(r"(\d+(?:\.\d+)?) ?([a-z]+)", text.strip())
+    return float(found[1]) * _UNITS[found[2]] if found and found[2] in _UNITS else None
 
 
 def count(text: str) -> int:

@@ -171,13 +171,13 @@ def some(count: int, noun: str) -> str:
 
 
 def confirmed() -> bool:
-    """Asks whether to go on. Without a terminal, the answer is no."""
+    """Asks whether to continue. Without a terminal, the answer is no."""
     is_asked = sys.stdin is not None and sys.stdin.isatty()
     if is_asked:
-        print("go on? [y/N] ", end="", file=sys.stderr, flush=True)
+        print("continue? [y/N] ", end="", file=sys.stderr, flush=True)
         if sys.stdin.readline().strip().lower() in ("y", "yes"):
             return True
-    print("nothing is changed" + ("" if is_asked else "; --yes goes on"), file=sys.stderr)
+    print("nothing is changed" + ("" if is_asked else "; --yes confirms"), file=sys.stderr)
     return False
 
 

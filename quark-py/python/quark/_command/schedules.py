@@ -10,9 +10,9 @@ from .options import Options, add_cluster
 #: A silo that runs the type is never this late.
 _OVERDUE = timedelta(minutes=1)
 
-HELP = "show crons with their last and next runs, and run one now"
+HELP = "show cron schedules with their last and next runs, and run one now"
 DESCRIPTION = """\
-Shows the crons, and the other reminders that repeat.
+Shows the cron schedules, and the other reminders that repeat.
 
   quark schedules list [TYPE]
   quark schedules run TYPE [NAME]   runs one now; a task needs no NAME"""

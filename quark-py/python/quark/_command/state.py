@@ -24,9 +24,9 @@ Reads and changes the states that silos with storage= keep, also while they run.
   quark state export [TYPE]      all states, logs, maps, reminders, messages and keys, as lines of JSON
   quark state import             writes such lines from standard input; without --replace, what exists stays
   quark state delete TYPE ID     deletes one state, with the actor's logs, maps and reminders; `quark forget` erases all
-  quark state keys [TYPE]        the idempotency keys, with their ends
+  quark state keys [TYPE]        the idempotency keys, with their expiry
   quark state reminders [TYPE]   the reminders, with the time of the next call
-  quark state retry TYPE ID NAME calls a reminder that was set aside again
+  quark state retry TYPE ID NAME reactivates a reminder that is a dead letter
 
 A silo that runs the actor at the time of an import or a deletion notices it when it stores a change. That call fails with
 CONFLICT, and the next one begins with what is stored. An export is no snapshot, so stop the silos to move a cluster.

@@ -10,12 +10,25 @@ from .._quark import holds_secret
 from .._runtime.types import SiloInfo
 
 
+#: Set where ``quark`` is a command of another program, as in ``manage.py quark``.
+prefix: Optional[str] = None
+
+
 def program() -> str:
     """Returns the command line prefix with which this command was started."""
+    if prefix is not None:
+        return prefix
     called = sys.argv[0] if sys.argv else ""
     if os.path.basename(called) in ("__main__.py", "-m", "-c", ""):
         return f"{_reachable(sys.executable or 'python')} -m quark"
     return _reachable(called)
+
+
+def within(called: str, words: Sequence[str]) -> str:
+    """Returns the prefix for a command of the Python script or package whose ``sys.argv[0]`` is `called`."""
+    folder, name = os.path.split(called)
+    script = ["-m", os.path.basename(folder)] if name == "__main__.py" else [called]
+    return f"{_reachable(sys.executable or 'python')} {shlex.join([*script, *words])}"
 
 
 def _reachable(path: str) -> str:

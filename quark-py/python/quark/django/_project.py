@@ -5,6 +5,7 @@ import importlib
 import importlib.util
 import pkgutil
 import re
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from types import ModuleType
@@ -31,6 +32,17 @@ def _modules(name: str) -> list[str]:
     return [f"{app.name}.{name}" for app in apps.get_app_configs() if module_has_submodule(app.module, name)]
 
 
+def _sources(name: str) -> Iterator[tuple[str, bytes]]:
+    """Yields the name and the source of a module, and of those in a package, without importing them."""
+    spec = importlib.util.find_spec(name)
+    if spec is not None and spec.origin and spec.has_location:
+        yield name, Path(spec.origin).read_bytes()
+    for folder in map(Path, spec and spec.submodule_search_locations or ()):
+        for file in sorted(folder.rglob("*.py")):
+            parts = file.relative_to(folder).with_suffix("").parts
+            yield ".".join([name, *parts]).removesuffix(".__init__"), file.read_bytes()
+
+
 def _with_tasks(name: str) -> Iterator[ModuleType]:
     """Imports a module, or those of a package, if the source may define tasks."""
     spec = importlib.util.find_spec(name)
@@ -42,6 +54,15 @@ def _with_tasks(name: str) -> Iterator[ModuleType]:
         if any(_MENTION.search(file.read_bytes()) for file in Path(folder).rglob("*.py")):
             for inner in pkgutil.iter_modules([folder]):
                 yield from _with_tasks(f"{name}.{inner.name}")
+
+
+def warn_of_unloaded() -> None:
+    """Names the ``tasks`` modules that nothing has imported. They may define tasks with the project's own decorator."""
+    sources = dict(source for name in _modules("tasks") for source in _sources(name))
+    names = [name for name, text in sources.items() if name not in sys.modules and text.strip() and b"celery" not in text]
+    if names:
+        text = "not loaded, because the word `quark` is not in the source: %s (hint: add `import quark` if it has tasks)"
+        warn_once("unloaded tasks", text, ", ".join(names))
 
 
 def work() -> dict[str, list[Any]]:

@@ -13,6 +13,7 @@ django.setup()
 checks.run_checks()
 # Not in the lifespan, where an event loop runs: an import may use the database.
 _options = _project.silo_options()
+_project.warn_of_unloaded()
 _project.check_has_work(_options)
 _project.check_file(_options)
 

@@ -14,9 +14,10 @@ from ..._actors.base import Actor
 from ..._actors.encoding import methods_of
 from ..._actors.functions import functions_of
 from ..._runtime.logging import warn_once
-from ..._tasks.task import Task
+from ..._tasks.task import Task, all_tasks
 from .. import output
 from ..options import UsageError
+from . import slow_import
 
 
 class ProgramError(Exception):
@@ -79,7 +80,8 @@ async def _entered(target: str, lifespan: Callable[[], Any], stack: contextlib.A
 
 def _warn_of_imported(found: List[Any], modules: List[ModuleType]) -> None:
     kinds = list(map(_class_of, found))
-    for kind in {kind for module in modules for kind in _classes(module)}:
+    inner = [task for task in all_tasks() for module in modules if task.__module__.startswith(f"{module.__name__}.")]
+    for kind in {*inner, *(kind for module in modules for kind in _classes(module))}:
         if kind not in kinds and not any(isinstance(run, type) and isinstance(kind, type) and issubclass(run, kind) for run in kinds):
             text = "%s is only imported, and does not run here; add %s:%s to the command if it should"
             logging.getLogger("quark.run").warning(text, kind.__name__, kind.__module__, kind.__name__)
@@ -99,7 +101,8 @@ def _import(place: str) -> ModuleType:
     if not all(name.split(".")):
         raise _refused(f"MODULE {place!r}: must be a module, a file or MODULE:NAME, as in shop, shop.py and shop:Cart")
     try:
-        module = importlib.import_module(name)
+        with slow_import.watched(name):
+            module = importlib.import_module(name)
     except Exception as error:
         if isinstance(error, ModuleNotFoundError) and f"{name}.".startswith(f"{error.name}."):
             raise _refused(f"there is no module {name}, neither in {os.getcwd()} nor installed") from None
@@ -133,7 +136,8 @@ def _is_actor(value: Any) -> bool:
 def _classes(module: ModuleType) -> List[Any]:
     """Returns the tasks and actor classes in a module, except those that can only be bases."""
     public = [value for name, value in vars(module).items() if not name.startswith("_") and isinstance(value, type)]
-    tasks = (value._quark_plain for value in vars(module).values() if type(value) is Task)
+    tasks = [value._quark_plain for value in vars(module).values() if type(value) is Task]
+    tasks += [task for task in all_tasks() if task.__module__ == module.__name__]  # Such as static methods.
     return [*(kind for kind in public if _is_actor(kind) and not inspect.isabstract(kind) and _has_work(kind)), *dict.fromkeys(tasks)]
 
 
@@ -161,13 +165,13 @@ def _own(module: ModuleType) -> List[Any]:
     if not own:
         imported = [f"{kind.__module__}:{kind.__name__}" for kind in _classes(module)]
         hint = f"; to run those that it imports: quark run {' '.join(imported)}" if imported else ""
-        raise _refused(f"{module.__name__} defines no subclass of quark.Actor with a public method, and no task{hint}")
+        raise _refused(f"{module.__name__} defines no task, and no subclass of quark.Actor with a public method{hint}")
     return own
 
 
 def _named(module: ModuleType, name: str) -> List[Any]:
     if not hasattr(module, name):
-        there = ", ".join(kind.__name__ for kind in _classes(module)) or "no actors"
+        there = ", ".join(kind.__name__ for kind in _classes(module)) or "no tasks or actors"
         raise _refused(f"{module.__name__} has no {name!r}; it has {there}")
     named = _listed(getattr(module, name), f"{module.__name__}:{name}", "; or a function with @contextlib.asynccontextmanager that yields them")
     if not named:

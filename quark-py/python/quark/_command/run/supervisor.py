@@ -12,6 +12,7 @@ from types import FrameType
 from typing import Dict, List, Optional
 
 from ..._silo.base import DEFAULT_DRAIN
+from .. import suggestions
 from ..silo import SIGNAL_DEBOUNCE
 from .life import DRAIN, STARTED, STOPPING
 from .logs import log
@@ -41,7 +42,8 @@ class _Worker:
         #: The time at which it was told to stop.
         self.stopped_at: Optional[float] = None
         with theirs:
-            line = [sys.executable, "-c", _WORKER, json.dumps([sys.argv[0], theirs.fileno(), service, greets, name])]
+            given = [sys.argv[0], suggestions.prefix, theirs.fileno(), service, greets, name]
+            line = [sys.executable, "-c", _WORKER, json.dumps(given)]
             # In a session of its own, so that only the supervisor gets Ctrl-C.
             self.process = subprocess.Popen(line, env={**os.environ, **variables}, pass_fds=[theirs.fileno()], start_new_session=True)
 

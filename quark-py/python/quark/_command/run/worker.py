@@ -6,7 +6,7 @@ import socket
 import sys
 
 from ..._quark import variable
-from .. import exit_codes
+from .. import exit_codes, suggestions
 from ..options import Options
 from . import processes
 from .life import Manager
@@ -21,7 +21,7 @@ def main() -> int:
 
 
 def _run(options: Options) -> int:
-    sys.argv[0], descriptor, service, greets, name = json.loads(sys.argv.pop())
+    sys.argv[0], suggestions.prefix, descriptor, service, greets, name = json.loads(sys.argv.pop())
     with socket.socket(fileno=descriptor) as supervisor:
         supervisor.set_inheritable(False)
 

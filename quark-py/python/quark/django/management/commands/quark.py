@@ -9,7 +9,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import connections
 
-from ...._command import main, output
+from ...._command import main, output, suggestions
 from ...._silo import environment
 from ... import _settings
 
@@ -28,8 +28,11 @@ class Command(BaseCommand):
         parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
         parser.add_argument("--settings")
         parser.add_argument("--pythonpath")
+        own, words = parser.parse_known_args(argv[2:])
+        kept = [f"--{name}={value}" for name, value in vars(own).items() if value is not None]
+        suggestions.prefix = suggestions.within(sys.argv[0], ["quark", *kept])
         try:
-            sys.exit(self._run(parser.parse_known_args(argv[2:])[1]))
+            sys.exit(self._run(words))
         except (CommandError, ImproperlyConfigured) as error:
             sys.exit(f"quark: {error}")
 

@@ -1,0 +1,50 @@
+"""The jobs that wait in a store while no silo runs, so that none can report them."""
+
+from typing import Any, Optional
+
+from .. import _quark
+from .._runtime.errors import QuarkError
+from .._silo import environment, local_cluster
+from . import output, stores
+from .options import Options, UsageError
+
+_OPEN = ("queued", "running", "waiting")
+
+
+def adopt_local_store(options: Options) -> bool:
+    """Makes `options` name the SQLite file of this folder or of QUARK_STORAGE, and a cluster without silos. Returns
+    whether there is such a file.
+    """
+    options.storage = local_cluster.file_url(_quark.variable("QUARK_STORAGE") or local_cluster.storage())
+    options.membership = "memory://nobody"
+    return options.storage is not None
+
+
+def problems(options: Options) -> list[dict[str, Any]]:
+    """Returns them as a report on a cluster has them."""
+    options.storage = _storage(options)
+    if options.storage is None:
+        return []
+    try:
+        store = stores.opened(options)
+        totals = _quark.Catalog(store).totals()
+        stores.warn_of_intake(store)
+    except (QuarkError, UsageError) as error:
+        output.warn(f"the jobs in the store cannot be counted: {error}")
+        return []
+    waiting = {name: sum(counts.get(status, 0) for status in _OPEN) for name, counts in totals.items()}
+    texts = [_text(name, count) for name, count in waiting.items() if count]
+    return [{"silo": None, "actor": None, "is_unhealthy": False, "text": text} for text in texts]
+
+
+def _storage(options: Options) -> Optional[str]:
+    """A database that is the membership is usually the store too."""
+    is_database = environment.is_server(options.membership) and not str(options.membership).startswith("gossip:")
+    given = getattr(options, "storage", None) or _quark.variable("QUARK_STORAGE")
+    return given or (options.membership if is_database else None)
+
+
+def _text(name: str, count: int) -> str:
+    """Has the words of the silos, which report the same while another type runs."""
+    jobs = f"1 job of {name} waits" if count == 1 else f"{count} jobs of {name} wait"
+    return f"{jobs}, because no silo runs this type or task"
