@@ -1,4 +1,4 @@
-"""The plain loop and the recipe for LangGraph, as docs/AGENTS.md has them, through kills and stops."""
+"""The plain loop of docs/AGENTS.md and the example for LangGraph, through kills and stops."""
 
 import asyncio
 import re
@@ -13,17 +13,19 @@ from support import LIMIT, ROOT
 
 pytestmark = pytest.mark.one_python
 
+(LOOP,) = re.findall(r"name=loop -->\n```python\n(.*?)^asyncio\.run", (ROOT / "docs" / "AGENTS.md").read_text(), re.S | re.M)
+SOURCES = {"loop": LOOP, "graph": (ROOT / "examples" / "graph" / "writer.py").read_text()}
+
 
 @pytest.fixture
 def recipe(monkeypatch):
-    """Returns a program of the page as a module, without running it."""
+    """Returns a program as a module, without running it."""
     monkeypatch.setenv("LANGSMITH_TRACING", "false")
 
     def load(name):
-        (code,) = re.findall(rf"name={name} -->\n```python\n(.*?)^asyncio\.run", (ROOT / "docs" / "AGENTS.md").read_text(), re.S | re.M)
         module = types.ModuleType(name)
         monkeypatch.setitem(sys.modules, module.__name__, module)
-        exec(code, vars(module))
+        exec(SOURCES[name], vars(module))
         return module
 
     return load
@@ -101,3 +103,9 @@ async def test_a_graph_repeats_only_the_node_that_a_kill_has_cut_off_and_is_answ
         async with cluster.silo("last", actors=[page.Writer]) as silo:
             assert await silo.job(job.id).result(timeout=LIMIT) == {"text": "All about tea, approved, by us here"}
     assert capsys.readouterr().out.splitlines() == ["writing", *["polishing"] * times]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="the libraries for agents need CPython 3.11")
+async def test_the_example_of_a_graph_runs(recipe, capsys):
+    await recipe("graph").main()
+    assert capsys.readouterr().out == "writing\n{'text': 'All about tea, approved'}\n"

@@ -2,10 +2,12 @@
 
 import importlib.metadata
 import re
+import sys
 import textwrap
 
 import quark
-from support import ends_well
+from command_for_tests import child
+from support import ROOT
 
 DESCRIPTION = importlib.metadata.metadata("quark-cluster").get_payload()
 
@@ -15,14 +17,17 @@ def test_it_has_no_link_into_the_repository():
     assert re.findall(r"\]\((?!https://)[^)]*\)|<img", re.sub(r"(?s)```.*?```", "", DESCRIPTION)) == []
 
 
-def test_its_program_charges_once(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    (program,) = re.findall(r"(?s)```python\n(.*?)```", DESCRIPTION)
-    assert [ends_well(program), ends_well(program)] == ["charging for tea\nshipped tea\n", "shipped tea\n"]
+def test_its_program_and_commands_are_those_of_the_readme():
+    _, *blocks = re.findall(r"(?s)```.*?```", DESCRIPTION)
+    readme = (ROOT / "README.md").read_text(encoding="utf-8")
+    assert blocks and all(block in readme for block in blocks)
 
 
-def test_help_begins_with_the_summary_and_a_program_that_counts_its_runs(tmp_path, monkeypatch):
+def test_help_begins_with_the_summary_and_a_task_that_runs(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert quark.__doc__.startswith(importlib.metadata.metadata("quark-cluster")["Summary"])
-    program = textwrap.dedent("".join(re.findall(r"(?m)^    .*\n", quark.__doc__)))
-    assert [ends_well(program), ends_well(program)] == ["visit 1\n", "visit 2\n"]
+    (tmp_path / "shop.py").write_text(textwrap.dedent("".join(re.findall(r"(?m)^    .*\n", quark.__doc__))))
+    with child("run", "shop") as worker:
+        worker.wait_for("^running ")
+        with child("shop.py", command=[sys.executable]) as program:
+            program.wait_for("^tea is ready$")

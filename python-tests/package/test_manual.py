@@ -327,7 +327,7 @@ def test_the_docstring_of_silos_has_every_parameter() -> None:
 # The command
 
 CLI = sections("docs/CLI.md")
-OF_CLUSTERS = "Options for a cluster"
+COMMON = "Common options"
 
 
 def options(section: str) -> Set[str]:
@@ -344,9 +344,13 @@ def test_the_page_has_all_options_of_a_command(command: str) -> None:
     said = printed(command.split()[1], "--help")
     existing = {*re.findall(r"(?<![\w-])--?[a-z][\w-]*", said)} - {"-h", "--help"}
     named = {name for name in options(command) if name.startswith("-")}
-    if "--membership" in existing:
-        named |= {name for name in options(OF_CLUSTERS) if name.startswith("-")}
+    named |= options(COMMON) & existing
     compare(command, named, existing)
+
+
+def test_the_common_options_exist() -> None:
+    existing = printed("jobs", "--help").replace(",", " ").split()
+    assert [name for name in options(COMMON) if name.startswith("-") and name not in existing] == []
 
 
 def test_the_page_has_all_variables() -> None:

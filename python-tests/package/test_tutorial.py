@@ -1,12 +1,13 @@
-"""Follows docs/TUTORIAL.md as a reader does: in one shell, in an empty folder, with the installed package.
+"""Follows the README's first task, docs/TUTORIAL.md and docs/FLASK.md as a reader does: in one shell, in an empty folder, with the installed package.
 
 A comment before each block says what the reader does. ``<!-- step: file NAME -->`` saves it, and ``append NAME`` adds it to
 that file. ``<!-- step: console -->`` types its commands, whose output must follow; three dots stand for any text. ``console soon``
-repeats a command until its output fits.
+repeats a command until its output fits. A ``cell`` runs as in a notebook.
 
 The containers run this machine's programs instead of downloaded images, so the page's Dockerfile is not built.
 """
 
+import ast
 import contextlib
 import io
 import json
@@ -15,6 +16,7 @@ import re
 import shlex
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tarfile
@@ -31,7 +33,7 @@ from time_limits import keep_waiting
 
 PAGE = (ROOT / "docs" / "TUTORIAL.md").read_text(encoding="utf-8")
 STEP = re.compile(r"^<!-- step: (\w+) ?(\S*) -->\n```\w*\n(.*?)^```$", re.DOTALL | re.MULTILINE)
-ON_THE_HOST, IN_CONTAINERS = map(STEP.findall, PAGE.split("\n## 4. Two containers\n"))
+ON_THE_HOST, IN_CONTAINERS = map(STEP.findall, PAGE.split("\n## 6. Two containers\n"))
 #: What the page leaves out: records of the log, and the shell's words about its jobs.
 LEFT_OUT = re.compile(r"^(\d{4}-\d\d-\d\d .*(\n    .*)*|bash: line \d+: +\d+ (Killed|Terminated).*)\n", re.MULTILINE)
 #: Seconds for a command.
@@ -53,11 +55,14 @@ class Terminal:
 
     def enter(self, command: str, expected: str, repeats: bool) -> None:
         pattern = ".*".join(map(re.escape, expected.strip().split("...")))
+        wanted = expected.splitlines()
 
         def fits() -> bool:
             shown = LEFT_OUT.sub("", self._text()[self._seen :]).strip()
             # The lines of a command and of a worker in the background may come in either order.
-            return re.fullmatch(pattern, shown, re.DOTALL) is not None or sorted(shown.splitlines()) == sorted(expected.splitlines())
+            lines = [line for line in shown.splitlines() if line in wanted or "..." not in wanted]
+            is_permuted = bool(lines) and sorted(lines) == sorted(line for line in wanted if line != "...")
+            return re.fullmatch(pattern, shown, re.DOTALL) is not None or is_permuted
 
         def fits_after_typing() -> bool:
             self._seen = len(self._text())
@@ -88,11 +93,14 @@ def follow(steps: List[Tuple[str, str, str]], folder: Path) -> None:
     """Takes the steps in a folder. Programs in the folder `bin` beside it hide those of the machine."""
     environment = {name: value for name, value in PLAIN.items() if not name.startswith("PYTHONPATH")}
     environment["PATH"] = os.pathsep.join([str(folder.with_name("bin")), os.path.dirname(sys.executable), PLAIN["PATH"]])
+    environment["no_proxy"] = "127.0.0.1"
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = str(probe.getsockname()[1])
     with contextlib.closing(Terminal(folder, folder.with_name("screen"), environment)) as terminal:
         for kind, option, block in steps:
             if kind == "console":
                 for command, expected in re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", block, re.MULTILINE):
-                    terminal.enter(command, expected, repeats=option == "soon")
+                    terminal.enter(command.replace("8000", port), expected, repeats=option == "soon")
             else:
                 with (folder / option).open("a" if kind == "append" else "w", encoding="utf-8") as file:
                     file.write(block)
@@ -149,6 +157,27 @@ def test_each_block_is_a_step() -> None:
 @pytest.mark.one_python
 def test_each_step_on_the_host_prints_what_the_page_shows(folder: Path) -> None:
     follow(ON_THE_HOST, folder)
+
+
+def steps_of(page: str) -> List[Tuple[str, str, str]]:
+    return STEP.findall((ROOT / page).read_text(encoding="utf-8"))
+
+
+@pytest.mark.one_python
+@pytest.mark.parametrize("page", ["README.md", "docs/FLASK.md"])
+def test_each_step_of_another_page_prints_what_that_shows(folder: Path, page: str) -> None:
+    steps = [step for step in steps_of(page) if step[0] != "cell"]
+    assert steps
+    follow(steps, folder)
+
+
+async def test_the_cell_of_a_notebook_runs_again_after_an_edit(folder: Path, monkeypatch, capsys) -> None:
+    monkeypatch.chdir(folder)
+    [cell] = (block for kind, _, block in steps_of("docs/FLASK.md") if kind == "cell")
+    notebook = {"__name__": "__main__"}
+    for number, source in enumerate([cell, cell.replace("+", "*")]):
+        await eval(compile(source, f"<cell {number}>", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), notebook)
+    assert capsys.readouterr().out == "3\n2\n"
 
 
 @pytest.mark.one_python

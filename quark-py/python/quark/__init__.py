@@ -1,27 +1,22 @@
-"""Actors whose work takes effect once, in your process, on your database.
+"""Background tasks, workflows and actors that survive crashes, on your own database.
 
-An actor is an object with an id and a state that takes one call at a time, such as an account, a chat or a device. A silo runs actors
-within your program, and keeps their states in SQLite, PostgreSQL or Redis. This program counts its own runs:
+A task is a function that a worker runs in the background, and again if it fails or the worker is killed. Save this as ``shop.py``:
 
-    import asyncio, quark
+    import quark
 
-    class Visits(quark.Actor[int]):
-        async def count(self) -> int:
-            self.state += 1
-            return self.state  # The reply leaves when the new state is stored.
+    @quark.task
+    def brew(drink: str) -> str:
+        return f"{drink} is ready"
 
-    async def main():
-        async with quark.Silo(membership="memory://web", storage="sqlite:visits.db", actors=[Visits]) as silo:
-            print("visit", await silo.actor(Visits, "ann").count())
+    if __name__ == "__main__":
+        print(brew.start("tea").result())
 
-    asyncio.run(main())
+Start a worker with ``quark run shop``, and run ``python shop.py`` in another terminal. The queue is a SQLite file in that folder. With a
+PostgreSQL or Redis URL in ``QUARK_STORAGE``, workers on several machines share the work, and take over from one that dies.
 
-With a PostgreSQL or Redis URL as ``membership`` and ``storage``, several processes divide the actors among themselves, and take over
-from one that dies. They may be written in Python, Rust, C++ or C.
-
-For background work, begin with :func:`task`; otherwise with :class:`Actor` and :class:`Silo`. :meth:`Actor.enqueue` sends a message that takes effect once, also through crashes, or
-starts a :func:`job`, which goes on where it was if it has :func:`steps <step>`. :class:`Log` and :class:`Map` hold state that grows. ``quark.blocking`` has silos and clients for programs without
-an event loop, and ``quark.testing`` a cluster with simulated faults.
+Begin with :func:`task`. With :func:`steps <step>`, a task is a workflow that resumes where it was. An :class:`Actor` is an object with an
+id and a stored state, which handles one call at a time. A :class:`Silo` is a worker inside your own program. ``quark.blocking`` has silos
+and clients for programs without an event loop, and ``quark.testing`` a cluster with simulated faults.
 """
 
 from typing import TYPE_CHECKING, Any, List
