@@ -28,13 +28,20 @@ pub struct View {
 pub enum MembershipEvent {
     /// A silo joined.
     Joined(Arc<SiloInfo>),
-    /// A silo left. Contains its last known state.
+    /// A silo left. Contains its last known state, with the status `ShuttingDown` if it had announced its leave, and otherwise `Dead`.
     Left(Arc<SiloInfo>),
     /// A silo changed its incarnation, endpoint, status, weight, actor types or other details.
     Updated(Arc<SiloInfo>),
 }
 
 impl MembershipEvent {
+    fn left(last: &Arc<SiloInfo>) -> Self {
+        match last.status {
+            SiloStatus::ShuttingDown => Self::Left(last.clone()),
+            _ => Self::Left(Arc::new(SiloInfo { status: SiloStatus::Dead, ..SiloInfo::clone(last) })),
+        }
+    }
+
     /// The silo concerned.
     #[must_use]
     pub fn silo(&self) -> &Arc<SiloInfo> {
@@ -179,7 +186,7 @@ impl View {
         let mut earlier = before.silos.iter().peekable();
         for new in &self.silos {
             while let Some(gone) = earlier.next_if(|old| old.silo_id < new.silo_id) {
-                left.push(MembershipEvent::Left(gone.clone()));
+                left.push(MembershipEvent::left(gone));
             }
             match earlier.next_if(|old| old.silo_id == new.silo_id) {
                 None => others.push(MembershipEvent::Joined(new.clone())),
@@ -189,7 +196,7 @@ impl View {
                 Some(_) => {}
             }
         }
-        left.extend(earlier.map(|gone| MembershipEvent::Left(gone.clone())));
+        left.extend(earlier.map(MembershipEvent::left));
         left.extend(others);
         left
     }
@@ -263,7 +270,7 @@ mod tests {
         assert!(
             matches!(&events[..], [
             MembershipEvent::Left(c), MembershipEvent::Updated(b), MembershipEvent::Joined(d)
-        ] if c.silo_id.as_str() == "c" && b.silo_id.as_str() == "b" && d.silo_id.as_str() == "d"),
+        ] if c.silo_id.as_str() == "c" && c.status == SiloStatus::Dead && b.silo_id.as_str() == "b" && d.silo_id.as_str() == "d"),
             "{events:?}"
         );
     }

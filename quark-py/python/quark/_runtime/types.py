@@ -2,7 +2,7 @@
 
 import enum
 import os
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Literal, Mapping, NamedTuple, Optional, Protocol
 from typing import Tuple, Union, cast
@@ -160,7 +160,7 @@ def _health(status: str, part: Optional[str], reason: Optional[str], since: Opti
 
 @dataclass(frozen=True)
 class MembershipEvent:
-    """A silo joined or left the view, or changed."""
+    """A silo joined or left the view, or changed. One that has left is ``SHUTTING_DOWN`` if it had announced that, and else ``DEAD``."""
 
     kind: Literal["joined", "left", "updated"]
     silo: SiloInfo
@@ -206,11 +206,15 @@ class Explanation:
     is_placed_by_ring: bool
 
 
+def _after_leaving(silo: SiloInfo) -> SiloInfo:
+    return silo if silo.status is SiloStatus.SHUTTING_DOWN else replace(silo, status=SiloStatus.DEAD)
+
+
 def events_between(before: Iterable[SiloInfo], after: Iterable[SiloInfo]) -> List[MembershipEvent]:
     """Returns the changes from one view to another."""
     old = {silo.silo_id: silo for silo in before}
     new = {silo.silo_id: silo for silo in after}
-    events = [MembershipEvent("left", silo) for silo_id, silo in old.items() if silo_id not in new]
+    events = [MembershipEvent("left", _after_leaving(silo)) for silo_id, silo in old.items() if silo_id not in new]
     for silo_id, silo in new.items():
         if silo_id not in old:
             events.append(MembershipEvent("joined", silo))
