@@ -34,6 +34,8 @@ use crate::{following, handover};
 const METHODS: &str = "quark.methods";
 /// Asks whether the type is that of a task. The answer is JSON.
 const IS_TASK: &str = "quark.is_task";
+/// Asks whether the method that the payload names is a job. The answer is JSON.
+const IS_JOB: &str = "quark.is_job";
 /// The threads of a task are looked at in one of this many rounds of the watchdog.
 const ROUNDS_FOR_THREADS: u64 = 10;
 const LATE: &str = "this worker claims no tasks, because those before could not begin: its interpreter is stuck, or it has no free thread";
@@ -151,6 +153,9 @@ impl<H: Host> ActorType<H> {
             }
             DECLARED => declared_crons::declaration(context),
             IS_TASK => context.is_task().to_string().into(),
+            IS_JOB => {
+                context.operations().is_job(&String::from_utf8_lossy(request.payload())).to_string().into()
+            }
             METHODS => serde_json::to_vec(&context.options().methods).unwrap_or_default().into(),
             handover::TAKE | handover::CLAIM => match directory.handover().answer(&request) {
                 Some(answer) => answer,

@@ -33,6 +33,7 @@ extern crate self as quark_actors;
 
 mod actor;
 mod actor_type;
+mod blob;
 #[doc(hidden)]
 pub mod catalog;
 mod clock;
@@ -70,7 +71,9 @@ mod simulated_network;
 mod step_failed;
 pub mod steps;
 pub mod storage;
+mod task_settings;
 mod task_slots;
+pub mod tasks;
 mod terms;
 mod turn_changes;
 mod type_context;
@@ -78,6 +81,7 @@ mod typed_calls;
 
 pub use actor::EndReason;
 pub use actor_type::ActorType;
+pub use blob::Blob;
 #[doc(hidden)]
 pub use bytes::Bytes as Payload;
 pub use clock::Clock;

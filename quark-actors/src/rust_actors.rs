@@ -12,6 +12,8 @@ pub(crate) mod method_arguments;
 pub(crate) mod method_errors;
 pub(crate) mod operations;
 pub(crate) mod steps;
+pub(crate) mod task_functions;
+pub(crate) mod tasks;
 pub(crate) mod turn;
 mod unknown_fields;
 
@@ -66,23 +68,35 @@ pub fn add_type<A: Actor>(
     slots: Option<&TaskSlots>,
     new: impl Fn(&str) -> A + Send + Sync + 'static,
 ) -> SiloBuilder {
+    options.methods =
+        A::METHODS.iter().map(|(name, signature)| ((*name).to_owned(), (*signature).to_owned())).collect();
+    add_named_type(silo, A::NAME.into(), options, A::operation_options(), slots, new)
+}
+
+fn add_named_type<A: Actor>(
+    silo: SiloBuilder,
+    name: Text,
+    mut options: Options,
+    operations: OperationOptions,
+    slots: Option<&TaskSlots>,
+    new: impl Fn(&str) -> A + Send + Sync + 'static,
+) -> SiloBuilder {
     let max_state = options.max_state;
     let open = |url: &str, config: &mut SiloConfig| open_store(&url.parse()?, max_state, config);
     let (silo, store) = if options.store.is_none() { silo.open_storage(open) } else { (silo, None) };
     options.store = options.store.or(store);
     options.interleaved = A::INTERLEAVED.iter().map(|name| Text::from(*name)).collect();
-    options.methods =
-        A::METHODS.iter().map(|(name, signature)| ((*name).to_owned(), (*signature).to_owned())).collect();
     options.default_state = serde_json::to_vec(&A::State::default()).unwrap_or_default().into();
     let shared = Arc::new(Shared {
         new: Box::new(new),
         hasher: RandomState::new(),
         starters: Starters::default(),
         caller: OnceLock::new(),
+        operations,
         schema: options.schema,
         default_state: options.default_state.clone(),
     });
-    RustHost(shared).join(A::NAME, options, slots, silo)
+    RustHost(shared).join(name, options, slots, silo)
 }
 
 /// The host of all types, so that the directory is compiled once, and not for each type of a program.
@@ -107,13 +121,7 @@ impl RustHost {
     /// A debug build compiles the directory here, for all programs. An optimized one leaves it to those that have actors in
     /// Rust, which the libraries for C and Python do not.
     #[cfg_attr(not(debug_assertions), inline)]
-    fn join(
-        self,
-        name: &'static str,
-        options: Options,
-        slots: Option<&TaskSlots>,
-        silo: SiloBuilder,
-    ) -> SiloBuilder {
+    fn join(self, name: Text, options: Options, slots: Option<&TaskSlots>, silo: SiloBuilder) -> SiloBuilder {
         let of_type = self.0.clone();
         let actors = match slots {
             Some(slots) => ActorType::task(name, options, self, slots),
@@ -136,6 +144,7 @@ struct Shared<A: Actor> {
     hasher: RandomState,
     starters: Starters<RustJob>,
     caller: OnceLock<Caller>,
+    operations: OperationOptions,
     schema: u32,
     /// The encoded default state. An actor whose own differs has a default that is not constant.
     default_state: Bytes,
@@ -263,7 +272,7 @@ impl<A: Actor> AnyType for Shared<A> {
     }
 
     fn operation_options(&self) -> OperationOptions {
-        A::operation_options()
+        self.operations.clone()
     }
 }
 

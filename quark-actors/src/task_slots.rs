@@ -38,9 +38,7 @@ impl TaskSlots {
     /// # Errors
     /// `INVALID_ARGUMENT` for a count out of range.
     pub fn new(count: usize, clock: &Clock) -> Result<Self> {
-        if !(1..=MAX_SLOTS).contains(&count) {
-            return Err(Error::invalid("max_tasks", count, &format!("must be 1 to {MAX_SLOTS}")));
-        }
+        Self::check(count)?;
         let (free, alarm) = (Arc::new(Semaphore::new(count)), Alarm::new(clock.clone()));
         let (changed, last_taken, is_closed) = Default::default();
         Ok(Self(Arc::new(Shared {
@@ -52,6 +50,17 @@ impl TaskSlots {
             last_taken,
             is_closed,
         })))
+    }
+
+    /// Checks a number of slots.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` for a count out of range.
+    pub fn check(count: usize) -> Result<()> {
+        match count {
+            1..=MAX_SLOTS => Ok(()),
+            _ => Err(Error::invalid("max_tasks", count, &format!("must be 1 to {MAX_SLOTS}"))),
+        }
     }
 
     /// Returns their number.

@@ -83,7 +83,7 @@ const LAYERS: &[&[&str]] = &[
 /// The same for `quark-actors`.
 const ACTOR_LAYERS: &[&[&str]] = &[
     &["catalog"],
-    &["messages", "collections", "steps", "jobs"],
+    &["messages", "collections", "steps", "jobs", "tasks"],
     &["rust_actors"],
     &["actor_type"],
     &["host"],
@@ -92,14 +92,14 @@ const ACTOR_LAYERS: &[&[&str]] = &[
     &["handover", "following"],
     &["actor"],
     &["operation"],
-    &["type_context"],
+    &["type_context", "task_settings"],
     &["persist", "turn_changes", "settings"],
     &["options"],
     &["rows"],
     &["letter", "limit", "sets", "collection_rows"],
     &["reminder", "terms", "task_slots", "job_policy"],
     &["storage", "typed_calls", "refusal", "retry", "step_failed"],
-    &["clock", "codec", "cron", "long_poll"],
+    &["clock", "codec", "cron", "long_poll", "blob"],
     &["rehearsal", "haste"],
 ];
 

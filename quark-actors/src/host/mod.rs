@@ -59,6 +59,8 @@ pub use crate::sets::Sets;
 pub use crate::settings::{SILENCE_TIMEOUT, SettingKind, SettingValue, Settings};
 pub use crate::simulated_network::SimulatedNetwork;
 use crate::storage::{self, StorageUrl, Store, StoreOptions};
+#[doc(hidden)]
+pub use crate::task_settings::TaskSettings;
 pub use crate::task_slots::TaskSlots;
 pub use crate::terms::TASK_METHOD;
 #[doc(hidden)]

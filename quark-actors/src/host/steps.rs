@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use quark_core::host::RequestScope;
+use quark_core::host::{RequestScope, RetryAdvice};
 use quark_core::{BoxFuture, Error, ErrorKind, Result};
 use tokio::sync::oneshot;
 
 use super::child::child_of;
-use super::step_plan::StepPlan;
+use super::step_plan::{StepKind, StepPlan};
 use crate::interleave::{InterleavedRun, Interleaves};
 use crate::letter::{Letter, OutgoingMessage};
 use crate::operation::Delivery;
@@ -62,6 +62,10 @@ impl Steps {
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         plan.check()?;
+        if matches!(plan.kind, StepKind::Until(_)) && self.job().context().is_task() {
+            let problem = "a task has no state whose change would end the wait; wait for a signal";
+            return Err(Error::invalid("until", &*plan.name, problem).with_retry_advice(RetryAdvice::Never));
+        }
         let caller = self.job().context().caller().ok_or_else(silo_ended)?;
         plan.limit.iter().try_for_each(|limit| keeper::define(caller, limit))?;
         let child = plan.child.take().map(|letter| child_of(self.job(), letter, plan)).transpose()?;

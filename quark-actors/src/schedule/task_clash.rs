@@ -82,7 +82,7 @@ impl fmt::Display for Clash {
         } else {
             f.write_str("A job of either may run the wrong function. ")?;
         }
-        f.write_str("Unless a deploy is moving the task, give one @quark.task(name=\"…\"), or give each application its own cluster name")
+        f.write_str("Unless a deploy is moving the task, give one another name, as with @quark.task(name=\"…\"), or give each application its own cluster name")
     }
 }
 

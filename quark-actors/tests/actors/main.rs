@@ -13,4 +13,5 @@ mod steps;
 mod store_clock;
 mod stored;
 mod stored_messages;
+mod tasks;
 mod timers;

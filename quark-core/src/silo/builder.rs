@@ -221,6 +221,20 @@ impl SiloBuilder {
         self
     }
 
+    /// Returns true if it has been told of a task. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_tasks(&self) -> bool {
+        !self.tasks.is_empty()
+    }
+
+    /// Has the start fail with this error, unless there is an earlier one. Not a stable interface.
+    #[doc(hidden)]
+    pub fn refuse(mut self, error: Error) -> Self {
+        self.config = self.config.and(Err(error));
+        self
+    }
+
     /// Adds an actor type of Quark itself, which the silo does not declare. `add` calls [`actors`](Self::actors). Has
     /// no effect if the type has a handler already.
     pub fn internal_actors(self, actor_type: &str, add: impl FnOnce(Self) -> Self) -> Self {

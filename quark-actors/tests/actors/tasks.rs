@@ -1,0 +1,64 @@
+//! What only the tasks of Rust have. The table of behaviour in `python-tests/interop` has the rest.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quark_actors::host::Options;
+use quark_actors::messages::{Letter, Retry};
+use quark_actors::storage::MemoryStore;
+use quark_actors::tasks::{Task, WithTasks as _};
+use quark_actors::{Beside, Blob, Clock, Result, Silo, SiloBuilder, jobs};
+
+async fn count(_: Beside<()>, data: Blob, extra: Option<usize>) -> Result<usize> {
+    Ok(data.len() + extra.unwrap_or(0))
+}
+
+fn builder(name: &str) -> SiloBuilder {
+    let url = format!("memory://{name}");
+    Silo::builder("a").membership(url.parse().unwrap()).storage(&url)
+}
+
+#[tokio::test]
+async fn a_task_may_lack_optional_arguments_and_is_forgotten_after_keep_jobs() {
+    let clock = Clock::for_tests();
+    let options =
+        Options { clock: clock.clone(), store: Some(Arc::new(MemoryStore::new())), ..Options::default() };
+    let task = Task::new("count", count).keep_jobs(Duration::from_secs(60));
+    let silo = Silo::builder("a").membership("memory://kept-tasks".parse().unwrap());
+    let silo = silo.tasks_with(options, 1, [task]).start().await.unwrap();
+    let job = jobs::start(&silo, Letter::task("count", (Blob::from(vec![0, 255]),))).await.unwrap();
+    assert_eq!(job.result::<usize>(None).await.unwrap(), 2);
+    clock.advance(Duration::from_secs(3600)).await;
+    assert!(job.status().await.is_err());
+}
+
+#[tokio::test]
+async fn a_silo_with_an_invalid_task_does_not_start() {
+    let (task, silo) = (|| Task::new("count", count), || builder("invalid-tasks"));
+    for (silo, problem) in [
+        (silo().tasks([Task::new("", count)]), r#"name="""#),
+        (silo().tasks([Task::new("quark.count", count)]), "is reserved"),
+        (silo().tasks([task().timeout(Duration::ZERO).strict()]), "timeout=0"),
+        (silo().tasks([task().keep_jobs(Duration::ZERO)]), "keep_jobs=0"),
+        (silo().tasks([task().retry_policy(Retry::new().attempts(0))]), "attempts=0"),
+        (silo().tasks([task().on_failure("count")]), "is the task itself"),
+        (silo().tasks([task(), task()]), r#""count""#),
+        (silo().tasks([task()]).tasks([Task::new("other", count)]), "give them at once"),
+        (silo().tasks_with(Options::default(), 0, [task()]), "max_tasks=0"),
+        (
+            Silo::builder("a").membership("memory://no-store".parse().unwrap()).tasks([task()]),
+            "count is a task",
+        ),
+    ] {
+        let error = silo.start().await.err().expect(problem);
+        assert!(error.message().contains(problem), "{error}");
+    }
+}
+
+#[test]
+fn a_blob_is_read_only_from_base64() {
+    assert_eq!(*serde_json::from_str::<Blob>(r#""+\/8=""#).unwrap(), [0xfb, 0xff]);
+    for wrong in [r#""AP8""#, r#""-_8=""#, "[0,255]"] {
+        assert!(serde_json::from_str::<Blob>(wrong).unwrap_err().to_string().contains("bytes in Base64"));
+    }
+}
