@@ -30,6 +30,7 @@
  * docs/C.md has a whole program. After the rules below, this header has these sections:
  *
  * - Actor types
+ * - Tasks
  * - Turns: state, timers, reminders and endings
  * - Messages, jobs and calls with a key
  * - Steps and waits of jobs
@@ -497,6 +498,70 @@ quark_status_t quark_config_set_actor_log(quark_config_t *config,
  * The same as `quark_config_set_actor_log`, for a map.
  */
 quark_status_t quark_config_set_actor_map(quark_config_t *config, const char *actor_type, const char *name);
+
+/* ==== Tasks ======================================================================================================== */
+
+/**
+ * Adds a task: a function that runs the jobs which any program starts under this name, as with `quark_jobs_start` and
+ * `QUARK_TASK`. The silo claims them while it has a free slot, and does not start without a store.
+ *
+ * `function` gets `user_data` and the job's turn, possibly on several threads at once. It reads a JSON array with
+ * `quark_turn_arguments`, may take steps, and ends the turn as a job does: its reply is the result, in JSON. Bytes are
+ * Base64 strings there. It ends with `quark_turn_reject` if the arguments do not fit. `finalizer` is called with
+ * `user_data` after the last run has returned.
+ */
+quark_status_t quark_config_set_task(quark_config_t *config,
+                                     const char *name,
+                                     quark_turn_fn function,
+                                     void *user_data,
+                                     quark_finalizer_fn finalizer);
+
+/**
+ * Sets how many jobs of all its tasks the silo runs at once: 1 to 4,096, default 8. Each has a thread, unless the config
+ * has a loop.
+ */
+quark_status_t quark_config_set_max_tasks(quark_config_t *config,
+                                          size_t count);
+
+/**
+ * Replaces the policy of a task, which by default makes five attempts, with pauses that double from 10 s. The numbers are
+ * those of `quark_config_set_actor_retry_policy`.
+ */
+quark_status_t quark_config_set_task_retry_policy(quark_config_t *config,
+                                                  const char *name,
+                                                  uint32_t attempts,
+                                                  uint64_t give_up_after_ms,
+                                                  uint64_t first_pause_ms,
+                                                  uint64_t longest_pause_ms);
+
+/**
+ * Has a job of the task cancelled if it has not ended this many milliseconds after its first run has begun. The function
+ * is not interrupted; see `quark_turn_is_cancelled`.
+ */
+quark_status_t quark_config_set_task_timeout_ms(quark_config_t *config,
+                                                const char *name,
+                                                uint64_t time_ms);
+
+/**
+ * Sets how long a job of the task is remembered after its end, in milliseconds above 0. Default 72 hours. One that has
+ * failed or timed out stays until it is retried or dismissed.
+ */
+quark_status_t quark_config_set_task_keep_jobs_ms(quark_config_t *config,
+                                                  const char *name,
+                                                  uint64_t time_ms);
+
+/**
+ * Has a job of the task held before it runs a new step or wait in the past; see `quark_step_set_if_past`.
+ */
+quark_status_t quark_config_set_task_strict(quark_config_t *config, const char *name);
+
+/**
+ * Names the task, in any language, that is started with the arguments `["job id", "error"]` when a job of this one fails, is
+ * refused or times out.
+ */
+quark_status_t quark_config_set_task_on_failure(quark_config_t *config,
+                                                const char *name,
+                                                const char *on_failure);
 
 /* ==== Turns: state, timers, reminders and endings ================================================================== */
 
@@ -2871,18 +2936,20 @@ quark_status_t quark_config_set_postgres_credentials(quark_config_t *config,
 #define QUARK_LOG_TRACE 5
 
 /**
- * Receives a log message. `target` is `quark::silo`, `quark::membership`, `quark::link` or `quark::handler`.
+ * Receives a log message. `target` is `quark::silo`, `quark::membership`, `quark::link`, `quark::handler`
+ * or `quark::task`.
  * `message` ends with the fields of the event as ` key=value`. Both are valid until the callback returns.
  */
 typedef void (*quark_log_fn)(void *user_data, int32_t level, const char *target, const char *message);
 
 /**
- * Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL removes it.
+ * Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL turns the log off.
+ * A program that starts a silo without having called this gets warnings and errors on standard error.
  * The callback gets one message at a time, on a thread of its own.
  *
  * The previous callback first gets the messages logged before this call, then its finalizer runs, then this
  * function returns. Inside the log callback, this function returns without waiting. At most 4,096 messages are queued;
- * further ones are dropped and their number is logged. Without a callback logging costs nothing. A child that is
+ * further ones are dropped and their number is logged. A log that is off costs nothing. A child that is
  * forked while Quark is not running keeps the callback and calls it with its copy of `user_data`.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`; `QUARK_NOT_RUNNING` in a child that was forked while Quark ran;
@@ -3205,6 +3272,11 @@ const char *quark_request_tracestate(const quark_request_t *request);
  * `quark_request_reply`.
  */
 quark_bytes_view_t quark_request_payload(const quark_request_t *request);
+
+/**
+ * Returns when the request was made, in Unix milliseconds by its sender's clock; 0 if that has not said.
+ */
+int64_t quark_request_timestamp(const quark_request_t *request);
 
 /**
  * Returns the milliseconds until the caller's deadline; 0 after it.

@@ -5,9 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_actors::host::{Failure, Host, Job, Settings, Work};
+use quark_actors::host::{
+    Failure, Host, Job, LateClaims, Settings, TASK_METHOD, TaskSettings, TaskThreads, Work,
+};
 use quark_actors::messages::OperationOptions;
-use quark_core::{Error, host};
+use quark_core::{Error, ErrorKind, host};
 
 use crate::actors::actor_callback_types::quark_actor_functions_t;
 use crate::actors::turn::{TurnKind, TurnTask, quark_turn_t};
@@ -30,6 +32,26 @@ pub(crate) struct ActorSettings {
     pub(crate) settings: Settings,
 }
 
+/// The threads that all tasks of a silo share.
+#[derive(Clone)]
+pub(crate) struct TaskPool {
+    executor: Arc<CallbackExecutor>,
+    occupied: TaskThreads,
+    late_claims: LateClaims,
+}
+
+impl TaskPool {
+    pub(crate) fn new(callbacks: &CallbackHost, max_tasks: usize) -> Self {
+        // For steps that run side by side, and for cancelled jobs that were given up and still run.
+        let spare = Settings::default().threads;
+        Self {
+            executor: Arc::new(callbacks.request_executor(max_tasks).for_jobs(max_tasks, spare)),
+            occupied: TaskThreads::new(max_tasks + spare),
+            late_claims: LateClaims::default(),
+        }
+    }
+}
+
 pub(crate) struct ActorHost {
     functions: quark_actor_functions_t,
     user_data: UserDataPointer,
@@ -39,6 +61,8 @@ pub(crate) struct ActorHost {
     executor: CallbackExecutor,
     /// For jobs, which may block for hours and must leave threads to the turns.
     job_executor: Option<Arc<CallbackExecutor>>,
+    /// Only the host of a task has one.
+    task_pool: Option<TaskPool>,
     operations: OperationOptions,
     silence_timeout: Duration,
     silo: OwnSilo,
@@ -46,6 +70,26 @@ pub(crate) struct ActorHost {
 
 impl ActorHost {
     pub(crate) fn new(callbacks: &Arc<CallbackHost>, actors: &ActorSettings, silo: OwnSilo) -> Self {
+        let OperationOptions { jobs, max_jobs, .. } = &actors.settings.operations;
+        let job_executor = (!jobs.is_empty())
+            .then(|| Arc::new(callbacks.request_executor(*max_jobs).for_jobs(*max_jobs, 0)));
+        Self { job_executor, ..Self::without_jobs(callbacks, actors, silo) }
+    }
+
+    pub(crate) fn of_task(
+        callbacks: &Arc<CallbackHost>,
+        task: &ActorSettings,
+        silo: OwnSilo,
+        pool: &TaskPool,
+    ) -> Self {
+        Self {
+            job_executor: Some(pool.executor.clone()),
+            task_pool: Some(pool.clone()),
+            ..Self::without_jobs(callbacks, task, silo)
+        }
+    }
+
+    fn without_jobs(callbacks: &Arc<CallbackHost>, actors: &ActorSettings, silo: OwnSilo) -> Self {
         let ActorSettings { functions, data, settings } = actors;
         callbacks.keep(data.clone());
         Self {
@@ -54,13 +98,8 @@ impl ActorHost {
             schema: settings.options.schema,
             callbacks: callbacks.clone(),
             executor: callbacks.request_executor(settings.threads),
-            job_executor: (!settings.operations.jobs.is_empty()).then(|| {
-                Arc::new(
-                    callbacks
-                        .request_executor(settings.operations.max_jobs)
-                        .for_jobs(settings.operations.max_jobs),
-                )
-            }),
+            job_executor: None,
+            task_pool: None,
             operations: settings.operations.clone(),
             silence_timeout: settings.silence_timeout,
             silo,
@@ -78,6 +117,18 @@ impl ActorHost {
 
     pub(crate) fn silo(&self) -> Option<&quark_silo_t> {
         self.silo.get()
+    }
+
+    /// Returns the reason why the program must not get the request of this work.
+    fn objection(&self, job: &Job<Self>) -> Option<Error> {
+        let method = job.request()?.method_name();
+        if self.task_pool.is_some() {
+            return (method != TASK_METHOD).then(|| TaskSettings::no_method(method));
+        }
+        let is_private =
+            method.starts_with('_') && !job.operation().is_some_and(|operation| operation.is_own);
+        let problem = "is private: only the actor's own timers, reminders and messages can call it";
+        is_private.then(|| Error::invalid("method", method, problem))
     }
 
     /// Wraps the data pointer of a newly activated actor.
@@ -99,12 +150,9 @@ impl Host for ActorHost {
 
     fn run(&self, mut job: Job<Self>) {
         // A loop, because a mailbox may be full of such calls.
-        while job.request().is_some_and(|request| request.method_name().starts_with('_'))
-            && !job.operation().is_some_and(|operation| operation.is_own)
-        {
+        while let Some(error) = self.objection(&job) {
             let Some(Work::Turn(request) | Work::Interleaved(request)) = job.take_work() else { return };
-            let problem = "is private: only the actor's own timers, reminders and messages can call it";
-            let failure = Failure::refusal(Error::invalid("method", request.method_name(), problem));
+            let failure = Failure::refusal(error);
             let Some(next) = job.failed(|error| request.refuse(error), failure) else { return };
             job = next;
         }
@@ -143,6 +191,18 @@ impl Host for ActorHost {
         self.operations.clone()
     }
 
+    fn blank_object(&self) -> Option<ActorData> {
+        self.task_pool.is_some().then(|| self.object(self.user_data.0))
+    }
+
+    fn late_claims(&self) -> Option<&LateClaims> {
+        self.task_pool.as_ref().map(|pool| &pool.late_claims)
+    }
+
+    fn task_threads(&self) -> Option<&TaskThreads> {
+        self.task_pool.as_ref().map(|pool| &pool.occupied)
+    }
+
     fn add_stuck(&self, change: isize) {
         if let CallbackExecutor::Threads(workers) = &self.executor {
             workers.add_stuck(change);
@@ -153,7 +213,20 @@ impl Host for ActorHost {
 impl QueuedTurn for quark_turn_t {
     fn run(self: Box<Self>, token: CallbackToken) {
         let ActorHost { functions, user_data, .. } = *self.job.host();
-        run_turn(&functions, user_data, self, token);
+        let of_task = match &self.job {
+            TurnTask::Shared(job) => job.host().task_threads().cloned().zip(job.occupant()),
+            TurnTask::Own(_) => None,
+        };
+        match of_task {
+            None => run_turn(&functions, user_data, self, token),
+            Some((threads, occupant)) if self.job.begin_code() => {
+                threads.run(occupant, || run_turn(&functions, user_data, self, token));
+            }
+            Some(_) => {
+                let problem = "the task was cancelled or left to another worker before it began";
+                self.fail(Failure::new(Error::new(ErrorKind::Cancelled, problem), false));
+            }
+        }
     }
 
     fn refuse(self: Box<Self>, error: Error) {

@@ -67,11 +67,12 @@ impl CallbackExecutor {
         }
     }
 
-    /// Makes jobs that block in a step count against the number of threads, as far as none then waits for another.
-    pub(crate) fn for_jobs(self, max_jobs: usize) -> Self {
+    /// Makes jobs that block in a step count against the number of threads, as far as none then waits for another. Up to `spare`
+    /// further callbacks may run.
+    pub(crate) fn for_jobs(self, max_jobs: usize, spare: usize) -> Self {
         match self {
             Self::Threads(workers) => {
-                Self::Threads(workers.frugal(0).blocking_up_to(max_jobs + BLOCKED_BESIDE_JOBS))
+                Self::Threads(workers.frugal(spare).blocking_up_to(max_jobs + BLOCKED_BESIDE_JOBS))
             }
             Self::Loop(_) => self,
         }

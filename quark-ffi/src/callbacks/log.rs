@@ -1,7 +1,9 @@
-//! Passes log messages to a C callback. The queue, and the thread that runs the callback, are in the core.
+//! Passes log messages to a C callback, or to standard error. The queue, and the thread that runs the callback, are in the core.
 
 use std::ffi::{c_char, c_void};
+use std::io::Write as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use quark_core::host::{self, LogReceiver, LogRecord};
 
@@ -23,7 +25,8 @@ pub const QUARK_LOG_DEBUG: i32 = 4;
 /// Log level: everything.
 pub const QUARK_LOG_TRACE: i32 = 5;
 
-/// Receives a log message. `target` is `quark::silo`, `quark::membership`, `quark::link` or `quark::handler`.
+/// Receives a log message. `target` is `quark::silo`, `quark::membership`, `quark::link`, `quark::handler`
+/// or `quark::task`.
 /// `message` ends with the fields of the event as ` key=value`. Both are valid until the callback returns.
 pub type quark_log_fn = Option<
     unsafe extern "C" fn(user_data: *mut c_void, level: i32, target: *const c_char, message: *const c_char),
@@ -31,12 +34,31 @@ pub type quark_log_fn = Option<
 
 type LogFn = unsafe extern "C" fn(*mut c_void, i32, *const c_char, *const c_char);
 
-/// Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL removes it.
+/// The program or the default has decided where the log goes.
+static IS_CHOSEN: AtomicBool = AtomicBool::new(false);
+
+/// Has warnings and errors written to standard error, unless the program has chosen otherwise. A silo runs work that nobody
+/// waits for, and only the log tells of its failures.
+pub(crate) fn use_default() {
+    if IS_CHOSEN.swap(true, Ordering::AcqRel) {
+        return;
+    }
+    let write = |record: &LogRecord| {
+        let level = if record.level == QUARK_LOG_ERROR { "ERROR" } else { "WARNING" };
+        let _ = std::io::stderr()
+            .write_all(format!("{level} {}: {}\n", record.target, record.message).as_bytes());
+    };
+    // A silo works without a log too.
+    let _ = host::set_log_receiver(QUARK_LOG_WARN, Some(Arc::new(write)));
+}
+
+/// Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL turns the log off.
+/// A program that starts a silo without having called this gets warnings and errors on standard error.
 /// The callback gets one message at a time, on a thread of its own.
 ///
 /// The previous callback first gets the messages logged before this call, then its finalizer runs, then this
 /// function returns. Inside the log callback, this function returns without waiting. At most 4,096 messages are queued;
-/// further ones are dropped and their number is logged. Without a callback logging costs nothing. A child that is
+/// further ones are dropped and their number is logged. A log that is off costs nothing. A child that is
 /// forked while Quark is not running keeps the callback and calls it with its copy of `user_data`.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`; `QUARK_NOT_RUNNING` in a child that was forked while Quark ran;
@@ -60,6 +82,6 @@ pub unsafe extern "C" fn quark_set_log_callback(
                 unsafe { function(data.pointer(), record.level, target.as_ptr(), message.as_ptr()) };
             }) as LogReceiver
         });
-        host::set_log_receiver(max_level, receiver)
+        host::set_log_receiver(max_level, receiver).inspect(|()| IS_CHOSEN.store(true, Ordering::Release))
     })
 }

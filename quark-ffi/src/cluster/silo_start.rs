@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use quark_actors::ActorType;
-use quark_actors::host::{SimulatedNetwork, open_store};
+use quark_actors::host::{Options, SimulatedNetwork, open_store};
 use quark_core::{Silo, host};
 
 use crate::actors::actor_host::{ActorHost, OwnSilo};
+use crate::actors::tasks;
 use crate::base::boundary;
 use crate::base::pointer::{self, Out};
 use crate::base::status::{quark_error_t, quark_status_t};
+use crate::callbacks::log;
 use crate::calls::silo::quark_silo_t;
 use crate::cluster::{membership, ownership};
 use crate::settings::config::quark_config_t;
@@ -44,6 +46,7 @@ pub unsafe extern "C" fn quark_silo_start(
 fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOnce() + use<>)> {
     let mut settings = config.for_silo()?;
     let host = config.callback_host()?;
+    log::use_default();
     placement::install(&host, &config.placements, &mut settings);
     let open = |url| open_store(url, config.max_state, &mut settings);
     let store = host.close_on_error(config.storage.as_ref().map(open).transpose())?;
@@ -58,6 +61,17 @@ fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOn
         let actors =
             ActorType::new(actor_type.as_str(), options, ActorHost::new(&host, actors, own_silo.clone()));
         builder = actors.join(builder);
+    }
+    if !config.tasks.is_empty() {
+        let common = Options { store: store.clone(), clock: clock.clone(), ..Options::default() };
+        builder = host.close_on_error(tasks::join(
+            builder,
+            config.tasks.values(),
+            config.max_tasks,
+            &common,
+            &host,
+            &own_silo,
+        ))?;
     }
     if let Some(simulated) = &simulated {
         builder = builder.network(&simulated.network);
@@ -79,7 +93,7 @@ fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOn
         let watch = host.close_on_error(silo.watch_ownership(actor_type.as_deref()))?;
         ownership::forward_changes(&host, callback, watch)?;
     }
-    if !config.actors.is_empty() {
+    if !config.actors.is_empty() || !config.tasks.is_empty() {
         let _ = own_silo.set(quark_silo_t::without_handle(&silo, &host));
         host.keep(own_silo);
     }

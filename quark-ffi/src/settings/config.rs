@@ -6,10 +6,12 @@ use std::ptr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quark_actors::host::TaskSlots;
 use quark_actors::storage::{StorageUrl, StoreOptions};
 use quark_core::{Endpoint, Error, Result, SiloConfig, SiloId, TransportConfig};
 
 use crate::actors::actor_host::ActorSettings;
+use crate::actors::tasks::TaskFunction;
 use crate::base::status::quark_status_t;
 use crate::base::{boundary, pointer};
 use crate::callbacks::callback_types::{Callback, EndingBatchFn, MembershipFn, RequestFn};
@@ -34,6 +36,8 @@ pub struct quark_config_t {
     pub(crate) handlers: BTreeMap<String, Callback<RequestFn>>,
     /// The actor types, by name.
     pub(crate) actors: BTreeMap<String, ActorSettings>,
+    pub(crate) tasks: BTreeMap<String, TaskFunction>,
+    pub(crate) max_tasks: usize,
     /// The store for the states of actors.
     pub(crate) storage: Option<StorageUrl>,
     pub(crate) max_state: usize,
@@ -78,7 +82,11 @@ impl quark_config_t {
     /// Settings of a client, which gets a generated id.
     pub(crate) fn for_client(&self) -> Result<SiloConfig> {
         self.check()?;
-        if self.handler.is_some() || !self.handlers.is_empty() || !self.actors.is_empty() {
+        if self.handler.is_some()
+            || !self.handlers.is_empty()
+            || !self.actors.is_empty()
+            || !self.tasks.is_empty()
+        {
             return Err(Error::invalid("handler", "", "a client hosts nothing"));
         }
         self.check_owns_nothing()?;
@@ -167,6 +175,8 @@ pub unsafe extern "C" fn quark_config_new(silo_id: *const c_char) -> *mut quark_
             handler: None,
             handlers: BTreeMap::new(),
             actors: BTreeMap::new(),
+            tasks: BTreeMap::new(),
+            max_tasks: TaskSlots::DEFAULT,
             storage: None,
             max_state: StoreOptions::default().max_state,
             placements: PlacementCallbacks::new(),

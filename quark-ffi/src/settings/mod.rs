@@ -7,5 +7,6 @@ pub mod config_callbacks;
 pub mod config_connections;
 pub mod config_membership;
 pub mod config_operations;
+pub mod config_tasks;
 pub mod placement;
 pub mod redis_credentials;

@@ -479,6 +479,12 @@ static quark_config_t *make_jobs_config(void) {
     return config;
 }
 
+static quark_config_t *make_tasks_config(void) {
+    quark_config_t *config = make_config();
+    CHECK(quark_config_set_task(config, "task", on_turn, NULL, NULL) == QUARK_OK);
+    return config;
+}
+
 static bool on_listed_job(void *user_data, quark_bytes_view_t job) {
     (void)user_data;
     return job.len > 0;

@@ -390,6 +390,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("const char *", "job_id") => "lend_job_id()",
         ("const char *", "status") => "\"done\"",
         ("quark_config_t *", _) if setter.starts_with("actor_job_") => "make_jobs_config()",
+        ("quark_config_t *", _) if setter.starts_with("task_") => "make_tasks_config()",
         ("quark_job_fn", _) => "on_listed_job",
         ("quark_undo_fn", _) => "write_undo",
         ("uint32_t", "at_once" | "rate") | ("uint64_t", "per_ms") => "5",
@@ -449,6 +450,8 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("const char *", name) => match name {
             "actor_type" => "\"T\"",
             "actor_id" => "\"1\"",
+            "name" if setter.starts_with("task_") => "\"task\"",
+            "on_failure" => "\"other\"",
             "name" if function.name.contains("_map_") => "\"map\"",
             // The silo's `echo` must stay a method that takes calls.
             "method_name" if setter.starts_with("actor_job") => "\"work\"",
@@ -601,7 +604,10 @@ fn call(
                 // certificates nor servers. The programs in python-tests/interop test certificates.
                 let is_any = argument != "nothing"
                     || ["tls", "redis_credentials", "postgres_credentials"].contains(&setting);
-                if setting.starts_with("actor_job") || ["actor_log", "actor_map"].contains(&setting) {
+                if setting.starts_with("actor_job")
+                    || setting.starts_with("task")
+                    || ["actor_log", "actor_map"].contains(&setting)
+                {
                     after += "        quark_config_set_storage(made, \"memory://sweep\");\n";
                 }
                 let wanted = if wanted == "FINE" && is_any && name != "listen" { "ANY" } else { wanted };

@@ -1,0 +1,53 @@
+//! Adds the tasks that are written in C to their silo.
+
+use std::sync::Arc;
+
+use quark_actors::ActorType;
+use quark_actors::host::{Options, TaskSettings, TaskSlots, log_tasks};
+use quark_core::{Result, SiloBuilder};
+
+use crate::actors::actor_callback_types::{quark_actor_functions_t, quark_turn_fn};
+use crate::actors::actor_host::{ActorHost, ActorSettings, OwnSilo, TaskPool};
+use crate::callbacks::callbacks_and_finalizers::{CallbackHost, UserData};
+
+/// The function and the settings of one task.
+pub(crate) struct TaskFunction {
+    settings: TaskSettings,
+    function: quark_turn_fn,
+    data: Arc<UserData>,
+}
+
+impl TaskFunction {
+    pub(crate) fn new(settings: TaskSettings, function: quark_turn_fn, data: Arc<UserData>) -> Self {
+        Self { settings, function, data }
+    }
+
+    pub(crate) fn settings_mut(&mut self) -> &mut TaskSettings {
+        &mut self.settings
+    }
+}
+
+/// Adds tasks that share `max_tasks` slots. They get the store and the clock of `common`.
+pub(crate) fn join<'a>(
+    mut silo: SiloBuilder,
+    tasks: impl Iterator<Item = &'a TaskFunction>,
+    max_tasks: usize,
+    common: &Options,
+    callbacks: &Arc<CallbackHost>,
+    own_silo: &OwnSilo,
+) -> Result<SiloBuilder> {
+    let (slots, pool) = (TaskSlots::new(max_tasks, &common.clock)?, TaskPool::new(callbacks, max_tasks));
+    log_tasks(false);
+    for TaskFunction { settings: task, function, data } in tasks {
+        let functions =
+            quark_actor_functions_t { activate: None, request: *function, deactivate: None, free: None };
+        let actors = ActorSettings { functions, data: data.clone(), settings: task.settings().clone() };
+        let host = ActorHost::of_task(callbacks, &actors, own_silo.clone(), &pool);
+        let options =
+            Options { store: common.store.clone(), clock: common.clock.clone(), ..actors.settings.options };
+        silo = ActorType::task(task.name().clone(), options, host, &slots)
+            .join(silo)
+            .task_definition(task.name().to_string(), TaskSettings::definition("C or C++"));
+    }
+    Ok(silo)
+}

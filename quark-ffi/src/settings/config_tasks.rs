@@ -1,0 +1,158 @@
+//! Settings for tasks written in C.
+
+use std::ffi::{c_char, c_void};
+use std::time::Duration;
+
+use quark_actors::host::{TaskSettings, TaskSlots};
+use quark_core::{Error, Result};
+
+use crate::actors::actor_callback_types::quark_turn_fn;
+use crate::actors::step_plans::retry_policy;
+use crate::actors::tasks::TaskFunction;
+use crate::base::pointer;
+use crate::base::status::quark_status_t;
+use crate::callbacks::callback_types::quark_finalizer_fn;
+use crate::callbacks::callbacks_and_finalizers::UserData;
+use crate::settings::config::{apply_setting, apply_setting_for, quark_config_t};
+
+/// Adds a task: a function that runs the jobs which any program starts under this name, as with `quark_jobs_start` and
+/// `QUARK_TASK`. The silo claims them while it has a free slot, and does not start without a store.
+///
+/// `function` gets `user_data` and the job's turn, possibly on several threads at once. It reads a JSON array with
+/// `quark_turn_arguments`, may take steps, and ends the turn as a job does: its reply is the result, in JSON. Bytes are
+/// Base64 strings there. It ends with `quark_turn_reject` if the arguments do not fit. `finalizer` is called with
+/// `user_data` after the last run has returned.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_task(
+    config: *mut quark_config_t,
+    name: *const c_char,
+    function: quark_turn_fn,
+    user_data: *mut c_void,
+    finalizer: quark_finalizer_fn,
+) -> quark_status_t {
+    let data = UserData::new(user_data, finalizer);
+    // SAFETY: quark.h requires NULL or a live config, NULL or a string, and a function that may be called with this data.
+    unsafe {
+        apply_setting_for(config, "task", name, |config| {
+            let name = pointer::text(name, "name")?;
+            let settings = TaskSettings::new(name)?;
+            function.ok_or_else(|| pointer::null_error("function"))?;
+            if config.tasks.contains_key(name) {
+                return Err(Error::invalid("name", name, "the task was given twice"));
+            }
+            config.tasks.insert(name.to_owned(), TaskFunction::new(settings, function, data));
+            Ok(())
+        })
+    }
+}
+
+/// Sets how many jobs of all its tasks the silo runs at once: 1 to 4,096, default 8. Each has a thread, unless the config
+/// has a loop.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_max_tasks(
+    config: *mut quark_config_t,
+    count: usize,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config.
+    unsafe {
+        apply_setting(config, "max_tasks", |config| {
+            TaskSlots::check(count)?;
+            config.max_tasks = count;
+            Ok(())
+        })
+    }
+}
+
+/// Changes a setting of a task.
+///
+/// # Safety
+/// `config` is NULL or a live config that is not used by anything else meanwhile, `name` NULL or a string.
+unsafe fn set(
+    config: *mut quark_config_t,
+    setting: &str,
+    name: *const c_char,
+    change: impl FnOnce(&mut TaskSettings) -> Result<()>,
+) -> quark_status_t {
+    // SAFETY: required of the caller.
+    unsafe {
+        apply_setting_for(config, setting, name, |config| {
+            let name = pointer::text(name, "name")?;
+            let unknown = || Error::invalid("name", name, "call quark_config_set_task for this task first");
+            change(config.tasks.get_mut(name).ok_or_else(unknown)?.settings_mut())
+        })
+    }
+}
+
+/// Replaces the policy of a task, which by default makes five attempts, with pauses that double from 10 s. The numbers are
+/// those of `quark_config_set_actor_retry_policy`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_task_retry_policy(
+    config: *mut quark_config_t,
+    name: *const c_char,
+    attempts: u32,
+    give_up_after_ms: u64,
+    first_pause_ms: u64,
+    longest_pause_ms: u64,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe {
+        set(config, "task_retry_policy", name, |task| {
+            task.set_retry_policy(retry_policy(attempts, give_up_after_ms, first_pause_ms, longest_pause_ms)?)
+        })
+    }
+}
+
+/// Has a job of the task cancelled if it has not ended this many milliseconds after its first run has begun. The function
+/// is not interrupted; see `quark_turn_is_cancelled`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_task_timeout_ms(
+    config: *mut quark_config_t,
+    name: *const c_char,
+    time_ms: u64,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe { set(config, "task_timeout", name, |task| task.set_timeout(Duration::from_millis(time_ms))) }
+}
+
+/// Sets how long a job of the task is remembered after its end, in milliseconds above 0. Default 72 hours. One that has
+/// failed or timed out stays until it is retried or dismissed.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_task_keep_jobs_ms(
+    config: *mut quark_config_t,
+    name: *const c_char,
+    time_ms: u64,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe { set(config, "task_keep_jobs", name, |task| task.set_keep_jobs(Duration::from_millis(time_ms))) }
+}
+
+/// Has a job of the task held before it runs a new step or wait in the past; see `quark_step_set_if_past`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_task_strict(
+    config: *mut quark_config_t,
+    name: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe {
+        set(config, "task_strict", name, |task| {
+            task.set_strict();
+            Ok(())
+        })
+    }
+}
+
+/// Names the task, in any language, that is started with the arguments `["job id", "error"]` when a job of this one fails, is
+/// refused or times out.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_task_on_failure(
+    config: *mut quark_config_t,
+    name: *const c_char,
+    on_failure: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
+    unsafe {
+        set(config, "task_on_failure", name, |task| {
+            task.set_on_failure(pointer::text(on_failure, "on_failure")?)
+        })
+    }
+}
