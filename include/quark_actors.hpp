@@ -20,11 +20,13 @@
 #define QUARK_ACTORS_HPP
 
 #include "quark_actors/actor_ref.hpp"
+#include "quark_actors/blob.hpp"
 #include "quark_actors/collections.hpp"
 #include "quark_actors/jobs.hpp"
 #include "quark_actors/running.hpp"
 #include "quark_actors/step_group.hpp"
 #include "quark_actors/steps.hpp"
+#include "quark_actors/tasks.hpp"
 
 namespace quark {
 

@@ -7,6 +7,7 @@
 /// | C++ | JSON |
 /// |---|---|
 /// | bool, numbers, std::string | the same; a number must be finite and fit its type, a string must be UTF-8 |
+/// | quark::Blob | a string of Base64, as Python's bytes |
 /// | an enum | its number, or its name if it has NLOHMANN_JSON_SERIALIZE_ENUM |
 /// | std::optional | the value or null |
 /// | std::vector, std::deque, std::list, std::set, std::array, std::pair, std::tuple | an array |
@@ -271,6 +272,11 @@ bool read_enum(const Value &from, T &to, Problem &problem) {
     return read_integer(from, number, problem) && (to = static_cast<T>(number), true);
 }
 
+inline bool read_blob(const Value &from, Blob &to, Problem &problem) {
+    std::optional<Blob> bytes = from.is_string() ? base64::decode(from.get_ref<const std::string &>()) : std::nullopt;
+    return bytes ? (to = *std::move(bytes), true) : problem.wants("bytes in Base64", from);
+}
+
 template <class T>
 bool read_key(const std::string &from, T &to, Problem &problem) {
     if constexpr (std::is_enum_v<T>) {
@@ -363,6 +369,8 @@ bool read(const Value &from, T &to, Problem &problem) {
         return from.is_null() || problem.wants("null", from);
     } else if constexpr (std::is_same_v<T, std::filesystem::path>) {
         return from.is_string() ? (to = from.get<std::string>(), true) : problem.wants("a string", from);
+    } else if constexpr (std::is_same_v<T, Blob>) {
+        return read_blob(from, to, problem);
     } else if constexpr (IsTime<T>::value) {
         return read_time(from, to, problem);
     } else if constexpr (IsVariant<T>::value) {
@@ -426,6 +434,8 @@ bool write(const T &from, Value &to, Problem &problem) {
         return to = nullptr, true;
     } else if constexpr (std::is_same_v<T, std::filesystem::path>) {
         return write(from.string(), to, problem);
+    } else if constexpr (std::is_same_v<T, Blob>) {
+        return to = base64::encode(from), true;
     } else if constexpr (IsTime<T>::value) {
         const std::optional<std::string> text = text_of(from);
         return text ? (to = *text, true) : problem.is("is out of the range of times");
@@ -565,6 +575,17 @@ struct SetPlaces<Json> {
 };
 
 }  // namespace detail
+
+#if QUARK_HPP_EXCEPTIONS
+/// Keep a Blob in Base64 within a type that has the macros of nlohmann::json.
+template <class Library>
+void to_json(Library &to, const Blob &from) { to = detail::base64::encode(from); }
+template <class Library>
+void from_json(const Library &from, Blob &to) {
+    detail::json::Problem problem;
+    if (!detail::json::read_blob(detail::json::Value(from), to, problem)) throw problem.error();
+}
+#endif
 
 /// The encoding for actors that programs in several languages call or run.
 struct Json {

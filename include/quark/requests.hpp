@@ -23,6 +23,10 @@ public:
     /// The id of the silo or client that sent the request.
     std::string_view caller() const { return detail::view(quark_request_caller(request_.get())); }
     BytesView payload() const { return quark_request_payload(request_.get()); }
+    /// When the request was made, by its sender's clock.
+    std::chrono::time_point<std::chrono::system_clock, std::chrono::milliseconds> timestamp() const {
+        return decltype(timestamp())(std::chrono::milliseconds(quark_request_timestamp(request_.get())));
+    }
     /// The time until the caller's deadline.
     std::chrono::milliseconds time_left() const {
         return std::chrono::milliseconds(quark_request_deadline_ms_left(request_.get()));

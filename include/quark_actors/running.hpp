@@ -212,6 +212,20 @@ struct ActorFunctions {
         });
     }
 
+    /// Runs the function of a task, and ends its turn.
+    template <class Signature, class F>
+    static void run_task(const std::string &name, const ActorKind &kind, quark_turn_t *turn, const F &function) noexcept {
+        typename Signature::Parameters arguments{};
+        if (Result<void> taken = Encoding::decode_arguments(quark_turn_arguments(turn), arguments, nullptr, 0); !taken) {
+            return static_cast<void>(quark_turn_reject(turn, (name + ": " + taken.error().message()).c_str()));
+        }
+        A object;
+        Actor<State, Encoding> &base = object;
+        base.own_silo_ = OwnSilo(turn);
+        base.actor_kind_ = &kind;
+        run_beside<Signature, true>(object, turn, std::cref(function), std::move(arguments));
+    }
+
     /// Reads the stored state that a turn shows, without a change of the actor.
     static Result<void> read_state(Actor<State, Encoding> &actor, quark_turn_t *turn, State &state) {
         typename Encoding::Rest rest;
@@ -288,7 +302,7 @@ private:
         if constexpr (std::is_member_function_pointer_v<decltype(method.function)>) {
             run_turn<Signature>(actor, turn, method.function, std::move(arguments));
         } else {
-            run_beside<Signature>(actor, turn, method.function, std::move(arguments));
+            run_beside<Signature, TakesBeside<decltype(method.function)>::value>(actor, turn, method.function, std::move(arguments));
         }
     }
 
@@ -319,7 +333,7 @@ private:
         detail::ending_on_throw(reply, [&] { base.span_.run(invoke); });
     }
 
-    template <class Signature, class F>
+    template <class Signature, bool takes_beside, class F>
     static void run_beside(A &actor, quark_turn_t *turn, F function, typename Signature::Parameters arguments) noexcept {
         using Value = typename Signature::Value;
         Turn owned(turn);
@@ -333,7 +347,7 @@ private:
             }
             RunningSteps steps;
             const Beside<A> beside(actor, base.own_silo_, turn, &stored, steps);
-            const auto &seen = std::get<TakesBeside<F>::value ? 1 : 0>(std::tie(std::as_const(stored), beside));
+            const auto &seen = std::get<takes_beside ? 1 : 0>(std::tie(std::as_const(stored), beside));
             const auto call = [&](auto &&...given) -> Result<Value> {
                 using Part = typename Signature::Part;
                 if constexpr (!std::is_void_v<Part>) {

@@ -12,6 +12,11 @@ struct Size {
 };
 NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Size, width, height)
 
+struct Frame {
+    quark::Blob pixels;
+};
+NLOHMANN_DEFINE_TYPE_NON_INTRUSIVE(Frame, pixels)
+
 struct Cut {
     int at = 0;
     static auto fields() { return quark::fields(quark::field("at", &Cut::at)); }
@@ -47,6 +52,11 @@ int main() {
     for (const char *wrong : {R"("2030-01-31T12:00:00")", R"("2030-02-30T12:00:00Z")"}) CHECK(fails(read<Time>(wrong), QUARK_INVALID_ARGUMENT, "with a zone"));
 
     CHECK(is_written_as(std::vector<std::filesystem::path>{"a/ü.mp4"}, R"(["a/ü.mp4"])"));
+
+    using quark::Blob;
+    CHECK(is_written_as(std::vector<Blob>{{}, Blob("f"), Blob("fo"), Blob("foo"), {0xfb, 0xff, 0, 1}}, R"(["","Zg==","Zm8=","Zm9v","+/8AAQ=="])"));
+    CHECK(is_written_as(Frame{{0, 255}}, R"({"pixels":"AP8="})") && is_written_as(std::vector<std::uint8_t>{0, 255}, "[0,255]"));
+    for (const char *wrong : {R"("AP8")", R"("-_8=")", R"("A===")", R"("=AP8")", "[0,255]"}) CHECK(fails(read<Blob>(wrong), QUARK_INVALID_ARGUMENT, "bytes in Base64"));
 
     using Effect = std::variant<std::monostate, Cut, Fade, std::string>;
     CHECK(is_written_as(std::vector<Effect>{{}, Cut{1}, Fade{2}, "x"}, R"([null,{"at":1},{"length":2},"x"])"));

@@ -1,0 +1,93 @@
+/// @file
+/// Tasks: functions with a name, which any worker with a free slot runs; see docs/TASKS.md. A part of quark_actors.hpp.
+#ifndef QUARK_ACTORS_TASKS_HPP
+#define QUARK_ACTORS_TASKS_HPP
+
+#include "step_plans.hpp"
+
+namespace quark {
+
+namespace detail {
+
+/// Stands in for the actor that steps expect. Each run of a task has its own.
+template <class Encoding>
+struct TaskObject final : Actor<NoState, Encoding> {};
+
+}  // namespace detail
+
+/// The first parameter of a task. The functions of quark::steps take it, and it has is_cancelled(), operation() and own_silo().
+using TaskContext = Beside<detail::TaskObject<Json>>;
+
+/// Settings of a task, documented at quark_config_set_task_.... Unset options use their defaults.
+struct TaskOptions {
+    /// By default five attempts, with pauses that double from 10 s.
+    std::optional<Retry> retry_policy = std::nullopt;
+    Timeout timeout = std::nullopt;
+    Timeout keep_jobs = std::nullopt;
+    bool strict = false;
+    /// The name of a task.
+    std::string on_failure = {};
+};
+
+namespace detail {
+
+template <class Function>
+struct TaskFunction {
+    static_assert(sizeof(Function) == 0, "a task takes a quark::TaskContext first");
+};
+
+/// What Quark calls for the runs of one task.
+template <class R, class Context, class... P>
+struct TaskFunction<std::function<R(Context, P...)>> {
+    static_assert(std::is_same_v<std::decay_t<Context>, TaskContext>, "a task takes a quark::TaskContext first");
+    static_assert(!IsTask<R>::value, "a coroutine cannot be a task");
+
+    std::string name;
+    std::function<R(Context, P...)> function;
+    ActorKind kind;
+
+    ~TaskFunction() { take_over(&kind); }
+
+    template <class Encoding>
+    static void run(void *user_data, quark_turn_t *turn) noexcept {
+        take_over(user_data);
+        const auto &self = callable<TaskFunction>(user_data);
+        ActorFunctions<TaskObject<Encoding>>::template run_task<Signature<R, true, P...>>(self.name, self.kind, turn, self.function);
+        let_go(&self.kind);
+    }
+};
+
+inline void set_task_options(Config &config, const char *name, const TaskOptions &options) {
+    quark_config_t *const to = config.get();
+    Arguments given;
+    if (options.timeout) quark_config_set_task_timeout_ms(to, name, given.ms("timeout", options.timeout));
+    if (options.keep_jobs) quark_config_set_task_keep_jobs_ms(to, name, given.ms("keep_jobs", options.keep_jobs));
+    if (options.strict) quark_config_set_task_strict(to, name);
+    if (!options.on_failure.empty()) quark_config_set_task_on_failure(to, name, given.text("on_failure", options.on_failure).c_str());
+    if (given.problem()) config.refuse(*given.problem());
+    if (!options.retry_policy) return;
+    const auto set = [&](auto... numbers) { quark_config_set_task_retry_policy(to, name, numbers...); };
+    if (Result<void> passed = Policy::pass(*options.retry_policy, set); !passed) config.refuse(passed.error());
+}
+
+}  // namespace detail
+
+/// Adds a task to the config of a silo: a function or a lambda that takes a TaskContext and then its arguments. It returns, refuses and
+/// fails as a job does, and may run on several threads at once. Needs quark_json.hpp.
+template <class Encoding = Json, class F>
+Config &add_task(Config &config, std::string_view name, F function, const TaskOptions &options = {}) {
+    using Function = detail::TaskFunction<decltype(std::function(function))>;
+    detail::Arguments given;
+    const std::string checked = given.text("name", name);
+    if (given.problem()) return config.refuse(*given.problem()), config;
+    const detail::ActorKind kind{1, {}, nullptr, detail::Policy::never(options.retry_policy.value_or(Retry()))};
+    Function *const user_data = new Function{checked, std::move(function), kind};
+    detail::let_go(user_data);
+    quark_config_set_task(config.get(), checked.c_str(), Function::template run<Encoding>, user_data, detail::destroy<Function>);
+    detail::set_task_options(config, checked.c_str(), options);
+    return config;
+}
+
+}  // namespace quark
+
+#endif
