@@ -160,6 +160,24 @@ async def test_events_report_silos_that_join_and_leave(cluster_name):
         listening.cancel()
 
 
+async def test_a_silo_that_was_killed_has_left_as_dead(quark_cluster):
+    async with quark_cluster.silo("a", handler=echo) as a:
+        b = quark_cluster.silo("b", handler=echo)
+        await b.start()
+        async for event in a.events(since=()):
+            if (event.kind, event.silo.silo_id) == ("joined", "b"):
+                quark_cluster.kill(b)
+            elif event.kind == "left":
+                break
+        assert (event.silo.silo_id, event.silo.status) == ("b", quark.SiloStatus.DEAD)
+
+
+async def test_a_handler_reads_the_timestamp_of_its_envelope(cluster_name):
+    async with quark.Silo("a", membership=url(cluster_name), handler=lambda request: b"%d" % request.timestamp) as silo:
+        assert (await silo.send(quark.Envelope(actor_type="T", actor_id="1", timestamp=17))).result() == b"17"
+        assert int(await silo.call("T", "1", "")) > 17
+
+
 async def test_a_handler_may_stop_its_silo(cluster_name):
     async def handler(request):
         await silo.stop()

@@ -23,6 +23,22 @@ async def charge(amount: int) -> str:
     return str(amount)
 
 
+@quark.external_task
+def render(scene: bytes, width: int = 640) -> bytes:
+    raise NotImplementedError
+
+
+@quark.external_task(name="measure")
+def size(scene: bytes) -> int:
+    raise NotImplementedError
+
+
+async def external() -> None:
+    assert_type(render.start(b"").result(), bytes)
+    assert_type(await quark.step("size", size, b""), int)
+    render.start("scene")  # type: ignore
+
+
 @quark.cron("0 3 * * *")
 @quark.task
 @quark.django.atomic

@@ -116,6 +116,7 @@ __all__ = [
     "current_request",
     "current_step",
     "enqueue",
+    "external_task",
     "hash",
     "in_job",
     "is_replaying",
@@ -148,6 +149,7 @@ if TYPE_CHECKING:
     from ._actors.steps import Step, Wait, sleep, step, until
     from ._actors.times import cron
     from ._silo.asyncio_api import Client, Membership, Silo, Transport
+    from ._tasks.external import external_task
     from ._tasks.handles import BlockingJobHandle
     from ._tasks.task import Task, task
 else:
@@ -168,6 +170,7 @@ else:
         "enqueue": "_actors.messages",
         "ref": "_actors.references",
         **dict.fromkeys(("Task", "task"), "_tasks.task"),
+        "external_task": "_tasks.external",
         "BlockingJobHandle": "_tasks.handles",
     }
 

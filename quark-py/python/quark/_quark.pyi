@@ -15,6 +15,7 @@ __all__ = [
     "Bridge",
     "Savepoint",
     "check_task_name",
+    "task_retries",
     "check_terms",
     "open_files",
     "log_tasks",
@@ -147,6 +148,9 @@ class Request:
     @property
     def message_id(self) -> str:
         """The message id."""
+    @property
+    def timestamp(self) -> int:
+        """When the request was made, in Unix milliseconds by its sender's clock; 0 if that has not said."""
     @property
     def correlation_id(self) -> str:
         """The correlation id. Calls made by the handler inherit it."""
@@ -523,6 +527,7 @@ class Steps:
 def check_cron(text: str, zone: Optional[str]) -> None: ...
 def check_limit(given: Any) -> None: ...
 def check_task_name(name: str) -> None: ...
+def task_retries() -> Tuple[int, int, int]: ...
 def check_terms(terms: Any, has_id: bool) -> None: ...
 def open_files() -> int: ...
 

@@ -227,6 +227,12 @@ impl Request {
         self.with(|request| request.envelope().message_id.to_string())
     }
 
+    /// When the request was made, in Unix milliseconds by its sender's clock; 0 if that has not said.
+    #[getter]
+    fn timestamp(&self) -> i64 {
+        self.with(|request| request.envelope().timestamp)
+    }
+
     /// The correlation id. Calls made by the handler inherit it.
     #[getter]
     fn correlation_id(&self) -> String {

@@ -2,9 +2,10 @@
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
+use quark_actors::host::TaskSettings;
 use quark_actors::messages::{Letter, MessageId};
-use quark_core::host::{self, RequestScope};
-use quark_core::{Call, Caller, Envelope, Error};
+use quark_core::host::RequestScope;
+use quark_core::{Call, Caller, Envelope};
 
 use crate::base::errors::OrRaise as _;
 use crate::base::{args, buffer};
@@ -63,12 +64,14 @@ pub(crate) fn check_terms(py: Python<'_>, terms: Terms<'_>, has_id: bool) -> PyR
 /// Raises an error for a name under which no task can be stored.
 #[pyfunction]
 pub(crate) fn check_task_name(name: &Bound<'_, PyAny>) -> PyResult<()> {
-    let (py, name) = (name.py(), args::text("name", name)?);
-    if name.starts_with("quark.") {
-        return Err(Error::invalid("name", name, "is reserved for Quark")).or_raise(py);
-    }
-    let named = |error: Error| Error::new(error.kind(), error.message().replacen("actor_type", "name", 1));
-    host::check_call(&name, "-", "").map_err(named).or_raise(py)
+    TaskSettings::check_name("name", &args::text("name", name)?).or_raise(name.py())
+}
+
+/// Returns the attempts of a task without a policy of its own, and its first and longest pause in seconds.
+#[pyfunction]
+pub(crate) fn task_retries() -> (u32, u64, u64) {
+    let (attempts, first, longest) = TaskSettings::RETRIES;
+    (attempts, first.as_secs(), longest.as_secs())
 }
 
 /// Creates a letter whose author runs in `context`.

@@ -28,6 +28,7 @@ from .._values.annotations import resolved, substituted
 from .._values.codecs import CODECS
 from .._values.converter import Converter, Role
 from .._values.messages import name_of, problem, shortened
+from .called_jobs import after_check
 from .encoding import EMPTY, checked, is_hashable, own_method, result_converter
 from .functions import functions_of
 from .interleaving import Turn
@@ -291,7 +292,8 @@ class CallWork(Work):
         step.begins()
         target = self._target
         options = {"timeout": target.timeout, "encoding": target.encoding, "idempotency_key": step.attempt[1]}
-        return target.caller.call(target.actor_type, target.actor_id, target.name, self._payload, **options)
+        call = functools.partial(target.caller.call, target.actor_type, target.actor_id, target.name, self._payload, **options)
+        return after_check(target, step.name, call)
 
     async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
         call = functools.partial(self._call, step)

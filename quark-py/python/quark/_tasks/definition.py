@@ -20,7 +20,7 @@ from .._values.messages import shortened
 
 #: The one method of each task, as the core names it.
 METHOD = "run"
-_RETRY = Retry(attempts=5, pauses=(10, 600))
+_RETRY = Retry(attempts=_quark.task_retries()[0], pauses=_quark.task_retries()[1:])
 _NO_LIMIT = 10 * 365 * 86_400
 
 #: The tasks at the top level of modules, by their names.
@@ -53,16 +53,16 @@ class Definition:
         #: The text and the zone of a ``@quark.cron`` above ``@quark.task``.
         self.cron: Optional[tuple[str, Optional[str]]] = None
         _quark.check_task_name(self.name)
-        if "<locals>" not in function.__qualname__:
-            self._claim_name()
 
     @property
     def place(self) -> str:
         """Its module and its name there."""
         return f"{self.function.__module__}.{self.function.__qualname__}"
 
-    def _claim_name(self) -> None:
-        """A file may be imported twice, or changed and loaded again."""
+    def claim_name(self) -> None:
+        """Adds it to the tasks that are :data:`defined`. A file may be imported twice, or changed and loaded again."""
+        if "<locals>" in self.function.__qualname__:
+            return
         other = defined.get(self.name)
         if other is not None and _source(other.function) != _source(self.function):
             problem = f"{other.place} and {self.place} are tasks with the same name"

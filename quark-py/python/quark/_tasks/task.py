@@ -274,7 +274,9 @@ class _Decorator:
     def __call__(self, function: Any, /) -> Any:
         if isinstance(function, Task):
             raise TypeError(f"function={function.__name__!r}: is a task already")
-        return Task(Definition(function, *self._options))
+        definition = Definition(function, *self._options)
+        definition.claim_name()
+        return Task(definition)
 
 
 @overload

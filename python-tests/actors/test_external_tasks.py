@@ -1,0 +1,84 @@
+"""``@quark.external_task``, with a worker in Python that stands in for the other program."""
+
+import types
+from datetime import date
+
+import pytest
+
+import quark
+from quark._command.run import discovery
+from quark._tasks.task import all_tasks
+
+
+@quark.external_task
+def etch(plate: bytes, day: date, copies: int = 2) -> list[date]:
+    """The worker's parameters have other names, and no defaults."""
+    raise NotImplementedError
+
+
+def test_arguments_are_converted_and_sent_by_position_with_their_defaults(quark_cluster):
+    @quark.task(name="etch")
+    def worker(first: str, second: str, third: int) -> list[str]:
+        assert first == "AP8="
+        return [second] * third
+
+    with quark_cluster.worker(tasks=[worker]):
+        assert etch.start(day=date(2030, 1, 2), plate=b"\x00\xff").result(30) == [date(2030, 1, 2)] * 2
+
+
+def test_no_worker_of_this_program_takes_it():
+    module = types.ModuleType(__name__)
+    module.etch = etch
+    assert discovery.defined(module) == [] and "etch" not in [task.name for task in all_tasks()]
+    with pytest.raises(TypeError, match="etch is an external task.*only the program that defines it"):
+        quark.blocking.Silo(membership="memory://etch", storage="memory://etch", tasks=[etch]).start()
+
+
+@pytest.mark.usefixtures("quark_cluster")
+def test_a_wrong_use_is_named_at_once():
+    with pytest.raises(TypeError, match=r"has no body here; use etch\.start"):
+        etch(b"", date.today())
+    with pytest.raises(TypeError, match="etch: missing a required argument: 'day'"):
+        etch.start(b"")
+    with pytest.raises(TypeError, match="plate='text'"):
+        etch.start("text", date.today())
+    with pytest.raises(TypeError, match="give @quark.cron to a task that starts it"):
+        quark.cron("0 3 * * *")(etch)
+
+
+def test_a_wrong_declaration_is_named_at_once():
+    def with_body(one: int) -> int:
+        return one + 1
+
+    def with_keyword(*, one: int) -> int: ...
+
+    async def awaited() -> int: ...
+
+    for function, problem in [(with_body, "has a body"), (with_keyword, "'one' has no position"), (awaited, "`def`")]:
+        with pytest.raises(TypeError, match=f"function='{function.__name__}'.*{problem}"):
+            quark.external_task(function)
+    with pytest.raises(quark.InvalidArgumentError, match='name="quark.x": is reserved'):
+        quark.external_task(name="quark.x")(etch.__wrapped__)
+
+
+async def test_a_step_warns_once_if_it_calls_a_job_by_the_name_of_its_type(quark_cluster, caplog):
+    class Etcher(quark.Actor):
+        @quark.job
+        async def slowly(self) -> int:
+            return 1
+
+        async def quickly(self) -> int:
+            return 2
+
+    class Printer(quark.Actor):
+        @quark.job
+        async def run(self) -> list[int]:
+            other = self.silo.actor("Etcher", "7")
+            return [
+                await quark.step(str(n), call) for n, call in enumerate([other.quickly, other.slowly, other.slowly])
+            ]
+
+    async with quark_cluster.silo("a", actors=[Etcher, Printer]) as silo:
+        assert await silo.actor(Printer, "1").run() == [2, 1, 1]
+    [warning] = [record.getMessage() for record in caplog.records if "is no child" in record.getMessage()]
+    assert warning.startswith("the step '1' calls the job Etcher.slowly")
