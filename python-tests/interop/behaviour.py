@@ -123,6 +123,7 @@ class Stage:
         threads=32,
         attempts=-1,
         pauses=(10, 20),
+        max_tasks=0,
     ):
         await self.host.tell(
             "start",
@@ -136,6 +137,7 @@ class Stage:
             threads,
             attempts,
             *pauses,
+            max_tasks,
         )
         self.silos.append(name)
 

@@ -442,6 +442,77 @@ static void on_request(void *probe, quark_turn_t *turn) {
     follow(&(script_t){probe, words, is_interleaved, false}, turn);
 }
 
+static void append_one(void *path, quark_turn_t *turn) {
+    FILE *file = fopen(path, "a");
+    fputs("1", file);
+    fclose(file);
+    reply_with(turn, 1);
+}
+
+static void errand(void *nothing, quark_turn_t *job) {
+    (void)nothing;
+    char arguments[TEXT], words[TEXT] = "", *rest = words, *word;
+    quark_error_t *error = NULL;
+    copy(arguments, quark_turn_arguments(job));
+    if (strncmp(arguments, "[\"", 2) != 0) {
+        quark_turn_reject(job, "errand: script must be a string");
+        return;
+    }
+    sscanf(arguments, "[\"%1023[^\"]", words);
+    while (error == NULL && (word = strtok_r(rest, " ", &rest)) != NULL) {
+        if (is(word, "refuse")) {
+            quark_turn_refuse(job, "Declined", QUARK_BYTES("{\"type\":\"Declined\",\"text\":\"\",\"fields\":{\"count\":1}}"));
+            return;
+        } else if (is(word, "fail")) {
+            quark_turn_fail(job, "broken");
+            return;
+        } else if (strncmp(word, "edit=", 5) == 0) {
+            if (access(word + 5, F_OK) == 0) quark_turn_step(job, quark_step_new("new", QUARK_STEP_FUNCTION, return_one, NULL), NULL, &error);
+            if (error == NULL) quark_turn_step(job, quark_step_new("old", QUARK_STEP_FUNCTION, append_one, word + 5), NULL, &error);
+        } else if (word[0] == '+') write_attempt(job, word + 1);
+        else wait_for(NULL, job, word, &error);
+    }
+    error == NULL ? reply_with(job, quark_turn_attempt(job)) : (void)quark_turn_pass_on(job, error);
+    quark_error_free(error);
+}
+
+static void swap(void *limit, quark_turn_t *job) {
+    char text[3 * TEXT], runs[TEXT], data[TEXT] = "", other[TEXT];
+    copy(text, quark_turn_arguments(job));
+    sscanf(text, "[\"%1023[^\"]\",\"%1023[^\"]", runs, data);
+    quark_step_t *note = quark_step_new("note", QUARK_STEP_FUNCTION, append_one, runs);
+    quark_step_set_limit(note, limit, NULL, 1, 0, 0);
+    quark_bytes_t *signal = NULL;
+    quark_error_t *error = NULL;
+    if (quark_turn_step(job, note, NULL, &error) == QUARK_OK && quark_turn_step(job, quark_step_new_signal("other"), &signal, &error) == QUARK_OK) {
+        copy(other, quark_bytes_view(signal));
+        snprintf(text, sizeof text, "[%s,\"%s\",%zu]", other, data, strcspn(data, "=") * 3 / 4);
+        quark_turn_reply(job, view_of(text));
+    } else {
+        quark_turn_pass_on(job, error);
+    }
+    quark_bytes_free(signal), quark_error_free(error);
+}
+
+static void hurried(void *nothing, quark_turn_t *job) {
+    (void)nothing;
+    quark_error_t *error = NULL;
+    quark_turn_step(job, quark_step_new_sleep("nap", 3600000), NULL, &error);
+    quark_turn_pass_on(job, error);
+    quark_error_free(error);
+}
+
+static void add_tasks(quark_config_t *config, size_t max_tasks) {
+    quark_config_set_max_tasks(config, max_tasks);
+    quark_config_set_task(config, "errand", errand, NULL, NULL);
+    quark_config_set_task_retry_policy(config, "errand", 2, 0, 10, 10);
+    quark_config_set_task_strict(config, "errand");
+    quark_config_set_task_on_failure(config, "errand", "mourn");
+    quark_config_set_task(config, "swap", swap, strdup("notes"), free);
+    quark_config_set_task(config, "hurried", hurried, NULL, NULL);
+    quark_config_set_task_timeout_ms(config, "hurried", 100);
+}
+
 static void on_log(void *user_data, int32_t level, const char *target, const char *message) {
     (void)user_data, (void)level;
     fprintf(stderr, "%s: %s\n", target, message);
@@ -451,10 +522,10 @@ static void on_log(void *user_data, int32_t level, const char *target, const cha
 static quark_silo_t *start(const char *id, const char *membership, const char *storage) {
     const quark_actor_functions_t functions = {activate, on_request, deactivate, free};
     char cluster[128], on_failure[16];
-    unsigned timeout, save_every, schema, overlap, threads, first, longest;
+    unsigned timeout, save_every, schema, overlap, threads, first, longest, max_tasks;
     int attempts;
     if (scanf("%127s %15s %u %u %u %u", cluster, on_failure, &timeout, &save_every, &schema, &overlap) != 6) exit(2);
-    if (scanf("%u %d %u %u", &threads, &attempts, &first, &longest) != 4) exit(2);
+    if (scanf("%u %d %u %u %u", &threads, &attempts, &first, &longest, &max_tasks) != 5) exit(2);
     quark_config_t *config = quark_config_new(id);
     quark_config_set_membership(config, membership);
     quark_config_set_cluster(config, cluster);
@@ -479,6 +550,7 @@ static quark_silo_t *start(const char *id, const char *membership, const char *s
     if (attempts >= 0) quark_config_set_actor_retry_policy(config, "Probe", (uint32_t)attempts, 0, first, longest);
     if (is(on_failure, "restart")) quark_config_set_actor_on_failure(config, "Probe", QUARK_ON_FAILURE_RESTART);
     if (is(on_failure, "stop")) quark_config_set_actor_on_failure(config, "Probe", QUARK_ON_FAILURE_STOP);
+    if (max_tasks > 0) add_tasks(config, max_tasks);
     quark_silo_t *silo = NULL;
     quark_error_t *error = NULL;
     if (quark_silo_start(config, &silo, &error) != QUARK_OK) printf("refused %s\n", quark_error_message(error));

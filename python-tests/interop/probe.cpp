@@ -230,6 +230,7 @@ private:
         return std::getline(words, rest), rest;
     }
 
+public:
     /// Follows a word that needs no turn.
     static void follow(const quark::OwnSilo &silo, const quark::Operation &operation, const std::string &word, std::istream &words) {
         if (word == "charge") quark::ActorRef<Probe>(silo, "card").idempotency_key(operation.id()).call(&Probe::run, "add");
@@ -241,6 +242,7 @@ private:
         else if (operation.attempt() > 1) rest_of(words);
     }
 
+private:
     /// Waits for a file, or for a call.
     static void wait(const quark::OwnSilo &silo, const std::string &word, std::istream &words) {
         if (word[0] != '/') {
@@ -255,6 +257,33 @@ private:
     const long number_ = ++numbers;
 };
 
+static std::uint32_t errand(quark::TaskContext job, const std::string &script) {
+    std::istringstream words(script);
+    for (std::string word; words >> word;) {
+        if (word == "refuse") throw quark::refusal(Declined{1});
+        if (word.rfind("edit=", 0) != 0) {
+            Probe::follow(job.own_silo(), job.operation(), word, words);
+            continue;
+        }
+        if (std::ifstream(word.substr(5))) quark::steps::step(job, "new", [] {});
+        quark::steps::step(job, "old", [&] { std::ofstream(word.substr(5)).close(); });
+    }
+    return job.operation().attempt();
+}
+
+static void add_tasks(quark::Config &config) {
+    using namespace quark::steps;
+    quark::TaskOptions of_errand, of_hurried;
+    of_errand.retry_policy = quark::Retry().attempts(2).pauses(10ms, 10ms), of_errand.strict = true, of_errand.on_failure = "mourn";
+    quark::add_task(config, "errand", errand, of_errand);
+    quark::add_task(config, "swap", [](const quark::TaskContext &job, std::string runs, quark::Blob data) {
+        step(job, Step("note").limit(Limit("notes").at_once(1)), [&] { std::ofstream(runs, std::ios::app) << 1; });
+        return std::tuple(*quark::steps::signal<quark::Blob>(job, "other"), data, data.size());
+    });
+    of_hurried.timeout = 100ms;
+    quark::add_task(config, "hurried", [](quark::TaskContext job) { sleep(job, "nap", 1h); }, of_hurried);
+}
+
 int main(int argc, char **argv) {
     if (argc != 3) return 2;
     quark::log_to([](std::int32_t, std::string_view, std::string_view message) { std::cerr << message << '\n'; }, QUARK_LOG_WARN);
@@ -266,10 +295,10 @@ int main(int argc, char **argv) {
             continue;
         }
         std::string cluster, on_failure;
-        long timeout = 0, save_every = 0, attempts = 0, first = 0, longest = 0;
+        long timeout = 0, save_every = 0, attempts = 0, first = 0, longest = 0, max_tasks = 0;
         quark::ActorOptions options;
         std::cin >> cluster >> on_failure >> timeout >> save_every >> options.schema >> options.overlap_saves;
-        std::cin >> options.threads.emplace() >> attempts >> first >> longest;
+        std::cin >> options.threads.emplace() >> attempts >> first >> longest >> max_tasks;
         if (attempts >= 0) options.retry_policy = quark::Retry().attempts(attempts).pauses(first * 1ms, longest * 1ms).never<Fatal>();
         if (on_failure != "resume") options.on_failure = on_failure == "stop" ? quark::OnFailure::stop : quark::OnFailure::restart;
         options.turn_timeout = options.silence_timeout = timeout * 1ms;
@@ -277,6 +306,7 @@ int main(int argc, char **argv) {
         options.strict_jobs = {"work"};
         options.supervisor_type = "Probe", options.supervisor_id = "boss";
         quark::Config config(id);
+        if (max_tasks > 0) add_tasks(config.max_tasks(max_tasks));
         quark::Result<quark::Silo> silo = quark::Silo::start(quark::add_actor<Probe>(config.membership(argv[1]).cluster(cluster).storage(argv[2]), options));
         std::cout << (silo ? "done" : "refused " + silo.error().message()) << std::endl;
         if (silo) silos.emplace(id, *std::move(silo));

@@ -450,13 +450,72 @@ class Def(Base):
                 self._do(word)
 
 
+@quark.external_task
+def mourn(id: str, error: str) -> None: ...
+
+
+def follow_errand(script: str) -> Iterator[Any]:
+    """Yields the steps to take, and None while it waits at a gate."""
+    for word in script.split():
+        if word.startswith("+"):
+            with open(word[1:], "a") as file:
+                file.write(str(quark.current_request().attempt))
+        elif word.startswith("edit="):
+            if pathlib.Path(word[5:]).exists():
+                yield quark.step("new", int)
+            yield quark.step("old", pathlib.Path(word[5:]).touch)
+        elif word.startswith("/"):
+            while not is_open(word):
+                yield None
+        else:
+            raise Declined(1) if word == "refuse" else RuntimeError("broken")
+
+
+def note_run(runs: str) -> Any:
+    def note() -> None:
+        with open(runs, "a") as file:
+            file.write("1")
+
+    return quark.step("note", note).limit(quark.Limit("notes", at_once=1))
+
+
+def tasks(kind: str) -> List[Any]:
+    async def errand(script: str) -> int:
+        for step in follow_errand(script):
+            await (asyncio.sleep(0.005) if step is None else step)
+        return quark.current_request().attempt
+
+    def def_errand(script: str) -> int:
+        for step in follow_errand(script):
+            time.sleep(0.005) if step is None else step.blocking()
+        return quark.current_request().attempt
+
+    async def swap(runs: str, data: bytes) -> Tuple[bytes, bytes, int]:
+        await note_run(runs)
+        return await quark.until("other").returns(bytes), data, len(data)
+
+    def def_swap(runs: str, data: bytes) -> Tuple[bytes, bytes, int]:
+        note_run(runs).blocking()
+        return quark.until("other").returns(bytes).blocking(), data, len(data)
+
+    def hurried() -> None:
+        quark.sleep("nap", 3600).blocking()
+
+    options = {"retry": quark.Retry(attempts=2, pauses=(0.01, 0.01)), "strict": True, "on_failure": mourn}
+    return [
+        quark.task(name="errand", **options)(errand if kind == "async" else def_errand),
+        quark.task(name="swap")(swap if kind == "async" else def_swap),
+        quark.task(timeout=0.1)(hurried),
+    ]
+
+
 async def main() -> None:
     membership, storage, kind = sys.argv[1:]
     silos = {}
     while line := await asyncio.to_thread(sys.stdin.readline):
         command, silo_id, *rest = line.split()
         if command == "start":
-            cluster, on_failure, timeout, save_every, schema, overlap, threads, attempts, first, longest = rest
+            cluster, on_failure, timeout, save_every, schema, overlap, threads, attempts, first, longest, max_tasks = rest
             settings = {"type_name": "Probe", "on_failure": on_failure, "schema": int(schema), "overlap_saves": overlap == "1"}
             settings.update(turn_timeout=int(timeout) / 1000, silence_timeout=int(timeout) / 1000, threads=int(threads))
             try:
@@ -467,7 +526,8 @@ async def main() -> None:
                 continue
             probe = type("Probe", (Async if kind == "async" else Def,), {**settings, "save_every": int(save_every) / 1000 or None})
             new = quark.Silo if kind == "async" else blocking.Silo
-            silos[silo_id] = new(silo_id, membership=membership, cluster=cluster, storage=storage, actors=[probe])
+            of_tasks = {"tasks": tasks(kind), "max_tasks": int(max_tasks)} if int(max_tasks) else {}
+            silos[silo_id] = new(silo_id, membership=membership, cluster=cluster, storage=storage, actors=[probe], **of_tasks)
         step = silos[silo_id].start if command == "start" else silos.pop(silo_id).stop
         await (step() if kind == "async" else asyncio.to_thread(step))
         print("done", flush=True)

@@ -15,8 +15,9 @@ use quark_actors::messages::{
     self, Addressee as _, Enqueue as _, InOperation as _, Letter, Operation, Retry, RetryLater,
 };
 use quark_actors::steps::{self, StepFailed};
+use quark_actors::tasks::{Task, WithTasks as _};
 use quark_actors::{
-    ActorRef, Beside, Caller, EndReason, MethodError, OnFailure, Refusal, Result, Schedule, Silo, Turn,
+    ActorRef, Beside, Blob, Caller, EndReason, MethodError, OnFailure, Refusal, Result, Schedule, Silo, Turn,
     WithActors as _, actor, in_turn,
 };
 use serde::{Deserialize, Serialize};
@@ -469,6 +470,44 @@ async fn wait(silo: &Caller, word: &str, rest: &mut std::str::SplitWhitespace<'_
     Ok(())
 }
 
+async fn errand(job: Beside<()>, script: String) -> Result<u32> {
+    let mut words = script.split_whitespace();
+    while let Some(word) = words.next() {
+        match (word, word.strip_prefix("edit=")) {
+            ("refuse", _) => return Err(Declined { count: 1 }.into()),
+            ("fail", _) => return Err("broken".into()),
+            (_, Some(path)) => {
+                if Path::new(path).exists() {
+                    steps::step(&job, "new", || async { Ok(()) }).await?;
+                }
+                steps::step(&job, "old", || async { attempt(&format!("+{path}"), None) }).await?;
+            }
+            _ if is_about_attempts(word) => attempt(word, job.operation())?,
+            _ => wait(job.silo(), word, &mut words).await?,
+        }
+    }
+    Ok(attempt_of(job.operation()))
+}
+
+async fn swap(job: Beside<()>, runs: String, data: Blob) -> Result<(Option<Blob>, Blob, usize)> {
+    let note = steps::step(&job, "note", || async { attempt(&format!("+{runs}"), None) });
+    note.limit(steps::Limit::new("notes").at_once(1)).await?;
+    Ok((steps::signal(&job, "other", None).await?, data.clone(), data.len()))
+}
+
+fn tasks() -> [Task; 3] {
+    let pause = Duration::from_millis(10);
+    let hurried = |job: Beside<()>| async move { steps::sleep(&job, "nap", Duration::from_secs(3600)).await };
+    [
+        Task::new("errand", errand)
+            .retry_policy(Retry::new().attempts(2).pauses(pause, pause))
+            .strict()
+            .on_failure("mourn"),
+        Task::new("swap", swap),
+        Task::new("hurried", hurried).timeout(10 * pause),
+    ]
+}
+
 /// Prints warnings and errors.
 struct Log;
 
@@ -508,6 +547,7 @@ pub(crate) async fn serve(membership: &str, storage: &str) -> Result<()> {
                 attempts,
                 first,
                 longest,
+                max_tasks,
             ] => {
                 *POLICY.lock().expect("no panic while locked") = attempts.parse().ok().map(|attempts| {
                     let policy = Retry::new().attempts(attempts).pauses(ms(first), ms(longest));
@@ -529,6 +569,10 @@ pub(crate) async fn serve(membership: &str, storage: &str) -> Result<()> {
                 };
                 let silo =
                     Silo::builder(id).membership(membership.parse()?).cluster(cluster).storage(storage);
+                let silo = match number(max_tasks) {
+                    0 => silo,
+                    count => silo.tasks_with(Options::default(), count as usize, tasks()),
+                };
                 match silo.actor_with(options, |_| Probe(next_number())).start().await {
                     Ok(silo) => drop(silos.insert(id.to_owned(), silo)),
                     Err(error) => {

@@ -1,0 +1,145 @@
+"""The table of behaviour, in every language: silos that run tasks, which Python starts through their declarations."""
+
+import asyncio
+import contextvars
+import json
+
+import pytest
+
+import quark
+from behaviour import MARKS, Declined, scenario
+from quark._silo import stores
+from support import LIMIT, until
+
+pytestmark = MARKS
+
+#: The stages of a scenario run side by side in this process, and each has a cluster of its own.
+LOCATION = contextvars.ContextVar("location")
+
+
+@pytest.fixture(autouse=True)
+def _store_of_the_stage(monkeypatch):
+    monkeypatch.setattr(stores, "location", lambda task: LOCATION.get())
+
+
+@quark.external_task
+def errand(script: str = "") -> int: ...
+
+
+@quark.external_task(name="errand")
+def errand_with_a_number(script: int) -> int: ...
+
+
+@quark.external_task
+def swap(runs: str, data: bytes) -> tuple[bytes, bytes, int]: ...
+
+
+@quark.external_task
+def hurried() -> None: ...
+
+
+async def start(stage, task, *values, **names):
+    LOCATION.set(stores.Location(stage.url, stage.cluster))
+    return await task.astart(*values, **names)
+
+
+async def info_when(job, is_reached):
+    while not is_reached(info := await job.info()):
+        await asyncio.sleep(0.02)
+    return info
+
+
+async def has_logged(stage, *parts):
+    def is_there():
+        return any(all(part in line for part in parts) for line in stage.host.log.read_text().splitlines())
+
+    await until(f"a line of the log has {parts}", is_there)
+
+
+@scenario(max_tasks=1)
+async def a_task_takes_bytes_a_step_with_a_limit_and_a_signal_and_resumes_on_another_worker(stage):
+    data = bytes(range(256))
+    job = await start(stage, swap, data=data, runs=str(stage.runs.path))
+    await info_when(job, lambda info: info.waits_for == "other")
+    assert await (await start(stage, errand)).result() == 1, "a task that waits has no slot"
+    await stage.stop("a")
+    await stage.start("b", max_tasks=1)
+    await job.signal("other", b"\xfb\xff")
+    assert await job.result() == (b"\xfb\xff", data, 256)
+    assert stage.runs.take() == "1"
+
+
+@scenario(max_tasks=1)
+async def a_task_waits_for_a_free_slot_of_any_worker(stage):
+    first = await start(stage, errand, str(stage.gate))
+    await stage.gate.reached()
+    second = await start(stage, errand, str(stage.runs))
+    await asyncio.sleep(0.3)  # A worker with a free slot looks three times meanwhile.
+    assert (await second.status(), stage.runs.take()) == ("queued", "")
+    await stage.start("b", max_tasks=1)
+    assert await second.result() == 1 and await first.status() == "running"
+    stage.gate.open()
+    assert await first.result() == 1
+
+
+@scenario()
+async def a_task_without_a_worker_waits_for_one(stage):
+    job = await start(stage, errand)
+    with pytest.raises(quark.QuarkTimeoutError, match="no worker"):
+        await job.result(timeout=0.3)
+    await stage.start("b", max_tasks=1)
+    assert await job.result() == 1
+
+
+@scenario(max_tasks=1)
+async def a_failure_is_repeated_by_the_policy_logged_and_told_to_on_failure(stage):
+    mourned = asyncio.Queue()
+
+    @quark.task
+    async def mourn(id: str, error: str) -> None:
+        mourned.put_nowait((id, error))
+
+    job = await start(stage, errand, f"{stage.runs} fail")
+    with pytest.raises(quark.JobFailed, match="broken"):
+        await job.result()
+    assert stage.runs.take() == "12"
+    await has_logged(stage, "errand", "broken")
+    async with quark.Silo(membership=stage.url, storage=stage.url, cluster=stage.cluster, tasks=[mourn]):
+        id, error = await mourned.get()
+    assert id == job.id and "broken" in error
+
+
+@scenario(max_tasks=1)
+async def a_refusal_is_not_repeated(stage):
+    with pytest.raises(Declined):
+        await (await start(stage, errand, f"{stage.runs} refuse")).result()
+    assert stage.runs.take() == "1"
+
+
+@scenario(max_tasks=1)
+async def other_arguments_are_a_failure_that_stays_for_a_retry(stage):
+    job = await start(stage, errand_with_a_number, 7)
+    with pytest.raises(quark.JobFailed, match="errand.*str"):
+        await job.result()
+    await has_logged(stage, "errand", "next_attempt_in")
+    assert [listed.id async for listed in stage.client.jobs(errand, status="failed", timeout=LIMIT)] == [job.id]
+
+
+@scenario(max_tasks=1)
+async def a_task_is_cancelled_at_its_timeout(stage):
+    info = await info_when(await start(stage, hurried), lambda info: info.ended)
+    assert (info.status, info.has_timed_out) == ("cancelled", True)
+
+
+@scenario(max_tasks=1)
+async def a_strict_task_is_held_at_a_new_step_in_its_past(stage):
+    job = await start(stage, errand, f"edit={stage.gate} fail")
+    await has_logged(stage, "is held", job.id)
+    assert [step.name for step in await job.steps()] == ["old"]
+
+
+@scenario(max_tasks=1)
+async def a_task_has_no_other_method(stage):
+    with pytest.raises(quark.InvalidArgumentError, match="other"):
+        await stage.client.call("errand", "7", "other", json.dumps([str(stage.runs)]).encode())
+    assert stage.runs.take() == ""
