@@ -51,65 +51,54 @@ static std::string encode(const std::string &raw) {
     return runs;
 }
 
-/// Each piece is an actor of its own, so the pieces spread over all workers.
-struct Piece : quark::Actor<quark::NoState, quark::Json> {
-    static constexpr const char *type_name = "Piece";
-    static auto methods() { return quark::methods(quark::job("run", &Piece::run)); }
+static fs::path encode_piece(quark::TaskContext job, fs::path source, fs::path target, std::size_t start, std::size_t size) {
+    return steps::step(job, steps::Step("encode").limit(steps::Limit("encoders").at_once(16)), [&] {
+        std::cout << "encoding " + target.string() + "\n" << std::flush;
+        return write_file(target, encode(read_file(source).substr(start, size)));
+    });
+}
 
-    static fs::path run(quark::Beside<Piece> job, fs::path source, fs::path target, std::size_t start, std::size_t size) {
-        return steps::step(job, steps::Step("encode").limit(steps::Limit("encoders").at_once(16)), [&] {
-            std::cout << "encoding " + target.filename().string() + "\n" << std::flush;
-            return write_file(target, encode(read_file(source).substr(start, size)));
-        });
+static Encoded encode_file(quark::TaskContext job, fs::path source, std::size_t count) {
+    if (count < 1 || count > 100) throw quark::Error::refusal("count=" + std::to_string(count) + ": must be 1 to 100");
+    const std::size_t size = steps::step(job, "probe", [&] { return read_file(source).size(); });
+    // If the job ends without success, this undo removes the folder.
+    const fs::path folder = source.string() + ".pieces";
+    steps::step(job, steps::Step("folder").undo(quark::jobs::task("remove_folder", folder)), [&] { fs::create_directory(folder); });
+
+    steps::StepGroup group(job);
+    const auto checksum = group.step("checksum", [&] {
+        unsigned sum = 0;
+        for (const unsigned char byte : read_file(source)) sum += byte;
+        return sum;
+    });
+    std::vector<decltype(group)::Pending<fs::path>> pieces;
+    for (std::size_t n = 0; n < count; ++n) {
+        const std::string name = "piece-" + std::to_string(n);
+        const std::size_t start = size * n / count, end = size * (n + 1) / count;
+        pieces.push_back(group.child_step<fs::path>(name, quark::jobs::task("encode_piece", source, folder / name, start, end - start)));
     }
-};
+    group.wait_all();
 
-struct Video : quark::Actor<quark::NoState, quark::Json> {
-    static constexpr const char *type_name = "Video";
-    static auto methods() { return quark::methods(quark::job("process", &Video::process), quark::method("_remove", &Video::remove)); }
+    const Encoded encoded = steps::step(job, "join", [&] {
+        std::string whole;
+        for (const auto &piece : pieces) whole += read_file(piece.get());
+        return Encoded{write_file(source.string() + ".runs", whole), whole.size(), checksum.get()};
+    });
+    steps::step(job, "clean up", [&] { fs::remove_all(folder); });
+    return encoded;
+}
 
-    static Encoded process(quark::Beside<Video> job, fs::path source, std::size_t count) {
-        if (count < 1 || count > 100) throw quark::Error::refusal("count=" + std::to_string(count) + ": must be 1 to 100");
-        const std::size_t size = steps::step(job, "probe", [&] { return read_file(source).size(); });
-        // If the job ends without success, this undo removes the folder.
-        const fs::path folder = source.string() + ".pieces";
-        steps::step(job, steps::Step("folder").undo(quark::letter<Video>(job.id(), &Video::remove, folder)), [&] { fs::create_directory(folder); });
-
-        steps::StepGroup group(job);
-        const auto checksum = group.step("checksum", [&] {
-            unsigned sum = 0;
-            for (const unsigned char byte : read_file(source)) sum += byte;
-            return sum;
-        });
-        std::vector<steps::StepGroup<Video>::Pending<fs::path>> pieces;
-        for (std::size_t n = 0; n < count; ++n) {
-            const std::string name = std::string(job.id()) + "-" + std::to_string(n);
-            const std::size_t start = size * n / count, end = size * (n + 1) / count;
-            pieces.push_back(group.child_step<fs::path>(name, quark::letter<Piece>(name, &Piece::run, source, folder / name, start, end - start)));
-        }
-        group.wait_all();
-
-        const Encoded encoded = steps::step(job, "join", [&] {
-            std::string whole;
-            for (const auto &piece : pieces) whole += read_file(piece.get());
-            return Encoded{write_file(source.string() + ".runs", whole), whole.size(), checksum.get()};
-        });
-        steps::step(job, "clean up", [&] { fs::remove_all(folder); });
-        return encoded;
-    }
-
-    void remove(fs::path folder) { fs::remove_all(folder); }
-};
-
-int main(int argc, char **argv) try {
-    if (argc != 2 && argc != 3) return std::cerr << "usage: pipeline URL [CLUSTER]\n", 2;
+int main() try {
     sigset_t signals;
     sigemptyset(&signals), sigaddset(&signals, SIGINT), sigaddset(&signals, SIGTERM);
     pthread_sigmask(SIG_BLOCK, &signals, nullptr);
 
-    quark::Config config("media-" + std::to_string(getpid()));
-    config.membership(argv[1]).storage(argv[1]).cluster(argc == 3 ? argv[2] : "quark");
-    quark::Silo silo(quark::add_actor<Piece>(quark::add_actor<Video>(config)));
+    quark::Config config;
+    config.from_env().max_tasks(4);
+    quark::add_task(config, "encode_file", encode_file);
+    quark::add_task(config, "encode_piece", encode_piece);
+    quark::add_task(config, "remove_folder", [](quark::TaskContext, fs::path folder) { fs::remove_all(folder); });
+    quark::Silo silo(config);
     std::cout << "ready" << std::endl;
     int number = 0;
     sigwait(&signals, &number);

@@ -1,8 +1,7 @@
-"""Has the workers in C++ encode a file: python submit.py URL FILE [CLUSTER]"""
+"""Has the workers in C++ encode a file: python submit.py FILE"""
 
 import dataclasses
 import sys
-import uuid
 from pathlib import Path
 
 import quark
@@ -19,13 +18,16 @@ class Unreadable(quark.ActorError):
     file: Path
 
 
-def main(url: str, file: str, cluster: str = "quark") -> None:
-    with quark.blocking.Client(membership=url, cluster=cluster) as client:
-        job = quark.start(client.actor("Video", uuid.uuid4()).process, Path(file).resolve(), 10)
-        try:
-            print(client.job(job.id, returns=Encoded).result())
-        except Unreadable as refusal:
-            sys.exit(f"cannot read {refusal.file}")
+@quark.external_task
+def encode_file(source: Path, count: int = 10) -> Encoded:
+    raise NotImplementedError  # The body is in pipeline.cpp.
+
+
+def main(file: str) -> None:
+    try:
+        print(encode_file.start(Path(file).resolve()).result())
+    except Unreadable as refusal:
+        sys.exit(f"cannot read {refusal.file}")
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 import asyncio
 import collections
 import os
+import pathlib
 import random
 import subprocess
 import sys
@@ -20,9 +21,13 @@ IS_DEEP = bool(os.environ.get("QUARK_TEST_DEEP"))
 ROUNDS = 8
 
 
+@quark.external_task
+def encode_file(source: pathlib.Path, count: int) -> dict: ...
+
+
 class Workers:
-    def __init__(self, url, cluster):
-        self._command = [compiled(FOLDER / "pipeline.cpp", *["-fsanitize=address"] * IS_DEEP), url, cluster]
+    def __init__(self):
+        self._command = [compiled(FOLDER / "pipeline.cpp", *["-fsanitize=address"] * IS_DEEP)]
         self.running, self.lines = [], collections.Counter()
 
     async def start(self):
@@ -39,8 +44,10 @@ class Workers:
 
 
 @pytest.fixture
-async def workers(redis_url, cluster_name):
-    workers = Workers(redis_url, cluster_name)
+async def workers(redis_url, cluster_name, monkeypatch):
+    for name, value in {"MEMBERSHIP": redis_url, "STORAGE": redis_url, "CLUSTER": cluster_name}.items():
+        monkeypatch.setenv(f"QUARK_{name}", value)
+    workers = Workers()
     await workers.start()
     await workers.start()
     yield workers
@@ -55,22 +62,21 @@ def decoded(file):
 
 @pytest.mark.timeout(1800)  # Includes the time to compile the example.
 @pytest.mark.parametrize("ways", [["terminate"], ["kill", "terminate"]], ids=["stops", "kills"])
-async def test_files_are_encoded_whole_through_kills_and_stops(workers, redis_url, cluster_name, tmp_path, ways):
+async def test_files_are_encoded_whole_through_kills_and_stops(workers, tmp_path, ways):
     jobs = {}
-    async with quark.Client(membership=redis_url, cluster=cluster_name) as client:
-        for number in range(100 if IS_DEEP and "kill" in ways else 2):
-            file = tmp_path / str(number)
-            file.write_bytes(bytes(random.choices(b"ab", k=1000)))
-            jobs[file] = await quark.start(client.actor("Video", number).process, file, 10)
-            if number >= ROUNDS:
-                await jobs[tmp_path / str(number - ROUNDS)].result(timeout=4 * LIMIT)
-            await asyncio.sleep(random.uniform(0, 0.5))
-            await workers.end_oldest(ways[number % len(ways)])
-            await workers.start()
-        for file, job in jobs.items():
-            result = await job.result(timeout=4 * LIMIT)
-            assert decoded(file.with_suffix(".runs")) == file.read_bytes()
-            assert result["checksum"] == sum(file.read_bytes()) and not file.with_suffix(".pieces").exists()
+    for number in range(100 if IS_DEEP and "kill" in ways else 2):
+        file = tmp_path / str(number)
+        file.write_bytes(bytes(random.choices(b"ab", k=1000)))
+        jobs[file] = await encode_file.astart(file, 10)
+        if number >= ROUNDS:
+            await jobs[tmp_path / str(number - ROUNDS)].result(timeout=4 * LIMIT)
+        await asyncio.sleep(random.uniform(0, 0.5))
+        await workers.end_oldest(ways[number % len(ways)])
+        await workers.start()
+    for file, job in jobs.items():
+        result = await job.result(timeout=4 * LIMIT)
+        assert decoded(file.with_suffix(".runs")) == file.read_bytes()
+        assert result["checksum"] == sum(file.read_bytes()) and not file.with_suffix(".pieces").exists()
     while workers.running:
         await workers.end_oldest("terminate")
     assert len(workers.lines) == 10 * len(jobs)
@@ -79,9 +85,9 @@ async def test_files_are_encoded_whole_through_kills_and_stops(workers, redis_ur
 
 @pytest.mark.timeout(300)
 @pytest.mark.usefixtures("workers")
-async def test_the_caller_prints_the_result_or_the_refusal(redis_url, cluster_name, tmp_path):
+async def test_the_caller_prints_the_result_or_the_refusal(tmp_path):
     def submit(file):
-        command = [sys.executable, FOLDER / "submit.py", redis_url, file, cluster_name]
+        command = [sys.executable, FOLDER / "submit.py", file]
         return subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, check=False)
 
     (tmp_path / "clip").write_bytes(b"a" * 100)
