@@ -120,7 +120,8 @@ def test_the_page_has_the_settings_of_c() -> None:
     times = {setting.name for setting in settings(*OF_SILOS) if setting.is_time}
     page = {f"{name}_ms" if name in times else name for name in names("C")}
     of_actors = {name for name in existing if name.startswith("actor_")}
-    compare("quark_config_set_…", with_exceptions(page, "label", "placement_callback"), {*existing} - of_actors)
+    of_tasks = {name for name in existing if name.startswith("task_")}  # docs/TASKS.md has their options.
+    compare("quark_config_set_…", with_exceptions(page, "label", "placement_callback"), {*existing} - of_actors - of_tasks)
     found = {name.replace("actor_", "").replace("_ms", "") for name in of_actors}
     found -= {"job", "parameter", "unordered", "log", "map"}  # They describe methods and collections.
     # The schema is an argument of `encoding`.
@@ -183,6 +184,7 @@ def test_the_page_has_the_settings_of_rust() -> None:
     fields = {*SILO, *TRANSPORT, *MEMBERSHIP} - {"timing"}
     methods = re.findall(r"pub fn (\w+)", text_of("quark-core/src/silo/builder.rs") + text_of("quark-core/src/caller.rs"))
     of_actors = re.findall(r"fn (\w+)<A", text_of("quark-actors/src/rust_actors.rs"))
+    of_actors += re.findall(r"fn (tasks\w*)", text_of("quark-actors/src/rust_actors/tasks.rs"))
     others = {*methods, *of_actors, *OPTIONS} - fields  # The page may name these, but need not.
     compare("Rust", names("Rust") - others, fields)
     for section, struct in (("Network", TRANSPORT), ("Limits", TRANSPORT), ("Membership", MEMBERSHIP)):

@@ -19,7 +19,7 @@ const TEMPLATES: [(&str, &str); 5] = [
 ];
 
 /// Files that are installed unchanged, except for links in Markdown pages.
-const FILES: [(&str, &str); 79] = [
+const FILES: [(&str, &str); 82] = [
     ("include/quark.h", "include/quark.h"),
     ("include/quark.hpp", "include/quark.hpp"),
     ("include/quark/bytes.hpp", "include/quark/bytes.hpp"),
@@ -37,6 +37,7 @@ const FILES: [(&str, &str); 79] = [
     ("include/quark_actors.hpp", "include/quark_actors.hpp"),
     ("include/quark_actors/actor.hpp", "include/quark_actors/actor.hpp"),
     ("include/quark_actors/actor_ref.hpp", "include/quark_actors/actor_ref.hpp"),
+    ("include/quark_actors/blob.hpp", "include/quark_actors/blob.hpp"),
     ("include/quark_actors/collections.hpp", "include/quark_actors/collections.hpp"),
     ("include/quark_actors/following.hpp", "include/quark_actors/following.hpp"),
     ("include/quark_actors/map_keys.hpp", "include/quark_actors/map_keys.hpp"),
@@ -51,6 +52,7 @@ const FILES: [(&str, &str); 79] = [
     ("include/quark_actors/step_group.hpp", "include/quark_actors/step_group.hpp"),
     ("include/quark_actors/step_plans.hpp", "include/quark_actors/step_plans.hpp"),
     ("include/quark_actors/steps.hpp", "include/quark_actors/steps.hpp"),
+    ("include/quark_actors/tasks.hpp", "include/quark_actors/tasks.hpp"),
     ("include/quark_actors/time_text.hpp", "include/quark_actors/time_text.hpp"),
     ("include/quark_json.hpp", "include/quark_json.hpp"),
     ("include/quark_otel.hpp", "include/quark_otel.hpp"),
@@ -68,6 +70,7 @@ const FILES: [(&str, &str); 79] = [
     ("docs/ERRORS.md", "share/doc/quark/ERRORS.md"),
     ("docs/FAILURES.md", "share/doc/quark/FAILURES.md"),
     ("docs/GLOSSARY.md", "share/doc/quark/GLOSSARY.md"),
+    ("docs/HANDLERS.md", "share/doc/quark/HANDLERS.md"),
     ("docs/IDEMPOTENCY.md", "share/doc/quark/IDEMPOTENCY.md"),
     ("docs/INCIDENTS.md", "share/doc/quark/INCIDENTS.md"),
     ("docs/JOBS.md", "share/doc/quark/JOBS.md"),
