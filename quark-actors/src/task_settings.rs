@@ -30,6 +30,11 @@ impl TaskSettings {
         host::check_call(name, "-", "").map_err(named)
     }
 
+    /// Checks a time of a task, which was given as this argument.
+    pub fn check_time(argument: &str, time: Duration) -> Result<Duration> {
+        if time.is_zero() { Err(Error::invalid(argument, 0, "must be above 0")) } else { Ok(time) }
+    }
+
     /// Returns the defaults.
     pub fn new(name: &str) -> Result<Self> {
         Self::check_name("name", name)?;
@@ -49,13 +54,16 @@ impl TaskSettings {
 
     /// Has a job cancelled if it has not ended this long after its first run has begun.
     pub fn set_timeout(&mut self, timeout: Duration) -> Result<()> {
-        self.settings.operations.job_timeouts.insert(TASK_METHOD.into(), above_zero("timeout", timeout)?);
+        self.settings
+            .operations
+            .job_timeouts
+            .insert(TASK_METHOD.into(), Self::check_time("timeout", timeout)?);
         Ok(())
     }
 
     /// Sets how long a job is remembered after its end.
     pub fn set_keep_jobs(&mut self, time: Duration) -> Result<()> {
-        self.settings.operations.keep_jobs = above_zero("keep_jobs", time)?;
+        self.settings.operations.keep_jobs = Self::check_time("keep_jobs", time)?;
         Ok(())
     }
 
@@ -102,8 +110,4 @@ impl TaskSettings {
     pub fn definition(language: &str) -> TaskDefinition {
         TaskDefinition::new(format!("<{language}>"), "default".to_owned())
     }
-}
-
-fn above_zero(argument: &str, time: Duration) -> Result<Duration> {
-    if time.is_zero() { Err(Error::invalid(argument, 0, "must be above 0")) } else { Ok(time) }
 }

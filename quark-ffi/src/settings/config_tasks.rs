@@ -83,6 +83,10 @@ unsafe fn set(
     }
 }
 
+fn time(time_ms: u64) -> Result<Duration> {
+    TaskSettings::check_time("time_ms", Duration::from_millis(time_ms))
+}
+
 /// Replaces the policy of a task, which by default makes five attempts, with pauses that double from 10 s. The numbers are
 /// those of `quark_config_set_actor_retry_policy`.
 #[unsafe(no_mangle)]
@@ -111,7 +115,7 @@ pub unsafe extern "C" fn quark_config_set_task_timeout_ms(
     time_ms: u64,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
-    unsafe { set(config, "task_timeout", name, |task| task.set_timeout(Duration::from_millis(time_ms))) }
+    unsafe { set(config, "task_timeout", name, |task| task.set_timeout(time(time_ms)?)) }
 }
 
 /// Sets how long a job of the task is remembered after its end, in milliseconds above 0. Default 72 hours. One that has
@@ -123,7 +127,7 @@ pub unsafe extern "C" fn quark_config_set_task_keep_jobs_ms(
     time_ms: u64,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
-    unsafe { set(config, "task_keep_jobs", name, |task| task.set_keep_jobs(Duration::from_millis(time_ms))) }
+    unsafe { set(config, "task_keep_jobs", name, |task| task.set_keep_jobs(time(time_ms)?)) }
 }
 
 /// Has a job of the task held before it runs a new step or wait in the past; see `quark_step_set_if_past`.

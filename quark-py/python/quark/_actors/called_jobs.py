@@ -1,7 +1,7 @@
 """Warns of a step that calls a job through a proxy without a class, which looks like a child but is none.
 
-It cannot become one. Silos of 0.3.0 take that step as a call with a key, so a job that moves between them and newer silos
-would start its child a second time.
+It cannot become one. Silos of 0.3.0 take that step as a call with a key, so a job that moves between them and newer
+silos would start its child a second time.
 """
 
 import contextlib
