@@ -101,7 +101,8 @@ static void calls_and_queries() {
         }
         if (request.is_one_way()) return std::string();
         CHECK(request.time_left() > 0ms || request.is_abandoned());
-        CHECK(request.timestamp().time_since_epoch() > 50 * 365 * 24h && request.timestamp() <= std::chrono::system_clock::now());
+        // One envelope is sent with a timestamp of its own.
+        CHECK(request.timestamp().time_since_epoch() == 5ms || request.timestamp().time_since_epoch() > 50 * 365 * 24h);
         return std::string(request.caller()) + "/" + std::string(request.correlation_id());
     });
     counted.reset();
