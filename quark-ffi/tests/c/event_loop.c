@@ -79,6 +79,32 @@ static void on_ownership(void *user_data, const quark_ownership_change_t *change
     lost += quark_hash_ranges_len(change->owned) == 0;
 }
 
+static void nap(void *runs, quark_turn_t *job) {
+    check_thread();
+    quark_error_t *error = NULL;
+    OK(quark_turn_step(job, quark_step_new_sleep("nap", 1), NULL, &error));
+    quark_turn_reply(job, QUARK_BYTES("null"));
+    ++*(int *)runs;
+}
+
+static void a_task_runs_in_the_loop(void) {
+    int runs = 0;
+    quark_error_t *error = NULL;
+    quark_silo_t *silo = NULL;
+    quark_config_t *config = quark_config_new("worker");
+    quark_config_set_membership(config, "memory://loop-tasks");
+    quark_config_set_storage(config, "memory://loop-tasks");
+    quark_config_set_loop(config, loop);
+    quark_config_set_task(config, "nap", nap, &runs, finalize);
+    OK(quark_silo_start(config, &silo, &error));
+    quark_config_free(config);
+    OK(quark_silo_enqueue(silo, &(quark_letter_t){"nap", NULL, QUARK_TASK, QUARK_BYTES("[]")}, NULL, NULL, 0, &error));
+    run_until(&runs, 1, 0);
+    OK(quark_silo_stop(silo, 60000, &error));
+    quark_silo_free(silo);
+    CHECK(runs == 2 && "the finalizer has counted too");
+}
+
 int main(void) {
     own = pthread_self();
     quark_error_t *error = NULL;
@@ -135,6 +161,7 @@ int main(void) {
     quark_silo_free(a);
     CHECK(finalized == 3 && replies == 32);
     CHECK(quark_loop_run(loop, 0) == 0);
+    a_task_runs_in_the_loop();
     quark_loop_free(loop);
     return 0;
 }

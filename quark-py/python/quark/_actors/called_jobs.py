@@ -10,7 +10,7 @@ from typing import Any, Callable
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
 from .._runtime.process import has_async_calls
-from .proxies import Target
+from .proxies import Target, Unconnected
 
 #: The types and methods about which a silo has answered.
 _known: set[tuple[str, str]] = set()
@@ -22,7 +22,8 @@ def after_check(target: Target, step: str, call: Callable[[], Any]) -> Any:
     """Makes the call of a step. Before the first of each method, it asks whether that is a job."""
     if target.method is not None or (target.actor_type, target.name) in _known:
         return call()
-    if not any(target.actor_type in silo.actors for silo in target.caller.silos()):
+    silos = [] if isinstance(target.caller, Unconnected) else target.caller.silos()
+    if not any(target.actor_type in silo.actors for silo in silos):
         return call()
 
     def ask() -> Any:

@@ -87,9 +87,11 @@ def _check_declaration(function: Any) -> None:
         raise TypeError(f"{shown}: declare it with `def`; astart() and steps are awaited all the same")
     if _has_body(inspect.unwrap(function)):
         raise TypeError(f"{shown}: has a body, which would never run; write `...`, or use @quark.task")
-    for parameter in inspect.signature(function).parameters.values():
-        if parameter.kind not in (parameter.POSITIONAL_ONLY, parameter.POSITIONAL_OR_KEYWORD):
-            raise TypeError(f"{shown}: its parameter {parameter.name!r} has no position, by which it could be sent")
+    # The signature would evaluate annotations, which may name what the module defines later.
+    code = inspect.unwrap(function).__code__
+    if code.co_kwonlyargcount or code.co_flags & (inspect.CO_VARARGS | inspect.CO_VARKEYWORDS):
+        name = code.co_varnames[code.co_argcount]
+        raise TypeError(f"{shown}: its parameter {name!r} has no position, by which it could be sent")
 
 
 def _has_body(function: Any) -> bool:
