@@ -139,8 +139,8 @@ pub unsafe extern "C" fn quark_request_payload(request: *const quark_request_t) 
 /// Returns when the request was made, in Unix milliseconds by its sender's clock; 0 if that has not said.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_request_timestamp(request: *const quark_request_t) -> i64 {
-    // SAFETY: quark.h requires NULL or a live request.
     boundary::value_or(0, || {
+        // SAFETY: quark.h requires NULL or a live request.
         unsafe { request.as_ref() }.map_or(0, |request| request.request.envelope().timestamp)
     })
 }
