@@ -13,5 +13,6 @@ mod steps;
 mod store_clock;
 mod stored;
 mod stored_messages;
+mod tasks;
 mod timers;
 mod workers;

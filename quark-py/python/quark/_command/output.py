@@ -174,7 +174,7 @@ def confirmed() -> bool:
     """Asks whether to continue. Without a terminal, the answer is no."""
     is_asked = sys.stdin is not None and sys.stdin.isatty()
     if is_asked:
-        print("continue? [y/N] ", end="", file=sys.stderr, flush=True)
+        print("go on? [y/N] ", end="", file=sys.stderr, flush=True)
         if sys.stdin.readline().strip().lower() in ("y", "yes"):
             return True
     print("nothing is changed" + ("" if is_asked else "; --yes confirms"), file=sys.stderr)
