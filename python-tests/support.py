@@ -101,9 +101,9 @@ def postgres_program(name: str) -> pathlib.Path:
     return pathlib.Path(subprocess.check_output([BUILT / "quark-test-postgres", "--programs"], text=True).rstrip("\n")) / name
 
 
-async def until(what: str, holds: Callable[[], bool]) -> None:
-    """Waits until a condition holds. Fails after LIMIT seconds, and names the condition by `what`."""
-    end = time.monotonic() + LIMIT
+async def until(what: str, holds: Callable[[], bool], limit: float = LIMIT) -> None:
+    """Waits until a condition holds. Fails after `limit` seconds, and names the condition by `what`."""
+    end = time.monotonic() + limit
     while not holds():
         keep_waiting(end, what)
         await asyncio.sleep(0.002)

@@ -34,8 +34,8 @@ class Worker:
     def output(self):
         return self._log.read_text()
 
-    async def shows(self, text):
-        await until(f"a worker prints {text!r}", lambda: text in self.output)
+    async def shows(self, text, limit=LIMIT):
+        await until(f"a worker prints {text!r}", lambda: text in self.output, limit)
 
 
 @pytest.fixture
@@ -75,13 +75,14 @@ async def test_four_tasks_run_at_once_on_four_workers_with_one_slot(workers, tmp
 
 async def test_two_megabytes_of_random_bytes_come_back_through_a_kill(workers, tmp_path):
     data, gate, first = os.urandom(2 << 20), tmp_path / "gate", await workers("a")
+    limit = 5 * LIMIT  # Sanitized and not optimized, each run reads and writes JSON for some seconds of processor time.
     job = await mirror.astart(data, str(gate))
-    await first.shows(f"at {gate}")
+    await first.shows(f"at {gate}", limit)
     second = await workers("b")
     first.process.kill()
-    await second.shows(f"at {gate}")
+    await second.shows(f"at {gate}", limit)
     gate.touch()
-    is_same = await job.result(LIMIT) == data
+    is_same = await job.result(limit) == data
     assert is_same and "reversing" not in second.output
 
 
