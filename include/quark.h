@@ -94,7 +94,8 @@
  * ## Compatibility
  *
  * Incompatible changes increase QUARK_ABI_VERSION and the SONAME. The numbers of constants never change; new ones are
- * appended. The library never prints or aborts, and exits only in a forked child (see Threads).
+ * appended. The library never aborts, and exits only in a forked child (see Threads). It prints only the log of
+ * a silo with a store, unless the program has called quark_set_log_callback.
  */
 
 /**
@@ -2944,7 +2945,7 @@ typedef void (*quark_log_fn)(void *user_data, int32_t level, const char *target,
 
 /**
  * Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL turns the log off.
- * A program that starts a silo without having called this gets warnings and errors on standard error.
+ * Until this is called, a program that starts a silo with a store gets warnings and errors on standard error.
  * The callback gets one message at a time, on a thread of its own.
  *
  * The previous callback first gets the messages logged before this call, then its finalizer runs, then this

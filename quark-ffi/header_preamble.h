@@ -72,7 +72,8 @@
  * ## Compatibility
  *
  * Incompatible changes increase QUARK_ABI_VERSION and the SONAME. The numbers of constants never change; new ones are
- * appended. The library never prints or aborts, and exits only in a forked child (see Threads).
+ * appended. The library never aborts, and exits only in a forked child (see Threads). It prints only the log of
+ * a silo with a store, unless the program has called quark_set_log_callback.
  */
 
 /**

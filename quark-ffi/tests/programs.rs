@@ -251,7 +251,7 @@ fn every_function_of_the_header_rejects_invalid_arguments() {
     assert_eq!(found, support::declared_functions(), "both parsers must find the same functions");
     let source = with_table("sweep.c", "sweep_cases.h", sweep::cases(&functions));
     let program = link(&[&source], "cc", "c11", &[]);
-    assert_eq!(sanitizers::run_with(&[&source], "cc", "c11", &[]), "", "the library never prints");
+    assert_eq!(sanitizers::run_with(&[&source], "cc", "c11", &[]), "", "the log is off");
     // FAULTS.md row 25.
     check(Command::new("timeout").arg(HANG_LIMIT).arg(&program).arg("forked"), "in forked children");
     if is_deep() {

@@ -37,8 +37,8 @@ type LogFn = unsafe extern "C" fn(*mut c_void, i32, *const c_char, *const c_char
 /// The program or the default has decided where the log goes.
 static IS_CHOSEN: AtomicBool = AtomicBool::new(false);
 
-/// Has warnings and errors written to standard error, unless the program has chosen otherwise. A silo runs work that nobody
-/// waits for, and only the log tells of its failures.
+/// Has warnings and errors written to standard error, unless the program has chosen otherwise. A silo with a store runs work that
+/// nobody waits for, and only the log tells of its failures.
 pub(crate) fn use_default() {
     if IS_CHOSEN.swap(true, Ordering::AcqRel) {
         return;
@@ -53,7 +53,7 @@ pub(crate) fn use_default() {
 }
 
 /// Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL turns the log off.
-/// A program that starts a silo without having called this gets warnings and errors on standard error.
+/// Until this is called, a program that starts a silo with a store gets warnings and errors on standard error.
 /// The callback gets one message at a time, on a thread of its own.
 ///
 /// The previous callback first gets the messages logged before this call, then its finalizer runs, then this

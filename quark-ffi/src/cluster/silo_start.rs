@@ -46,7 +46,9 @@ pub unsafe extern "C" fn quark_silo_start(
 fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOnce() + use<>)> {
     let mut settings = config.for_silo()?;
     let host = config.callback_host()?;
-    log::use_default();
+    if config.storage.is_some() {
+        log::use_default();
+    }
     placement::install(&host, &config.placements, &mut settings);
     let open = |url| open_store(url, config.max_state, &mut settings);
     let store = host.close_on_error(config.storage.as_ref().map(open).transpose())?;

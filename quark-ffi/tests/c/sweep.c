@@ -699,6 +699,7 @@ static void crashed(int signal_number) {
 int main(int given, char **arguments) {
     signal(SIGABRT, crashed);
     signal(SIGSEGV, crashed);
+    CHECK(quark_set_log_callback(NULL, NULL, NULL, 0) == QUARK_OK);
     long_text = malloc((1 << 20) + 1);
     memset(long_text, 'x', 1 << 20);
     long_text[1 << 20] = '\0';
