@@ -20,7 +20,6 @@ from .._values.messages import shortened
 
 #: The one method of each task, as the core names it.
 METHOD = "run"
-_RETRY = Retry(attempts=_quark.task_retries()[0], pauses=_quark.task_retries()[1:])
 _NO_LIMIT = 10 * 365 * 86_400
 
 #: The tasks that modules and their classes define, by their names.
@@ -47,7 +46,7 @@ class Definition:
         self.queue: str = _checked_name("queue", queue)
         if retry is not None and not isinstance(retry, Retry):
             raise TypeError(f"retry={shortened(retry)}: must be a quark.Retry, as in quark.Retry(attempts=20)")
-        self._retry, self._mark = retry or _RETRY, job(timeout=timeout, strict=strict)
+        self._retry, self._mark = retry or _default_retry(), job(timeout=timeout, strict=strict)
         self._settings = {} if keep_jobs is None else {"keep_jobs": _checked_keep(keep_jobs)}
         self._on_failure = None if on_failure is None else _checked_handler(on_failure)
         #: The text and the zone of a ``@quark.cron`` above ``@quark.task``.
@@ -118,6 +117,11 @@ class Definition:
                 return kept(view, await self.function(*values, **names))
 
         return functools.wraps(self.function)(awaited if inspect.iscoroutinefunction(self.function) else blocking)
+
+
+def _default_retry() -> Retry:
+    attempts, first, longest = _quark.task_retries()
+    return Retry(attempts=attempts, pauses=(first, longest))
 
 
 def _module_name(function: Any) -> str:
