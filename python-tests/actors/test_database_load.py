@@ -17,7 +17,9 @@ pytestmark = pytest.mark.one_python
 NAMES = 100
 #: A silo reads the orders of operators once a second, so the server's counters need no clock.
 ORDERS, READY = "read_actor_1", "ready_tasks_11"
-START = "SELECT count(quark.start_task('load_' || mod(n, %s), priority => %s, cluster => %s)) FROM generate_series(1, %s) n"
+START = (
+    "SELECT count(quark.start_task('load_' || mod(n, %s), priority => %s, cluster => %s)) FROM generate_series(1, %s) n"
+)
 
 gate = None
 began = []
@@ -48,7 +50,8 @@ class Server:
         return self._connection.execute(query, values or None).fetchone()[0]
 
     def count(self, column, statement=""):
-        query = f"SELECT coalesce(sum({column}), 0) FROM pg_stat_statements WHERE query ~ '^SELECT (answer|quark)' AND query ~ %s"
+        ours = "query ~ '^SELECT (answer|quark)' AND query ~ %s"
+        query = f"SELECT coalesce(sum({column}), 0) FROM pg_stat_statements WHERE {ours}"
         return int(self.value(query, statement))
 
     def reset(self):
@@ -102,7 +105,9 @@ async def test_an_idle_worker_is_nearly_silent_with_many_names_and_old_failures(
                 await job.result(LIMIT)
         await until("the failures are counted", lambda: gauge(silo, "quark_jobs_troubled") == 20)
         server.reset()
-        await server.until("a census", lambda: server.count("calls", "newest_jobs.*") and server.count("calls", ORDERS) > 11)
+        await server.until(
+            "a census", lambda: server.count("calls", "newest_jobs.*") and server.count("calls", ORDERS) > 11
+        )
         assert server.count("calls") <= 11 * server.count("calls", ORDERS)
         assert server.count("rows", READY) == server.count("calls", READY)
         assert server.count("rows", "newest_jobs") <= 4
@@ -143,7 +148,8 @@ async def test_polls_stay_cheap_during_a_backup_and_the_health_names_it(server):
         backup.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
         # As if they had run a minute ago.
         server.start(6_000)
-        server.value("WITH run AS (UPDATE quark.job SET sent = sent - 60000, status = 'done', stage = 'ended', wakes = NULL WHERE cluster = %s) SELECT 1", server.cluster)
+        end = "UPDATE quark.job SET sent = sent - 60000, status = 'done', stage = 'ended', wakes = NULL"
+        server.value(f"WITH run AS ({end} WHERE cluster = %s) SELECT 1", server.cluster)
         async with server.worker(TASKS[:1]) as silo:
             await until("the health names it", lambda: "application 'backup'" in str(silo.health.reason))
             server.reset()
@@ -156,7 +162,9 @@ async def test_the_health_names_a_transaction_that_has_written_and_not_the_later
     with psycopg.connect(server.url, application_name="forgotten") as forgotten, psycopg.connect(server.url) as later:
         forgotten.execute("SELECT pg_current_xact_id()")
         later.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
-        server._connection.execute("DO $$ BEGIN FOR i IN 0..100000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$")
+        server._connection.execute(
+            "DO $$ BEGIN FOR i IN 0..100000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$"
+        )
         async with server.worker(TASKS[:1]) as silo:
             await until("the health names one", lambda: "vacuum" in str(silo.health.reason))
             assert "application 'forgotten'" in str(silo.health.reason)
@@ -173,7 +181,10 @@ async def test_a_start_sends_the_hint_that_a_worker_listens_for(server):
 
 
 async def test_behind_a_pooler_tasks_begin_and_nothing_listens(cluster_name):
-    with own_postgres("--pgbouncer") as url, psycopg.connect(url, autocommit=True, prepare_threshold=None) as connection:
+    with (
+        own_postgres("--pgbouncer") as url,
+        psycopg.connect(url, autocommit=True, prepare_threshold=None) as connection,
+    ):
         async with Server(url, connection, cluster_name).worker(TASKS[:1]):
             for _ in range(3):
                 await (await TASKS[0].astart()).result(LIMIT)

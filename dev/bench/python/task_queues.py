@@ -232,4 +232,10 @@ class Celery(Queue):
         return self._started - sum(self._redis.pipeline().llen("celery").hlen("unacked").execute())
 
 
-PEERS = {"quark-def": QuarkOnThreads, "pgqueuer": Pgqueuer, "pgqueuer-defaults": PgqueuerWithDefaults, "procrastinate": Procrastinate, "celery": Celery}
+PEERS = {
+    "quark-def": QuarkOnThreads,
+    "pgqueuer": Pgqueuer,
+    "pgqueuer-defaults": PgqueuerWithDefaults,
+    "procrastinate": Procrastinate,
+    "celery": Celery,
+}

@@ -231,7 +231,7 @@ impl Starter<'_> {
         const COUNT: usize = 6;
         let job = self.start(Script::Races(COUNT).letter().delay(up_to(millis(1_000)))).await?;
         for number in 0..COUNT {
-            let signal = Signal::new(PARITIES[number % 2], &number).idempotency_key(number.to_string());
+            let signal = Signal::new(PARITIES[number % 2], number).idempotency_key(number.to_string());
             insist(|| job.send(signal.clone())).await.map_err(|error| format!("signal: {error}"))?;
         }
         let mut got = job.result::<Vec<usize>>(None).await.map_err(|error| error.to_string())?;

@@ -51,7 +51,7 @@ impl RedisClient {
             match tokio::time::timeout(PING_AFTER, messages.next()).await {
                 Ok(message) => return Some((message?.get_payload().unwrap_or_default(), (sink, messages))),
                 Err(_) => {
-                    drop(tokio::time::timeout(RESPONSE_TIMEOUT, sink.ping::<Value>()).await.ok()?.ok()?)
+                    tokio::time::timeout(RESPONSE_TIMEOUT, sink.ping::<Value>()).await.ok()?.ok()?;
                 }
             }
         };
