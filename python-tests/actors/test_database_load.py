@@ -101,7 +101,7 @@ async def test_an_idle_worker_is_nearly_silent_with_many_names_and_old_failures(
         for task in TASKS:
             await task.using(delay=3600).astart()
         for job in await asyncio.gather(*(load_fails.astart() for _ in range(20))):
-            with pytest.raises(quark.QuarkError, match=r"502: ä{4000,4100} … \(\d+ bytes left out\) … ä+ the end"):
+            with pytest.raises(quark.QuarkError, match=r"502: ä{8000,8200} … \(\d+ bytes left out\) … ä+ the end"):
                 await job.result(LIMIT)
         await until("the failures are counted", lambda: gauge(silo, "quark_jobs_troubled") == 20)
         server.reset()
@@ -111,6 +111,17 @@ async def test_an_idle_worker_is_nearly_silent_with_many_names_and_old_failures(
         assert server.count("calls") <= 11 * server.count("calls", ORDERS)
         assert server.count("rows", READY) == server.count("calls", READY)
         assert server.count("rows", "newest_jobs") <= 4
+
+
+async def test_a_poll_looks_once_at_each_name_and_priority_of_delayed_tasks(server):
+    start = "quark.start_task('load_' || name, priority => priority, delay => '1 day', cluster => %s)"
+    each = "generate_series(0, 99) name, generate_series(0, 9) priority"
+    pairs = server.value(f"SELECT count({start}) FROM {each}", server.cluster)
+    async with server.worker():
+        await server.until("the first reads", lambda: server.count("calls", ORDERS) and server.count("calls", READY))
+        server.reset()
+        await server.until("some polls", lambda: server.count("calls", READY) >= 5)
+        assert server.count("shared_blks_hit", READY) <= 6 * pairs * server.count("calls", READY)
 
 
 async def rows_for_a_task(server, names):

@@ -239,3 +239,8 @@ def leaves_fork() -> int:
         note("forked")
         time.sleep(3600)
     return child
+
+
+@quark.task(retry=ONCE)
+def fails_at_length() -> None:
+    raise ValueError("x" * 50_000)

@@ -117,6 +117,12 @@ def test_workers_in_two_folders_and_a_web_app_share_a_server(way, reason, folder
         assert int(web_app(web, env).stdout) in [one.process.pid for one in started]
 
 
+def test_workers_in_one_folder_share_a_server(folder, postgres_url, cluster_name):
+    env = {**PLAIN, "QUARK_STORAGE": postgres_url, "QUARK_CLUSTER": cluster_name}
+    with workers([write_app(folder)], "app", env=env), workers([folder], "app", env=env):
+        assert len(json.loads(run("status", "--json", env=env).stdout)["silos"]) == 2
+
+
 @pytest.mark.parametrize("way", ["option", ".env", "lifespan"])
 def test_workers_in_two_folders_that_share_a_file_know_of_each_other(way, folder):
     url = f"sqlite:{folder}/shop.db"
@@ -128,9 +134,11 @@ def test_workers_in_two_folders_that_share_a_file_know_of_each_other(way, folder
         assert "pid" in printed("jobs", "list", cwd=folders[1], env={"QUARK_CLUSTER": ""})
 
 
-def test_a_web_app_is_told_that_the_worker_in_its_folder_has_another_store(folder):
+def test_a_web_app_and_a_command_are_told_that_the_worker_in_its_folder_has_another_store(folder):
     with workers([write_app(folder, "sqlite:shop.db", naming=DOTENV)], "app", "--storage", "sqlite:other.db"):
         told = web_app(folder, code="app.pid.start()").stderr
+        status = run("status", env={**PLAIN, "QUARK_STORAGE": "sqlite:shop.db"})
+    assert re.search(r"has the store sqlite:\S+/other.db, and not the one that you name", status.stderr)
     assert re.search(
         r"tasks are started in sqlite:\S+/shop.db .* but the worker in this folder has sqlite:\S+/other.db", told
     )

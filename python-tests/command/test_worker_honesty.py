@@ -132,3 +132,11 @@ def test_each_event_of_a_task_is_one_line_without_a_word_of_actors(is_verbose):
     assert lines == (expected if is_verbose else expected[1:2])
     assert re.search(r'Traceback .*\n +File "\S+chores.py", line \d+, in second_attempt', one.text)
     assert is_verbose or "actor" not in one.text
+
+
+def test_a_long_error_is_shortened_in_the_line_of_its_task_and_in_the_list():
+    with worker() as one:
+        with pytest.raises(quark.JobFailed):
+            chores.fails_at_length.start().result(LIMIT)
+        one.wait_for(r"fails_at_length failed for good: ValueError: x{900,1000} … \(\d+ bytes left out\) … x+; retry")
+        assert re.search(r"ValueError: x{200,300} …$", run("jobs", "list").stdout, re.MULTILINE)

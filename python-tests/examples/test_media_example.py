@@ -45,7 +45,7 @@ class Workers:
 
 @pytest.fixture
 async def workers(redis_url, cluster_name, monkeypatch):
-    for name, value in {"MEMBERSHIP": redis_url, "STORAGE": redis_url, "CLUSTER": cluster_name}.items():
+    for name, value in {"STORAGE": redis_url, "CLUSTER": cluster_name}.items():
         monkeypatch.setenv(f"QUARK_{name}", value)
     workers = Workers()
     await workers.start()

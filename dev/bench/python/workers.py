@@ -22,7 +22,11 @@ PACE = 1500
 START = "SELECT count(quark.start_task($1 || mod(n, $2), jsonb_build_array($3::float8))) FROM generate_series(1, $4) n"
 OPEN = "SELECT EXISTS (SELECT FROM quark.job WHERE status <> '' AND status IN ('queued', 'running', 'waiting'))"
 DONE = "SELECT count(*), extract(epoch FROM max(ended) - min(began))::float8 FROM quark.jobs WHERE status = 'done'"
-ROWS = "SELECT idx_tup_fetch FROM pg_stat_user_indexes WHERE indexrelname = 'job_ready'"
+COUNT_STATEMENTS = """CREATE EXTENSION pg_stat_statements;
+    DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET pg_stat_statements.track = top', current_database()); END $$"""
+ROWS = "SELECT sum(rows)::int8 FROM pg_stat_statements WHERE query ~ '^SELECT (answer|quark)'"
+#: By then, a worker has prepared the statements of its slowest round.
+COMES_TO_REST = 12
 
 
 def _task(name: str) -> object:
@@ -81,20 +85,20 @@ async def _drain(url: str, load: Load, kind: str, *options: str) -> Figures:
 
 
 async def rows(url: str, load: Load) -> Figures:
-    """The rows that the worker reads to find each task of a backlog, if each takes 0.2 s."""
+    """The rows that the worker gets for each task of a backlog, if each takes 0.2 s."""
     async with _database(url) as database:
-        await database.execute(START, "async", load.size, 0.2, 10_000)
+        await database.execute(COUNT_STATEMENTS)
         async with _worker(url, load.size):
+            await database.execute(START, "async", load.size, 0.2, 10_000)
+            await database.execute("SELECT pg_stat_statements_reset()")
             await asyncio.sleep(load.seconds)
-        # The server counts those of a connection at its end.
-        await asyncio.sleep(1)
-        return {"rows": await database.fetchval(ROWS) / await database.fetchval(DONE)}
+            return {"rows": await database.fetchval(ROWS) / await database.fetchval(DONE)}
 
 
 async def transactions_a_second(database: Any, seconds: float) -> Figures:
     """Counts those of an idle worker, once it has come to rest."""
     query = "SELECT xact_commit + xact_rollback FROM pg_stat_database WHERE datname = current_database()"
-    await asyncio.sleep(seconds / 4)
+    await asyncio.sleep(COMES_TO_REST)
     before = await database.fetchval(query)
     await asyncio.sleep(seconds)
     return {"transactions": (await database.fetchval(query) - before) / seconds}

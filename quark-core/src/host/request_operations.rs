@@ -93,6 +93,7 @@ pub fn report_failure(
             crate::Error::new(error.kind(), format!("the step \"{}\": {}", work.step, error.message()))
         });
         metrics.unawaited.report_attempt(
+            matches!(work.activity, super::Activity::Job),
             (work.actor_type, work.actor_id, work.method),
             of_step.as_ref().unwrap_or(error),
             attempt,

@@ -110,17 +110,19 @@ impl SiloConfig {
         Ok(config)
     }
 
-    /// Changes the settings whose environment variables are set, except the id, which is returned.
+    /// Changes the settings whose environment variables are set, except the id, which is returned. Without any
+    /// membership, a database in `QUARK_STORAGE` becomes that.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` naming the variable that cannot be used.
     pub fn read_env(&mut self) -> Result<Option<SiloId>> {
-        let (mut id, mut tls) = (None, [None, None, None]);
+        let (mut id, mut store, mut tls) = (None, None, [None, None, None]);
         for (name, setting) in settings_from_env()? {
             let named =
                 |error: Error| Error::new(error.kind(), format!("{}: {}", variable(name), error.message()));
             match (name, setting) {
                 ("silo_id", Setting::Text(text)) => id = Some(SiloId::new(text).map_err(named)?),
+                ("storage", Setting::Text(url)) if !url.starts_with("memory:") => store = url.parse().ok(),
                 ("tls_authority", Setting::Text(file)) => tls[0] = Some(file),
                 ("tls_certificate", Setting::Text(file)) => tls[1] = Some(file),
                 ("tls_key", Setting::Text(file)) => tls[2] = Some(file),
@@ -130,6 +132,7 @@ impl SiloConfig {
         if let Some(tls) = tls_of(tls)? {
             self.transport.tls = Some(tls);
         }
+        self.membership = self.membership.take().or(store);
         Ok(id)
     }
 
@@ -152,7 +155,6 @@ impl SiloConfig {
                 self.timing.min_silos = usize::try_from(number).unwrap_or(usize::MAX);
             }
             ("allow_plaintext", Setting::Flag(allow)) => self.set_allow_plaintext(allow),
-            // `storage` configures the actors' store and is not part of `SiloConfig`.
             _ => {}
         }
         Ok(())

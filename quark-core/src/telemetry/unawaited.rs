@@ -29,13 +29,14 @@ impl UnawaitedFailures {
 
     /// Counts a failure, and logs it unless its kind was logged a moment ago.
     pub(crate) fn report(&self, actor_type: &str, actor_id: &str, method: &str, error: &Error) {
-        self.report_attempt((actor_type, actor_id, method), error, None, None);
+        self.report_attempt(false, (actor_type, actor_id, method), error, None, None);
     }
 
     /// Same as [`report`](Self::report), with the number of the attempt and the time until the next one, where they are known.
     #[cold]
     pub(crate) fn report_attempt(
         &self,
+        is_job: bool,
         (actor_type, actor_id, method): (&str, &str, &str),
         error: &Error,
         attempt: Option<u32>,
@@ -57,7 +58,8 @@ impl UnawaitedFailures {
         if let Some(others) = allowed {
             let (actor_id, error) = (one_line(actor_id), one_line(&error.to_string()));
             let next_attempt_in = pause.map(tracing::field::debug);
-            tracing::warn!(target: HANDLER, %actor_type, %actor_id, %method, %error, attempt, next_attempt_in, others, "a call that nobody waits for failed");
+            let what = if is_job { "an attempt of a job" } else { "a call that nobody waits for" };
+            tracing::warn!(target: HANDLER, %actor_type, %actor_id, %method, %error, attempt, next_attempt_in, others, "{what} failed");
         }
     }
 

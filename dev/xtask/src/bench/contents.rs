@@ -130,7 +130,7 @@ fn pgqueuer_with_defaults() -> [Figure; 2] {
 fn workers() -> Table {
     let mut table = Table::new(
         "workers",
-        ["a backlog: tasks a second", "rows read to find a task of 0.2 s", "idle: transactions a second"],
+        ["a backlog: tasks a second", "rows read for a task of 0.2 s", "idle: transactions a second"],
     );
     for (name, names) in [("Quark, `async def`", 1), ("the same with 100 names", 100)] {
         let [rows, idle] = [("task-rows", "rows"), ("task-rest", "transactions")]

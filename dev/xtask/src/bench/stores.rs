@@ -12,8 +12,9 @@ use super::results::median;
 use crate::process::{self, Failure, Result};
 use crate::{postgres, redis};
 
-/// The defaults of PostgreSQL, where the testbed has other settings.
-const DEFAULTS: &str = "fsync = on\nsynchronous_commit = on\nshared_buffers = 128MB\ndynamic_shared_memory_type = posix\nwal_keep_size = 0";
+/// The defaults of PostgreSQL, where the testbed has other settings. Statements are counted only in a database that asks for it.
+const DEFAULTS: &str = "fsync = on\nsynchronous_commit = on\nshared_buffers = 128MB\ndynamic_shared_memory_type = posix\nwal_keep_size = 0\n\
+    shared_preload_libraries = pg_stat_statements\npg_stat_statements.track = none";
 const DURABLE_REDIS: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 
 pub(super) struct Stores {

@@ -6,10 +6,13 @@ use std::time::Duration;
 use quark_core::host::one_line;
 use quark_core::{Error, ErrorKind};
 
+use crate::letter::StoredError;
 use crate::operation::job::{JobStatus, verdicts};
 use crate::operation::{Delivery, Ending, MAX_CRASHES, Run};
 
 const TASK: &str = "quark::task";
+/// The most bytes of an error in a line.
+const MAX_ERROR: usize = 2_000;
 
 /// Set once the lines are wanted. True if that includes those of tasks without trouble.
 static IS_VERBOSE: OnceLock<bool> = OnceLock::new();
@@ -131,7 +134,7 @@ impl<'a> TaskLog<'a> {
 }
 
 fn text_of(error: &Error) -> String {
-    one_line(error.message())
+    one_line(Error::from(StoredError::from(error).within(MAX_ERROR)).message())
 }
 
 fn time(time: Duration) -> String {

@@ -414,38 +414,51 @@ RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
-    name text; lowest int4; its_priority int4; room int8; times int8[]; n int8; later record; next_one record;
-    next_due int8 := 9223372036854775807;
+    head record; name text; room int8; n int8; later record; next_one record; next_due int8 := 9223372036854775807;
 BEGIN
-    FOR name, room, lowest, its_priority IN
-        SELECT w.*, top.priority FROM unnest(names, mosts, lowests) w (a_type, most, low), LATERAL (
-            SELECT priority FROM quark.job
-            WHERE cluster = cl AND type = w.a_type AND priority >= w.low AND due IS NOT NULL AND is_task AND status IN ('queued', 'waiting')
-            ORDER BY priority DESC LIMIT 1) top
+    -- The first task of each name and priority, with one look into the index for each. Most are all that there is to know.
+    FOR head IN
+        WITH RECURSIVE heads (type, priority, due, number, most) AS (
+            SELECT first.*, w.most FROM unnest(names, mosts, lowests) w (a_type, most, low), LATERAL (
+                SELECT type, priority, due, number FROM quark.job
+                WHERE cluster = cl AND type = w.a_type AND priority >= w.low AND due IS NOT NULL AND is_task AND status IN ('queued', 'waiting')
+                ORDER BY priority, due, number LIMIT 1) first
+            UNION ALL SELECT first.*, heads.most FROM heads, LATERAL (
+                SELECT type, priority, due, number FROM quark.job
+                WHERE cluster = cl AND type = heads.type AND priority > heads.priority AND due IS NOT NULL AND is_task AND status IN ('queued', 'waiting')
+                ORDER BY priority, due, number LIMIT 1) first)
+        SELECT * FROM heads ORDER BY type, priority DESC
     LOOP
-        WHILE its_priority IS NOT NULL LOOP
-            FOREACH times SLICE 1 IN ARRAY ARRAY[[1, until], [0, 0]] LOOP
-                RETURN QUERY SELECT * FROM quark.job
-                WHERE cluster = cl AND type = name AND priority = its_priority AND due BETWEEN times[1] AND times[2]
-                    AND is_task AND status IN ('queued', 'waiting') AND number NOT IN (SELECT unnest(taken))
-                ORDER BY due, number LIMIT room;
-                GET DIAGNOSTICS n = ROW_COUNT;
-                room := room - n;
-            END LOOP;
-            SELECT job, type, id, due INTO later FROM quark.job
-            WHERE cluster = cl AND type = name AND priority = its_priority AND due > until AND due < next_due
-                AND is_task AND status IN ('queued', 'waiting')
-            ORDER BY due, number LIMIT 1;
-            IF FOUND THEN next_one := later; next_due := later.due; END IF;
-            EXIT WHEN room = 0;
-            SELECT priority INTO its_priority FROM quark.job
-            WHERE cluster = cl AND type = name AND priority < its_priority AND priority >= lowest
-                AND due IS NOT NULL AND is_task AND status IN ('queued', 'waiting')
-            ORDER BY priority DESC LIMIT 1;
-        END LOOP;
+        IF head.type IS DISTINCT FROM name THEN name := head.type; room := head.most; END IF;
+        CONTINUE WHEN room = 0;
+        IF head.due > until THEN
+            IF head.due < next_due THEN next_one := head; next_due := head.due; END IF;
+            CONTINUE;
+        END IF;
+        RETURN QUERY SELECT * FROM quark.job
+        WHERE cluster = cl AND type = name AND priority = head.priority AND due BETWEEN greatest(head.due, 1) AND until
+            AND is_task AND status IN ('queued', 'waiting') AND number NOT IN (SELECT unnest(taken))
+        ORDER BY due, number LIMIT room;
+        GET DIAGNOSTICS n = ROW_COUNT;
+        room := room - n;
+        IF head.due = 0 THEN
+            RETURN QUERY SELECT * FROM quark.job
+            WHERE cluster = cl AND type = name AND priority = head.priority AND due = 0 AND number >= head.number
+                AND is_task AND status IN ('queued', 'waiting') AND number NOT IN (SELECT unnest(taken))
+            ORDER BY due, number LIMIT room;
+            GET DIAGNOSTICS n = ROW_COUNT;
+            room := room - n;
+        END IF;
+        SELECT type, priority, due, number INTO later FROM quark.job
+        WHERE cluster = cl AND type = name AND priority = head.priority AND due > until AND due < next_due
+            AND is_task AND status IN ('queued', 'waiting')
+        ORDER BY due, number LIMIT 1;
+        IF FOUND THEN next_one := later; next_due := later.due; END IF;
     END LOOP;
     IF next_due < 9223372036854775807 THEN
-        RETURN QUERY SELECT * FROM quark.read_job_10(cl, next_one.type, next_one.id, next_one.job);
+        RETURN QUERY SELECT * FROM quark.job
+        WHERE cluster = cl AND type = next_one.type AND priority = next_one.priority AND due = next_due AND number = next_one.number
+            AND is_task AND status IN ('queued', 'waiting');
     END IF;
 END $$;
 

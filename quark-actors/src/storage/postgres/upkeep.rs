@@ -36,14 +36,21 @@ pub(super) struct Upkeep {
 
 #[derive(Default)]
 struct Findings {
-    /// What holds vacuum back most, with its age.
-    holder: Option<(i32, String)>,
-    /// The reads of tasks pass over many rows that vacuum cannot free.
+    holder: Option<Holder>,
+    /// The last reads of tasks have passed over many rows that vacuum cannot free.
     has_slow_reads: bool,
     /// Why the sweep cannot run.
     obstacle: Option<String>,
     /// The views that the role may not read.
     hidden: Vec<&'static str>,
+}
+
+/// What holds vacuum back most.
+struct Holder {
+    text: String,
+    age: i32,
+    /// Once it does, it stays so until its end. Single reads may be fast meanwhile.
+    does_harm: bool,
 }
 
 impl Upkeep {
@@ -65,11 +72,9 @@ impl Upkeep {
             Findings { obstacle: Some(obstacle), .. } => {
                 Some(format!("keys and rows that have ended cannot be deleted: {obstacle}"))
             }
-            Findings { holder: Some((age, holder)), has_slow_reads, .. } if *age > OLD || *has_slow_reads => {
-                Some(format!(
-                    "{holder} keeps vacuum from freeing rows, so tables grow, and tasks and messages get slower; end it unless it is a backup"
-                ))
-            }
+            Findings { holder: Some(Holder { text, does_harm: true, .. }), .. } => Some(format!(
+                "{text} keeps vacuum from freeing rows, so tables grow, and tasks and messages get slower; end it unless it is a backup"
+            )),
             _ => None,
         }
     }
@@ -78,7 +83,6 @@ impl Upkeep {
         let mut findings = self.findings();
         if !std::mem::replace(&mut findings.has_slow_reads, has_slow_reads) && has_slow_reads {
             // The last look may have come before the cause.
-            findings.holder.take_if(|(age, _)| *age <= OLD);
             self.begin();
         }
     }
@@ -131,7 +135,12 @@ impl Upkeep {
                 }
             }
         }
-        self.findings().holder = oldest.map(|(age, _, holder)| (age, holder));
+        let mut findings = self.findings();
+        let harmful = findings.holder.take().filter(|holder| holder.does_harm);
+        findings.holder = oldest.map(|(age, _, text)| {
+            let is_known = harmful.is_some_and(|holder| holder.text == text && holder.age <= age);
+            Holder { text, age, does_harm: is_known || age > OLD || findings.has_slow_reads }
+        });
         Ok(())
     }
 

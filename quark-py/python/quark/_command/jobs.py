@@ -16,6 +16,8 @@ from .output import time_text
 
 #: The characters of the arguments and of the result that `show` prints without `--json`.
 _LONGEST_VALUE = 500
+#: Those of an error in a list.
+_LONGEST_ERROR = 300
 
 HELP = "find jobs, and retry, cancel or pause one or many"
 DESCRIPTION = """\
@@ -229,7 +231,7 @@ def _job_row(job: JobInfo) -> tuple[str, ...]:
         job.run_again_as and "was run again",
         job.doubts and f"unknown outcome: {', '.join(job.doubts)}",
         job.unread_signals and f"unread signals: {', '.join(job.unread_signals)}",
-        job.error,
+        job.error and (job.error if len(job.error) <= _LONGEST_ERROR else f"{job.error[:_LONGEST_ERROR]} …"),
     ]
     remark = "; ".join(str(one) for one in remarks if one)
     return job.id, job.method, job.status, time_text(job.sent), time_text(job.ended), remark

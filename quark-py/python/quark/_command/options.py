@@ -112,6 +112,8 @@ class Options(argparse.Namespace):
             if not runs:
                 problem = f"no worker runs in this folder; `quark run MODULE` starts one. For workers elsewhere, {missing}"
                 raise NoCluster(problem, f"quark {self.command}")
+            if storage is not None and runs[0].storage and not local_cluster.is_same(storage, runs[0].storage):
+                output.warn(f"the worker in this folder has the store {runs[0].storage}, and not the one that you name")
             self.cluster = runs[0].cluster if self.cluster == "quark" else self.cluster
             self.membership = local_cluster.membership(runs)
         return self.membership

@@ -64,6 +64,8 @@ def printable(text: str, escape: Callable[[str], str] = lambda c: c.encode("unic
     """Returns the text as one line without control characters, and in stdout's encoding. All text of users passes it on its way to
     a terminal.
     """
+    if text.isascii() and text.isprintable():
+        return text
     encoding = sys.stdout.encoding or "ascii"
     return "".join(c if c.isprintable() and (c.isascii() or c.encode(encoding, "ignore")) else escape(c) for c in text)
 

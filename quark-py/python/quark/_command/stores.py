@@ -30,7 +30,8 @@ def opened(options: Options, may_be_new: bool = False) -> _quark.Store:
         if options.cluster == "quark":
             options.cluster = next((run.cluster for run in local_cluster.all_runs()), options.cluster)
     if options.storage is None:
-        raise options.refused("--storage URL is missing, and QUARK_STORAGE is not set")
+        hint = "" if local_cluster.FOLDER.exists() else "; no `quark run` has a store in this folder"
+        raise options.refused(f"--storage URL is missing, and QUARK_STORAGE is not set{hint}")
     if options.storage.startswith("memory:"):
         raise options.refused("memory:// is within one process")
     scheme, _, path = options.storage.partition(":")

@@ -13,7 +13,7 @@ import socket
 import time
 import zlib
 from pathlib import Path
-from typing import Iterator, List, NamedTuple, Optional
+from typing import Dict, Iterator, List, NamedTuple, Optional
 
 FOLDER = Path(".quark")
 _STATES = FOLDER / "states.db"
@@ -43,14 +43,18 @@ def runs(folder: Path = FOLDER) -> List[Run]:
 
 def all_runs(folder: Path = FOLDER) -> List[Run]:
     """Returns those, and then the ones that have left it for the membership of their program."""
-    found = []
+    return sorted(_announcements(folder).values(), key=lambda run: not run.ports)
+
+
+def _announcements(folder: Path) -> Dict[Path, Run]:
+    found = {}
     for path in sorted(folder.glob("run-*.json")):
         with contextlib.suppress(OSError, ValueError, TypeError), path.open() as file:
             try:
                 fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
             except BlockingIOError:
-                found.append(Run(*json.load(file)))
-    return sorted(found, key=lambda run: not run.ports)
+                found[path] = Run(*json.load(file))
+    return found
 
 
 def runs_of_file(url: str) -> List[Run]:
@@ -98,7 +102,10 @@ def joined(cluster: str, silos: int, storage: Optional[str]) -> Iterator[List[in
     """
     with contextlib.ExitStack() as stack:
         with _locked(FOLDER):
-            ports = list(itertools.islice(_free_ports([port for run in runs() for port in run.ports]), silos))
+            others = _announcements(FOLDER)
+            free = _free_ports([port for run in others.values() for port in run.ports])
+            # A run that has left for another membership has no ports, but its file is still named after one.
+            ports = list(itertools.islice((port for port in free if _path(FOLDER, [port]) not in others), silos))
             file = file_url(storage or DEFAULT_STORAGE) if storage or _STATES.exists() else UNDECIDED
             stack.enter_context(_announced(FOLDER.absolute(), Run(cluster, ports, file)))
         yield ports

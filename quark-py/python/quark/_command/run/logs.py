@@ -13,7 +13,7 @@ log = logging.getLogger("quark.run")
 
 #: How the records of `quark.handler` begin that a line of `quark.task` repeats.
 _REPEATED = (
-    "a call that nobody waits for failed",
+    "an attempt of a job failed",
     "a job has failed;",
     "a job was cancelled or has timed out, but",
     "a task has timed out,",
