@@ -3,6 +3,7 @@
 import asyncio
 import collections
 import contextlib
+import re
 import time
 
 import psycopg
@@ -17,6 +18,8 @@ pytestmark = pytest.mark.one_python
 NAMES = 100
 #: A silo reads the orders of operators once a second, so the server's counters need no clock.
 ORDERS, READY = "read_actor_1", "ready_tasks_11"
+#: A worker with 8 slots reads 32 tasks ahead, and each name's share is rounded up.
+WINDOW = 2 * (8 + 32)
 START = (
     "SELECT count(quark.start_task('load_' || mod(n, %s), priority => %s, cluster => %s)) FROM generate_series(1, %s) n"
 )
@@ -97,17 +100,22 @@ def gated():
 
 
 async def test_an_idle_worker_is_nearly_silent_with_many_names_and_old_failures(server):
-    async with server.worker([*TASKS, load_fails]) as silo:
+    async with server.worker([*TASKS, load_fails]):
         for task in TASKS:
             await task.using(delay=3600).astart()
         for job in await asyncio.gather(*(load_fails.astart() for _ in range(20))):
-            with pytest.raises(quark.QuarkError, match=r"502: ä{8000,8200} … \(\d+ bytes left out\) … ä+ the end"):
+            with pytest.raises(quark.JobFailed):
                 await job.result(LIMIT)
+            assert re.search(r"502: ä{4000,4100} … \(\d+ bytes left out\) … ä+ the end$", (await job.info()).error)
+    # A poll may have come before a hint, and then that worker polls more often.
+    async with server.worker([*TASKS, load_fails]) as silo:
         await until("the failures are counted", lambda: gauge(silo, "quark_jobs_troubled") == 20)
-        server.reset()
-        await server.until(
-            "a census", lambda: server.count("calls", "newest_jobs.*") and server.count("calls", ORDERS) > 11
-        )
+        # Only the second round counts, because the first one after a start may read the failures once more.
+        for _ in range(2):
+            server.reset()
+            await server.until(
+                "a census", lambda: server.count("calls", "newest_jobs.*") and server.count("calls", ORDERS) > 11
+            )
         assert server.count("calls") <= 11 * server.count("calls", ORDERS)
         assert server.count("rows", READY) == server.count("calls", READY)
         assert server.count("rows", "newest_jobs") <= 4
@@ -124,7 +132,7 @@ async def test_a_poll_looks_once_at_each_name_and_priority_of_delayed_tasks(serv
         assert server.count("shared_blks_hit", READY) <= 6 * pairs * server.count("calls", READY)
 
 
-async def rows_for_a_task(server, names):
+async def rows_of_a_read(server, names):
     server.start(1_000, names)
     with gated() as held:
         async with server.worker(drain=0):
@@ -147,11 +155,9 @@ async def rows_for_a_task(server, names):
             return rows
 
 
-async def test_a_read_of_a_backlog_is_no_larger_with_many_names_and_these_take_turns(server):
-    one = await rows_for_a_task(server, 1)
-    began.clear()
-    server.cluster += "-many"
-    assert await rows_for_a_task(server, NAMES) <= 3 * one
+@pytest.mark.parametrize("names", [1, NAMES])
+async def test_a_read_of_a_backlog_fills_one_window_however_many_names_take_turns(server, names):
+    assert await rows_of_a_read(server, names) <= WINDOW
 
 
 async def test_polls_stay_cheap_during_a_backup_and_the_health_names_it(server):
