@@ -384,3 +384,22 @@ async def test_a_stop_wins_only_after_the_replay_of_the_other_branch_and_before_
     async with quark_cluster.silo("b", tasks=[stopped_article]):
         assert await job.result(LIMIT) == [[*range(6)], "late"]
     assert len(effects) == 6
+
+
+async def test_a_wait_that_a_rollback_brings_back_after_its_timeout_has_one_result(quark_cluster):
+    def version(waits):
+        async def run(customer: str) -> None:
+            if waits:
+                effects.append(("answer", await quark.until("review", timeout=DAY)))
+            await quark.step("mail", effect, "mail", 0)
+            await quark.sleep("month", 10 * DAY)
+
+        return quark.task(name="held_subscription", keep_jobs=30 * DAY)(run)
+
+    job, _ = await deploy(quark_cluster, version(waits=True), 0.5)
+    async with quark_cluster.silo("a", tasks=[version(waits=False)]) as silo:
+        await silo.job(job).signal("review", "yes")
+        await quark_cluster.advance(days=2)
+        assert {step.name: step.status for step in await silo.job(job).steps()}["review"] == "skipped"
+    _, info = await deploy(quark_cluster, version(waits=True), 20, job)
+    assert (info.status, set(rounds_of("answer"))) == ("done", {"yes"})

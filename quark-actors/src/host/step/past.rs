@@ -42,9 +42,8 @@ impl Shared {
         if mark.is_some() {
             Box::pin(self.store_mark(Mark::Resumed)).await?;
         }
-        Ok(outcome.is_none()
-            && !mark.is_some_and(Mark::is_cancellation)
-            && self.was_passed_as_sleep(&arrival))
+        // A wait that was cancelled or left out was not passed. It is open again, so later runs would not pass it either.
+        Ok(outcome.is_none() && mark.is_none() && self.was_passed_as_sleep(&arrival))
     }
 
     /// A sleep stores no outcome. If a deploy has made something else of it, it must not begin anew.
