@@ -1,7 +1,6 @@
 """What a worker costs its PostgreSQL, by the counters of the server, and how it is woken."""
 
 import asyncio
-import collections
 import contextlib
 import re
 import time
@@ -143,7 +142,8 @@ async def rows_of_a_read(server, names):
                     held.release()
                 await until("the next tasks", lambda count=count: len(began) == count)
             rows = server.count("rows", READY) / server.count("calls", READY)
-            assert collections.Counter(began[:200]) == {f"load_{number}": 200 / names for number in range(names)}
+            # Not equally often: a slot that gets free during a read takes what is left of the last one, of any name.
+            assert set(began[:200]) == {f"load_{number}" for number in range(names)}
             # The name that has had a task last is the one that reads leave out.
             urgent, count = began[-1], len(began)
             job = await TASKS[int(urgent[5:])].using(priority=1).astart()

@@ -1,8 +1,8 @@
 //! Claims tasks from the store while its silo has a free slot. A silo has one worker for all its tasks.
 //!
 //! 1. **Nothing is claimed ahead**, so no task waits for one worker while another is idle.
-//! 2. **The highest priority goes first, and the names take turns.** Among equals, a worker prefers the ids that its silo owns, so that
-//!    workers seldom reach for the same task.
+//! 2. **The highest priority goes first, and the names take turns.** But no slot waits for the read of the name whose turn it is.
+//!    Among equals, a worker prefers the ids that its silo owns, so that workers seldom reach for the same task.
 //! 3. **A worker only takes what has no holder.** The owner of a task's id frees the claim of a silo that has ended.
 //! 4. **It needs no wake-up.** A [hint](hints) only ends its pause, and lets it poll less often.
 //! 5. **It keeps only what it can begin.** A task whose code does not begin is released, and none is claimed until the host answers.
