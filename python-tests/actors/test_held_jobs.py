@@ -76,6 +76,8 @@ def subscription(edit=None, edited=range(ROUNDS), strict=True):
             await step("dunning")
         if edit in ("add", "skip", "run"):
             await (step("receipt") if edit == "add" else step("receipt").if_past(edit))
+        if edit == "skip in a branch":
+            await asyncio.gather(step("receipt").if_past("skip"))
         if edit not in ("remove", "reorder"):
             await step("mail")
         if edit == "add a wait":
@@ -83,6 +85,8 @@ def subscription(edit=None, edited=range(ROUNDS), strict=True):
         if edit == "kind of wait":
             if await quark.until(f"month {round}", timeout=DAY):
                 await step("cancelled")
+        elif edit == "skip the renamed wait":
+            await quark.sleep(f"period {round}", DAY).if_past("skip")
         elif edit != "remove the wait":
             await quark.sleep(f"{'period' if edit == 'rename the wait' else 'month'} {round}", DAY)
 
@@ -122,6 +126,8 @@ EDITS = {
     "remove the wait": '"card 3" is new.*"month 2"',
     "rename the wait": '"period [02]" is new',
     "kind of wait": None,
+    "skip in a branch": '"receipt [02]" has if_past.*beside other branches',
+    "skip the renamed wait": '"card 3" is new.*"month 2".*restore its name',
 }
 
 
@@ -146,7 +152,7 @@ async def test_a_strict_job_repeats_nothing_after_an_edit_and_goes_on_after_the_
     assert sorted(effects) == [(name, round) for name in ("card", "charge", "mail") for round in range(ROUNDS)]
 
 
-@pytest.mark.parametrize("edit", ["type", "signature", "exception"])
+@pytest.mark.parametrize("edit", ["type", "signature", "exception", "skip in a branch", "skip the renamed wait"])
 async def test_a_job_that_is_not_strict_is_held_too_if_what_it_has_stored_does_not_fit(quark_cluster, edit):
     job, _ = await deploy(quark_cluster, subscription(strict=False), 2.5)
     before = list(effects)
@@ -292,8 +298,6 @@ async def test_branches_have_no_past_and_a_strict_job_says_so_once(quark_cluster
     async def strict_fan_out() -> None:
         slots = asyncio.Semaphore(2)
         await asyncio.gather(*(branch(number, slots) for number in range(5)))
-        with pytest.raises(quark.InvalidArgumentError, match="if_past.*skip.*beside other branches"):
-            await asyncio.gather(quark.sleep("late", 1).if_past("skip"))
 
     async with quark_cluster.silo("a", tasks=[strict_fan_out]):
         job = await strict_fan_out.astart()
@@ -316,20 +320,25 @@ async def test_bad_options_are_named(quark_cluster):
         await (await wrong_if_past.astart()).result(LIMIT)
 
 
+@pytest.mark.parametrize("is_step", [False, True], ids=["job", "step"])
 @pytest.mark.parametrize(
-    ("ending", "strict"),
-    [("returns", True), ("refuses", True), ("raises", True), ("raises at once", True), ("wraps", False)],
+    "ending", ["returns", "refuses", "raises", "returns at once", "refuses at once", "raises at once", "wraps"]
 )
-async def test_a_job_does_not_end_in_its_past(quark_cluster, ending, strict):
+async def test_a_job_or_an_outer_step_does_not_end_in_its_past(quark_cluster, ending, is_step):
     edit = None
 
     async def decline() -> None:
         raise Declined()
 
-    @quark.task(strict=strict, retry=HOURLY)
+    @quark.task(strict=ending != "wraps", retry=HOURLY)
     async def ends_early() -> None:
-        if edit == "raises at once":
-            raise KeyError("plan")
+        await (quark.step("rounds", rounds) if is_step else rounds())
+
+    async def rounds() -> None:
+        if edit == "returns at once":
+            return
+        if edit in ("refuses at once", "raises at once"):
+            raise Declined() if edit == "refuses at once" else KeyError("plan")
         for round in range(3):
             await quark.step(f"charge {round}", effect, "charge", round).undo(refund_of_held_job, round)
             try:
@@ -351,6 +360,9 @@ async def test_a_job_does_not_end_in_its_past(quark_cluster, ending, strict):
         await quark_cluster.advance(2 * DAY)
         assert (await job.info()).waits_for == "a rollback or a fix"
         edit = None
+        await quark_cluster.advance(DAY / 2)
+        info = await job.info()
+        assert (info.status, info.error) == ("waiting", None)
         await quark_cluster.advance(2 * DAY)
         await job.result(LIMIT)
     assert effects == [(name, round) for round in range(3) for name in ("charge", "mail")]
@@ -403,3 +415,70 @@ async def test_a_wait_that_a_rollback_brings_back_after_its_timeout_has_one_resu
         assert {step.name: step.status for step in await silo.job(job).steps()}["review"] == "skipped"
     _, info = await deploy(quark_cluster, version(waits=True), 20, job)
     assert (info.status, set(rounds_of("answer"))) == ("done", {"yes"})
+
+
+async def test_a_past_that_never_ends_stores_no_skips_for_the_future(quark_cluster):
+    def version(charge, wait):
+        async def run(customer: str) -> None:
+            for round in range(ROUNDS):
+                await quark.step(f"{charge} {round}", effect, "charge", round).if_past("skip")
+                await quark.sleep(f"{wait} {round}", DAY).if_past("skip")
+
+        return quark.task(name="held_subscription", retry=HOURLY, keep_jobs=30 * DAY)(run)
+
+    job, _ = await deploy(quark_cluster, version("charge", "month"), 2.5)
+    _, info = await deploy(quark_cluster, version("debit", "period"), 1, job)
+    assert info.waits_for == "a rollback or a fix"
+    _, info = await deploy(quark_cluster, version("debit", "month"), ROUNDS, job)
+    assert (info.status, rounds_of("charge")) == ("done", [*range(ROUNDS)])
+
+
+async def test_a_skip_is_stored_so_that_the_option_can_go(quark_cluster):
+    job, _ = await deploy(quark_cluster, subscription(), 2.5)
+    await deploy(quark_cluster, subscription("skip"), 1, job)
+    _, info = await deploy(quark_cluster, subscription("add"), ROUNDS, job)
+    assert (info.status, rounds_of("receipt")) == ("done", [3, 4, 5])
+
+
+async def test_the_step_after_a_race_whose_losers_are_cancelled_has_a_past(quark_cluster):
+    def version(charge):
+        async def run(customer: str) -> None:
+            for round in range(ROUNDS):
+                waits = quark.sleep(f"month {round}", DAY), quark.until(f"stop {round}", signal="stop")
+                _, losers = await asyncio.wait(map(asyncio.create_task, waits), return_when=asyncio.FIRST_COMPLETED)
+                losers.pop().cancel()
+                await quark.step(f"{charge} {round}", effect, "charge", round)
+
+        return quark.task(name="held_subscription", strict=True, retry=HOURLY, keep_jobs=30 * DAY)(run)
+
+    job, _ = await deploy(quark_cluster, version("charge"), 2.5)
+    _, info = await deploy(quark_cluster, version("debit"), 1, job)
+    assert (info.waits_for, rounds_of("charge")) == ("a rollback or a fix", [0, 1])
+    _, info = await deploy(quark_cluster, version("charge"), ROUNDS, job)
+    assert (info.status, rounds_of("charge")) == ("done", [*range(ROUNDS)])
+
+
+@pytest.mark.parametrize("is_raced", [False, True], ids=["polled", "raced"])
+async def test_one_stop_for_all_rounds_comes_in_the_same_round_of_each_replay(quark_cluster, is_raced):
+    @quark.task
+    async def reviewed_article() -> None:
+        stop = asyncio.create_task(quark.until("stop"))
+        for round in range(ROUNDS):
+            await quark.step(f"draft {round}", effect, "draft", round)
+            if is_raced:
+                review = asyncio.create_task(quark.until(f"review {round}", timeout=DAY))
+                await asyncio.wait([stop, review], return_when=asyncio.FIRST_COMPLETED)
+                review.cancel()
+            else:
+                await quark.sleep(f"review {round}", DAY)
+            if stop.done():
+                break
+        effects.append(("stopped", round))
+        await quark.sleep("embargo", DAY)
+
+    async with quark_cluster.silo("a", tasks=[reviewed_article]):
+        job = await reviewed_article.astart()
+        await quark_cluster.advance(days=2.5)
+        await job.signal("stop")
+        await quark_cluster.advance(days=2)
+        assert (await job.status(), rounds_of("draft"), rounds_of("stopped")) == ("done", [0, 1, 2], [2, 2])

@@ -227,3 +227,29 @@ async def test_the_clock_moves_on_beside_an_event_loop_that_cannot_answer(quark_
         await start(silo, script)
         await until("the advance has ended", lambda: results == [None])
     assert WARNING not in caplog.text
+
+
+@pytest.mark.parametrize("loops", ["asyncio", "uvloop"])
+def test_a_timer_of_the_job_keeps_its_run_in_memory_and_one_of_others_does_not(loops, cluster_name):
+    suspended = []
+
+    @quark.task
+    async def waits_beside_a_timer(has_timer: bool) -> None:
+        if has_timer:
+            asyncio.get_running_loop().call_later(DAY, print)
+        try:
+            await quark.until("answer")
+        except asyncio.CancelledError:
+            suspended.append(has_timer)
+            raise
+
+    async def main():
+        url = f"memory://{cluster_name}"
+        async with quark.Silo(membership=url, storage=url, tasks=[waits_beside_a_timer]):
+            await waits_beside_a_timer.astart(True)
+            for count in (1, 2):
+                await waits_beside_a_timer.astart(False)
+                await until("the idle job is suspended", lambda count=count: suspended.count(False) == count)
+            assert suspended == [False, False]
+
+    pytest.importorskip(loops).run(main())

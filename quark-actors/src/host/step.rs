@@ -398,6 +398,10 @@ impl Shared {
                 if self.meet_past().await? {
                     return self.give(Ok(Bytes::new())).await;
                 }
+                // A group of steps finds the winner of its race by their times.
+                if !self.plan.frees_thread {
+                    self.journal().keep_order_of_waits(self.number, &self.path).await;
+                }
                 for failed in self.journal().take_handled(&self.path) {
                     self.journal().decided(&failed).await;
                     if self.journal().entries(|all| all.is_handled(&failed)) {

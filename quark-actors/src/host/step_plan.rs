@@ -35,7 +35,7 @@ pub enum StepKind {
 /// What a new step or wait does *in the past*, which is before its job has reached the newest one that it has stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IfPast {
-    /// It stores an empty result, and so takes effect only from now on. In a branch, that is an error.
+    /// It stores an empty result, and so takes effect only from now on. In a branch, that holds the job.
     Skip,
     /// It runs, also in a strict job.
     Run,

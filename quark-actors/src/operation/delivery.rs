@@ -234,18 +234,13 @@ impl Delivery {
             Event::Returned => None,
             _ => return None,
         };
-        let uncaught = error.and_then(|error| journal.misfit_of_ending(JOB, error));
-        if uncaught.is_some() || !self.is_strict() || journal.verdict().is_some() {
-            return uncaught;
-        }
-        let ending = error.map_or("return".to_owned(), |error| format!("end with {}", error.message()));
-        match journal.unreached_step() {
-            Some(newest) => Some(format!(
-                "it has gone on to \"{newest}\" before; if it is meant to end earlier, use `quark jobs retry --force`. It would {ending}"
-            )),
-            None => (matches!(event, Event::Failed(_)) && is_before_steps())
-                .then(|| format!("before its first stored step, it would {ending}")),
-        }
+        let uncaught = error.and_then(|error| journal.misfit_of_error(JOB, error));
+        uncaught.or_else(|| journal.misfit_of_ending(JOB, error, self.is_strict())).or_else(|| {
+            // Its steps may all be in branches, so that it has no past.
+            let Event::Failed(error) = event else { return None };
+            (self.is_strict() && journal.verdict().is_none() && is_before_steps())
+                .then(|| format!("before its first stored step, it would end with {}", error.message()))
+        })
     }
 
     pub(crate) fn is_strict(&self) -> bool {

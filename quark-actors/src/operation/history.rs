@@ -139,6 +139,9 @@ impl History {
 
     /// Begins the counts of failures and crashes, the pauses and the time until it is given up anew.
     pub(crate) fn forget_troubles(&mut self) {
+        if self.is_held {
+            self.problem.clear();
+        }
         (self.failures, self.pauses, self.first_failure, self.is_held) = (0, 0, None, false);
         self.forget_crashes();
     }

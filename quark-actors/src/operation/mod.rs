@@ -23,7 +23,9 @@ pub(crate) use self::delivery::{Delivery, Reading, run_context};
 pub(crate) use self::history::{History, Holder};
 pub(crate) use self::message::QueuedMessage;
 pub(crate) use self::purpose::Purpose;
-pub(crate) use self::run::{Context as RunContext, Ending, Event, MAX_CRASHES, Run, SLOW_END, State};
+pub(crate) use self::run::{
+    Context as RunContext, Ending, Event, MAX_CRASHES, Run, SLOW_END, State, is_crash,
+};
 pub(crate) use self::stored_work::StoredWork;
 use crate::storage::ActorKey;
 

@@ -578,7 +578,7 @@ impl Run {
     }
 }
 
-pub(super) fn is_crash(error: &Error) -> bool {
+pub(crate) fn is_crash(error: &Error) -> bool {
     error.retry_advice() == Some(RetryAdvice::Crash)
 }
 

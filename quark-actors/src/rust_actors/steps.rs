@@ -146,7 +146,7 @@ impl<'a, T: DeserializeOwned + 'a> Step<'a, T> {
     /// skipped, and for an empty reply.
     ///
     /// # Errors
-    /// Those of the step; `INVALID_ARGUMENT` for [`IfPast::Skip`] in a branch.
+    /// Those of the step.
     pub fn if_past(mut self, choice: IfPast) -> BoxFuture<'a, Result<Option<T>>> {
         self.plan.if_past = Some(choice);
         self.take(|step, value| (!value.is_empty()).then(|| decode(step, value)).transpose())

@@ -70,11 +70,8 @@ impl Shared {
 
     pub(super) async fn attempt_ended(&self, report: Report, began: SystemTime) -> Result<()> {
         self.is_only_promised.store(false, Ordering::Relaxed);
-        if let Report::Refused(error) = &report
-            && let Some(reason) = self.journal().misfit_of_ending(self.number, error)
-        {
-            self.job().hold(reason);
-            return self.halt().await;
+        if let Some(reason) = self.misfit_of(&report) {
+            return self.hold(reason).await;
         }
         if self.journal().was_told(self.number) {
             self.mark_if_lost().await?;

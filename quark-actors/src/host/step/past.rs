@@ -3,22 +3,26 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use quark_core::{Error, Result};
+use quark_core::{ErrorKind, Result};
 
-use super::Shared;
+use super::{MAX_STEPS, Report, Shared};
 use crate::host::step_plan::IfPast;
+use crate::operation::is_crash;
 use crate::operation::journal::{Arrival, Entry, EntryKind, Mark, StepPath};
 use crate::storage::ActorKey;
 
 impl Shared {
-    /// Finds out where the step stands, and holds the job or skips the step if that follows. Returns true for a wait that has ended
-    /// without an outcome.
+    /// Finds out where the step stands, and holds the job or skips the step if that follows. Returns true if it has ended
+    /// without a stored outcome.
     pub(super) async fn meet_past(&self) -> Result<bool> {
         let journal = self.journal();
         let arrival = journal.arrive(self.number, self.is_in_branch.load(Ordering::Relaxed));
         let (is_stored, mark) = journal.entries(|all| (all.has(&self.path), all.mark(&self.path)));
+        if is_stored || journal.entries(|all| all.has_inner_steps(&self.path)) {
+            Box::pin(self.store_skips()).await;
+        }
         match &arrival {
-            Arrival::InBranch => self.check_branch()?,
+            Arrival::InBranch => Box::pin(self.check_branch(!is_stored)).await?,
             Arrival::Present => journal.set_catching_up(false),
             Arrival::Past { .. } if self.plan.if_past == Some(IfPast::Run) => journal.set_catching_up(true),
             Arrival::Past { .. } => {}
@@ -31,8 +35,9 @@ impl Shared {
             let was_cancelled = mark == Some(Mark::Cancelled) && outcome.is_none();
             if (!is_stored || was_cancelled && self.entry(EntryKind::Begun).is_none())
                 && journal.verdict().is_none()
+                && Box::pin(self.add_in_past(newest, is_stored)).await?
             {
-                Box::pin(self.add_in_past(newest)).await?;
+                return Ok(true);
             }
             let is_error = outcome.as_ref().is_some_and(|outcome| outcome.outcome().is_err());
             if is_error && journal.entries(|all| all.was_present(&self.path)) {
@@ -60,13 +65,13 @@ impl Shared {
             && wait.is_some_and(|wait| was_passed(&wait) && wait.due().is_some_and(|end| end <= self.now()))
     }
 
-    fn check_branch(&self) -> Result<()> {
-        if self.plan.if_past == Some(IfPast::Skip) {
-            let problem = format!(
-                "\"{}\" runs beside other branches, where nobody knows the past; put those into a step, and give that the option",
+    async fn check_branch(&self, is_new: bool) -> Result<()> {
+        if self.plan.if_past == Some(IfPast::Skip) && is_new && self.journal().verdict().is_none() {
+            let reason = format!(
+                "\"{}\" has if_past(skip), but runs beside other branches, where nobody knows the past; make its branch a step",
                 self.path
             );
-            return Err(Error::invalid("if_past", "skip", &problem));
+            return self.hold(reason).await;
         }
         let (actor_type, method) = (self.job().context().name(), self.job().work().method());
         if self.job().is_strict() && self.job().context().is_first_warning(&format!("branches of {method}")) {
@@ -76,21 +81,61 @@ impl Shared {
         Ok(())
     }
 
-    async fn add_in_past(&self, newest: &StepPath) -> Result<()> {
+    /// Returns true if the step is skipped, and has no entry yet.
+    async fn add_in_past(&self, newest: &StepPath, is_stored: bool) -> Result<bool> {
+        let (journal, level) = (self.journal(), self.steps.level().step());
+        let skips = journal.skips(level, |skips| skips.len());
         match self.plan.if_past {
-            Some(IfPast::Skip) => return self.end_with(Ok(Bytes::new())).await,
-            Some(IfPast::Run) => {}
-            None if self.job().is_strict() => {
-                self.job().hold(format!(
-                    "\"{}\" is new, but the job has gone on to \"{newest}\" before; give it if_past or, if that step was removed on purpose, use `quark jobs retry --force`",
-                    self.path
-                ));
-                return self.halt().await;
+            Some(IfPast::Skip) if is_stored => self.end_with(Ok(Bytes::new())).await?,
+            Some(IfPast::Skip) if skips < MAX_STEPS => {
+                let skip =
+                    journal.stamped(&Entry::with_outcome(&self.path, EntryKind::Outcome, Ok(Bytes::new())));
+                journal.skips(level, |skips| skips.push(skip));
+                return Ok(true);
             }
-            None if self.journal().add_in_past() => self.warn_of_past(newest),
-            None => {}
+            Some(IfPast::Run) => {}
+            _ if self.job().is_strict() || skips > 0 => {
+                let reason = format!(
+                    "\"{}\" is new, but the job has gone on to \"{newest}\" before; if that step was renamed, restore its name; if it was removed on purpose, use `quark jobs retry --force`; otherwise give the new one if_past",
+                    self.path
+                );
+                self.hold(reason).await?;
+            }
+            _ if journal.add_in_past() => self.warn_of_past(newest),
+            _ => {}
         }
-        Ok(())
+        Ok(false)
+    }
+
+    /// Stores the skips before this step, which shows that they were in the past.
+    async fn store_skips(&self) {
+        let skips = self.journal().skips(self.steps.level().step(), std::mem::take);
+        skips.iter().for_each(|skip| self.steps.store().add(skip.clone(), Vec::new()));
+        for skip in skips {
+            self.journal().decided(&skip.path()).await;
+        }
+    }
+
+    /// Returns why the end of an attempt shows that its code does not fit its inner steps.
+    pub(super) fn misfit_of(&self, report: &Report) -> Option<String> {
+        let journal = self.journal();
+        let (error, uncaught) = match report {
+            Report::Value(_) => (None, None),
+            Report::Refused(error) => (Some(error), journal.misfit_of_error(self.number, error)),
+            Report::Failed(error) if error.kind() == ErrorKind::HandlerFailed && !is_crash(error) => {
+                (Some(error), None)
+            }
+            _ => return None,
+        };
+        let is_cut_short = || journal.is_leaving() || journal.was_told(self.number) || self.is_outlived();
+        uncaught.or_else(|| {
+            journal.misfit_of_ending(self.number, error, self.job().is_strict()).filter(|_| !is_cut_short())
+        })
+    }
+
+    pub(super) async fn hold(&self, reason: String) -> Result<()> {
+        self.job().hold(reason);
+        self.halt().await
     }
 
     /// One step that a deploy has added is usually meant for all jobs. Several places look like the rounds of a loop.

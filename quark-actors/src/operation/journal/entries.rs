@@ -11,6 +11,7 @@ use quark_core::{Error, Result};
 use super::past::{Aside, Past, Trail};
 use super::path::StepPath;
 use super::signals::{Signal, Signals, name_in};
+use super::wait_order::{Milestone, Milestones};
 use crate::letter::{OutgoingMessage, StoredError};
 use crate::limit::Limit;
 use crate::operation::history::History;
@@ -354,7 +355,7 @@ impl Entry {
     }
 
     pub(super) fn set_aside(self, aside: Aside) -> Self {
-        Self { aside: aside.bits(), ..self }
+        Self { aside: self.aside | aside.bits(), ..self }
     }
 
     pub(crate) fn for_sleep(self, is_sleep: bool) -> Self {
@@ -434,6 +435,7 @@ pub(crate) struct Entries {
     /// So many of those precede the last cancellation of a step, or the last failure of the job.
     before_cancellation: usize,
     trail: Trail,
+    milestones: Milestones,
 }
 
 impl Entries {
@@ -466,6 +468,7 @@ impl Entries {
         }
         if !entry.path.is_empty() && (entry.kind() == EntryKind::Outcome || !self.has(&path)) {
             self.order.push(path.clone());
+            self.milestones.add(&path, entry.kind() == EntryKind::Outcome, self.wait(&path).is_some());
         }
         if Mark::of(&entry).is_some_and(Mark::is_cancellation) {
             self.before_cancellation = self.order.len();
@@ -516,6 +519,15 @@ impl Entries {
         self.trail.past_of(outer, |path| self.mark(path).is_some())
     }
 
+    /// Returns how far a replay must get before a wait gives its stored outcome.
+    pub(super) fn milestone_of(&self, wait: &StepPath) -> Option<Milestone> {
+        let Milestone { step, has_ended } =
+            self.milestones.of_wait(wait).filter(|_| self.has_ended(wait))?.clone();
+        // A step that was cancelled may end only because the wait does.
+        let mark = self.mark(&step);
+        (mark != Some(Mark::Skipped)).then_some(Milestone { step, has_ended: has_ended && mark.is_none() })
+    }
+
     /// See [`Trail::was_present`].
     pub(crate) fn was_present(&self, path: &StepPath) -> bool {
         self.trail.was_present(path)
@@ -539,6 +551,10 @@ impl Entries {
 
     pub(crate) fn has(&self, path: &StepPath) -> bool {
         self.steps.contains_key(path)
+    }
+
+    pub(crate) fn has_inner_steps(&self, path: &StepPath) -> bool {
+        self.within(path).next().is_some()
     }
 
     pub(crate) fn has_ended(&self, path: &StepPath) -> bool {

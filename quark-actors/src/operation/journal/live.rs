@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::entries::{Entries, Entry, EntryKind, Mark};
 use super::idleness::Idleness;
-use super::open_steps::{Activity, Arrival, JOB, Level, OpenSteps, Rest, Wait};
+use super::open_steps::{Activity, Arrival, Level, OpenSteps, Rest, Wait};
 use super::pace::{Slow, Stopwatches};
 use super::path::StepPath;
 use super::places::Places;
@@ -629,6 +629,38 @@ impl Journal {
         }
     }
 
+    /// Keeps the [order of stored waits](super::wait_order) for a step that has just begun. It gives up on a replay that stands still,
+    /// and does so before a cancelled step would run again.
+    pub(crate) async fn keep_order_of_waits(&self, step: u64, path: &StepPath) {
+        let (is_early, has_due) = {
+            let Inner { open, entries, .. } = &mut *self.lock();
+            let is_early = entries.milestone_of(path).is_some_and(|milestone| open.put_off(step, milestone));
+            (is_early, open.early_waits().has_due())
+        };
+        if is_early {
+            Box::pin(self.outwait_milestone(step)).await;
+        } else if has_due {
+            let given = self.until(&self.decided, |inner| !inner.open.early_waits().has_due());
+            // In Rust, the job may have stopped polling such a wait.
+            if Box::pin(tokio::time::timeout(CATCHING_UP / 2, given)).await.is_err() {
+                self.lock().open.forget_due_waits();
+            }
+        }
+    }
+
+    async fn outwait_milestone(&self, wait: u64) {
+        let mut passed = None;
+        while !self.lock().open.early_waits().is_due(wait) && passed != Some(self.passed()) {
+            passed = Some(self.passed());
+            tokio::select! {
+                biased;
+                () = self.leaving() => return,
+                () = self.new_entry(wait) => passed = None,
+                () = tokio::time::sleep(CATCHING_UP / 2) => {}
+            }
+        }
+    }
+
     /// Returns the id of the signal that a step is about to take.
     pub(crate) fn offered_signal(&self, step: u64) -> Option<String> {
         self.lock().offered_signals.iter().find(|(other, _)| *other == step).map(|(_, id)| id.clone())
@@ -655,7 +687,11 @@ impl Journal {
 
     pub(crate) fn end(&self, step: u64) {
         self.change(|inner| {
+            let had_due_waits = inner.open.early_waits().has_due();
             inner.open.end(step);
+            if had_due_waits && !inner.open.early_waits().has_due() {
+                self.decided.notify_waiters();
+            }
             for (_, id) in inner.offered_signals.extract_if(.., |(other, _)| *other == step) {
                 inner.open.wake_for_signal(name_in(&id));
             }
@@ -780,20 +816,38 @@ impl Journal {
         open.past_around(step, entries).into_iter().for_each(|past| past.give_error(path.clone()));
     }
 
+    /// Gives access to the skips within a step, or within the job, that are not stored yet.
+    pub(crate) fn skips<T: Default>(&self, level: u64, access: impl FnOnce(&mut Vec<Entry>) -> T) -> T {
+        self.lock().open.skips_within(level).map(access).unwrap_or_default()
+    }
+
     /// Returns why the code of a step, or of the job, must not end with this error: an earlier run has got it too, and has gone on.
-    pub(crate) fn misfit_of_ending(&self, step: u64, error: &Error) -> Option<String> {
-        let Inner { open, entries, .. } = &*self.lock();
+    pub(crate) fn misfit_of_error(&self, step: u64, error: &Error) -> Option<String> {
+        let Inner { open, entries, .. } = &mut *self.lock();
         let (source, newest) =
-            open.past_within(step)?.source_of(|path| entries.has_ended_with(path, error))?;
+            open.past_within(step, entries)?.source_of(|path| entries.has_ended_with(path, error))?;
         Some(format!(
             "it would end at the stored error of \"{source}\", although it has gone on from that to \"{newest}\" before; catch it again: {}",
             error.message()
         ))
     }
 
-    /// Returns the newest step of the job itself, if the run has begun and has not come to that.
-    pub(crate) fn unreached_step(&self) -> Option<StepPath> {
-        self.lock().open.past_within(JOB)?.newest().cloned()
+    /// Returns why that code must not end at all, with this error or without one: it is still in the past.
+    pub(crate) fn misfit_of_ending(
+        &self,
+        step: u64,
+        error: Option<&Error>,
+        is_strict: bool,
+    ) -> Option<String> {
+        let Inner { open, entries, verdict, .. } = &mut *self.lock();
+        if verdict.is_some() || !is_strict && open.skips_within(step)?.is_empty() {
+            return None;
+        }
+        let newest = open.past_within(step, entries)?.newest()?;
+        let ending = error.map_or("return".to_owned(), |error| format!("end with {}", error.message()));
+        Some(format!(
+            "it has gone on to \"{newest}\" before; restore that name or, if it is meant to end earlier, use `quark jobs retry --force`. It would {ending}"
+        ))
     }
 
     /// Returns an entry of this run as it is to be stored.

@@ -23,6 +23,7 @@ mod places;
 mod retry;
 mod rows;
 mod signals;
+mod wait_order;
 mod way;
 
 pub(crate) use self::entries::{Dismissal, Entries, Entry, EntryKind, Mark};

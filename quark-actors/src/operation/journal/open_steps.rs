@@ -9,9 +9,10 @@ use std::time::SystemTime;
 use quark_core::{Error, ErrorKind, Result};
 use tokio::sync::Notify;
 
-use super::entries::Entries;
+use super::entries::{Entries, Entry};
 use super::past::{Aside, Past};
 use super::path::StepPath;
+use super::wait_order::{EarlyWaits, Milestone};
 use crate::persist::StoredState;
 
 /// The number of the job itself.
@@ -117,6 +118,8 @@ struct Step {
     signal: Arc<Notify>,
     /// That of the inner steps of this attempt, from the first one on.
     past: Option<Past>,
+    /// The outcomes of the inner steps that were skipped since the last stored one.
+    skips: Vec<Entry>,
     /// It has begun in a branch, or in the past.
     is_aside: bool,
     need: Need,
@@ -139,6 +142,7 @@ impl Step {
             is_finishing,
             signal,
             past: None,
+            skips: Vec::new(),
             is_aside: false,
             need: Need::Wanted,
         }
@@ -152,12 +156,19 @@ pub(super) struct OpenSteps {
     working: BTreeSet<u64>,
     last_number: u64,
     numbers: HashMap<StepPath, u64>,
+    early_waits: EarlyWaits,
 }
 
 impl Default for OpenSteps {
     fn default() -> Self {
         let steps = [(JOB, Step::new(JOB, StepPath::default(), None).into())].into();
-        Self { steps, working: BTreeSet::new(), last_number: JOB, numbers: HashMap::new() }
+        Self {
+            steps,
+            working: BTreeSet::new(),
+            last_number: JOB,
+            numbers: HashMap::new(),
+            early_waits: EarlyWaits::default(),
+        }
     }
 }
 
@@ -196,6 +207,7 @@ impl OpenSteps {
         self.numbers.insert(path.clone(), self.last_number);
         self.working.remove(&level.step);
         self.working.insert(self.last_number);
+        self.reach(&Milestone { step: path.clone(), has_ended: false });
         Ok((self.last_number, path))
     }
 
@@ -208,7 +220,7 @@ impl OpenSteps {
     pub(super) fn end_attempt(&mut self, number: u64) {
         let Some(step) = self.steps.get_mut(&number) else { return };
         (step.attempt, step.names, step.is_finishing) = (step.attempt + 1, HashSet::new(), false);
-        step.past = None;
+        (step.past, step.skips) = (None, Vec::new());
         for inner in std::mem::take(&mut step.inner) {
             self.end(inner);
         }
@@ -233,6 +245,8 @@ impl OpenSteps {
             outer.inner.remove(&number);
         }
         self.update(step.outer);
+        self.early_waits.end(number);
+        self.reach(&Milestone { step: step.path, has_ended: true });
     }
 
     pub(super) fn set_activity(&mut self, number: u64, activity: Activity) {
@@ -284,18 +298,48 @@ impl OpenSteps {
         }
     }
 
+    // ---- The order of stored waits -------------------------------------------------------------------------------
+
+    /// Returns true, and wakes the wait later, if its level has yet to reach the milestone.
+    pub(super) fn put_off(&mut self, wait: u64, milestone: Milestone) -> bool {
+        let Some(outer) = self.steps.get(&wait).map(|step| step.outer) else { return false };
+        let is_early =
+            !self.has_come_to(outer, &milestone.step) || milestone.has_ended && self.has(&milestone.step);
+        if is_early {
+            self.early_waits.add(wait, milestone);
+        }
+        is_early
+    }
+
+    fn reach(&mut self, milestone: &Milestone) {
+        for wait in self.early_waits.reach(milestone, |wait| self.steps.contains_key(wait)) {
+            self.steps[&wait].signal.notify_one();
+        }
+    }
+
+    pub(super) fn early_waits(&self) -> &EarlyWaits {
+        &self.early_waits
+    }
+
+    pub(super) fn forget_due_waits(&mut self) {
+        self.early_waits.forget_due();
+    }
+
     // ---- The past ------------------------------------------------------------------------------------------------
 
     /// Returns the past of the level in which a step has begun.
     pub(super) fn past_around(&mut self, number: u64, entries: &Entries) -> Option<&mut Past> {
-        let outer = self.steps.get(&number)?.outer;
-        let Step { past, path, .. } = &mut **self.steps.get_mut(&outer)?;
-        Some(past.get_or_insert_with(|| entries.past_of(path)))
+        self.past_within(self.steps.get(&number)?.outer, entries)
     }
 
     /// Returns the past of the level within a step, or within the job.
-    pub(super) fn past_within(&self, number: u64) -> Option<&Past> {
-        self.steps.get(&number)?.past.as_ref()
+    pub(super) fn past_within(&mut self, number: u64, entries: &Entries) -> Option<&mut Past> {
+        let Step { past, path, .. } = &mut **self.steps.get_mut(&number)?;
+        Some(past.get_or_insert_with(|| entries.past_of(path)))
+    }
+
+    pub(super) fn skips_within(&mut self, number: u64) -> Option<&mut Vec<Entry>> {
+        Some(&mut self.steps.get_mut(&number)?.skips)
     }
 
     /// Records that the level has come to a step. It is in a branch if its host says so, or if another is open beside it.

@@ -5,6 +5,8 @@
 //! 2. **A step that has begun in the past, or in a branch, is never the newest.** Its entries say so, or a crash would turn the past into
 //!    the present. Neither is a step that is cancelled or skipped, nor any that precedes an operator's order to skip.
 //! 3. **The past also ends at a step that is to begin again**, because the steps behind it have followed from an outcome that is gone.
+//! 4. **A skip is stored only when its level comes to a stored step.** If a deploy has renamed the newest step, the past never ends, and
+//!    what was skipped behind the last stored step is the future.
 
 use std::collections::BTreeMap;
 

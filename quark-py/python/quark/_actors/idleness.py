@@ -16,7 +16,7 @@ import sys
 import time
 import types
 import weakref
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Iterator
 from typing import Any, Optional
 
@@ -144,15 +144,28 @@ def _runs_on(loop: asyncio.AbstractEventLoop) -> "dict[Level, _Run]":
     for task in asyncio.all_tasks(loop):
         if (level := level_in(_context_of(task))) is not None:
             runs[level.outermost].tasks[task] = level
-    for timer in [*getattr(loop, "_scheduled", ()), *getattr(loop, "_ready", ())]:
-        level = None if timer.cancelled() else level_in(timer._context)
+    timers = _timers_of(loop)
+    for run in runs.values():
+        run.has_timer = timers is None
+    for timer in timers or ():
+        level = None if timer.cancelled() else level_in(_context_of(timer))
         if level is not None and not level.is_within_finished:
             runs[level.outermost].has_timer = True
     return runs
 
 
+def _timers_of(loop: Any) -> Optional[list[Any]]:
+    """Returns its timers and its ready callbacks; None for an unknown kind of loop."""
+    if isinstance(loop, asyncio.BaseEventLoop):
+        return [*vars(loop)["_scheduled"], *vars(loop)["_ready"]]
+    if not isinstance(loop, getattr(sys.modules.get("uvloop"), "Loop", ())):
+        return None
+    collections = (list(one) for one in gc.get_referents(loop) if type(one) in (set, deque))
+    return [one for many in collections for one in many if type(one).__name__ in ("Handle", "TimerHandle")]
+
+
 def _context_of(task: Any) -> contextvars.Context:
-    """Before Python 3.12, only the garbage collector shows it."""
+    """Also takes a timer. Before Python 3.12, only the garbage collector shows it."""
     candidates = [task.get_context()] if hasattr(task, "get_context") else gc.get_referents(task)
     found = next((one for one in candidates if type(one) is contextvars.Context), None)
     return getattr(task, "_context", contextvars.Context()) if found is None else found

@@ -102,6 +102,10 @@ class Level:
         others = (other for other in self._branches if other is not task and not other.done())
         return id(task) != self.task or bool(self.unawaited) or next(others, None) is not None
 
+    def has_cancelled_branch(self, task: "asyncio.Task[Any]") -> bool:
+        """Returns whether this task is its own, and another one is in a step only because it has not run since its cancellation."""
+        return bool(self._tasks) and id(task) == self.task and any(map(_is_about_to_be_cancelled, self._tasks))
+
     @property
     def live_branches(self) -> int:
         """The number of tasks that have taken steps, and have not ended."""
@@ -161,6 +165,12 @@ class Level:
             for task in self._tasks:
                 task.cancel()
             raise
+
+
+def _is_about_to_be_cancelled(task: "asyncio.Task[Any]") -> bool:
+    """`Task.cancelling` needs Python 3.11."""
+    awaited = getattr(task, "_fut_waiter", None)
+    return bool(getattr(task, "_must_cancel", False) or awaited is not None and awaited.cancelled())
 
 
 def _job_view() -> Optional[View]:

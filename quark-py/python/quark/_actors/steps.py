@@ -121,7 +121,7 @@ class _Entry(Coroutine[Any, Any, _Result]):
 
     def if_past(self, choice: Literal["skip", "run"]) -> "Self":
         """Says what it does if it is new, and the job has not yet come to the newest step that it has stored, as in the old rounds
-        of a loop. ``"skip"`` stores None as its result, and is an error in a branch. ``"run"`` runs it, also in a strict job.
+        of a loop. ``"skip"`` stores None as its result, and holds the job in a branch. ``"run"`` runs it, also in a strict job.
         """
         self._check_is_new()
         if choice not in ("skip", "run"):
@@ -161,6 +161,8 @@ class _Entry(Coroutine[Any, Any, _Result]):
         asyncio, bridge = _asynchronous()
         to_loop = bridge()
         task: Any = asyncio.current_task(to_loop.loop())
+        if self._level.has_cancelled_branch(task):
+            await asyncio.sleep(0)  # The losers of a race leave their steps, so that this one is not beside them.
         try:
             step = self._begin(task)
             try:
