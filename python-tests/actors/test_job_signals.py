@@ -46,6 +46,40 @@ async def test_waits_take_signals_in_order_and_one_for_each_key(quark_cluster, e
             await job.signal("review", "late")
 
 
+async def test_waits_that_begin_together_end_in_the_order_of_their_stored_signals(quark_cluster):
+    async def wait(name):
+        await quark.until(name)
+        order.append(name)
+
+    @quark.task
+    async def signals_in_order() -> None:
+        await quark.until("go")
+        await asyncio.gather(wait("approve"), wait("reject"))
+
+    order = []
+    async with quark_cluster.silo("a", tasks=[signals_in_order]):
+        job = await signals_in_order.astart()
+        for name in ("reject", "approve", "go"):
+            await job.signal(name)
+        await job.result(LIMIT)
+    assert order == ["reject", "approve"]
+
+
+async def test_a_step_with_the_name_of_a_signal_has_not_read_it(quark_cluster):
+    @quark.task
+    async def signals_namesake() -> None:
+        await quark.step("ship", str, "shipped")
+        await quark.until("end")
+        await quark.until("price").returns(float)
+
+    async with quark_cluster.silo("a", tasks=[signals_namesake]):
+        job = await signals_namesake.astart()
+        for name in ("ship", "price", "end"):
+            await job.signal(name, 1)
+        await job.result(LIMIT)
+        assert (await job.info()).unread_signals == ("ship",)
+
+
 async def test_waits_side_by_side_get_different_signals(quark_cluster):
     async with quark_cluster.silo("a", tasks=TASKS):
         job = await signals_side_by_side.astart()

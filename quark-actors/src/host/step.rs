@@ -427,6 +427,10 @@ impl Shared {
             (round, Report::Value(value)) => {
                 if !matches!(round, Round::Converting) {
                     self.journal().outwait_replay().await;
+                } else if matches!(self.plan.kind, StepKind::Signal(_)) {
+                    // The other waits of its race may have begun only after it had found its signal.
+                    Box::pin(self.journal().outwait_earlier_signals(self.number)).await;
+                    Box::pin(self.check_is_needed()).await?;
                 }
                 let outcome = self.check_size(&value).map(|()| value).map_err(|error| self.failed(&error));
                 self.end_with(outcome).await?;

@@ -160,6 +160,7 @@ impl Shared {
         let number = self.journal().entries(|entries| entries.number(&self.path, EntryKind::Wait));
         let entry = Entry::with_outcome(&self.path, EntryKind::Outcome, outcome).with_number(number);
         let entry = entry
+            .for_signal(matches!(self.plan.kind, StepKind::Signal(_)))
             .with_signal(self.plan.signal.as_ref().and_then(|_| self.journal().offered_signal(self.number)));
         self.store(
             undo.into_iter().fold(entry, |entry, undo| entry.with_undo(undo, self.journal().next_undo())),

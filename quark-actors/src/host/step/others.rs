@@ -103,7 +103,9 @@ impl Shared {
             journal.outwait_replay().await;
             return self.end_with(Ok(Bytes::new())).await.map(|()| None);
         };
-        journal.outwait_earlier_signals(self.number, &signal).await;
+        journal.find_signal(self.number, &signal);
+        journal.outwait_replay().await;
+        journal.outwait_earlier_signals(self.number).await;
         self.check_is_needed().await?;
         *self.round.lock().expect("no panic while locked") = Round::Converting;
         Ok(Some(Next::Convert(JSON.to_owned(), signal.value().clone())))

@@ -187,6 +187,9 @@ pub(crate) struct Entry {
     /// For a wait: it gets no outcome, and ends at its time.
     #[prost(bool, tag = "31")]
     is_sleep: bool,
+    /// For an outcome: it is that of a wait for a signal.
+    #[prost(bool, tag = "32")]
+    is_of_signal: bool,
 }
 
 impl Entry {
@@ -360,6 +363,10 @@ impl Entry {
 
     pub(crate) fn for_sleep(self, is_sleep: bool) -> Self {
         Self { is_sleep, ..self }
+    }
+
+    pub(crate) fn for_signal(self, is_of_signal: bool) -> Self {
+        Self { is_of_signal, ..self }
     }
 
     pub(crate) fn is_sleep(&self) -> bool {
@@ -575,7 +582,13 @@ impl Entries {
         let was_read = |name: &str| {
             let mut outcomes =
                 self.of_kind(EntryKind::Outcome).filter(|it| it.path.rsplit('\n').next() == Some(name));
-            outcomes.any(|outcome| outcome.other.is_empty() && outcome.outcome() != Ok(Bytes::new()))
+            // A step may have the name too. Quark 0.3.0 does not tell its outcome from that of a wait.
+            let is_of_wait = |outcome: &Entry| {
+                outcome.is_of_signal
+                    || self.wait(&outcome.path()).is_some()
+                    || self.signals.first(name).is_some_and(|signal| *signal.value() == outcome.value)
+            };
+            outcomes.any(|it| it.other.is_empty() && it.outcome() != Ok(Bytes::new()) && is_of_wait(it))
         };
         self.signals.unread(was_read).take(MAX_NAMED).cloned().collect()
     }

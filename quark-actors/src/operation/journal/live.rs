@@ -606,12 +606,17 @@ impl Journal {
         self.until(&self.decided, |inner| !inner.is_giving_signal_back()).await;
     }
 
+    /// Records that a wait has found its signal.
+    pub(crate) fn find_signal(&self, step: u64, signal: &Signal) {
+        let Inner { signalled, entries, .. } = &mut *self.lock();
+        signalled.push((step, entries.signals().place_of(signal)));
+    }
+
     /// Waits until the other waits have ended whose signals were sent before this one's. Otherwise a stop could come too late for
     /// what a later signal has set off.
-    pub(crate) async fn outwait_earlier_signals(&self, step: u64, signal: &Signal) {
-        let place = self.entries(|all| all.signals().place_of(signal));
-        self.lock().signalled.push((step, place));
-        self.outwait_replay().await;
+    pub(crate) async fn outwait_earlier_signals(&self, step: u64) {
+        let own = self.lock().signalled.iter().find(|(other, _)| *other == step).copied();
+        let Some((_, place)) = own else { return };
         let is_first =
             self.until(&self.decided, |inner| inner.signalled.iter().all(|(_, other)| *other >= place));
         // In Rust, the job may have stopped polling the other wait.
