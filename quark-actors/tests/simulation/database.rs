@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use futures_util::FutureExt as _;
 use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome, RowChange, TOMBSTONE_LIFETIME};
 use quark_actors::storage::jobs::{
-    JobChange, JobId, JobQuery, JobRow, JobStore as _, Stage, StoredEntry, WholeJob,
+    JobChange, JobId, JobQuery, JobRow, JobStatus, JobStore as _, Stage, StoredEntry, WholeJob,
 };
 use quark_actors::storage::queues::{MessageId, Progress, Queue, QueueStore as _, QueueSummary};
 use quark_actors::storage::{
@@ -111,6 +111,8 @@ impl Database {
         let removed: Vec<_> = removed.collect();
         let is_entry = |row: &RowChange| matches!(row, RowChange::Job(_, change) if matches!(**change, JobChange::Add { .. }));
         let has_entry = commit.rows.iter().any(is_entry);
+        let is_start = |row: &RowChange| matches!(row, RowChange::Job(_, change) if matches!(**change, JobChange::Start(_)));
+        let starts_invoice = key.actor_type == invoices::TYPE && commit.rows.iter().any(is_start);
         let told = commit.rows.iter().filter_map(|row| match row {
             RowChange::Job(job, _) if *job.actor() != key && job.actor().actor_type == TYPE => {
                 Some(job.actor().clone())
@@ -135,6 +137,9 @@ impl Database {
         let is_stored = result.as_ref().is_ok_and(Outcome::is_stored);
         if result == Ok(Outcome::StoredAtFront) {
             self.run.count(Situation::MessageAtFront);
+        }
+        if starts_invoice && is_stored && origin.is_late {
+            invoices::note_late_start();
         }
         if has_entry && is_stored && origin.is_late {
             self.run.count(Situation::LateEntry);
@@ -228,6 +233,7 @@ impl Database {
             Queued {
                 claim: Claim::of_job(&row.state),
                 is_pausing: row.state.retry_at.is_some(),
+                is_suspended: row.state.status == JobStatus::Waiting && row.state.retry_at.is_none(),
                 is_watching: !row.state.watched.is_empty(),
                 has_journal: entries.iter().any(|entry| !entry.key.name.is_empty()),
                 has_undos: row.state.has_undos,

@@ -25,6 +25,12 @@ const RECEIPT: u32 = 7;
 
 /// Each seed has its own process.
 static IS_MENDED: AtomicBool = AtomicBool::new(false);
+static HAS_LATE_START: AtomicBool = AtomicBool::new(false);
+
+/// Records that the store has applied a start after its silo had given up on it.
+pub(crate) fn note_late_start() {
+    HAS_LATE_START.store(true, Ordering::Relaxed);
+}
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Facts {
@@ -107,8 +113,11 @@ async fn check(run: &Run) -> Result<(), String> {
         return check_expiry(&job, retried).await;
     }
     run.count(Situation::ForgottenJob);
+    HAS_LATE_START.store(false, Ordering::Relaxed);
     let (): () = insist(|| invoice.call("forget", ())).await.map_err(|error| format!("forget: {error}"))?;
-    insist(|| job.status()).await.map_or(Ok(()), |status| Err(format!("it is forgotten, and {status:?}")))
+    // "It also erases the keys, so a start with an unknown outcome that reaches the store afterwards runs again."
+    let status = insist(|| job.status()).await.ok().filter(|_| !HAS_LATE_START.load(Ordering::Relaxed));
+    status.map_or(Ok(()), |status| Err(format!("it is forgotten, and {status:?}")))
 }
 
 async fn check_facts(invoice: &ActorRef) -> Result<(), String> {

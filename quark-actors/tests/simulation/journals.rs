@@ -259,7 +259,7 @@ pub(crate) struct Journals {
     /// By actor.
     stored: BTreeMap<usize, Vec<StoredJournal>>,
     records: BTreeMap<MessageId, JobRecord>,
-    /// For each job, the last write that has stored an outcome.
+    /// For each job, the last write that has stored an outcome or a suspension.
     progressed: BTreeMap<LetterId, Moment>,
     /// The tests of a job on each silo, the last of each step, in their order.
     tested: BTreeMap<(LetterId, SiloId), Vec<ConditionTest>>,
@@ -537,6 +537,9 @@ impl Journals {
             }
         }
         for job in write.mail.iter().filter(|queued| queued.actor == write.actor) {
+            if job.is_suspended {
+                self.progressed.insert(job.letter, now);
+            }
             for step in self.steps.get_mut(&job.letter).into_iter().flat_map(BTreeMap::values_mut) {
                 let met = step.plan.met_by(model, job.letter, write.after.entries());
                 step.met_since = met.map(|_| step.met_since.unwrap_or(model.time()));

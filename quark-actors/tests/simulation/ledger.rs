@@ -28,6 +28,7 @@ pub(crate) struct Queued {
     pub(crate) claim: Option<Claim>,
     /// It has failed, and its next run has not begun.
     pub(crate) is_pausing: bool,
+    pub(crate) is_suspended: bool,
     /// It is a job that is suspended, and watches the state.
     pub(crate) is_watching: bool,
     pub(crate) has_journal: bool,
@@ -49,6 +50,7 @@ impl Queued {
             is_untried: false,
             claim: None,
             is_pausing: false,
+            is_suspended: false,
             is_watching: false,
             has_journal: false,
             has_undos: false,

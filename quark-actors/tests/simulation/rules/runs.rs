@@ -229,7 +229,7 @@ pub(super) fn no_attempt_beyond_the_last(model: &Model, event: &Event) -> Option
     let start = Start::of(model, event).filter(|start| start.letter().is_some() && !start.must_settle())?;
     let counts = |run: &&MethodRun| {
         run.ending == Some(Ending::Failed)
-            // A stored outcome resets the job's counts of crashes and failures.
+            // "A job's count starts over when it completes a step or is suspended."
             && !start.letter().is_some_and(|letter| model.journals().has_progressed_since(letter, run.id))
             && !start.follows_fault(run)
             && !start.may_follow_cancellation(run)
