@@ -216,6 +216,9 @@ async def test_a_command_means_the_same_however_the_job_was_started(way, request
     cases, taken = ["/".join(pair) for pair in pairs], {}
 
     def apply(case, command):
+        if command == "signal" and way == "sql":
+            with psycopg.connect(stage.url) as connection:
+                return quark.sql.signal(connection, task_of(case), "go")
         if command == "signal":
             return task_of(case).signal("go")
         if command == "forget":

@@ -1,5 +1,7 @@
 """Signals and starts that commit with the application's transaction."""
 
+import asyncio
+
 import psycopg
 import psycopg_pool
 import pytest
@@ -64,6 +66,28 @@ async def test_a_committed_signal_beats_the_timeout_although_no_silo_has_taken_i
             with psycopg.connect(db.url) as connection:
                 quark.sql.signal(connection, job, "paid", "in time")
             assert await job.result(LIMIT) == ["in time", None]
+
+
+@pytest.mark.parametrize("status", ["failed", "cancelled", "done"])
+async def test_a_job_that_ends_has_the_signals_that_were_committed_before(db, status):
+    async def prepare() -> None:
+        with psycopg.connect(db.url) as connection:
+            connection.execute("SELECT quark.signal_task('hasty', '7', 'paid', cluster => %s)", (db.cluster,))
+
+    @quark.task(retry=quark.Retry(attempts=1))
+    async def hasty() -> None:
+        await quark.step("prepare", prepare)
+        if status == "failed":
+            raise ConnectionError("down")
+
+    job = await hasty.using(id=7).astart()
+    if status == "cancelled":
+        await prepare()
+        await job.cancel()
+    async with db.silo(tasks=[hasty]):
+        await asyncio.gather(job.result(LIMIT), return_exceptions=True)
+    info = await job.info()
+    assert (info.status, list(info.unread_signals)) == (status, ["paid"])
 
 
 async def test_a_signal_whose_job_ends_before_the_commit_is_logged(db, caplog):

@@ -199,7 +199,7 @@ pub(crate) async fn finish(link: &StoreLink, jobs: Vec<JobId>) -> Result<Vec<Job
             if !job.status().has_ended()
                 && entries.dismissal() == Some(Dismissal::Erased)
                 && entries.is_settled()
-                && let Some((rows, _)) = lines::ending(&context, &job).await?
+                && let Some((rows, _)) = lines::ending(&context, &job, NOBODY).await?
             {
                 link.commit_rows(id.actor().clone(), rows).await?;
             }

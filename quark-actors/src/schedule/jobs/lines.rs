@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use quark_core::{Error, ErrorKind, Result};
 
-use super::reads;
+use super::{reads, signals};
 use crate::operation::QueuedMessage;
 use crate::operation::job::{Change, Command, JobEnd, JobId, JobRecord, Line, Phase, Skipped, StoredJob};
 use crate::persist::StoreLink;
@@ -176,10 +176,12 @@ pub(crate) async fn apply(
 pub(crate) async fn ending(
     context: &TypeContext,
     job: &StoredJob,
+    wake: Wake<'_>,
 ) -> Result<Option<(Rows, Option<JobRecord>)>> {
     let link = context.link()?;
     // A job is kept by the store's clock, which a new silo may not have read yet.
     link.now().await?;
+    Box::pin(signals::take_in(link, Some(job.actor()), wake)).await?;
     let entries = &reads::entries(link, job.id()).await?;
     Ok(entries.verdict().map(|verdict| {
         let (history, outcome, dismissal) = (job.history(), &Err(verdict), entries.dismissal());
@@ -193,7 +195,7 @@ pub(crate) async fn end_cancelled(link: &StoreLink, id: &JobId, wake: Wake<'_>) 
     let job = reads::load(link, id).await?;
     let context = TypeContext::stand_in(id.actor().actor_type.clone(), link.clone());
     if let Some(job) = job.filter(|job| job.policy().runs_anywhere() && StoredJob::ends_at_once(job.row()))
-        && let Some((rows, record)) = ending(&context, &job).await?
+        && let Some((rows, record)) = ending(&context, &job, wake).await?
         && commit(link, id.actor(), rows, None, wake).await?
     {
         record.inspect(JobRecord::warn_of_unread_signals);

@@ -32,7 +32,8 @@ pub(crate) async fn carry_out(courier: &Courier<'_>) -> Result<bool> {
 
 /// Ends a job that [needs no run](StoredJob::ends_at_once) for that.
 pub(crate) async fn end(courier: &Courier<'_>, job: &StoredJob) -> Result<()> {
-    if let Some((rows, record)) = lines::ending(courier.context, job).await?
+    if let Some((rows, record)) =
+        lines::ending(courier.context, job, &|to, wakeup| courier.wake(to, wakeup)).await?
         && courier.commit_ending(rows, job.id().message(), record.clone()).await?
     {
         record.inspect(JobRecord::warn_of_unread_signals);

@@ -29,7 +29,7 @@ use crate::rows::Rows;
 use crate::schedule::controls::KnownOrders;
 use crate::schedule::job_census;
 use crate::schedule::jobs::new_job::NewJob;
-use crate::schedule::jobs::{lines, reads};
+use crate::schedule::jobs::{lines, reads, signals};
 use crate::schedule::reminders::cron_jobs;
 use crate::schedule::wakeup::{Receivers, Wakeup};
 use crate::storage::ActorKey;
@@ -316,11 +316,16 @@ impl Courier<'_> {
             false => self.commit(rows).await,
         };
         let mut pause = STORE_PAUSES.0;
+        let mut lacks_signals = ends_job && ends_after_signals(delivery, &ending);
+        let wake = &|to, wakeup| self.wake(to, wakeup);
         loop {
             let commit = async {
+                if lacks_signals {
+                    Box::pin(signals::take_in(self.link, Some(&self.actor), wake)).await?;
+                    lacks_signals = false;
+                }
                 if ends_job && delivery.ends_after_arrivals() {
-                    Box::pin(lines::take_in(self.link, &self.actor, &|to, wakeup| self.wake(to, wakeup)))
-                        .await?;
+                    Box::pin(lines::take_in(self.link, &self.actor, wake)).await?;
                 }
                 match JournalStore::of(delivery) {
                     Some(store)
@@ -397,6 +402,13 @@ impl Courier<'_> {
         }
         result
     }
+}
+
+/// Returns true if a job must get the signals of committed transactions before it ends. Its retry would lack them, and those of a
+/// workflow with an id would go to the next one. Other jobs are spared the read.
+fn ends_after_signals(job: &Delivery, ending: &Ending) -> bool {
+    let has_entries = || job.journal().is_some_and(|journal| journal.entries(Entries::len) > 0);
+    *ending != Ending::Done || job.stored_job().may_meet_arrivals() && has_entries()
 }
 
 /// Returns true if a job ends without success, and was not cancelled.
