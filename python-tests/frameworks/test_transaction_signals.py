@@ -101,6 +101,21 @@ async def test_a_signal_whose_job_ends_before_the_commit_is_logged(db, caplog):
         await until("the warning", lambda: "the signal of a transaction has reached nobody" in caplog.text)
 
 
+async def test_only_a_new_signal_by_id_goes_to_the_next_job_if_the_first_ends_before_the_commit(db):
+    line = seats.using(id=7)
+    async with db.silo(tasks=[seats]):
+        old = await line.astart(LIMIT)
+        with psycopg.connect(db.url) as connection:
+            new = quark.sql.start(connection, line.using(if_exists="skip"), LIMIT)
+            assert quark.sql.signal(connection, old, "paid", "by handle")
+            for value, key in [("a", "a"), ("b", "b"), ("c", None), ("d", "d")]:
+                assert quark.sql.signal(connection, line, "paid", value, idempotency_key=key)
+            await line.asignal("paid", "a", idempotency_key="a")
+            await old.signal("paid", "b", idempotency_key="b")
+            assert await old.result(LIMIT) == ["a", "b"]
+        assert await seats.ajob(new).result(LIMIT) == ["c", "d"]
+
+
 async def test_a_task_that_starts_itself_with_skip_from_a_transaction_goes_on(db):
     runs = []
 

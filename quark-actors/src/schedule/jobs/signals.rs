@@ -121,13 +121,15 @@ pub(crate) async fn take_in_page(link: &StoreLink, only: Option<&ActorKey>, wake
 async fn store_in_order(link: &StoreLink, signals: Vec<&HandedSignal>, wake: Wake<'_>) -> Result<()> {
     for handed in signals {
         let signal = Signal::decode(handed.body().clone()).unwrap_or_default();
-        let Some(id) = signal.job().map(|job| JobId::new(handed.actor().clone(), job)) else { continue };
+        let Some(mut id) = signal.job().map(|job| JobId::new(handed.actor().clone(), job)) else { continue };
         let mut stored = store(link, &id, &signal, wake).await;
-        // The arrival of a turn leaves no alias if it leads to another job.
-        if let (Ok(None), Some(signal)) = (&stored, signal.for_other_job())
-            && let Some(job) = oldest(link, id.actor(), wake).await?
+        // The job may have ended before the commit. And the arrival of a turn leaves no alias if it leads to another job.
+        while matches!(stored, Ok(None | Some((_, false))))
+            && let Some(signal) = signal.for_other_job()
+            && let Some(job) = oldest(link, id.actor(), wake).await?.filter(|job| *job.id() != id)
         {
-            stored = store(link, job.id(), &signal, wake).await;
+            id = job.id().clone();
+            stored = store(link, &id, &signal, wake).await;
         }
         let problem = match stored {
             Ok(Some((_, true))) => continue,
