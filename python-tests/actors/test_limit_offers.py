@@ -136,6 +136,30 @@ async def test_descendants_borrow_the_slot_of_their_family_one_at_a_time(quark_c
     assert (Provider.calls.count("leaf"), Provider.most) == (6, 1)
 
 
+@pytest.mark.parametrize("limits", [[ONE], [ONE["ann"], ONE]], ids=["one", "two"])
+async def test_the_jobs_ahead_of_a_child_borrow_its_slot_and_so_do_their_children(quark_cluster, limits):
+    @quark.task
+    async def offers_sync(label: str) -> None:
+        await quark.sleep("prepare", 60)
+        if label == "second":
+            await quark.step("child", urgent, label)
+        else:
+            await quark.step("call", call, label).limit(*limits)
+
+    @quark.task
+    async def offers_nightly() -> None:
+        await quark.step("child", offers_sync.using(id="ann"), "child").limit(*limits)
+
+    async with quark_cluster.silo("a", tasks=[offers_sync, offers_nightly, urgent]):
+        for label in ("first", "second"):
+            await offers_sync.using(id="ann").astart(label)
+        await offers_nightly.astart()
+        await quark_cluster.advance(10)
+        await urgent.astart("stranger")
+        await quark_cluster.advance(minutes=10)
+    assert (Provider.calls, Provider.most) == (["first", "second", "child", "stranger"], 1)
+
+
 async def test_a_retried_child_waits_for_its_slot_again(quark_cluster):
     async with quark_cluster.silo("a", tasks=TASKS):
         Provider.is_down = True

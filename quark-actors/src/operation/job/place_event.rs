@@ -18,7 +18,7 @@ pub(crate) enum PlaceEventKind {
     Free = 2,
     /// The job has not seen it granted.
     Withdraw = 3,
-    /// It still waits, and its program has these numbers.
+    /// It still waits, and its program has these numbers. Or it has its slot, and names the jobs [ahead](PlaceEvent::ahead).
     Numbers = 4,
 }
 
@@ -50,6 +50,9 @@ pub(crate) struct PlaceEvent {
     /// The step has the slots of other limits already.
     #[prost(bool, tag = "24")]
     pub(crate) is_passed_on: bool,
+    /// For a slot that is held for a child: the ids of the messages of the jobs that must end before it can run.
+    #[prost(string, repeated, tag = "25")]
+    pub(crate) ahead: Vec<String>,
 }
 
 /// What may let a request pass others.
@@ -104,6 +107,7 @@ impl PlaceEvent {
             grant: self.grant.clone(),
             standing: self.standing.clone(),
             is_passed_on: true,
+            ahead: self.ahead.clone(),
             ..next
         }
     }

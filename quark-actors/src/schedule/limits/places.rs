@@ -5,11 +5,13 @@
 //!
 //! Requests are served in order, with three exceptions:
 //!
-//! 1. **A slot that is held for a child is lent to one of its descendants at a time**, so a family never waits for itself.
+//! 1. **A slot that is held for a child is lent to one of its descendants at a time**, so a family never waits for itself. The jobs
+//!    ahead of the child in its line may borrow it too, and so may their descendants.
 //! 2. **A request goes first whose job has had an [offer](super::offers), and could not come to use it.**
 //! 3. **A request makes way for one whose family holds a limit that it needs next**, even if it has its slot already. Each would
 //!    otherwise wait for the other.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
@@ -44,6 +46,9 @@ pub(crate) struct Places {
     /// The children for which they are held.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     children: BTreeMap<String, String>,
+    /// The jobs that are [ahead](PlaceEvent::ahead) of those children.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    ahead: BTreeMap<String, BTreeSet<String>>,
     /// For those that are borrowed: the ticket of the lender.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     loans: BTreeMap<String, String>,
@@ -65,11 +70,18 @@ pub(crate) struct Places {
 }
 
 impl Places {
-    /// Takes the numbers of a request. Returns what passes it on, if its request has gone to a further limit.
+    /// Takes the numbers of a request, or the jobs ahead of its child. Returns what passes it on, if its request has gone to a further limit.
     pub(crate) fn hear(&mut self, event: &PlaceEvent) -> Option<RowChange> {
         // An attempt that has its place may have asked before the numbers were changed.
         if matches!(event.kind(), PlaceEventKind::Ask | PlaceEventKind::Numbers) {
             self.numbers = event.numbers.unwrap_or(self.numbers);
+        }
+        if !event.ahead.is_empty()
+            && self.numbers.at_once.is_some()
+            && self.children.contains_key(&event.ticket)
+        {
+            self.ahead.insert(event.ticket.clone(), event.ahead.iter().cloned().collect());
+            self.wanted.insert(event.ticket.clone());
         }
         self.next_limits.get(&event.ticket).map(|next| event.passed_on().sent_to(next))
     }
@@ -112,12 +124,18 @@ impl Places {
         Some(line.remove(place))
     }
 
-    /// Iterates over the slots that are held for the job of a request, or for an ancestor of it.
+    /// Iterates over the slots that are held for the job of a request, for an ancestor of it, or for a job behind one of these.
     fn lenders(&self, asked: &PlaceEvent) -> impl Iterator<Item = &String> {
         let family = asked.standing.as_ref().map_or(&[][..], |standing| &standing.family);
         let children =
             self.children.iter().take_while(|_| !family.is_empty() && self.numbers.at_once.is_some());
-        children.filter(|(_, child)| family.contains(child)).map(|(ticket, _)| ticket)
+        let own = LazyCell::new(|| asked.job.parse().ok().map(|job: JobId| job.message().to_string()));
+        let behind = self
+            .ahead
+            .iter()
+            .filter(move |(_, ahead)| own.iter().chain(family).any(|job| ahead.contains(job)));
+        let relatives = children.filter(|(_, child)| family.contains(child));
+        relatives.map(|(ticket, _)| ticket).chain(behind.map(|(ticket, _)| ticket))
     }
 
     fn free_lender(&self, asked: &PlaceEvent) -> Option<&String> {
@@ -185,6 +203,7 @@ impl Places {
         self.next_limits.remove(ticket);
         self.needs.remove(ticket);
         self.children.remove(ticket);
+        self.ahead.remove(ticket);
         self.offers.remove(ticket);
         self.wanted.remove(ticket);
         // Whoever has borrowed from it has the slot in its place.
