@@ -199,6 +199,24 @@ async def test_a_retry_spares_a_newer_job_that_replaces_it(quark_cluster):
         assert (await ask(lambda: failed.retry(force=True))).done == 1
 
 
+async def test_a_retry_spares_a_newer_job_wherever_its_arguments_came_from_unless_that_never_ran(quark_cluster):
+    async with quark_cluster.silo("a", tasks=TASKS):
+        cases, admin = ("again", "replaced", "retried", "cancelled"), Admin(quark_cluster.url, "quark")
+        jobs = {case: admin.jobs(endings_work, id=case) for case in cases}
+        for case in cases:
+            if case in ("replaced", "retried"):
+                await endings_work.using(id=case, delay=3600).astart("done")
+            await endings_work.using(id=case, if_exists="replace").astart("failed")
+        await quark_cluster.advance(100)
+        assert (await ask(lambda: jobs["again"].run_again(force=True))).done == 1
+        assert (await ask(jobs["retried"].retry)).done == 1
+        await quark_cluster.advance(100)
+        for case in cases:
+            newer = await endings_work.using(id=case, delay=3600, if_exists="replace").astart("done")
+        await newer.cancel()
+        assert [case for case in cases if (await ask(jobs[case].retry)).done] == ["cancelled"]
+
+
 async def test_a_bulk_retry_keeps_the_order_of_an_id_and_a_bulk_cancellation_lets_none_begin(quark_cluster):
     ran, is_down = [], True
 

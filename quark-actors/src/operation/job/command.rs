@@ -97,13 +97,11 @@ impl Skipped {
 impl Command<'_> {
     /// Returns the stages of the other jobs that it must see.
     pub(crate) fn stages(&self, job: &StoredJob) -> &'static [Stage] {
-        let may_meet = job.body().if_exists() != IfExists::Queue;
+        let may_meet = job.if_exists() != IfExists::Queue;
         match self {
             Self::Start { .. } | Self::Admit if may_meet => &Stage::OPEN,
             Self::Change(Change::RunAgain { is_forced: false, .. }) if may_meet => &Stage::ALL,
-            Self::Change(Change::Retry { is_forced: false })
-                if job.body().if_exists() == IfExists::Replace =>
-            {
+            Self::Change(Change::Retry { is_forced: false }) if job.if_exists() == IfExists::Replace => {
                 &Stage::ALL
             }
             Self::Change(Change::Erase(_)) => &[Stage::Ended],
@@ -151,7 +149,7 @@ impl Change<'_> {
                 "has sent undos, so it can only be run again"
             }
             Self::RunAgain { .. } if job.may_lack_arguments() => "has no stored arguments",
-            _ if others.iter().any(|other| is_successor(other, job)) => {
+            _ if others.iter().any(|other| self.would_overwrite(other, job)) => {
                 "has a newer job with its id, which its arguments would overwrite; dismiss it, or use --force"
             }
             Self::Retry { .. } => {
@@ -160,6 +158,18 @@ impl Change<'_> {
             Self::RunAgain { entries, .. } => return Ok(run_again(job, entries, now)),
         };
         Err(Skipped::Because(reason))
+    }
+
+    fn would_overwrite(&self, other: &StoredJob, job: &StoredJob) -> bool {
+        let place = |job: &StoredJob| {
+            (job.progress().replaced.map_or(job.row().start.sent, from_millis), job.row().number)
+        };
+        let row = other.row();
+        let never_runs =
+            StoredJob::ends_at_once(row) || other.status() == JobStatus::Cancelled && !row.state.was_claimed;
+        // Of several cancelled jobs that are run again, the newest must win.
+        let is_void = Phase::of(row) == Phase::Alias || never_runs && matches!(self, Self::Retry { .. });
+        other.method() == job.method() && !is_void && place(other) > place(job)
     }
 }
 
@@ -192,19 +202,17 @@ fn signalled(
     Ok(rows)
 }
 
-fn is_successor(other: &StoredJob, job: &StoredJob) -> bool {
-    let place = |job: &StoredJob| (job.row().start.sent, job.row().number);
-    other.method() == job.method() && Phase::of(other.row()) != Phase::Alias && place(other) > place(job)
-}
-
 /// The new id follows from the old one, so that the steps have the same ids if this is repeated in a store that was restored.
 fn run_again(job: &StoredJob, entries: &Entries, now: SystemTime) -> Rows {
     let mut body =
         Body { key: None, is_tracked: true, run_again_of: job.id().to_string(), ..job.body().clone() };
+    // It meets no other job, but its own retry must spare a newer one.
+    if job.if_exists() == IfExists::Replace {
+        body.terms.get_or_insert_default().set_if_exists(IfExists::Replace);
+    }
     if let Some(terms) = &mut body.terms {
         let due = job.progress().was_delayed_until.map_or(now, from_millis);
         terms.set_delay(due.duration_since(now).unwrap_or_default());
-        terms.set_if_exists(IfExists::Queue);
     }
     let id = job.journal().id_of("again", &StepPath::default());
     let sender = Some(job.row().start.sender.clone()).filter(Queue::has_undos).unwrap_or(Queue::OUTSIDE);

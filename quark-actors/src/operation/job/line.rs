@@ -185,6 +185,7 @@ impl Line {
         self.rows.require(Condition::Job(JobCondition::NoEntry(old.id().message(), EntryKey::VERDICT, 0)));
         self.rows.push(RowChange::job(old.id(), JobChange::Replace(new.body().arguments.clone())));
         self.change(old.id(), |progress| {
+            progress.replaced = Some(to_millis(sent));
             progress.rescheduled = Some(to_millis(since));
             progress.longest_delay_ms = Some(longest.as_millis() as u64);
             if is_later || progress.is_delayed {

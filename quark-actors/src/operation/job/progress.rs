@@ -97,6 +97,9 @@ pub(crate) struct JobProgress {
     /// As of the end of its last run; see [`Entries::unread_signals`](crate::operation::journal::Entries::unread_signals).
     #[prost(string, repeated, tag = "31")]
     pub(super) unread_signals: Vec<String>,
+    /// The time of the last start that has replaced its arguments.
+    #[prost(int64, optional, tag = "32")]
+    pub(super) replaced: Option<i64>,
 }
 
 /// The time between a failure and the next attempt.

@@ -24,7 +24,7 @@ use crate::storage::jobs::{
 };
 use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
-use crate::terms::is_made_id;
+use crate::terms::{IfExists, is_made_id};
 
 /// How far a job has come in its line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -185,6 +185,11 @@ impl StoredJob {
 
     pub(crate) fn policy(&self) -> &'static JobPolicy {
         JobPolicy::of(self.row.start.is_task)
+    }
+
+    /// Returns that of the start whose arguments it has.
+    pub(super) fn if_exists(&self) -> IfExists {
+        if self.progress.replaced.is_some() { IfExists::Replace } else { self.body.if_exists() }
     }
 
     /// Returns true for a child and for an undo, which stand for nothing but themselves.
@@ -357,7 +362,7 @@ impl StoredJob {
     pub(crate) fn begun_anew(&self, key: Option<StoredKey>, now: SystemTime) -> Rows {
         let held = self.body.key.as_deref().map(StartKey::held);
         let key = key.zip(held).filter(|(key, held)| key.body == held.body && key.until > now);
-        let JobProgress { news_read, retries, was_claimed, .. } = *self.progress;
+        let JobProgress { news_read, retries, was_claimed, replaced, .. } = *self.progress;
         let history =
             History { claim: None, began: None, watched: None, ..self.history().without_troubles(now) };
         let retried = Some(to_millis(now));
@@ -367,6 +372,7 @@ impl StoredJob {
             was_claimed,
             retries_done: retries,
             retried,
+            replaced,
             holds_key_again: key.is_some(),
             ..JobProgress::default()
         };
