@@ -153,8 +153,11 @@ impl Signals {
         self.taken.get_mut(id).map(|waits| waits.remove(wait));
     }
 
+    /// Iterates in the order in which they have come.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Signal> {
-        self.by_name.values().flatten()
+        let mut all: Vec<_> = self.by_name.values().flatten().collect();
+        all.sort_by_cached_key(|signal| self.place_of(signal));
+        all.into_iter()
     }
 
     pub(crate) fn first(&self, name: &str) -> Option<&Signal> {
@@ -190,4 +193,18 @@ impl Signals {
 /// Returns the name within the [id](Signal::id) of a signal.
 pub(super) fn name_in(id: &str) -> &str {
     id.split('\n').next().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Bytes, Signal, Signals};
+
+    #[test]
+    fn signals_are_copied_in_the_order_in_which_they_have_come() {
+        let (names, mut signals) = (["reject", "approve", "reject", "go"], Signals::default());
+        for name in names {
+            signals.add(Signal::new(name, Bytes::new(), None));
+        }
+        assert_eq!(signals.all().map(Signal::name).collect::<Vec<_>>(), names);
+    }
 }
