@@ -106,6 +106,18 @@ async def test_each_failure_refusal_and_timeout_starts_on_failure_once(quark_clu
         await only_remain(quark_cluster, admin, *await ids(admin, endings_handler))
 
 
+async def test_on_failure_gets_a_long_refusal_without_its_middle(quark_cluster):
+    @quark.task(on_failure=endings_handler)
+    async def endings_wordy() -> None:
+        raise Declined("x" * 100_000)
+
+    async with quark_cluster.silo("a", tasks=[endings_wordy, endings_handler]):
+        await endings_wordy.astart()
+        await quark_cluster.settle()
+    [(_, error)] = TOLD
+    assert len(error) < 20_000 and "bytes left out" in error
+
+
 def test_on_failure_and_keep_jobs_are_checked_at_once():
     for options, problem in [
         ({"on_failure": print}, "on_failure=.*must be a function with @quark.task"),

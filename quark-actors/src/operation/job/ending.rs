@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quark_core::{ErrorKind, Result, host};
+use quark_core::{Error, ErrorKind, Result, host};
 
 use super::progress::{JobProgress, new_version};
 use super::record::JobRecord;
@@ -312,6 +312,10 @@ impl JobEnd<'_> {
                 format!("the job {}; its last error: {last}", cause.message())
             }
             _ if record.has_timed_out() => format!("the job {}", cause.message()),
+            // A refusal is stored whole, and may be too long for arguments.
+            _ if ended.status() == JobStatus::Refused => {
+                Error::from(StoredError::from(&cause).within(MAX_FAILURE)).message().to_owned()
+            }
             _ => cause.message().to_owned(),
         };
         let id =
