@@ -182,6 +182,25 @@ async def test_skip_from_a_transaction_meets_an_atomic_task_that_is_about_to_end
     assert runs == [0, 1, 2]
 
 
+async def test_an_alias_without_a_key_is_kept_for_keep_jobs(db):
+    @quark.task(keep_jobs=3600)
+    async def brief() -> None:
+        pass
+
+    def hours():
+        with psycopg.connect(db.url) as connection:
+            kept = "SELECT (wakes - ended) / 3600000 FROM quark.job WHERE cluster = %s AND replaced_by <> ''"
+            return sorted(hours for (hours,) in connection.execute(kept, (db.cluster,)))
+
+    with psycopg.connect(db.url) as connection:
+        start = "SELECT quark.start_task('brief', id => '7', if_exists => 'skip', key => %s, cluster => %s)"
+        for key in (None, None, "k"):
+            connection.execute(start, (key, db.cluster))
+    async with db.silo(tasks=[brief]):
+        await until("both starts are admitted", lambda: len(hours()) == 2)
+    assert hours() == [1, 72]
+
+
 VIEW = """
 import contextlib, quark, quark.django
 from django.db import transaction

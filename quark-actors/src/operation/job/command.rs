@@ -21,7 +21,7 @@ use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{from_millis, to_millis, whole_millis};
 use crate::terms::IfExists;
 
-/// The time after which a job that is kept for another is looked at again: at least, and if that has no end yet.
+/// The time after which a job that is kept for another is looked at again: at least, and at most if that has no end yet.
 const NEXT_LOOK: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(24 * 3600));
 
 /// How long a line remembers the key of a signal.
@@ -33,8 +33,8 @@ pub(crate) enum Command<'a> {
     Start {
         is_known: bool,
     },
-    /// The same for an arrival.
-    Admit,
+    /// The same for an arrival, with the `keep_jobs` of its type if this program knows that.
+    Admit(Option<Duration>),
     Change(Change<'a>),
 }
 
@@ -99,7 +99,7 @@ impl Command<'_> {
     pub(crate) fn stages(&self, job: &StoredJob) -> &'static [Stage] {
         let may_meet = job.if_exists() != IfExists::Queue;
         match self {
-            Self::Start { .. } | Self::Admit if may_meet => &Stage::OPEN,
+            Self::Start { .. } | Self::Admit(_) if may_meet => &Stage::OPEN,
             Self::Change(Change::RunAgain { is_forced: false, .. }) if may_meet => &Stage::ALL,
             Self::Change(Change::Retry { is_forced: false }) if job.if_exists() == IfExists::Replace => {
                 &Stage::ALL
@@ -241,6 +241,7 @@ fn expired(job: &StoredJob, other: Option<&JobRow>, now: SystemTime) -> Rows {
         return job.rows(vec![RowChange::job(job.id(), JobChange::Forget)]);
     };
     let end = other.state.wakes.filter(|_| other.state.status.has_ended());
-    let next = end.map_or(now + NEXT_LOOK.1, |end| end.max(now + NEXT_LOOK.0));
+    let age = job.row().state.ended.and_then(|ended| now.duration_since(ended).ok()).unwrap_or_default();
+    let next = end.unwrap_or(now + age.min(NEXT_LOOK.1)).max(now + NEXT_LOOK.0);
     job.replaced(&JobProgress { wakes: Some(to_millis(next)), ..job.progress().clone() })
 }

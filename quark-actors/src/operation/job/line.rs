@@ -24,7 +24,7 @@ use crate::typed_calls::JSON;
 
 /// Replacements put a job off by at most this many delays.
 const MAX_DELAYS: u32 = 10;
-/// An alias is kept for at least this long, because its id may stand for a key.
+/// An alias is kept for at least this long if its id stands for a key, or if `keep_jobs` is not known.
 const ALIAS_LIFETIME: Duration = Duration::from_secs(72 * 3600);
 /// The most jobs that one commit admits or lets join, and the size of arguments after which it takes no further one.
 const AT_ONCE: (usize, usize) = (100, 1 << 20);
@@ -61,7 +61,7 @@ impl Line {
     pub(crate) fn apply(&mut self, job: &StoredJob, command: &Command<'_>) -> Result<JobId, Skipped> {
         match command {
             Command::Start { is_known } => return Ok(self.start(job, *is_known)),
-            Command::Admit => return Ok(self.admit(job)),
+            Command::Admit(keep_jobs) => return Ok(self.admit(job, *keep_jobs)),
             Command::Change(change) => self.rows.append(change.rows(job, &self.jobs, self.now)?),
         }
         Ok(job.id().clone())
@@ -107,13 +107,14 @@ impl Line {
         if is_known {
             let alias = NewJob { arguments: Bytes::new(), ..job.new_job() };
             self.rows.push(RowChange::job(job.id(), JobChange::Start(alias)));
-            self.rows.push(job.with(self.alias_of(&other), new_version(), Bytes::new()).written());
+            self.rows
+                .push(job.with(self.alias_of(&other, ALIAS_LIFETIME), new_version(), Bytes::new()).written());
         }
         other
     }
 
     /// Applies the terms of an arrival as of the time of its start.
-    fn admit(&mut self, arrival: &StoredJob) -> JobId {
+    fn admit(&mut self, arrival: &StoredJob, keep_jobs: Option<Duration>) -> JobId {
         let (id, start, delay) = (arrival.id(), &arrival.row().start, arrival.body().delay());
         self.bytes += arrival.body().arguments.len();
         let Some(other) = self.meet(arrival) else {
@@ -125,7 +126,10 @@ impl Line {
             });
             return id.clone();
         };
-        let alias = self.alias_of(&other);
+        let has_key =
+            arrival.key().is_some() || arrival.body().terms.as_ref().is_some_and(|terms| terms.is_own_key);
+        let lifetime = keep_jobs.filter(|_| !has_key).map_or(ALIAS_LIFETIME, |keep| keep.min(ALIAS_LIFETIME));
+        let alias = self.alias_of(&other, lifetime);
         self.change(id, |progress| *progress = alias);
         self.rows.extend(arrival.key().map(|key| RowChange::Key(key.released(self.now))));
         // A turn gets no handle.
@@ -194,12 +198,12 @@ impl Line {
         });
     }
 
-    fn alias_of(&self, other: &JobId) -> JobProgress {
+    fn alias_of(&self, other: &JobId, lifetime: Duration) -> JobProgress {
         JobProgress {
             status: JobStatus::Cancelled as i32,
             replaced_by: other.to_string(),
             ended: Some(to_millis(self.now)),
-            wakes: Some(to_millis(self.now + ALIAS_LIFETIME)),
+            wakes: Some(to_millis(self.now + lifetime)),
             ..JobProgress::default()
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! A command first has the line take in its arrivals. The job of a task without a chosen id has none to meet, and is spared that read.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use quark_core::{Error, ErrorKind, Result};
 
@@ -110,6 +110,24 @@ pub(crate) async fn take_in(
     actor: &ActorKey,
     wake: Wake<'_>,
 ) -> Result<Option<SystemTime>> {
+    admit(link, actor, None, wake).await
+}
+
+/// The same in a silo that has the type, and so knows how long its aliases are kept.
+pub(crate) async fn take_in_for(
+    context: &TypeContext,
+    actor: &ActorKey,
+    wake: Wake<'_>,
+) -> Result<Option<SystemTime>> {
+    admit(context.link()?, actor, Some(context.operations().keep_jobs), wake).await
+}
+
+async fn admit(
+    link: &StoreLink,
+    actor: &ActorKey,
+    keep_jobs: Option<Duration>,
+    wake: Wake<'_>,
+) -> Result<Option<SystemTime>> {
     loop {
         let mut rows = reads::rows_of(link, actor, Stage::Delayed).await?;
         if rows.iter().any(|row| Phase::of(row) == Phase::Arrived) {
@@ -120,7 +138,7 @@ pub(crate) async fn take_in(
         while let Some(id) = line.next_arrival()
             && let Some(arrival) = reads::load(link, &id).await?
         {
-            drop(line.apply(&arrival, &Command::Admit));
+            drop(line.apply(&arrival, &Command::Admit(keep_jobs)));
         }
         let (next, (rows, joined)) = (line.next_due(), line.into_rows());
         let joined = joined.map(|job| Wakeup::of_due(&job, false));

@@ -325,7 +325,7 @@ impl Courier<'_> {
                     lacks_signals = false;
                 }
                 if ends_job && delivery.ends_after_arrivals() {
-                    Box::pin(lines::take_in(self.link, &self.actor, wake)).await?;
+                    Box::pin(lines::take_in_for(self.context, &self.actor, wake)).await?;
                 }
                 match JournalStore::of(delivery) {
                     Some(store)

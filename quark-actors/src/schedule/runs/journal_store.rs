@@ -168,7 +168,7 @@ impl JournalStore {
         let context = self.job.context();
         let caller = context.caller().ok_or_else(silo_ended)?;
         let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, self.journal.work());
-        lines::take_in(context.link()?, self.row().actor(), &wake).await.map(drop)
+        lines::take_in_for(context, self.row().actor(), &wake).await.map(drop)
     }
 
     /// Takes what others have told the job. Returns false if the run has lost its claim.

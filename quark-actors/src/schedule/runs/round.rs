@@ -283,8 +283,8 @@ impl Round<'_> {
     }
 
     async fn end_delays(&self) -> Result<Next> {
-        let Courier { link, actor, context, .. } = &self.courier;
-        let next = lines::take_in(link, actor, &|to, wakeup| self.courier.wake(to, wakeup)).await?;
+        let Courier { actor, context, .. } = &self.courier;
+        let next = lines::take_in_for(context, actor, &|to, wakeup| self.courier.wake(to, wakeup)).await?;
         // The workers keep the times of tasks.
         Ok(next
             .filter(|_| !context.job_policy().runs_anywhere())
@@ -346,7 +346,10 @@ impl Round<'_> {
         } else if !gives_way {
             if !job.row().state.was_claimed && job.may_meet_arrivals() {
                 // If an arrival replaces it, the claim fails.
-                Box::pin(lines::take_in(link, actor, &|to, wakeup| self.courier.wake(to, wakeup))).await?;
+                Box::pin(lines::take_in_for(self.courier.context, actor, &|to, wakeup| {
+                    self.courier.wake(to, wakeup)
+                }))
+                .await?;
             }
             return self.run_due_job(job, &Arrival::InTime, slot, work).await;
         }
