@@ -106,6 +106,18 @@ async def test_each_failure_refusal_and_timeout_starts_on_failure_once(quark_clu
         await only_remain(quark_cluster, admin, *await ids(admin, endings_handler))
 
 
+async def test_on_failure_gets_a_long_refusal_without_its_middle(quark_cluster):
+    @quark.task(on_failure=endings_handler)
+    async def endings_wordy() -> None:
+        raise Declined("x" * 100_000)
+
+    async with quark_cluster.silo("a", tasks=[endings_wordy, endings_handler]):
+        await endings_wordy.astart()
+        await quark_cluster.settle()
+    [(_, error)] = TOLD
+    assert len(error) < 20_000 and "bytes left out" in error
+
+
 def test_on_failure_and_keep_jobs_are_checked_at_once():
     for options, problem in [
         ({"on_failure": print}, "on_failure=.*must be a function with @quark.task"),
@@ -197,6 +209,24 @@ async def test_a_retry_spares_a_newer_job_that_replaces_it(quark_cluster):
         await (await debounced.astart("done")).result(LIMIT)
         assert "has a newer job" in (await ask(failed.retry)).skipped[0].reason
         assert (await ask(lambda: failed.retry(force=True))).done == 1
+
+
+async def test_a_retry_spares_a_newer_job_wherever_its_arguments_came_from_unless_that_never_ran(quark_cluster):
+    async with quark_cluster.silo("a", tasks=TASKS):
+        cases, admin = ("again", "replaced", "retried", "cancelled"), Admin(quark_cluster.url, "quark")
+        jobs = {case: admin.jobs(endings_work, id=case) for case in cases}
+        for case in cases:
+            if case in ("replaced", "retried"):
+                await endings_work.using(id=case, delay=3600).astart("done")
+            await endings_work.using(id=case, if_exists="replace").astart("failed")
+        await quark_cluster.advance(100)
+        assert (await ask(lambda: jobs["again"].run_again(force=True))).done == 1
+        assert (await ask(jobs["retried"].retry)).done == 1
+        await quark_cluster.advance(100)
+        for case in cases:
+            newer = await endings_work.using(id=case, delay=3600, if_exists="replace").astart("done")
+        await newer.cancel()
+        assert [case for case in cases if (await ask(jobs[case].retry)).done] == ["cancelled"]
 
 
 async def test_a_bulk_retry_keeps_the_order_of_an_id_and_a_bulk_cancellation_lets_none_begin(quark_cluster):

@@ -1,5 +1,7 @@
 """Signals and starts that commit with the application's transaction."""
 
+import asyncio
+
 import psycopg
 import psycopg_pool
 import pytest
@@ -66,6 +68,28 @@ async def test_a_committed_signal_beats_the_timeout_although_no_silo_has_taken_i
             assert await job.result(LIMIT) == ["in time", None]
 
 
+@pytest.mark.parametrize("status", ["failed", "cancelled", "done"])
+async def test_a_job_that_ends_has_the_signals_that_were_committed_before(db, status):
+    async def prepare() -> None:
+        with psycopg.connect(db.url) as connection:
+            connection.execute("SELECT quark.signal_task('hasty', '7', 'paid', cluster => %s)", (db.cluster,))
+
+    @quark.task(retry=quark.Retry(attempts=1))
+    async def hasty() -> None:
+        await quark.step("prepare", prepare)
+        if status == "failed":
+            raise ConnectionError("down")
+
+    job = await hasty.using(id=7).astart()
+    if status == "cancelled":
+        await prepare()
+        await job.cancel()
+    async with db.silo(tasks=[hasty]):
+        await asyncio.gather(job.result(LIMIT), return_exceptions=True)
+    info = await job.info()
+    assert (info.status, list(info.unread_signals)) == (status, ["paid"])
+
+
 async def test_a_signal_whose_job_ends_before_the_commit_is_logged(db, caplog):
     async with db.silo(tasks=[seats]):
         job = await seats.using(id=7).astart(LIMIT)
@@ -75,6 +99,21 @@ async def test_a_signal_whose_job_ends_before_the_commit_is_logged(db, caplog):
             with pytest.raises(quark.JobCancelled):
                 await job.result(LIMIT)
         await until("the warning", lambda: "the signal of a transaction has reached nobody" in caplog.text)
+
+
+async def test_only_a_new_signal_by_id_goes_to_the_next_job_if_the_first_ends_before_the_commit(db):
+    line = seats.using(id=7)
+    async with db.silo(tasks=[seats]):
+        old = await line.astart(LIMIT)
+        with psycopg.connect(db.url) as connection:
+            new = quark.sql.start(connection, line.using(if_exists="skip"), LIMIT)
+            assert quark.sql.signal(connection, old, "paid", "by handle")
+            for value, key in [("a", "a"), ("b", "b"), ("c", None), ("d", "d")]:
+                assert quark.sql.signal(connection, line, "paid", value, idempotency_key=key)
+            await line.asignal("paid", "a", idempotency_key="a")
+            await old.signal("paid", "b", idempotency_key="b")
+            assert await old.result(LIMIT) == ["a", "b"]
+        assert await seats.ajob(new).result(LIMIT) == ["c", "d"]
 
 
 async def test_a_task_that_starts_itself_with_skip_from_a_transaction_goes_on(db):
@@ -141,6 +180,25 @@ async def test_skip_from_a_transaction_meets_an_atomic_task_that_is_about_to_end
                 await (await invoice.using(id=order).astart(order)).result(LIMIT)
                 await invoice.ajob(second[order]).result(LIMIT)
     assert runs == [0, 1, 2]
+
+
+async def test_an_alias_without_a_key_is_kept_for_keep_jobs(db):
+    @quark.task(keep_jobs=3600)
+    async def brief() -> None:
+        pass
+
+    def hours():
+        with psycopg.connect(db.url) as connection:
+            kept = "SELECT (wakes - ended) / 3600000 FROM quark.job WHERE cluster = %s AND replaced_by <> ''"
+            return sorted(hours for (hours,) in connection.execute(kept, (db.cluster,)))
+
+    with psycopg.connect(db.url) as connection:
+        start = "SELECT quark.start_task('brief', id => '7', if_exists => 'skip', key => %s, cluster => %s)"
+        for key in (None, None, "k"):
+            connection.execute(start, (key, db.cluster))
+    async with db.silo(tasks=[brief]):
+        await until("both starts are admitted", lambda: len(hours()) == 2)
+    assert hours() == [1, 72]
 
 
 VIEW = """

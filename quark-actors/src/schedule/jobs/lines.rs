@@ -2,11 +2,11 @@
 //!
 //! A command first has the line take in its arrivals. The job of a task without a chosen id has none to meet, and is spared that read.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use quark_core::{Error, ErrorKind, Result};
 
-use super::reads;
+use super::{reads, signals};
 use crate::operation::QueuedMessage;
 use crate::operation::job::{Change, Command, JobEnd, JobId, JobRecord, Line, Phase, Skipped, StoredJob};
 use crate::persist::StoreLink;
@@ -110,6 +110,24 @@ pub(crate) async fn take_in(
     actor: &ActorKey,
     wake: Wake<'_>,
 ) -> Result<Option<SystemTime>> {
+    admit(link, actor, None, wake).await
+}
+
+/// The same in a silo that has the type, and so knows how long its aliases are kept.
+pub(crate) async fn take_in_for(
+    context: &TypeContext,
+    actor: &ActorKey,
+    wake: Wake<'_>,
+) -> Result<Option<SystemTime>> {
+    admit(context.link()?, actor, Some(context.operations().keep_jobs), wake).await
+}
+
+async fn admit(
+    link: &StoreLink,
+    actor: &ActorKey,
+    keep_jobs: Option<Duration>,
+    wake: Wake<'_>,
+) -> Result<Option<SystemTime>> {
     loop {
         let mut rows = reads::rows_of(link, actor, Stage::Delayed).await?;
         if rows.iter().any(|row| Phase::of(row) == Phase::Arrived) {
@@ -120,7 +138,7 @@ pub(crate) async fn take_in(
         while let Some(id) = line.next_arrival()
             && let Some(arrival) = reads::load(link, &id).await?
         {
-            drop(line.apply(&arrival, &Command::Admit));
+            drop(line.apply(&arrival, &Command::Admit(keep_jobs)));
         }
         let (next, (rows, joined)) = (line.next_due(), line.into_rows());
         let joined = joined.map(|job| Wakeup::of_due(&job, false));
@@ -176,10 +194,12 @@ pub(crate) async fn apply(
 pub(crate) async fn ending(
     context: &TypeContext,
     job: &StoredJob,
+    wake: Wake<'_>,
 ) -> Result<Option<(Rows, Option<JobRecord>)>> {
     let link = context.link()?;
     // A job is kept by the store's clock, which a new silo may not have read yet.
     link.now().await?;
+    Box::pin(signals::take_in(link, Some(job.actor()), wake)).await?;
     let entries = &reads::entries(link, job.id()).await?;
     Ok(entries.verdict().map(|verdict| {
         let (history, outcome, dismissal) = (job.history(), &Err(verdict), entries.dismissal());
@@ -193,7 +213,7 @@ pub(crate) async fn end_cancelled(link: &StoreLink, id: &JobId, wake: Wake<'_>) 
     let job = reads::load(link, id).await?;
     let context = TypeContext::stand_in(id.actor().actor_type.clone(), link.clone());
     if let Some(job) = job.filter(|job| job.policy().runs_anywhere() && StoredJob::ends_at_once(job.row()))
-        && let Some((rows, record)) = ending(&context, &job).await?
+        && let Some((rows, record)) = ending(&context, &job, wake).await?
         && commit(link, id.actor(), rows, None, wake).await?
     {
         record.inspect(JobRecord::warn_of_unread_signals);
