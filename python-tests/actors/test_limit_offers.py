@@ -137,7 +137,8 @@ async def test_descendants_borrow_the_slot_of_their_family_one_at_a_time(quark_c
 
 
 @pytest.mark.parametrize("limits", [[ONE], [ONE["ann"], ONE]], ids=["one", "two"])
-async def test_the_jobs_ahead_of_a_child_borrow_its_slot_and_so_do_their_children(quark_cluster, limits):
+@pytest.mark.parametrize("is_grandchild", [False, True], ids=["child", "grandchild"])
+async def test_the_jobs_ahead_of_a_descendant_and_their_children_borrow_its_slot(quark_cluster, limits, is_grandchild):
     @quark.task
     async def offers_sync(label: str) -> None:
         await quark.sleep("prepare", 60)
@@ -147,10 +148,16 @@ async def test_the_jobs_ahead_of_a_child_borrow_its_slot_and_so_do_their_childre
             await quark.step("call", call, label).limit(*limits)
 
     @quark.task
-    async def offers_nightly() -> None:
-        await quark.step("child", offers_sync.using(id="ann"), "child").limit(*limits)
+    async def offers_region(label: str) -> None:
+        await quark.sleep("prepare", 30)
+        await quark.step("child", offers_sync.using(id="ann"), label)
 
-    async with quark_cluster.silo("a", tasks=[offers_sync, offers_nightly, urgent]):
+    @quark.task
+    async def offers_nightly() -> None:
+        child = offers_region if is_grandchild else offers_sync.using(id="ann")
+        await quark.step("child", child, "child").limit(*limits)
+
+    async with quark_cluster.silo("a", tasks=[offers_sync, offers_region, offers_nightly, urgent]):
         for label in ("first", "second"):
             await offers_sync.using(id="ann").astart(label)
         await offers_nightly.astart()

@@ -6,7 +6,7 @@
 //! Requests are served in order, with three exceptions:
 //!
 //! 1. **A slot that is held for a child is lent to one of its descendants at a time**, so a family never waits for itself. The jobs
-//!    ahead of the child in its line may borrow it too, and so may their descendants.
+//!    ahead of them in their lines may borrow it too, and so may their descendants.
 //! 2. **A request goes first whose job has had an [offer](super::offers), and could not come to use it.**
 //! 3. **A request makes way for one whose family holds a limit that it needs next**, even if it has its slot already. Each would
 //!    otherwise wait for the other.
