@@ -466,6 +466,12 @@ static void errand(void *nothing, quark_turn_t *job) {
         } else if (is(word, "fail")) {
             quark_turn_fail(job, "broken");
             return;
+        } else if (strncmp(word, "result=", 7) == 0) {
+            quark_jobs_t *jobs = NULL;
+            quark_bytes_t *result = NULL;
+            quark_silo_jobs(quark_turn_silo(job), &jobs);
+            quark_jobs_result(jobs, word + 7, 0, &result, &error);
+            quark_bytes_free(result), quark_jobs_free(jobs);
         } else if (strncmp(word, "edit=", 5) == 0) {
             if (access(word + 5, F_OK) == 0) quark_turn_step(job, quark_step_new("new", QUARK_STEP_FUNCTION, return_one, NULL), NULL, &error);
             if (error == NULL) quark_turn_step(job, quark_step_new("old", QUARK_STEP_FUNCTION, append_one, word + 5), NULL, &error);

@@ -460,6 +460,8 @@ def follow_errand(script: str) -> Iterator[Any]:
         if word.startswith("+"):
             with open(word[1:], "a") as file:
                 file.write(str(quark.current_request().attempt))
+        elif word.startswith("result="):
+            mourn.job(word[7:]).result()
         elif word.startswith("edit="):
             if pathlib.Path(word[5:]).exists():
                 yield quark.step("new", int)

@@ -476,6 +476,9 @@ async fn errand(job: Beside<()>, script: String) -> Result<u32> {
         match (word, word.strip_prefix("edit=")) {
             ("refuse", _) => return Err(Declined { count: 1 }.into()),
             ("fail", _) => return Err("broken".into()),
+            _ if word.starts_with("result=") => {
+                return Jobs::of(job.silo()).job(word[7..].parse()?).result(None).await;
+            }
             (_, Some(path)) => {
                 if Path::new(path).exists() {
                     steps::step(&job, "new", || async { Ok(()) }).await?;

@@ -38,6 +38,10 @@ def swap(runs: str, data: bytes) -> tuple[bytes, bytes, int]: ...
 def hurried() -> None: ...
 
 
+@quark.external_task(name="mourn")
+def without_a_worker() -> None: ...
+
+
 async def start(stage, task, *values, **names):
     LOCATION.set(stores.Location(stage.url, stage.cluster))
     return await task.astart(*values, **names)
@@ -143,3 +147,15 @@ async def a_task_has_no_other_method(stage):
     with pytest.raises(quark.InvalidArgumentError, match="other"):
         await stage.client.call("errand", "7", "other", json.dumps([str(stage.runs)]).encode())
     assert stage.runs.take() == ""
+
+
+async def fails_at_once(stage, word, error):
+    with pytest.raises(quark.JobFailed, match=error):
+        await (await start(stage, errand, f"{stage.runs} {word}")).result()
+    assert stage.runs.take() == "1"
+
+
+@scenario(max_tasks=1)
+async def a_task_cannot_wait_for_the_result_of_another(stage):
+    other = await start(stage, without_a_worker)
+    await fails_at_once(stage, f"result={other.id}", "would wait for another task")

@@ -42,6 +42,7 @@ use crate::clock::Clock;
 use crate::codec::encode;
 use crate::host::Command;
 use crate::letter::Letter;
+use crate::operation::job::JobRecord;
 pub use crate::operation::job::{JobId, JobStatus};
 use crate::operation::journal;
 use crate::persist::StoreLink;
@@ -339,7 +340,8 @@ impl JobHandle {
     }
 
     /// Waits until the job has ended, and returns its result. Its error is the job's refusal, a [`JobError`], or `TIMEOUT`,
-    /// after which the job goes on. Without a timeout, it waits through any time without silos.
+    /// after which the job goes on. Without a timeout, it waits through any time without silos. A task that waits for a task gets
+    /// `INVALID_ARGUMENT`.
     pub async fn result<T: DeserializeOwned>(&self, timeout: Option<Duration>) -> Result<T> {
         let (_, result) = self.encoded_result(timeout).await?;
         serde_json::from_slice(if result.is_empty() { b"null" } else { &result }).map_err(|error| {
@@ -352,9 +354,27 @@ impl JobHandle {
 
     /// Same as [`result`](Self::result), with the name of its encoding.
     pub async fn encoded_result(&self, timeout: Option<Duration>) -> Result<(String, Bytes)> {
+        self.check_may_wait().await?;
         let is_known = self.started.is_some_and(|started| started.elapsed() < JUST_STARTED);
         let job = self.jobs.client.outcome(&self.id, is_known, timeout).await?;
         job.outcome().map(|result| (job.body.encoding, result))
+    }
+
+    /// Python has the same check in its handles, whose questions carry no context.
+    async fn check_may_wait(&self) -> Result<()> {
+        if RequestScope::current().is_some_and(|scope| scope.is_in_task())
+            && self.record().await?.body.is_task()
+        {
+            let message = "result() within a task would wait for another task, and keep the slot that this may need; make that a child step";
+            return Err(
+                Error::new(ErrorKind::InvalidArgument, message).with_retry_advice(host::RetryAdvice::Never)
+            );
+        }
+        Ok(())
+    }
+
+    async fn record(&self) -> Result<JobRecord> {
+        self.jobs.client.about(&self.id, Topic::Status, self.jobs.timeout).await
     }
 
     /// Returns how far the job is.
@@ -364,7 +384,7 @@ impl JobHandle {
 
     /// Returns that, with its times, attempts and error.
     pub async fn info(&self) -> Result<JobInfo> {
-        Ok(JobInfo::of(&self.jobs.client.about(&self.id, Topic::Status, self.jobs.timeout).await?))
+        Ok(JobInfo::of(&self.record().await?))
     }
 
     /// Returns the steps and waits that the job has stored, in the order of their first entries.

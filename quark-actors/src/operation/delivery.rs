@@ -478,6 +478,9 @@ impl Delivery {
     /// Lets the method begin with this request. Returns false if it must not.
     pub(crate) fn begin(&self, request: &Request) -> bool {
         let _ = self.key_watch.set(Box::new(host::key_watch(request)));
+        if self.context.is_task() {
+            host::mark_as_task(request);
+        }
         if let Some(journal) = &self.journal {
             let stopper = || -> Box<dyn FnOnce() + Send> {
                 let (stop, method) = (host::call_stopper(request), request.envelope().method_name.clone());

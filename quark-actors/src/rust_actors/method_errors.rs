@@ -178,7 +178,9 @@ pub(super) fn caller_error(
             Error::new(error.kind(), error.message()).with_data(error.data().clone())
         }
         MethodError::Refused(error) | MethodError::Failed(error) if not_stored == Some(&error) => error,
-        MethodError::Refused(error) | MethodError::Failed(error) => error.uncaught(),
+        MethodError::Refused(error) | MethodError::Failed(error) => {
+            error.retry_advice().into_iter().fold(error.uncaught(), Error::with_retry_advice)
+        }
     }
 }
 

@@ -19,6 +19,12 @@ pub fn call_stopper(request: &crate::Request) -> impl FnOnce(crate::Error) + Sen
     move |error| run.into_iter().for_each(|run| run.cancel(error.clone()))
 }
 
+/// Records that the method of a request is a task.
+#[doc(hidden)]
+pub fn mark_as_task(request: &crate::Request) {
+    request.method_run().inspect(|run| run.mark_as_task());
+}
+
 /// Returns true while a [`call_stopper`] has the calls of a request's method fail.
 #[must_use]
 pub fn are_calls_stopped(request: &crate::Request) -> bool {

@@ -70,6 +70,13 @@ impl RequestScope {
         self.0.is_in_turn()
     }
 
+    /// Returns true in the context of a task that has not returned. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_in_task(&self) -> bool {
+        self.0.is_in_task()
+    }
+
     /// Returns the error of all further calls, once the method of this context was cancelled.
     #[must_use]
     pub fn cancellation(&self) -> Option<crate::Error> {

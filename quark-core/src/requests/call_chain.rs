@@ -62,13 +62,23 @@ pub(crate) struct MethodRun {
     keyed_calls: AtomicU32,
     /// It has given such a key to the store itself, which is no call.
     has_stored_key: AtomicBool,
+    /// It is a task, and occupies a slot of its worker.
+    is_task: AtomicBool,
     cancellation: OnceLock<Error>,
 }
 
 impl MethodRun {
     pub(crate) fn new(turn: u64) -> Arc<Self> {
-        let (has_ended, calls, keyed_calls, has_stored_key, cancellation) = Default::default();
-        Arc::new(Self { turn, has_ended, calls, keyed_calls, has_stored_key, cancellation })
+        let (has_ended, calls, keyed_calls, has_stored_key, is_task, cancellation) = Default::default();
+        Arc::new(Self { turn, has_ended, calls, keyed_calls, has_stored_key, is_task, cancellation })
+    }
+
+    pub(crate) fn mark_as_task(&self) {
+        self.is_task.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_running_task(&self) -> bool {
+        self.is_task.load(Ordering::Relaxed) && !self.has_ended()
     }
 
     pub(crate) fn count_call(&self, has_key: bool) {

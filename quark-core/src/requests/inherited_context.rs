@@ -119,6 +119,13 @@ impl RequestContext {
         })
     }
 
+    pub(crate) fn is_in_task(&self) -> bool {
+        self.lineage
+            .as_ref()
+            .and_then(|lineage| lineage.method_run.as_deref())
+            .is_some_and(MethodRun::is_running_task)
+    }
+
     pub(crate) fn cancellation(&self) -> Option<&Error> {
         self.lineage.as_ref()?.method_run.as_ref()?.cancellation()
     }
