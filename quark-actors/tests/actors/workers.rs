@@ -9,15 +9,17 @@ use futures_util::future::{self, FutureExt as _};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use quark_actors::host::{Options, TaskSlots};
 use quark_actors::jobs::{JobHandle, Jobs};
-use quark_actors::messages::Letter;
+use quark_actors::messages::{InOperation as _, Letter, Retry};
 use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome, RowChange};
 use quark_actors::storage::jobs::{JobChange, JobStore};
 use quark_actors::storage::queues::QueueStore;
 use quark_actors::storage::{ActorKey, MemoryStore, Record, ReminderStore, Store, Tag, forward};
+use quark_actors::tasks::{Task, WithTasks as _};
 use quark_actors::{
     __add_type, Beside, BoxFuture, Delivered, Error, ErrorKind, LoopbackNetwork, Result, Silo, Text, actor,
 };
 use quark_core::hints::{HintChannel, Hints};
+use quark_core::host::RetryAdvice;
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep};
 
@@ -219,4 +221,39 @@ async fn a_due_job_does_not_wait_for_the_deletion_of_expired_ones() {
         sleep(SECOND / 10).await;
     }
     world.start(chore()).await.result::<()>(Some(11 * SECOND)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_task_runs_without_other_suspects_before_it_is_given_up_but_beside_new_tasks() {
+    let world = World::new(false);
+    let this = world.clone();
+    let render = move |job: Beside<()>, crashes: u32, seconds: u32| {
+        let this = this.clone();
+        async move {
+            if job.operation().unwrap().attempt <= crashes {
+                return Err(Error::from("its process has died").with_retry_advice(RetryAdvice::Crash));
+            }
+            this.runs.lock().unwrap().push(Instant::now());
+            sleep(seconds * SECOND).await;
+            Ok(())
+        }
+    };
+    let task = Task::new("render", render).retry_policy(Retry::new().pauses(SECOND, SECOND));
+    let options = Options { store: Some(world.store()), ..Options::default() };
+    let builder =
+        Silo::builder("a").membership("memory://suspects".parse().unwrap()).network(&LoopbackNetwork::new());
+    let _silo = builder.tasks_with(options, 2, [task]).start().await.unwrap();
+    let start = |crashes: u32, seconds: u32| world.start(Letter::task("render", (crashes, seconds)));
+
+    let long = start(4, 150).await;
+    while world.runs.lock().unwrap().is_empty() {
+        sleep(SECOND).await;
+    }
+    let suspect = start(2, 0).await;
+    sleep(100 * SECOND).await;
+    assert_eq!(world.runs.lock().unwrap().len(), 1);
+    start(0, 0).await.result::<()>(Some(30 * SECOND)).await.unwrap();
+    for job in [long, suspect] {
+        job.result::<()>(Some(120 * SECOND)).await.unwrap();
+    }
 }

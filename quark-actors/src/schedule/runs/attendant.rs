@@ -8,6 +8,7 @@ use tokio::time::{sleep, timeout};
 use super::journal_store::JournalStore;
 use super::rests::Rests;
 use super::strangers::Strangers;
+use super::suspects;
 use super::task_log::TaskLog;
 use crate::directory::Mailboxes;
 use crate::operation::journal::Journal;
@@ -18,8 +19,6 @@ use crate::storage::ActorKey;
 
 /// The longest time until a running job looks for news once its actor has moved, because wake-ups then go to the new owner.
 const SHORT_JOB_CHECK: Duration = Duration::from_secs(1);
-/// How long a job that was running in crashes keeps other suspects from running.
-const PROBATION: Duration = Duration::from_secs(60);
 /// The real time in which a failure ends a run whose steps it has cancelled, and between two looks at a task that has yet to begin.
 const GRACE: Duration = Duration::from_millis(20);
 /// The real time for which a test clock waits for the first step of a job, and after which a first step that is not stored yet is noted
@@ -53,7 +52,11 @@ impl Attendant<'_> {
         let rests = Rests::new(self.store, self.link, self.make_room, &acquitted);
         let probation = async {
             if let Some(_permit) = permit {
-                let _ = timeout(PROBATION, acquitted.notified()).await;
+                tokio::select! {
+                    biased;
+                    () = acquitted.notified() => {}
+                    () = suspects::probation(|| job.read(|run| run.history().crashes)) => {}
+                }
             }
         };
         let first_step = async {

@@ -19,6 +19,10 @@ const SUSPECT_FROM: u32 = 2;
 const HEAD_START: Duration = Duration::from_millis(200);
 /// How long a suspect holds the turn of its actor while it waits.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The minutes for which a job keeps other suspects from running, by its further crashes. A job that outlasts them shares the next crash
+/// of a neighbour, so the run whose crash would be its last gets the most. They are limited because a job may never end.
+const PROBATION: [u32; (MAX_CRASHES - SUSPECT_FROM) as usize] = [1, 15, 24 * 60];
+const MINUTE: Duration = Duration::from_secs(60);
 
 /// The right of one suspect of a silo to run.
 pub(crate) struct Suspects(Arc<Semaphore>);
@@ -45,9 +49,27 @@ impl Suspects {
     }
 }
 
+/// Waits until a running job must let other suspects in. Its `crashes` start over when it makes progress.
+pub(super) async fn probation(crashes: impl Fn() -> u32) {
+    let mut minutes = 0;
+    while PROBATION.get(crashes().saturating_sub(SUSPECT_FROM) as usize).is_some_and(|most| minutes < *most) {
+        tokio::time::sleep(MINUTE).await;
+        minutes += 1;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_last_probation_ends_after_a_day_or_with_progress() {
+        for (progress, end) in [(Duration::MAX, 24 * 60 * MINUTE), (3 * MINUTE, 3 * MINUTE)] {
+            let began = tokio::time::Instant::now();
+            probation(|| if began.elapsed() < progress { MAX_CRASHES - 1 } else { 0 }).await;
+            assert_eq!(began.elapsed(), end);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_suspect_job_waits_for_a_message_that_was_in_more_crashes() {
