@@ -1008,7 +1008,7 @@ bool quark_turn_is_cancelled(const quark_turn_t *turn);
 /**
  * Makes a turn from `quark_turn_ask` the last one of its job. If it is stored, the job never begins again.
  *
- * Errors: `QUARK_INVALID_ARGUMENT` in any other turn, and after `quark_turn_save`.
+ * Errors: `QUARK_INVALID_ARGUMENT` in any other turn, in a task, and after `quark_turn_save`.
  */
 quark_status_t quark_turn_finish_job(quark_turn_t *turn, quark_error_t **error);
 

@@ -449,6 +449,13 @@ static void append_one(void *path, quark_turn_t *turn) {
     reply_with(turn, 1);
 }
 
+static void finish(void *nothing, quark_turn_t *turn) {
+    (void)nothing;
+    quark_error_t *error = NULL;
+    quark_turn_finish_job(turn, &error) == QUARK_OK ? reply_with(turn, 1) : (void)quark_turn_pass_on(turn, error);
+    quark_error_free(error);
+}
+
 static void errand(void *nothing, quark_turn_t *job) {
     (void)nothing;
     char arguments[TEXT], words[TEXT] = "", *rest = words, *word;
@@ -476,6 +483,7 @@ static void errand(void *nothing, quark_turn_t *job) {
             if (access(word + 5, F_OK) == 0) quark_turn_step(job, quark_step_new("new", QUARK_STEP_FUNCTION, return_one, NULL), NULL, &error);
             if (error == NULL) quark_turn_step(job, quark_step_new("old", QUARK_STEP_FUNCTION, append_one, word + 5), NULL, &error);
         } else if (word[0] == '+') write_attempt(job, word + 1);
+        else if (is(word, "last")) quark_turn_ask(job, finish, NULL, &error);
         else wait_for(NULL, job, word, &error);
     }
     error == NULL ? reply_with(job, quark_turn_attempt(job)) : (void)quark_turn_pass_on(job, error);

@@ -261,6 +261,7 @@ static std::uint32_t errand(quark::TaskContext job, const std::string &script) {
     std::istringstream words(script);
     for (std::string word; words >> word;) {
         if (word == "refuse") throw quark::refusal(Declined{1});
+        if (word == "last") return job.in_last_turn([](auto &) {}), 1;
         if (word.rfind("result=", 0) == 0) return quark::jobs::Jobs(job.own_silo()).result<std::uint32_t>(word.substr(7));
         if (word.rfind("edit=", 0) != 0) {
             Probe::follow(job.own_silo(), job.operation(), word, words);

@@ -475,6 +475,7 @@ async fn errand(job: Beside<()>, script: String) -> Result<u32> {
     while let Some(word) = words.next() {
         match (word, word.strip_prefix("edit=")) {
             ("refuse", _) => return Err(Declined { count: 1 }.into()),
+            ("last", _) => job.in_turn(Turn::finish_job).await??,
             ("fail", _) => return Err("broken".into()),
             _ if word.starts_with("result=") => {
                 return Jobs::of(job.silo()).job(word[7..].parse()?).result(None).await;

@@ -159,3 +159,9 @@ async def fails_at_once(stage, word, error):
 async def a_task_cannot_wait_for_the_result_of_another(stage):
     other = await start(stage, without_a_worker)
     await fails_at_once(stage, f"result={other.id}", "would wait for another task")
+
+
+@scenario(max_tasks=1)
+async def a_task_has_no_last_turn(stage):
+    if stage.host.name not in ("async", "def"):  # Their tasks have no way to ask for one.
+        await fails_at_once(stage, "last", "a task has no last turn")

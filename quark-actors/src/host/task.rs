@@ -59,6 +59,9 @@ pub trait Host: Sized + Send + Sync + 'static {
     /// interface.
     #[doc(hidden)]
     const DROPS_WITH_ITS_LOOP: bool = false;
+    /// The host can run a whole task within its last turn, which then stores the result. Not a stable interface.
+    #[doc(hidden)]
+    const HAS_ATOMIC_TASKS: bool = false;
 
     /// Runs a task, now or later, on any thread. Must not block.
     fn run(&self, task: Job<Self>);
@@ -540,7 +543,7 @@ impl<H: Host> HostTask<H> {
             Role::Loan(_, Some(loan)) => loan.clone(),
             _ => self.slot.clone(),
         };
-        TaskHandle::new(target, self.number, self.job().cloned())
+        TaskHandle::new(target, self.number, self.job().cloned(), H::HAS_ATOMIC_TASKS)
     }
 
     /// Submits the task to the host, for callers that cannot run it themselves.

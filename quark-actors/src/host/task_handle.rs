@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quark_core::host::RetryAdvice;
 use quark_core::{Error, ErrorKind, Result};
 
 use super::collections::Collections;
@@ -22,11 +23,17 @@ pub(super) struct TaskHandle {
     number: u64,
     /// The job that takes this turn.
     job: Option<Arc<Delivery>>,
+    has_atomic_tasks: bool,
 }
 
 impl TaskHandle {
-    pub(super) fn new(target: Arc<dyn SaveTarget>, number: u64, job: Option<Arc<Delivery>>) -> Self {
-        Self { target, number, job }
+    pub(super) fn new(
+        target: Arc<dyn SaveTarget>,
+        number: u64,
+        job: Option<Arc<Delivery>>,
+        has_atomic_tasks: bool,
+    ) -> Self {
+        Self { target, number, job, has_atomic_tasks }
     }
 
     pub(super) fn job(&self) -> Option<&Arc<Delivery>> {
@@ -126,6 +133,10 @@ impl TaskHandle {
     pub(super) fn finish_job(&self, changes: &mut TurnChanges) -> Result<()> {
         if self.job.is_none() {
             return Err(Error::new(ErrorKind::InvalidArgument, "only the turn of a job can be its last one"));
+        }
+        if self.target.context().is_task() && !self.has_atomic_tasks {
+            let message = "a task has no last turn, which would end it without its result; return instead";
+            return Err(Error::new(ErrorKind::InvalidArgument, message).with_retry_advice(RetryAdvice::Never));
         }
         changes.end_job();
         Ok(())

@@ -32,7 +32,7 @@ pub trait Enqueue {
     /// Makes this the last turn of its job, which ends in the same commit.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` outside of a job, and in a turn that has saved.
+    /// `INVALID_ARGUMENT` outside of a job, in a task, and in a turn that has saved.
     fn finish_job(&mut self) -> Result<()>;
 }
 

@@ -79,7 +79,7 @@ pub unsafe extern "C" fn quark_turn_is_cancelled(turn: *const quark_turn_t) -> b
 
 /// Makes a turn from `quark_turn_ask` the last one of its job. If it is stored, the job never begins again.
 ///
-/// Errors: `QUARK_INVALID_ARGUMENT` in any other turn, and after `quark_turn_save`.
+/// Errors: `QUARK_INVALID_ARGUMENT` in any other turn, in a task, and after `quark_turn_save`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_finish_job(
     turn: *mut quark_turn_t,

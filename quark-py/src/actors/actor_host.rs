@@ -207,6 +207,7 @@ impl Host for PythonHost {
 
     const TAKES_LOANS: bool = true;
     const DROPS_WITH_ITS_LOOP: bool = true;
+    const HAS_ATOMIC_TASKS: bool = true;
 
     fn run(&self, job: CoreJob<Self>) {
         self.push(ActorTask::Job(job));
