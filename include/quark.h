@@ -507,7 +507,8 @@ quark_status_t quark_config_set_actor_map(quark_config_t *config, const char *ac
  * `QUARK_TASK`. The silo claims them while it has a free slot, and does not start without a store.
  *
  * `function` gets `user_data` and the job's turn, possibly on several threads at once. It reads a JSON array with
- * `quark_turn_arguments`, may take steps, and ends the turn as a job does: its reply is the result, in JSON. Bytes are
+ * `quark_turn_arguments`, or an object such as `{"": ["Ann"], "width": 4}` if the start had keywords. It may take steps,
+ * and ends the turn as a job does: its reply is the result, and fails the job unless it is JSON or empty. Bytes are
  * Base64 strings there. It ends with `quark_turn_reject` if the arguments do not fit. `finalizer` is called with
  * `user_data` after the last run has returned.
  */

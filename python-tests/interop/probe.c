@@ -473,6 +473,9 @@ static void errand(void *nothing, quark_turn_t *job) {
         } else if (is(word, "fail")) {
             quark_turn_fail(job, "broken");
             return;
+        } else if (strncmp(word, "reply=", 6) == 0) {
+            quark_turn_reply(job, view_of(word + 6));
+            return;
         } else if (strncmp(word, "result=", 7) == 0) {
             quark_jobs_t *jobs = NULL;
             quark_bytes_t *result = NULL;

@@ -165,3 +165,11 @@ async def a_task_cannot_wait_for_the_result_of_another(stage):
 async def a_task_has_no_last_turn(stage):
     if stage.host.name not in ("async", "def"):  # Their tasks have no way to ask for one.
         await fails_at_once(stage, "last", "a task has no last turn")
+
+
+@scenario(max_tasks=1)
+async def a_reply_is_json_or_empty(stage):
+    if stage.host.name == "c":  # The others encode it themselves.
+        await fails_at_once(stage, "reply=hello", "the reply of the task is not JSON")
+        info = await info_when(await start(stage, errand, "reply="), lambda info: info.ended)
+        assert info.status == "done"

@@ -9,7 +9,8 @@ use quark_actors::host::{
     Failure, Host, Job, LateClaims, Settings, TASK_METHOD, TaskSettings, TaskThreads, Work,
 };
 use quark_actors::messages::OperationOptions;
-use quark_core::{Error, ErrorKind, host};
+use quark_core::{Error, ErrorKind, Result, host};
+use serde_json::value::RawValue;
 
 use crate::actors::actor_callback_types::quark_actor_functions_t;
 use crate::actors::turn::{TurnKind, TurnTask, quark_turn_t};
@@ -129,6 +130,20 @@ impl ActorHost {
             method.starts_with('_') && !job.operation().is_some_and(|operation| operation.is_own);
         let problem = "is private: only the actor's own timers, reminders and messages can call it";
         is_private.then(|| Error::invalid("method", method, problem))
+    }
+
+    /// Returns the reply of a job as its result. That of a task must be JSON or empty, because any language may read it.
+    pub(crate) fn result_of(&self, reply: &Bytes) -> Result<Bytes> {
+        if self.task_pool.is_some()
+            && !reply.is_empty()
+            && let Err(error) = serde_json::from_slice::<&RawValue>(reply)
+        {
+            return Err(Error::new(
+                ErrorKind::HandlerFailed,
+                format!("the reply of the task is not JSON: {error}"),
+            ));
+        }
+        Ok(reply.clone())
     }
 
     /// Wraps the data pointer of a newly activated actor.

@@ -43,7 +43,7 @@ impl quark_turn_t {
         let changes = door.into_changes();
         drop(data_use);
         let Some(job) = job.take() else { return kind.answer_step(Ok(payload)) };
-        job.job_result().inspect(|result| result.keep(|| Ok(payload.clone())));
+        job.job_result().inspect(|result| result.keep(|| job.host().result_of(&payload)));
         let next = match kind {
             TurnKind::Start => {
                 let error =
