@@ -3,6 +3,8 @@
 import asyncio
 import contextvars
 import json
+import subprocess
+import sys
 
 import pytest
 
@@ -173,3 +175,11 @@ async def a_reply_is_json_or_empty(stage):
         await fails_at_once(stage, "reply=hello", "the reply of the task is not JSON")
         info = await info_when(await start(stage, errand, "reply="), lambda info: info.ended)
         assert info.status == "done"
+
+
+@scenario(max_tasks=1)
+async def quark_call_takes_other_arguments_for_wrong_usage(stage):
+    where = ["--membership", stage.url, "--cluster", stage.cluster]
+    command = [sys.executable, "-m", "quark", "call", "--task", "errand", "[7]", "--timeout", "1h", *where]
+    said = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, timeout=2 * LIMIT)
+    assert said.returncode == 2 and "errand" in said.stderr and "str" in said.stderr, said.stderr

@@ -454,6 +454,13 @@ impl JobHandle {
         self.jobs.client.ask(self.id.actor(), &question, self.jobs.timeout).await.map(drop)
     }
 
+    /// Returns the error of its last attempt if its arguments did not fit, and it has no steps. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn rejection(&self) -> Result<Option<String>> {
+        let job = self.record().await?;
+        Ok(JobInfo::of(&job).error.filter(|_| job.history.is_misfit && !job.history.has_steps))
+    }
+
     /// Returns its arguments and its priority, from the store itself. Not a stable interface.
     #[doc(hidden)]
     pub async fn start_values(&self) -> Result<(Bytes, i16)> {

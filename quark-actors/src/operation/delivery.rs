@@ -187,9 +187,9 @@ impl Delivery {
             }
         }
         let event = match (event, self.result.get()) {
-            (Event::Returned, Some(Err(error))) => {
-                Event::Failed(error.clone().with_retry_advice(RetryAdvice::Never))
-            }
+            (Event::Returned, Some(Err(error))) => Event::Failed(
+                error.clone().with_delivered(Delivered::Yes).with_retry_advice(RetryAdvice::Never),
+            ),
             // Its caller waits to hear that the arguments do not fit.
             (Event::Failed(error), _)
                 if error.kind() == ErrorKind::InvalidArgument && self.is_awaited_and_new() =>

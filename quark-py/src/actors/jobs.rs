@@ -289,6 +289,12 @@ impl JobHandle {
     }
 
     #[pyo3(signature = (bridge))]
+    fn rejection<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> Reply<'py> {
+        let job = self.0.clone();
+        ask(py, bridge, async move { job.rejection().await }, |py, error| error.into_py_any(py))
+    }
+
+    #[pyo3(signature = (bridge))]
     fn steps<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> Reply<'py> {
         let job = self.0.clone();
         ask(py, bridge, async move { job.steps().await }, |py, steps| rows(py, steps, step_row))

@@ -7,7 +7,6 @@ Keywords stay keywords and omitted parameters stay omitted, because a decorator 
 import contextlib
 import functools
 import inspect
-import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Callable, NamedTuple, Optional, cast
 
@@ -291,12 +290,6 @@ class Parameters:
             raise ArgumentsError(
                 f"{self._full_name}: the arguments {shown} cannot be decoded: {problem(error)}"
             ) from error
-
-
-def is_rejection(full_name: str, error: str) -> bool:
-    """Recognizes the stored error of a job whose arguments `Parameters` has rejected. A job keeps no error code."""
-    problem = r"\w+ is missing$|\w+ is given twice$|.* is one argument too many; |\w+=.*( has no parameter; |: )"
-    return re.match(f"{re.escape(full_name)}: ({problem})", error) is not None
 
 
 def _fit(arguments: Arguments, signatures: Sequence[inspect.Signature]) -> bool:

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from typing import Optional
 
 from .._actors.jobs import JobInfo, job_info
-from .._actors.parameters import is_rejection
 from .._actors.refusals import JobFailed
 from .._quark import JobHandle
 from .._runtime.errors import InvalidArgumentError, QuarkTimeoutError
@@ -60,10 +59,10 @@ def result(options: Options, job: JobHandle) -> bytes:
 
 def _check_arguments(options: Options, job: JobHandle, info: JobInfo) -> None:
     """Cancels a job whose arguments a worker has rejected. It would be retried, in case a deploy makes them fit."""
-    if is_rejection(options.actor_type, info.error or "") and not job.steps(None):
+    if info.error and (rejection := job.rejection(None)):
         if info.ended is None:
             job.cancel(None)
-        raise options.refused(output.printable(str(info.error)))
+        raise options.refused(output.printable(rejection))
 
 
 def _why_unfinished(task: str, info: JobInfo, timeout: float) -> str:
