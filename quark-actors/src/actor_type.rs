@@ -38,7 +38,8 @@ const IS_TASK: &str = "quark.is_task";
 const IS_JOB: &str = "quark.is_job";
 /// The threads of a task are looked at in one of this many rounds of the watchdog.
 const ROUNDS_FOR_THREADS: u64 = 10;
-const LATE: &str = "this worker claims no tasks, because those before could not begin: its interpreter is stuck, or it has no free thread";
+const LATE: &str =
+    "this worker claims no tasks, because those before could not begin: its threads are all blocked or busy";
 
 /// Runs the actors of one type in one silo: activates them, runs their turns one at a time, and deactivates them.
 pub struct ActorType<H: Host>(Arc<Directory<Hosted<H>>>);
