@@ -42,10 +42,11 @@ struct Sample {
     std::map<std::int64_t, std::uint64_t> numbers;
     std::map<std::string, std::optional<std::string>> texts;
     std::vector<Sample> parts;
+    quark::Blob data;
 
     static auto fields() {
         return quark::fields(quark::field("floats", &Sample::floats), quark::field("numbers", &Sample::numbers),
-                             quark::field("texts", &Sample::texts), quark::field("parts", &Sample::parts));
+                             quark::field("texts", &Sample::texts), quark::field("parts", &Sample::parts), quark::field("data", &Sample::data));
     }
 };
 
@@ -54,7 +55,7 @@ struct Locker : quark::Actor<Sample, quark::Json> {
     static auto methods() { return quark::methods(quark::method("swap", &Locker::swap, "sample"), quark::method("touch", &Locker::touch)); }
 
     Sample swap(Sample sample) { return std::exchange(state(), std::move(sample)); }
-    void touch() { state().floats.push_back(0.1); }
+    void touch() { state().floats.push_back(0.1), state().data.push_back(0xff); }
 };
 
 int main(int argc, char **argv) try {

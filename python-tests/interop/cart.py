@@ -40,6 +40,7 @@ class Sample:
     numbers: Dict[int, int] = dataclasses.field(default_factory=dict)
     texts: Dict[str, Optional[str]] = dataclasses.field(default_factory=dict)
     parts: "List[Sample]" = dataclasses.field(default_factory=list)
+    data: bytes = b""
 
 
 class Locker(quark.Actor[Sample]):
@@ -49,6 +50,7 @@ class Locker(quark.Actor[Sample]):
 
     async def touch(self) -> None:
         self.state.floats.append(0.1)
+        self.state.data += b"\xff"
 
 
 async def main() -> None:

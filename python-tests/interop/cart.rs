@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::time::Duration;
 
-use quark_actors::{Error, ErrorKind, Result, Silo, Turn, WithActors as _, actor};
+use quark_actors::{Blob, Error, ErrorKind, Result, Silo, Turn, WithActors as _, actor};
 
 #[derive(Default, serde::Serialize, serde::Deserialize)]
 struct Basket {
@@ -54,6 +54,7 @@ struct Sample {
     numbers: BTreeMap<i64, u64>,
     texts: BTreeMap<String, Option<String>>,
     parts: Vec<Sample>,
+    data: Blob,
 }
 
 struct Locker;
@@ -66,6 +67,7 @@ impl Locker {
 
     async fn touch(&self, held: &mut Turn<Sample>) {
         held.floats.push(0.1);
+        held.data.push(0xff);
     }
 }
 

@@ -6,6 +6,7 @@ import os
 import random
 import subprocess
 import sys
+from base64 import b64decode, b64encode
 
 import pytest
 import quark
@@ -132,6 +133,7 @@ def sample(rng, depth=2):
         "numbers": {str(rng.randrange(-(2**63), 2**63)): rng.getrandbits(64) for _ in range(20)},
         "texts": {text(): rng.choice([None, text()]) for _ in range(5)},
         "parts": [sample(rng, depth - 1) for _ in range(depth)],
+        "data": b64encode(rng.randbytes(rng.randrange(30))).decode(),
     }
 
 
@@ -149,7 +151,9 @@ async def test_generated_values_and_unknown_fields_pass_through_every_language(s
                 locker, held[name] = client.actor("Locker", name, timeout=LIMIT), sample(rng)
                 assert await locker.touch() is None
                 got = await (locker.swap(held[name]) if int(name) % 2 else locker.swap(sample=held[name]))
-                assert got == {**before, "floats": [*before["floats"], 0.1]}, language
+                data = b64encode(b64decode(before["data"]) + b"\xff").decode()
+                assert got == {**before, "floats": [*before["floats"], 0.1], "data": data}, language
         await silos.stop(language)
         stored = json.loads(store.load("Locker", "0")[-1])
         assert (stored["wei"], stored['a"}']) == (unknown["wei"], unknown['a"}']), language
+        assert stored["data"] == held["0"]["data"], language
