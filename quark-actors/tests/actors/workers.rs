@@ -249,11 +249,11 @@ async fn a_long_task_runs_without_other_suspects_before_it_is_given_up_but_besid
     while world.runs.lock().unwrap().is_empty() {
         sleep(SECOND).await;
     }
-    let suspect = start(2, 0).await;
+    let suspects = future::join_all((0..4).map(|_| start(2, 0))).await;
     sleep(100 * SECOND).await;
     assert_eq!(world.runs.lock().unwrap().len(), 1);
     start(0, 0).await.result::<()>(Some(30 * SECOND)).await.unwrap();
-    for job in [long, suspect] {
+    for job in suspects.into_iter().chain([long]) {
         job.result::<()>(Some(120 * SECOND)).await.unwrap();
     }
 }

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::courier::{Arrival, Begun, Courier};
 use super::rounds::{Kind, Next, Source};
+use super::suspects::Suspects;
 use super::{cancelled_jobs, holders};
 use crate::clock::WorkGuard;
 use crate::haste;
@@ -343,6 +344,15 @@ impl Round<'_> {
         } else if !KnownOrders::of(caller).let_run(self.courier.context).await {
             // The scanner finds it when its type is resumed.
             return Ok(Next::Nothing);
+        } else if is_for_workers && Suspects::hold_up(caller, job.history().crashes) {
+            // That may take long, so other tasks get the slot.
+            drop(slot);
+            (self.make_room)();
+            if Box::pin(Suspects::outwait(caller)).await {
+                return Ok(Next::Nothing);
+            }
+            self.courier.active.note_waiting_suspect();
+            return Ok(self.after(Progress::Interrupted));
         } else if !gives_way {
             if !job.row().state.was_claimed && job.may_meet_arrivals() {
                 // If an arrival replaces it, the claim fails.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quark_core::{Error, ErrorKind, Result};
+use quark_core::{Caller, Error, ErrorKind, Result, host};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::operation::MAX_CRASHES;
@@ -46,6 +46,21 @@ impl Suspects {
         let permit = tokio::time::timeout(PATIENCE, self.0.clone().acquire_owned()).await;
         let busy = |_| Error::new(ErrorKind::Overloaded, "it waits for others that were running in crashes");
         permit.map(Result::ok).map_err(busy)
+    }
+
+    /// Returns true if work with this number of crashes would have to wait for another suspect.
+    pub(super) fn hold_up(caller: &Caller, crashes: u32) -> bool {
+        crashes >= SUSPECT_FROM && host::silo_data::<Self>(caller).0.available_permits() == 0
+    }
+
+    /// Waits until no suspect runs. Returns false if that takes long. It takes no permit, which would hold up the others that wait.
+    pub(super) async fn outwait(caller: &Caller) -> bool {
+        let ended = async {
+            while Self::hold_up(caller, SUSPECT_FROM) {
+                tokio::time::sleep(HEAD_START).await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, ended).await.is_ok()
     }
 }
 
