@@ -3,6 +3,8 @@
 import asyncio
 import contextvars
 import json
+import subprocess
+import sys
 
 import pytest
 
@@ -36,6 +38,10 @@ def swap(runs: str, data: bytes) -> tuple[bytes, bytes, int]: ...
 
 @quark.external_task
 def hurried() -> None: ...
+
+
+@quark.external_task(name="mourn")
+def without_a_worker() -> None: ...
 
 
 async def start(stage, task, *values, **names):
@@ -143,3 +149,37 @@ async def a_task_has_no_other_method(stage):
     with pytest.raises(quark.InvalidArgumentError, match="other"):
         await stage.client.call("errand", "7", "other", json.dumps([str(stage.runs)]).encode())
     assert stage.runs.take() == ""
+
+
+async def fails_at_once(stage, word, error):
+    with pytest.raises(quark.JobFailed, match=error):
+        await (await start(stage, errand, f"{stage.runs} {word}")).result()
+    assert stage.runs.take() == "1"
+
+
+@scenario(max_tasks=1)
+async def a_task_cannot_wait_for_the_result_of_another(stage):
+    other = await start(stage, without_a_worker)
+    await fails_at_once(stage, f"result={other.id}", "would wait for another task")
+
+
+@scenario(max_tasks=1)
+async def a_task_has_no_last_turn(stage):
+    if stage.host.name not in ("async", "def"):  # Their tasks have no way to ask for one.
+        await fails_at_once(stage, "last", "a task has no last turn")
+
+
+@scenario(max_tasks=1)
+async def a_reply_is_json_or_empty(stage):
+    if stage.host.name == "c":  # The others encode it themselves.
+        await fails_at_once(stage, "reply=hello", "the reply of the task is not JSON")
+        info = await info_when(await start(stage, errand, "reply="), lambda info: info.ended)
+        assert info.status == "done"
+
+
+@scenario(max_tasks=1)
+async def quark_call_takes_other_arguments_for_wrong_usage(stage):
+    where = ["--membership", stage.url, "--cluster", stage.cluster]
+    command = [sys.executable, "-m", "quark", "call", "--task", "errand", "[7]", "--timeout", "1h", *where]
+    said = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, timeout=2 * LIMIT)
+    assert said.returncode == 2 and "errand" in said.stderr and "str" in said.stderr, said.stderr
