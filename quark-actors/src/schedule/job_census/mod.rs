@@ -137,8 +137,8 @@ impl JobCensus {
     }
 }
 
-async fn count(link: &StoreLink, problems: &mut BTreeMap<Text, Problems>) -> Result<Findings> {
-    let (mut findings, mut known) = (Findings::default(), std::mem::take(problems));
+async fn count(link: &StoreLink, known: &mut BTreeMap<Text, Problems>) -> Result<Findings> {
+    let (mut findings, mut counts) = (Findings::default(), BTreeMap::new());
     for JobCount { actor_type, class, count } in link.count_jobs(false).await? {
         match class {
             JobClass::Status(status) if status.has_ended() => {}
@@ -146,15 +146,14 @@ async fn count(link: &StoreLink, problems: &mut BTreeMap<Text, Problems>) -> Res
                 let jobs = Backlog { waiting: count, waiting_jobs: count, ..Backlog::default() };
                 findings.backlogs.entry(actor_type.into()).or_default().add(&jobs);
             }
-            JobClass::Problem => {
-                let read =
-                    known.remove(&actor_type).unwrap_or_default().read(link, &actor_type, count).await?;
-                let (count, troubles) = read.troubles(link.now().await?.shown);
-                problems.insert(actor_type.clone(), read);
-                findings.backlogs.entry(actor_type.into()).or_default().failed_jobs = count;
-                findings.troubles.extend(troubles);
-            }
+            JobClass::Problem => _ = counts.insert(actor_type, count),
         }
+    }
+    *known = problems::read(link, std::mem::take(known), counts).await?;
+    for (actor_type, problems) in &*known {
+        let (count, troubles) = problems.troubles(link.now().await?.shown);
+        findings.backlogs.entry(actor_type.to_string()).or_default().failed_jobs = count;
+        findings.troubles.extend(troubles);
     }
     let with_jobs = findings.backlogs.iter().filter(|(_, it)| it.waiting_jobs > 0);
     // All at once, so that they share a statement.

@@ -1,4 +1,4 @@
-//! The jobs of one type that need an operator. They may stay for long, and have long errors, so only the new ones are read.
+//! The jobs that need an operator. They may stay for long, and have long errors, so only the new ones are read.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -9,13 +9,14 @@ use quark_core::{Result, Text};
 use super::trouble;
 use crate::operation::job::{JobId, StoredJob};
 use crate::persist::{JobPages, StoreLink};
-use crate::storage::jobs::{JobClass, JobQuery};
+use crate::storage::jobs::{JobClass, JobQuery, JobRow};
 
 /// The most that are read.
 const MAX_KNOWN: usize = 1_000;
 /// The maximum length of an error, in characters.
 const MAX_TEXT: usize = 300;
 
+/// Those of one type.
 #[derive(Default)]
 pub(super) struct Problems {
     /// The newest first.
@@ -39,7 +40,8 @@ struct Problem {
 }
 
 impl Problem {
-    fn of(job: &StoredJob) -> Self {
+    fn of(row: JobRow) -> Self {
+        let job = StoredJob::listed(row);
         let (record, state) = (job.record(), &job.row().state);
         Self {
             id: job.id().clone(),
@@ -53,26 +55,67 @@ impl Problem {
     }
 }
 
-impl Problems {
-    /// Reads from the newest on, until the known ones account for the rest of `count`. Only a job that has ended stays as it is.
-    pub(super) async fn read(self, link: &StoreLink, actor_type: &Text, count: u64) -> Result<Self> {
-        let query = JobQuery::Newest { class: JobClass::Problem, actor_type: Some(actor_type.clone()) };
-        let (mut pages, mut newest) = (JobPages::of(link, query), Vec::<Problem>::new());
-        let new = count.checked_sub(self.count).filter(|_| self.newest.iter().all(|it| it.has_ended));
-        if let Some((new, first)) = new.filter(|new| *new < MAX_KNOWN as u64).zip(self.newest.first()) {
-            let page = pages.next(new as usize + 1).await?.unwrap_or_default();
-            newest.extend(page.into_iter().map(|row| Problem::of(&StoredJob::listed(row))));
-            if newest.get(new as usize).is_some_and(|it| (&it.id, it.version) == (&first.id, first.version)) {
-                newest.extend(self.newest.into_iter().skip(1));
-                newest.truncate(MAX_KNOWN);
-                return Ok(Self { newest, count });
+/// Brings what is known up to date with the store's counts. One query finds the new jobs of all types. A type needs one of its own only if
+/// these do not explain its count, or if one of its jobs has not ended, and so may have changed.
+pub(super) async fn read(
+    link: &StoreLink,
+    mut known: BTreeMap<Text, Problems>,
+    counts: BTreeMap<Text, u64>,
+) -> Result<BTreeMap<Text, Problems>> {
+    let (mut all, mut by_type) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+    if counts.is_empty() {
+        return Ok(all);
+    }
+    let growth = counts.values().sum::<u64>().saturating_sub(known.values().map(|it| it.count).sum());
+    let new = read_new(link, &known, growth as usize).await?;
+    if new.len() == MAX_KNOWN {
+        // There may be further ones, of any type.
+        known.clear();
+    }
+    for job in new {
+        by_type.entry(job.id.actor().actor_type.clone()).or_default().push(job);
+    }
+    for (name, count) in counts {
+        let (old, mut newest) =
+            (known.remove(&name).unwrap_or_default(), by_type.remove(&name).unwrap_or_default());
+        if old.count + newest.len() as u64 == count && old.newest.iter().all(|job| job.has_ended) {
+            newest.extend(old.newest);
+            newest.truncate(MAX_KNOWN);
+        } else if newest.len() < MAX_KNOWN {
+            let query = JobQuery::Newest { class: JobClass::Problem, actor_type: Some(name.clone()) };
+            newest = link.find_jobs(query, None, MAX_KNOWN).await?.into_iter().map(Problem::of).collect();
+        }
+        // The list is more recent than the count.
+        let count = if newest.len() < MAX_KNOWN { newest.len() as u64 } else { count };
+        all.insert(name, Problems { newest, count });
+    }
+    Ok(all)
+}
+
+/// Reads from the newest job on, up to the first that is known.
+async fn read_new(
+    link: &StoreLink,
+    known: &BTreeMap<Text, Problems>,
+    expected: usize,
+) -> Result<Vec<Problem>> {
+    let query = JobQuery::Newest { class: JobClass::Problem, actor_type: None };
+    let (mut pages, mut new) = (JobPages::of(link, query), Vec::new());
+    while new.len() < MAX_KNOWN
+        && let Some(page) = pages.next((expected.max(new.len()) + 1).min(MAX_KNOWN - new.len())).await?
+    {
+        for row in page {
+            if known.get(&row.id.actor().actor_type).is_some_and(|problems| problems.have(&row)) {
+                return Ok(new);
             }
+            new.push(Problem::of(row));
         }
-        if newest.len() < MAX_KNOWN {
-            let page = pages.next(MAX_KNOWN - newest.len()).await?.unwrap_or_default();
-            newest.extend(page.into_iter().map(|row| Problem::of(&StoredJob::listed(row))));
-        }
-        Ok(Self { newest, count })
+    }
+    Ok(new)
+}
+
+impl Problems {
+    fn have(&self, row: &JobRow) -> bool {
+        self.newest.iter().any(|job| job.version == row.state.version && job.id == row.id)
     }
 
     /// Returns the number of those that are still known, and names one of each kind: of failures, the newest with the commonest cause.
