@@ -3,7 +3,7 @@
 //! 1. **A hint only saves time.** Whoever listens also polls, so any hint may be lost, late or false.
 //! 2. **It is sent after the commit**, in a statement of its own. A process sends the first at once, and merges further ones.
 //! 3. **A listener is *calm* while hints reach it**, and may poll less often then. That takes an echo, and it ends for a while when a poll
-//!    finds what no hint has told of.
+//!    finds what no hint tells of.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,6 +18,7 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, interval_at, sleep};
 
+use crate::process::fork::{PerProcess, is_forked};
 use crate::ring::hash;
 use crate::types::backoff::Backoff;
 
@@ -31,6 +32,22 @@ const REFUSED: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_sec
 const LINGERS_FOR: Duration = Duration::from_secs(10);
 /// The time for which a listener is not calm after it has missed something.
 const WARY_FOR: Duration = Duration::from_secs(600);
+/// A hint that has not arrived within this time counts as lost.
+const LOST_AFTER: Duration = Duration::from_secs(1);
+
+/// Each batch of hints holds a clone of this until it is sent.
+static UNSENT: PerProcess<Mutex<Arc<()>>> = PerProcess::new();
+
+/// Blocks until the hints that wait now are sent or lost, for a process that is about to end.
+pub fn flush() {
+    if is_forked() {
+        return;
+    }
+    let (unsent, began) = (std::mem::take(&mut *locked(UNSENT.get())), std::time::Instant::now());
+    while Arc::strong_count(&unsent) > 1 && began.elapsed() < LOST_AFTER {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
 
 /// Says that something has changed. Processes of several releases exchange it, so its text is frozen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,6 +123,10 @@ struct Shared {
 #[derive(Default)]
 struct Outbox {
     hints: BTreeSet<Hint>,
+    /// See [`UNSENT`].
+    unsent: Option<Arc<()>>,
+    /// The last statement has failed, so no exit waits for the next.
+    is_refused: bool,
     task: Option<AbortHandle>,
 }
 
@@ -117,8 +138,17 @@ struct Audience {
 
 #[derive(Default)]
 struct Inbox {
-    partitions: Mutex<BTreeSet<u16>>,
+    news: Mutex<News>,
     arrived: Notify,
+}
+
+/// What has arrived since a listener has last asked, and what has not.
+#[derive(Default)]
+struct News {
+    topics: BTreeSet<u32>,
+    partitions: BTreeSet<u16>,
+    /// The topic of a hint that a poll may have overtaken, and the time of that poll.
+    expected: Option<(u32, Instant)>,
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -176,6 +206,9 @@ impl Shared {
             }
         }
         if !outbox.hints.is_empty() {
+            if !outbox.is_refused {
+                outbox.unsent.get_or_insert_with(|| locked(UNSENT.get()).clone());
+            }
             keep_running(&mut outbox.task, self.clone().empty_outbox());
         }
     }
@@ -184,20 +217,27 @@ impl Shared {
         let (this, mut pauses) = (Arc::downgrade(&self), REFUSED);
         drop(self);
         while let Some(this) = this.upgrade()
-            && let Some(text) = this.take_text()
+            && let Some((text, unsent)) = this.take_text()
         {
             let is_sent = this.channel.send(text).await;
-            drop(this);
+            this.set_refused(!is_sent);
+            drop((this, unsent));
             sleep(if is_sent { MERGED_FOR } else { pauses.next_wait() }).await;
         }
     }
 
+    fn set_refused(&self, is_refused: bool) {
+        let mut outbox = locked(&self.outbox);
+        outbox.is_refused = is_refused;
+        outbox.unsent.take_if(|_| is_refused);
+    }
+
     /// If there is none, the task must end.
-    fn take_text(&self) -> Option<String> {
+    fn take_text(&self) -> Option<(String, Option<Arc<()>>)> {
         let mut outbox = locked(&self.outbox);
         let words: Vec<_> = std::mem::take(&mut outbox.hints).iter().map(Hint::to_string).collect();
         outbox.task.take_if(|_| words.is_empty());
-        (!words.is_empty()).then(|| words.join(" "))
+        (!words.is_empty()).then(|| (words.join(" "), outbox.unsent.take()))
     }
 
     async fn listen(self: Arc<Self>) {
@@ -247,7 +287,10 @@ impl Shared {
         let audience = locked(&self.audience);
         for Hint { topic, partition } in text.split(' ').filter_map(Hint::parse) {
             for inbox in audience.by_topic.get(&topic).into_iter().flatten() {
-                locked(&inbox.partitions).extend(partition);
+                let mut news = locked(&inbox.news);
+                news.topics.insert(topic);
+                news.partitions.extend(partition);
+                news.expected.take_if(|(expected, since)| *expected == topic && since.elapsed() < LOST_AFTER);
                 inbox.arrived.notify_one();
             }
         }
@@ -285,7 +328,18 @@ impl Listener {
     /// Waits for a hint, unless one has come since the last time. Returns the partitions that were named.
     pub async fn next(&self) -> BTreeSet<u16> {
         self.inbox.arrived.notified().await;
-        std::mem::take(&mut locked(&self.inbox.partitions))
+        let mut news = locked(&self.inbox.news);
+        news.topics.clear();
+        std::mem::take(&mut news.partitions)
+    }
+
+    /// Records that a poll has found what this hint should tell of. That is a miss, unless the poll has only overtaken it.
+    pub fn expect(&mut self, Hint { topic, .. }: Hint) {
+        let mut news = locked(&self.inbox.news);
+        if !news.topics.contains(&topic) {
+            let missed = news.expected.replace((topic, Instant::now()));
+            self.last_miss = self.last_miss.max(missed.map(|(_, since)| since));
+        }
     }
 
     /// Records that a poll has found what no hint has told of.
@@ -296,8 +350,9 @@ impl Listener {
     /// Returns true while its owner may poll less often.
     #[must_use]
     pub fn is_calm(&self) -> bool {
+        let expected = locked(&self.inbox.news).expected.map(|(_, since)| since);
         self.hints.as_ref().is_some_and(|hints| hints.shared().has_echo.load(Ordering::Relaxed))
-            && self.last_miss.is_none_or(|miss| miss.elapsed() >= WARY_FOR)
+            && self.last_miss.max(expected).is_none_or(|miss| miss.elapsed() >= WARY_FOR)
     }
 }
 

@@ -8,7 +8,7 @@ use pyo3::exceptions::PyImportError;
 use pyo3::ffi;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
-use quark_core::{Error, ErrorKind, host};
+use quark_core::{Error, ErrorKind, hints, host};
 
 use crate::base::errors::OrRaise as _;
 
@@ -58,11 +58,13 @@ pub(crate) fn check_exit() -> quark_core::Result<()> {
 }
 
 /// Called at exit. From now on no requests are passed to handlers or answered. Callers notice the exit when the
-/// system closes the connections. Threads of this process that wait for such an answer keep waiting.
+/// system closes the connections. Threads of this process that wait for such an answer keep waiting. The hints of
+/// the last starts are still sent.
 #[pyfunction]
-pub(crate) fn begin_exit() {
+pub(crate) fn begin_exit(py: Python<'_>) {
     let _ = EXIT_THREAD.set(std::thread::current().id());
     EXITING.store(true, Ordering::Relaxed);
+    py.detach(hints::flush);
 }
 
 /// Returns whether the interpreter is being finalized.

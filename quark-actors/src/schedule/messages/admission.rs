@@ -30,7 +30,7 @@ pub(crate) async fn run(caller: Caller, link: StoreLink) {
         }
         let longest = if listener.is_calm() { CALM_INTERVAL } else { INTERVAL };
         if admitted == Ok(true) && is_poll && pause >= longest {
-            listener.note_miss();
+            listener.expect(hints::intake());
         }
         pause = if admitted == Ok(true) { INTERVAL / 10 } else { (2 * pause).clamp(INTERVAL, longest) };
         let looked = Instant::now();
