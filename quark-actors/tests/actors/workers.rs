@@ -17,7 +17,7 @@ use quark_actors::storage::{ActorKey, MemoryStore, Record, ReminderStore, Store,
 use quark_actors::{
     __add_type, Beside, BoxFuture, Delivered, Error, ErrorKind, LoopbackNetwork, Result, Silo, Text, actor,
 };
-use quark_core::hints::{HintChannel, Hints};
+use quark_core::hints::{Hint, HintChannel, Hints};
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep};
 
@@ -191,8 +191,44 @@ async fn hints_wake_a_worker_and_those_who_wait_and_polls_make_up_for_lost_ones(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_poll_that_overtakes_a_hint_is_a_miss_only_if_that_does_not_follow() {
+    for (topic, after, expected) in
+        [("task Chore", SECOND / 20, 4), ("task Chore", 2 * SECOND, 10), ("task Other", SECOND / 20, 10)]
+    {
+        let world = World::new(false);
+        let silo = world.silo(Some(8)).await;
+        sleep(5 * SECOND).await;
+        world.loses_hints.store(true, Relaxed);
+        world.start(Letter::task("Chore", (0,))).await.result::<()>(None).await.unwrap();
+        sleep(after).await;
+        world.air.send(Hint::new(topic).to_string()).unwrap();
+        assert_eq!(polls(&silo).await, expected, "{topic} after {after:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_worker_without_an_echo_polls_often_from_the_start() {
     assert_eq!(polls(&World::new(true).silo(Some(8)).await).await, 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn urgent_tasks_whose_delay_has_ended_go_before_a_backlog() {
+    for count in [1, 100] {
+        let (world, mut urgent) = (World::new(false), Vec::new());
+        for _ in 0..20 {
+            world.start(Letter::task("Chore", (60_000,))).await;
+        }
+        for _ in 0..count {
+            urgent.push(world.start(Letter::task("Chore", (1,)).priority(50).delay(SECOND)).await);
+        }
+        sleep(2 * SECOND).await;
+        let _silo = world.silo(Some(8)).await;
+        for job in urgent {
+            job.result::<()>(Some(SECOND)).await.unwrap();
+        }
+        sleep(SECOND / 10).await;
+        assert_eq!(world.runs.lock().unwrap().len(), count + 8);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,10 +4,12 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::SystemTime;
 
-use foldhash::HashSet;
+use foldhash::{HashMap, HashSet};
 use quark_core::Text;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
+use super::LONG_PAUSE;
 use super::shares::Share;
 use crate::schedule::dispatcher::Dispatcher;
 use crate::schedule::growth::PATIENCE;
@@ -20,6 +22,8 @@ pub(super) struct Line {
     dispatcher: Weak<Dispatcher>,
     /// What the last read has found.
     ready: VecDeque<FoundTask>,
+    /// The delayed tasks that it has found due, by number. Each needs a commit to join the order of its id.
+    joining: HashMap<u64, Joining>,
     /// If it has left out further tasks, the highest priority that they may have.
     more: Option<i16>,
     /// What it has asked for.
@@ -32,6 +36,11 @@ pub(super) struct Line {
     taken: Vec<(Text, u64)>,
     /// The numbers of the ready tasks that the running read need not bring again. If such a task changes meanwhile, its claim fails.
     kept: HashSet<u64>,
+}
+
+struct Joining {
+    priority: i16,
+    first_found: Instant,
 }
 
 impl Line {
@@ -70,7 +79,14 @@ impl Line {
 
     /// Returns the priority of the tasks that only a further read can bring.
     pub(super) fn unread(&self) -> Option<i16> {
-        self.more.filter(|_| self.ready.is_empty() && (self.begun > 0 || self.share.skipped().is_some()))
+        let expects_more =
+            || self.begun > 0 || self.share.skipped().is_some() || self.joining().next().is_some();
+        self.more.filter(|_| self.ready.is_empty() && expects_more())
+    }
+
+    /// Iterates over the priorities of the tasks that are about to be ready. One whose commit keeps failing must not hold up others.
+    pub(super) fn joining(&self) -> impl Iterator<Item = i16> {
+        self.joining.values().filter(|task| task.first_found.elapsed() < LONG_PAUSE).map(|task| task.priority)
     }
 
     /// Returns true if the last read has brought only tasks that cannot begin.
@@ -113,9 +129,12 @@ impl Line {
         self.more =
             tasks.last().filter(|_| has_more).map(|it| it.row().start.priority).or(self.share.skipped());
         self.begun = 0;
+        let earlier = std::mem::take(&mut self.joining);
         for task in tasks {
             let (row, id) = (task.row(), &task.row().id.actor().actor_id);
             if row.state.is_delayed && row.verdict.is_none() {
+                let first_found = earlier.get(&row.number).map_or_else(Instant::now, |it| it.first_found);
+                self.joining.insert(row.number, Joining { priority: row.start.priority, first_found });
                 dispatcher.wake(id.clone(), Wakeup::Delays);
             } else if !self.busy.contains(id) {
                 // Its owner is likely to be faster, and a read finds that out at less cost than a claim.

@@ -19,6 +19,7 @@ use foldhash::HashMap;
 use futures_util::future::OptionFuture;
 use quark_core::hints::{Listener, MERGED_FOR};
 use quark_core::{Caller, Result, host};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::line::Line;
@@ -149,8 +150,12 @@ impl Worker {
                 continue;
             };
             let longest = PAUSES[if is_calm { 2 } else { 1 }];
-            if has_begun && occasion != Occasion::News && pause >= longest {
-                self.listener.note_miss();
+            if has_begun
+                && occasion != Occasion::News
+                && pause >= longest
+                && let Some(line) = self.lines.back()
+            {
+                self.listener.expect(hints::task(line.name()));
             }
             // Otherwise all idle workers would read for each task that one of them takes.
             let is_in_vain = cause == Cause::Hint && !has_begun;
@@ -297,7 +302,7 @@ impl Worker {
     fn begin_tasks(&mut self) -> bool {
         let (mut has_begun, mut spare) = (false, None);
         while let Some(place) = self.next_line()
-            && let Some(slot) = spare.take().or_else(|| self.slots.take())
+            && let Some(slot) = spare.take().or_else(|| self.slot_for(&self.lines[place]))
         {
             spare = self.lines[place].begin(slot);
             if spare.is_none() {
@@ -307,6 +312,13 @@ impl Worker {
             }
         }
         has_begun
+    }
+
+    /// Takes a slot, but leaves one for each more urgent task whose delay has just ended.
+    fn slot_for(&self, line: &Line) -> Option<OwnedSemaphorePermit> {
+        let priority = line.next_priority()?;
+        let reserved = self.lines.iter().flat_map(Line::joining).filter(|other| *other > priority).count();
+        if self.slots.free() > reserved { self.slots.take() } else { None }
     }
 
     /// Returns `None` if the next task needs a read, because a line has run out of more urgent ones.

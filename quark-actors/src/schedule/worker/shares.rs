@@ -18,7 +18,8 @@ impl Share {
     }
 
     /// Returns a share of `window` for each name. `backlogs` is in the order of their turns, and has the priority of what the last read
-    /// has left out. A backlog that is read gets at least `least`.
+    /// has left out. A backlog that is read gets at least `least`. The most urgent ones have a window of their own, because no others
+    /// begin before them.
     pub(super) fn all(backlogs: &[Option<i16>], window: usize, least: usize) -> Vec<Self> {
         // With a single row, a single task would look like a backlog.
         let most = window.div_ceil(backlogs.len().max(1)).max(2);
@@ -26,8 +27,10 @@ impl Share {
         let mut next: Vec<_> = shares.iter_mut().filter(|share| share.skipped.is_some()).collect();
         next.sort_by_key(|share| Reverse(share.skipped));
         next.truncate(window.div_ceil(least));
-        let whole = Self::whole(window.div_ceil(next.len().max(1)));
-        next.into_iter().for_each(|share| *share = whole);
+        let (all, urgent) = (next.len(), next.partition_point(|share| share.skipped == next[0].skipped));
+        for (at, share) in next.into_iter().enumerate() {
+            *share = Self::whole(window.div_ceil(if at < urgent { urgent } else { all }));
+        }
         shares
     }
 
@@ -55,13 +58,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_of_many_backlogs_is_as_large_as_that_of_one_and_has_the_most_urgent() {
+    fn a_read_of_many_backlogs_has_one_window_for_the_most_urgent_and_one_for_the_rest() {
         assert_eq!(Share::all(&[None, Some(0), None], 40, 1), [14, 40, 14].map(Share::whole));
         let mut backlogs = [Some(0); 100];
         (backlogs[0], backlogs[99]) = (Some(-1), Some(5));
         let shares = Share::all(&backlogs, 40, 4);
         let read: Vec<_> = (0..100).filter(|at| shares[*at] == Share::whole(4)).collect();
-        assert_eq!(read, [1, 2, 3, 4, 5, 6, 7, 8, 9, 99]);
+        assert_eq!(read, [1, 2, 3, 4, 5, 6, 7, 8, 9]);
+        assert_eq!(shares[99], Share::whole(40));
         assert_eq!([shares[0].lowest(), shares[10].lowest()], [Some(0), Some(1)]);
     }
 }
