@@ -2,6 +2,8 @@
 //!
 //! While an old snapshot is open, as during a backup, each such read passes over all tasks that have run since. A poll then only looks
 //! whether a task is new, and the [upkeep](super::upkeep) names the snapshot.
+//!
+//! No index shows that a signal is new, but it takes a number. So a worker without hints also reads when a number has been taken.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
@@ -14,20 +16,23 @@ use super::{Inner, rows, signed};
 use crate::storage::jobs::{Occasion, ReadyQuery};
 use crate::storage::to_millis;
 
-/// Small tasks have their values. The `body` of the others is null. Without a task, there is a row that only has `passed`.
+/// Small tasks have their values. The `body` of the others is null. Without a task, there is a row that only has the last two columns.
 const READ: &str = select!(
-    "(SELECT index, pg_stat_get_xact_tuples_returned(index) FROM to_regclass('quark.job_ready') index OFFSET 0) start (index, before)
+    "(SELECT index, pg_stat_get_xact_tuples_returned(index), pg_sequence_last_value('quark.numbers')
+        FROM to_regclass('quark.job_ready') index OFFSET 0) start (index, before, last_number)
     LEFT JOIN quark.ready_tasks_11($1, $2, $3, $4, $5, $6) ON true,
     LATERAL (SELECT result IS NULL AND octet_length(arguments) + octet_length(body) <= 2048) size (is_small)",
     ", CASE WHEN is_small THEN arguments END AS arguments, CASE WHEN is_small THEN body END AS body,
-    pg_stat_get_xact_tuples_returned(index) - before AS passed"
+    pg_stat_get_xact_tuples_returned(index) - before AS passed, last_number"
 );
-const HAS_NEW: &str = "quark.has_new_tasks_11($1, $2, $3)";
+const HAS_NEW: &str = "SELECT quark.has_new_tasks_11($1, $2, $3), pg_sequence_last_value('quark.numbers')";
 /// A read is slow if it passes over this many entries of the index for nothing.
 const MANY: usize = 5_000;
 /// For this long after such reads, a poll misses a task that was started earlier than [`SLACK`] before them.
 const SPARED_FOR: Duration = Duration::from_secs(5);
 const SLACK: Duration = Duration::from_secs(1);
+/// A busy cluster takes numbers all the time. So they count only after this pause for each [`MANY`] entries that a read has passed over.
+const PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(super) struct ReadyTasks(Mutex<LastRead>);
@@ -39,7 +44,7 @@ enum LastRead {
     /// It may have met rows that nobody sees any more, and that the next one skips.
     Slow,
     /// So was the one before.
-    SlowAgain(SystemTime),
+    SlowAgain { time: SystemTime, pause: Duration, last_number: Option<i64> },
 }
 
 impl ReadyTasks {
@@ -51,12 +56,15 @@ impl ReadyTasks {
     pub(super) async fn read(&self, store: &Inner, query: &ReadyQuery, most: usize) -> Result<Vec<Row>> {
         let (ReadyQuery { demands, now, .. }, last) = (query, *self.last());
         let names: Vec<_> = demands.iter().map(|demand| demand.name.as_str()).collect();
-        if let LastRead::SlowAgain(time) = last
+        if let LastRead::SlowAgain { time, pause, last_number } = last
             && query.occasion != Occasion::News
             && (time..time + SPARED_FOR).contains(now)
+            && let Some(row) = store.read(HAS_NEW, &[&names, &to_millis(time - SLACK)]).await?.first()
         {
-            let has_new = store.read(HAS_NEW, &[&names, &to_millis(time - SLACK)]).await?;
-            if !has_new.first().map_or(Ok(false), |row| rows::field(row, 0))? {
+            let (has_new, number): (bool, Option<i64>) = (rows::field(row, 0)?, rows::field(row, 1)?);
+            let may_be_woken =
+                query.occasion == Occasion::Poll && number != last_number && *now >= time + pause;
+            if !has_new && !may_be_woken {
                 return Ok(Vec::new());
             }
         }
@@ -65,14 +73,19 @@ impl ReadyTasks {
         let taken: Vec<_> =
             demands.iter().flat_map(|demand| &demand.taken).map(|it| it.cast_signed()).collect();
         let mut found = store.read(READ, &[&names, &mosts, &lowests, &to_millis(*now), &taken]).await?;
-        let passed = found.first().and_then(|row| row.try_get::<_, i64>("passed").ok()).unwrap_or(0);
+        let column = |name: &str| found.first().and_then(|row| row.try_get::<_, i64>(name).ok());
+        let passed = column("passed").unwrap_or(0);
         let next = match last {
             _ if passed < signed(MANY + found.len() + taken.len()) => LastRead::Fast,
             LastRead::Fast => LastRead::Slow,
-            _ => LastRead::SlowAgain(*now),
+            _ => LastRead::SlowAgain {
+                time: *now,
+                pause: PAUSE.mul_f64(passed as f64 / MANY as f64),
+                last_number: column("last_number"),
+            },
         };
         *self.last() = next;
-        store.upkeep.set_slow_reads(matches!(next, LastRead::SlowAgain(_)));
+        store.upkeep.set_slow_reads(matches!(next, LastRead::SlowAgain { .. }));
         found.retain(|row| matches!(row.try_get::<_, Option<&[u8]>>(0), Ok(Some(_))));
         Ok(found)
     }
