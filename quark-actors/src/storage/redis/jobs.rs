@@ -193,29 +193,36 @@ impl<'a> Jobs<'a> {
             let first = |partition: &u16| {
                 listing::first_of(&format::partition_key(self.cluster, *partition, JOB_INDEX), 'r')
             };
-            let mut with_tasks = Vec::new();
-            for (partition, first) in
-                partitions.iter().zip(self.connection.read(partitions.iter().map(first).collect()).await?)
-            {
-                if answers.strings(&first)?.is_empty() {
-                    ready.set(*partition, Vec::new());
-                } else {
-                    with_tasks.push(*partition);
+            let (mut with_tasks, others): (Vec<u16>, Vec<u16>) =
+                partitions.iter().partition(|partition| ready.digest(**partition).is_some());
+            if !others.is_empty() {
+                let firsts = self.connection.read(others.iter().map(first).collect()).await?;
+                for (partition, first) in others.into_iter().zip(firsts) {
+                    with_tasks.extend(answers.strings(&first)?.first().map(|_| partition));
                 }
             }
             if with_tasks.is_empty() {
                 continue;
             }
-            let lists = self.on_each(&with_tasks, Part::ReadyTasks, &[text(TASKS_OF_PARTITION)]).await?;
+            let script = |partition: &u16| {
+                let arguments =
+                    [text(TASKS_OF_PARTITION), text(ready.digest(*partition).unwrap_or_default())];
+                Script::on(self.cluster, Part::ReadyTasks, *partition, Table::Jobs)
+                    .arguments(arguments)
+                    .command()
+            };
+            let lists = self.connection.read(with_tasks.iter().map(script).collect()).await?;
             for (partition, list) in with_tasks.into_iter().zip(lists) {
-                let entries = answers
+                let mut entries = answers
                     .strings(&list)?
                     .into_iter()
                     .map(|entry| String::from_utf8_lossy(entry).into_owned());
-                ready.set(partition, entries.collect());
+                if let Some(digest) = entries.next_back() {
+                    ready.set(partition, entries.collect(), digest);
+                }
             }
         }
-        Ok(query.demands.iter().flat_map(|demand| ready.take(demand, query.now, most)).collect())
+        Ok(ready.take(&query.demands, query.now, most))
     }
 
     async fn newest(&self, class: String, after: Option<Place>, most: usize) -> Result<Vec<Place>> {

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant, SystemTime};
 
+use foldhash::HashMap;
+
 use super::job_format;
 use crate::storage::PARTITIONS;
 use crate::storage::jobs::{Demand, order_of_tasks};
@@ -14,11 +16,17 @@ const CALM_ROUND: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct ReadyTasks {
-    by_partition: BTreeMap<u16, Vec<Listed>>,
+    by_partition: BTreeMap<u16, Partition>,
     /// Those whose tasks were given out, and so will change.
     stale: BTreeSet<u16>,
     /// The partition whose turn is next, and when the last one had its turn.
     turn: (u16, Option<Instant>),
+}
+
+struct Partition {
+    tasks: Vec<Listed>,
+    /// While it is the same, Redis does not send the entries again.
+    digest: String,
 }
 
 struct Listed {
@@ -45,8 +53,13 @@ impl ReadyTasks {
         all.into_iter().collect()
     }
 
+    /// Returns `None` unless the partition is known to have tasks.
+    pub(super) fn digest(&self, partition: u16) -> Option<&str> {
+        self.by_partition.get(&partition).map(|known| known.digest.as_str())
+    }
+
     /// Takes the first entries `r:` of a partition.
-    pub(super) fn set(&mut self, partition: u16, entries: Vec<String>) {
+    pub(super) fn set(&mut self, partition: u16, entries: Vec<String>, digest: String) {
         let listed = |entry: String| {
             let (name, priority, due, sent) = job_format::parse_ready_entry(&entry)?;
             Some(Listed { name, priority, due, sent, entry })
@@ -54,20 +67,40 @@ impl ReadyTasks {
         if entries.is_empty() {
             self.by_partition.remove(&partition);
         } else {
-            self.by_partition.insert(partition, entries.into_iter().filter_map(listed).collect());
+            let tasks = entries.into_iter().filter_map(listed).collect();
+            self.by_partition.insert(partition, Partition { tasks, digest });
         }
     }
 
-    /// Returns the entries of the first tasks of a name that are due, and that of the next one to become due.
-    pub(super) fn take(&mut self, demand: &Demand, now: SystemTime, most: usize) -> Vec<(u16, String)> {
-        let all =
-            self.by_partition.iter().flat_map(|(partition, all)| all.iter().map(|task| (*partition, task)));
-        let wanted = all.filter(|(_, task)| task.name == *demand.name && task.priority >= demand.lowest);
-        let (mut due, later): (Vec<_>, Vec<_>) = wanted.partition(|(_, task)| task.due <= now);
-        due.sort_by_key(|(_, task)| (order_of_tasks(task.priority, task.due), task.sent));
-        due.truncate(demand.room(most));
-        self.stale.extend(due.iter().map(|(partition, _)| *partition));
-        due.extend(later.into_iter().min_by_key(|(_, task)| task.due));
-        due.into_iter().map(|(partition, task)| (partition, task.entry.clone())).collect()
+    /// Returns the entries of the first tasks of each name that are due, and that of the next one of all to become due.
+    pub(super) fn take(&mut self, demands: &[Demand], now: SystemTime, most: usize) -> Vec<(u16, String)> {
+        let by_name: HashMap<_, _> =
+            demands.iter().enumerate().map(|(at, it)| (it.name.as_str(), at)).collect();
+        let (mut due, mut next) = (vec![Vec::new(); demands.len()], None::<(u16, &Listed)>);
+        for (partition, known) in &self.by_partition {
+            for task in &known.tasks {
+                let is_wanted = task.due <= now || next.is_none_or(|(_, next)| task.due < next.due);
+                if is_wanted
+                    && let Some(&at) = by_name.get(task.name.as_str())
+                    && task.priority >= demands[at].lowest
+                {
+                    if task.due <= now {
+                        due[at].push((*partition, task));
+                    } else {
+                        next = Some((*partition, task));
+                    }
+                }
+            }
+        }
+        for (tasks, demand) in due.iter_mut().zip(demands) {
+            tasks.sort_by_key(|(_, task)| (order_of_tasks(task.priority, task.due), task.sent));
+            tasks.truncate(demand.room(most));
+            self.stale.extend(tasks.iter().map(|(partition, _)| *partition));
+        }
+        due.into_iter()
+            .flatten()
+            .chain(next)
+            .map(|(partition, task)| (partition, task.entry.clone()))
+            .collect()
     }
 }

@@ -1,17 +1,18 @@
--- Returns three values for each name and rank that has tasks which are due by ARGV[1]: the name, and what `ReadyCount` has.
-local function between(from, to, most) return redis.call('ZRANGEBYLEX', KEYS[2], '(' .. from, '(' .. to, 'LIMIT', '0', most) end
-local found, first = {}, between('r:', 'r;', 1)[1]
-while first do
-  local rank, name = first:match('^(r:([^:]*):%d*:)')
-  local due, oldest = between(rank, rank .. padded(ARGV[1]) .. ';', -1), nil
-  for _, entry in ipairs(due) do
-    local time, sent, job = entry:match('^(%d+):(%d+):(.*)$', #rank + 1)
-    local since = time > sent and time or sent
-    if (not oldest or since < oldest) and (time + 0 > 0 or open_job(1, job).was_claimed == '0') then oldest = since end
+-- Returns three values for each name that has tasks which are due by ARGV[1]: the name, and what `ReadyCount` has.
+local found, from, now = {}, 'r:', padded(ARGV[1])
+repeat
+  local page = redis.call('ZRANGEBYLEX', KEYS[2], '(' .. from, '(r;', 'LIMIT', 0, 32)
+  for _, entry in ipairs(page) do
+    local rank, name, time, sent, job = entry:match('^(r:([^:]*):%d*:)(%d+):(%d+):(.*)$')
+    from = time > now and rank .. ';' or entry
+    if time <= now then
+      if found[#found - 2] ~= name then
+        for _, value in ipairs({name, '0', '-'}) do found[#found + 1] = value end
+      end
+      found[#found - 1] = tostring(found[#found - 1] + 1)
+      local since, oldest = time > sent and time or sent, found[#found]
+      if (oldest == '-' or since < oldest) and (time + 0 > 0 or open_job(1, job).was_claimed == '0') then found[#found] = since end
+    end
   end
-  if #due > 0 then
-    for _, value in ipairs({name, tostring(#due), oldest or '-'}) do found[#found + 1] = value end
-  end
-  first = between(rank .. ';', 'r;', 1)[1]
-end
+until #page < 32
 return found
