@@ -51,6 +51,9 @@ const PAGE: usize = 1_000;
 const REUSE: u32 = 5;
 /// The same for those of the jobs that have ended, of which a store may keep many more.
 const REUSE_OF_ENDED: u32 = 100;
+/// However fast the store counts those, it need not count more than this many a second, unless their counts get older than [`STALE`].
+const ENDED_PER_SECOND: u64 = 4_000;
+const STALE: Duration = Duration::from_secs(60);
 const FRESH: Duration = Duration::from_secs(1);
 
 /// The jobs of a store, and its queues as they were when each partition was last read.
@@ -168,12 +171,15 @@ impl Catalog {
         let last = counts.as_ref().filter(|counts| began < counts.ended_until);
         let mut jobs = self.link.count_jobs(last.is_none()).await?;
         let reused = |factor| Instant::now() + FRESH.max(factor * began.elapsed());
-        if let Some(last) = last {
-            let has_ended = |count: &JobCount| matches!(count.class, JobClass::Status(it) if it.has_ended());
+        let has_ended = |count: &JobCount| matches!(count.class, JobClass::Status(it) if it.has_ended());
+        let ended_until = if let Some(last) = last {
             jobs.retain(|count| !has_ended(count));
             jobs.extend(last.jobs.iter().filter(|count| has_ended(count)).cloned());
-        }
-        let ended_until = last.map_or_else(|| reused(REUSE_OF_ENDED), |last| last.ended_until);
+            last.ended_until
+        } else {
+            let ended: u64 = jobs.iter().filter(|count| has_ended(count)).map(|it| it.count).sum();
+            reused(REUSE_OF_ENDED).max(began + STALE.min(Duration::from_secs(ended / ENDED_PER_SECOND)))
+        };
         *counts = Some(Counts { jobs: jobs.clone(), until: reused(REUSE), ended_until });
         Ok(jobs)
     }
