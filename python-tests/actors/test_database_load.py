@@ -1,22 +1,26 @@
-"""What a worker costs its PostgreSQL, by the counters of the server, and how it is woken."""
+"""What a worker costs its database, by the counters of the server, and how it is woken."""
 
 import asyncio
+import collections
 import contextlib
 import re
 import time
 
 import psycopg
 import pytest
+import redis
 
 import quark
 from boxes import each_store  # noqa: F401
-from support import LIMIT, OwnRedis, gauge, own_postgres, until
+from support import LIMIT, OwnRedis, ends_well, gauge, own_postgres, until
 from time_limits import keep_waiting
 
 pytestmark = pytest.mark.one_python
 NAMES = 100
 #: A silo reads the orders of operators once a second, so the server's counters need no clock.
-ORDERS, READY = "read_actor_1", "ready_tasks_11"
+ORDERS = "read_actor_1"
+READY, HAS_NEW = "ready_tasks_11", "has_new_tasks_11"
+BUFFERS = "shared_blks_hit + shared_blks_read"
 #: A worker with 8 slots reads 32 tasks ahead, and each name's share is rounded up.
 WINDOW = 2 * (8 + 32)
 START = (
@@ -28,12 +32,14 @@ began = []
 
 
 def named(name):
-    async def work() -> None:
+    async def work(error: str = "") -> None:
+        if error:
+            raise RuntimeError(error)
         began.append(name)
         if gate is not None:
             await gate.acquire()
 
-    return quark.task(name=name)(work)
+    return quark.task(name=name, retry=quark.Retry(attempts=1))(work)
 
 
 TASKS = [named(f"load_{number}") for number in range(NAMES)]
@@ -44,6 +50,11 @@ async def load_fails() -> None:
     raise RuntimeError("status 502: " + "ä" * 50_000 + " the end")
 
 
+@quark.task
+async def load_waits() -> None:
+    await quark.until("go")
+
+
 class Server:
     def __init__(self, url, connection, cluster):
         self.url, self.cluster, self._connection = url, cluster, connection
@@ -51,10 +62,18 @@ class Server:
     def value(self, query, *values):
         return self._connection.execute(query, values or None).fetchone()[0]
 
-    def count(self, column, statement=""):
+    def counts(self, column, statement=""):
+        """Returns a sum and the number of calls. Both are of one instant, since the worker keeps polling."""
         ours = "query ~ '^SELECT (answer|quark)' AND query ~ %s"
-        query = f"SELECT coalesce(sum({column}), 0) FROM pg_stat_statements WHERE {ours}"
-        return int(self.value(query, statement))
+        query = f"SELECT ARRAY[sum({column}), sum(calls)] FROM pg_stat_statements WHERE {ours}"
+        return [int(value or 0) for value in self.value(query, statement)]
+
+    def count(self, column, statement=""):
+        return self.counts(column, statement)[0]
+
+    def mean(self, column, statement):
+        total, calls = self.counts(column, statement)
+        return total / calls
 
     def reset(self):
         self.value("SELECT pg_stat_statements_reset()")
@@ -68,15 +87,34 @@ class Server:
     def start(self, count, names=1, priority=0):
         self.value(START, names, priority, self.cluster, count)
 
+    def add_ended(self, count):
+        """As if they had run a minute ago."""
+        self.start(count)
+        end = "UPDATE quark.job SET sent = sent - 60000, status = 'done', stage = 'ended', wakes = NULL"
+        self.value(f"WITH run AS ({end} WHERE cluster = %s AND type = 'load_0') SELECT 1", self.cluster)
+
+    @contextlib.contextmanager
+    def backup(self):
+        with psycopg.connect(self.url, application_name="backup") as backup:
+            backup.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+            self.add_ended(6_000)
+            yield
+
     def worker(self, tasks=TASKS, **options):
         return quark.Silo("a", membership=self.url, storage=self.url, cluster=self.cluster, tasks=tasks, **options)
 
 
-@pytest.fixture(scope="module")
-def counting_url():
-    with own_postgres("--counting") as url, psycopg.connect(url, autocommit=True) as connection:
+@contextlib.contextmanager
+def counting_postgres(*options):
+    with own_postgres("--counting", *options) as url, psycopg.connect(url, autocommit=True) as connection:
         connection.execute("CREATE EXTENSION pg_stat_statements")
         connection.execute(quark._quark.postgres_schema())
+        yield url
+
+
+@pytest.fixture(scope="module")
+def counting_url():
+    with counting_postgres() as url:
         yield url
 
 
@@ -84,7 +122,9 @@ def counting_url():
 def server(counting_url, cluster_name):
     began.clear()
     with psycopg.connect(counting_url, autocommit=True) as connection:
-        yield Server(counting_url, connection, cluster_name)
+        server = Server(counting_url, connection, cluster_name)
+        server.reset()
+        yield server
 
 
 @contextlib.contextmanager
@@ -106,9 +146,12 @@ async def test_an_idle_worker_is_nearly_silent_with_many_names_and_old_failures(
             with pytest.raises(quark.JobFailed):
                 await job.result(LIMIT)
             assert re.search(r"502: ä{4000,4100} … \(\d+ bytes left out\) … ä+ the end$", (await job.info()).error)
-    # A poll may have come before a hint, and then that worker polls more often.
+        for job in await asyncio.gather(*(task.astart("502") for task in TASKS)):
+            with pytest.raises(quark.JobFailed):
+                await job.result(LIMIT)
+    # A hint may have come too late, and then that worker polls more often.
     async with server.worker([*TASKS, load_fails]) as silo:
-        await until("the failures are counted", lambda: gauge(silo, "quark_jobs_troubled") == 20)
+        await server.until("the failures are counted", lambda: gauge(silo, "quark_jobs_troubled") == 20 + NAMES)
         # Only the second round counts, because the first one after a start may read the failures once more.
         for _ in range(2):
             server.reset()
@@ -116,8 +159,7 @@ async def test_an_idle_worker_is_nearly_silent_with_many_names_and_old_failures(
                 "a census", lambda: server.count("calls", "newest_jobs.*") and server.count("calls", ORDERS) > 11
             )
         assert server.count("calls") <= 11 * server.count("calls", ORDERS)
-        assert server.count("rows", READY) == server.count("calls", READY)
-        assert server.count("rows", "newest_jobs") <= 4
+        assert server.mean("rows", READY) == server.mean("rows", "newest_jobs") == 1
 
 
 async def test_a_poll_looks_once_at_each_name_and_priority_of_delayed_tasks(server):
@@ -128,7 +170,7 @@ async def test_a_poll_looks_once_at_each_name_and_priority_of_delayed_tasks(serv
         await server.until("the first reads", lambda: server.count("calls", ORDERS) and server.count("calls", READY))
         server.reset()
         await server.until("some polls", lambda: server.count("calls", READY) >= 5)
-        assert server.count("shared_blks_hit", READY) <= 6 * pairs * server.count("calls", READY)
+        assert server.mean(BUFFERS, READY) <= 6 * pairs
 
 
 async def rows_of_a_read(server, names):
@@ -138,10 +180,12 @@ async def rows_of_a_read(server, names):
             await until("the slots are full", lambda: len(began) == 8)
             server.reset()
             for count in range(16, 216, 8):
+                # A faster worker rightly reads further ahead.
+                await asyncio.sleep(0.02)
                 for _ in range(8):
                     held.release()
                 await until("the next tasks", lambda count=count: len(began) == count)
-            rows = server.count("rows", READY) / server.count("calls", READY)
+            rows = server.mean("rows", READY)
             # Not equally often: a slot that gets free during a read takes what is left of the last one, of any name.
             assert set(began[:200]) == {f"load_{number}" for number in range(names)}
             # The name that has had a task last is the one that reads leave out.
@@ -161,18 +205,52 @@ async def test_a_read_of_a_backlog_fills_one_window_however_many_names_take_turn
 
 
 async def test_polls_stay_cheap_during_a_backup_and_the_health_names_it(server):
-    with psycopg.connect(server.url, application_name="backup") as backup:
-        backup.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
-        # As if they had run a minute ago.
-        server.start(6_000)
-        end = "UPDATE quark.job SET sent = sent - 60000, status = 'done', stage = 'ended', wakes = NULL"
-        server.value(f"WITH run AS ({end} WHERE cluster = %s) SELECT 1", server.cluster)
+    with server.backup():
         async with server.worker(TASKS[:1]) as silo:
-            await until("the health names it", lambda: "application 'backup'" in str(silo.health.reason))
-            server.reset()
-            await server.until("some polls", lambda: server.count("calls", "has_new_tasks") >= 3)
+            await server.until("the health names it", lambda: "application 'backup'" in str(silo.health.reason))
+            # Only the second round counts, because the first polls pass over the rows as they were started.
+            for _ in range(2):
+                server.reset()
+                await server.until("a poll", lambda: server.count("calls", HAS_NEW))
+                await server.until("a whole read", lambda: server.count("calls", READY))
+            await server.until(
+                "polls read far fewer buffers",
+                lambda: 4 * server.mean(BUFFERS, f"{READY}|{HAS_NEW}") <= server.mean(BUFFERS, READY),
+            )
+            assert server.mean("rows", READY) == 1
             server.start(1)
             await until("the task runs", lambda: began)
+
+
+async def test_behind_a_pooler_a_signal_is_found_by_the_next_polls_during_a_backup(cluster_name):
+    with (
+        counting_postgres("--pgbouncer") as url,
+        psycopg.connect(url, autocommit=True, prepare_threshold=None) as connection,
+    ):
+        server = Server(url, connection, cluster_name)
+        async with server.worker([load_waits]):
+            jobs = [await load_waits.astart() for _ in range(4)]
+            await asyncio.wait_for(asyncio.gather(*(_has_status(job, "waiting") for job in jobs)), LIMIT)
+        # As another process, it cannot wake the worker itself.
+        outside = quark._quark.Store(url, cluster_name).jobs()
+
+        async def polls_until_a_read(job):
+            server.reset()
+            await server.until("a whole read", lambda: server.count("calls", READY))
+            await asyncio.to_thread(outside.job(job.id).signal, None, ("go", b"true", None))
+            server.reset()
+            await server.until("the next read", lambda: server.count("calls", READY))
+            return server.count("calls", HAS_NEW)
+
+        with server.backup():
+            async with server.worker([TASKS[0], load_waits]):
+                # A read that overlaps the commit of a signal may miss it. Then 50 polls pass.
+                for job in jobs:
+                    server.reset()
+                    await server.until("the worker rests", lambda: server.count("calls", HAS_NEW) >= 15)
+                    if await polls_until_a_read(job) <= 15:
+                        return
+                pytest.fail("each signal has waited for the read that comes anyway")
 
 
 async def test_the_health_names_a_transaction_that_has_written_and_not_the_later_snapshots(server):
@@ -213,10 +291,67 @@ async def test_behind_a_pooler_tasks_begin_and_nothing_listens(cluster_name):
 
 
 async def test_tasks_begin_for_a_user_of_redis_without_channels():
-    with OwnRedis("--user", "default", "on", "nopass", "~*", "resetchannels", "+@all") as redis:
-        async with quark.Silo("a", membership="memory://no-channels", storage=redis.url, tasks=TASKS[:1]) as silo:
+    with OwnRedis("--user", "default", "on", "nopass", "~*", "resetchannels", "+@all") as own:
+        async with quark.Silo("a", membership="memory://no-channels", storage=own.url, tasks=TASKS[:1]) as silo:
             await (await TASKS[0].astart()).result(LIMIT)
             assert silo.health
+
+
+async def test_a_hint_on_the_channel_of_redis_has_a_worker_read_its_partition():
+    _, topic = quark._quark.postgres_hint("quark", "load_0")
+    with OwnRedis() as own, redis.Redis.from_url(own.url) as db:
+        async with quark.Silo("a", membership="memory://channel", storage=own.url, tasks=TASKS[:1]):
+            await until("it listens", lambda: db.pubsub_numsub("quark:hints")[0][1])
+
+            def is_read_out_of_turn():
+                # Polls read all partitions equally often.
+                end, lead = time.monotonic() + LIMIT, 0
+                with db.monitor() as monitor:
+                    while lead < 10:
+                        keep_waiting(end, "the hinted partition is read more often")
+                        command = monitor.next_command()["command"]
+                        if match := re.match(r"ZRANGEBYLEX quark:\{00(7|8)\S* .r:", command):
+                            lead += 1 if match[1] == "7" else -1
+                            db.publish("quark:hints", f"{topic}:7")
+
+            await asyncio.to_thread(is_read_out_of_turn)
+
+
+def test_a_script_sends_the_hints_of_all_its_starts_before_it_ends():
+    script = """
+        import os, sys, quark
+        os.environ["QUARK_STORAGE"] = sys.argv[1]
+        def work(): ...
+        for task in [quark.task(name=name)(work) for name in "abc"]:
+            task.start()
+    """
+    missing = {quark._quark.postgres_hint("quark", name)[1] for name in "abc"}
+    with OwnRedis() as own, redis.Redis.from_url(own.url, decode_responses=True) as db, db.pubsub() as ear:
+        ear.subscribe("quark:hints")
+        assert ear.get_message(timeout=LIMIT)["type"] == "subscribe"
+        ends_well(script, args=[own.url])
+        end = time.monotonic() + LIMIT
+        while missing:
+            keep_waiting(end, "all hints")
+            if heard := ear.get_message(timeout=0.1):
+                missing -= {hint.partition(":")[0] for hint in heard["data"].split()}
+
+
+async def test_an_idle_worker_on_redis_does_not_keep_loading_delayed_tasks():
+    with OwnRedis() as own, redis.Redis.from_url(own.url) as db:
+        async with quark.Silo("a", membership="memory://delayed", storage=own.url, tasks=TASKS):
+            await asyncio.gather(*(task.using(delay=86_400).astart() for task in TASKS))
+
+            def loaded_by_five_polls():
+                end, loads = time.monotonic() + LIMIT, collections.Counter()
+                with db.monitor() as monitor:
+                    while 5 not in loads.values():
+                        keep_waiting(end, "five polls")
+                        loads.update(re.findall(r"^HMGET \S+ h:(load_\d+)", monitor.next_command()["command"]))
+                return [name for name, count in loads.items() if count > 1]
+
+            # Only the next one is needed. That may change while the worker learns of the last starts.
+            assert len(await asyncio.to_thread(loaded_by_five_polls)) < 10
 
 
 async def test_the_metric_counts_the_tasks_that_only_wait_for_a_worker(quark_cluster, each_store):
@@ -226,16 +361,36 @@ async def test_the_metric_counts_the_tasks_that_only_wait_for_a_worker(quark_clu
 
     options = {"tasks": [load_ready], "max_tasks": 1, "drain": 0, **each_store}
     async with quark_cluster.silo("a", **options):
-        for job in [await load_ready.astart(True), await load_ready.astart()]:
-            await asyncio.wait_for(_has_begun(job), LIMIT)
+        await asyncio.wait_for(_has_status(await load_ready.astart(True), "waiting"), LIMIT)
+        await asyncio.wait_for(_has_status(await load_ready.astart(), "running"), LIMIT)
     async with quark_cluster.silo("b", **options) as silo:
         await load_ready.using(delay=3600).astart()
         await asyncio.gather(*(load_ready.using(priority=-number).astart() for number in range(1, 4)))
-        await until("they are counted", lambda: gauge(silo, "quark_tasks_ready") == 3)
+        # A count in the instant of their start finds no age.
+        await until(
+            "they are counted",
+            lambda: gauge(silo, "quark_tasks_ready") == 3 and gauge(silo, "quark_tasks_ready_age_seconds"),
+            2 * LIMIT,
+        )
         assert 'quark_tasks_ready{quark_actor_type="load_ready",quark_queue="mail"} 3' in silo.metrics_text()
         assert 0 < gauge(silo, "quark_tasks_ready_age_seconds") < 3600
 
 
-async def _has_begun(job):
-    while await job.status() == "queued":
+async def test_the_page_counts_many_ended_jobs_less_often_than_open_ones(server):
+    server.add_ended(20_000)
+    server._connection.execute("VACUUM ANALYZE quark.job")
+    # A slow count is also used for longer, so the measured one must not have to connect.
+    store = quark._quark.Store(server.url, server.cluster)
+    quark._quark.Catalog(store).totals()
+    catalog, since = quark._quark.Catalog(store), time.monotonic()
+    assert catalog.totals()["load_0"]["done"] == 20_000
+    server.value("WITH gone AS (DELETE FROM quark.job WHERE cluster = %s) SELECT 1", server.cluster)
+    server.start(1)
+    await server.until("the next count", lambda: not catalog.totals()["load_0"].get("done"))
+    # At most 4,000 rows a second.
+    assert time.monotonic() - since >= 5
+
+
+async def _has_status(job, status):
+    while await job.status() != status:
         await asyncio.sleep(0.01)
