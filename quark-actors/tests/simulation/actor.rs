@@ -283,6 +283,11 @@ impl Journal {
                 Err(error) = flow_run.maybe_fail_beside(&flow, &mut running) => return Err(error),
             };
             followed.inspect_err(|error| running.ending = flow::ending_by(error))?;
+            // An error of its own, right after a stored one in the past, would be an edit that "no longer catches" that one.
+            if flow_run.has_removed_steps(&flow) {
+                running.ending = Ending::Returned;
+                return Ok(Some(run));
+            }
             Vec::new()
         } else if self.run.is_winding_down() {
             vec![Vec::new()]

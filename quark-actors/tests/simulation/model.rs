@@ -287,10 +287,10 @@ impl Model {
 
     /// Returns the silos that may have the task of storing a turn.
     pub(crate) fn keepers(&self, turn: &Turn) -> impl Iterator<Item = (SiloId, &Silo)> {
-        self.silos
-            .iter()
-            .map(|(id, silo)| (*id, silo))
-            .filter(move |(id, _)| turn.is_loan || *id == turn.silo)
+        // A hasty stop ends objects without `on_deactivate`, which is all that the model sees of their end.
+        let is_asked = matches!(turn.cause, Cause::Call(call) if self.call(call).is_for_turn);
+        let may_be_loan = turn.is_loan || is_asked && self.is_split && self.silo(turn.silo).is_leaving;
+        self.silos.iter().map(|(id, silo)| (*id, silo)).filter(move |(id, _)| may_be_loan || *id == turn.silo)
     }
 
     /// Returns true if a turn that begins now is that of an interleaved method whose object has ended.

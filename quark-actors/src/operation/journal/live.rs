@@ -137,6 +137,13 @@ impl Inner {
             && self.open.paths().filter_map(|(path, _)| rank(path)).all(|other| rank(step) <= Some(other))
     }
 
+    /// Returns true if a step is about to give the error that it has held back. A rest would free the slots of the steps behind it.
+    fn has_error_to_give(&self) -> bool {
+        let mut held =
+            self.held_errors.iter().filter_map(|step| self.open.path_of(self.open.level_of(*step)));
+        held.any(|path| self.may_give_error(path))
+    }
+
     fn holds_error(&self) -> bool {
         self.verdict.is_none() && self.held_errors.iter().any(|step| self.open.is_open(*step))
     }
@@ -214,7 +221,7 @@ impl Journal {
             self.reach(Stage::Left);
         }
         let only_waits = inner.open.len() > 0 && !inner.is_working() && inner.way.cancelled().is_empty();
-        let rests = stage == Stage::Running && only_waits;
+        let rests = stage == Stage::Running && only_waits && !inner.has_error_to_give();
         if rests != self.rest.get().is_some() {
             inner.rests += 1;
             let new = rests.then_some(inner.rests);

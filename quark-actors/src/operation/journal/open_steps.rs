@@ -360,7 +360,11 @@ impl OpenSteps {
             Some(newest) => Arrival::Past { newest },
             None => Arrival::Present,
         };
-        self.steps.entry(number).and_modify(|step| step.is_aside = !matches!(arrival, Arrival::Present));
+        // The first of several branches could not know of the others.
+        let first = self.steps.get(&outer).and_then(|outer| outer.inner.first().copied());
+        for number in first.into_iter().chain([number]) {
+            self.steps.entry(number).and_modify(|step| step.is_aside = !matches!(arrival, Arrival::Present));
+        }
         arrival
     }
 

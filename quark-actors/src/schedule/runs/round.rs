@@ -356,10 +356,8 @@ impl Round<'_> {
         } else if !gives_way {
             if !job.row().state.was_claimed && job.may_meet_arrivals() {
                 // If an arrival replaces it, the claim fails.
-                Box::pin(lines::take_in_for(self.courier.context, actor, &|to, wakeup| {
-                    self.courier.wake(to, wakeup)
-                }))
-                .await?;
+                let wake = |to, wakeup| self.courier.wake(to, wakeup);
+                Box::pin(lines::take_in_for(self.courier.context, actor, &wake)).await?;
             }
             return self.run_due_job(job, &Arrival::InTime, slot, work).await;
         }

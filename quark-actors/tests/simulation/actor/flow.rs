@@ -63,6 +63,12 @@ impl FlowRun<'_> {
         self.run().plan().has(Feature::Deploy) && self.actor.silo % 2 == 1
     }
 
+    /// Returns true after a rollback, if the job had come to steps that only the newer program has.
+    pub(super) fn has_removed_steps(&self, flow: &Flow) -> bool {
+        let was_reached = |at: StepAt| self.run().ask(|model| model.journals().step(&at).reached.is_some());
+        !self.is_deployed() && steps_of(flow).iter().any(|step| step.is_new && was_reached(self.at(step)))
+    }
+
     pub(super) fn follow<'a>(&'a self, flow: &'a Flow) -> BoxFuture<'a, Result<()>> {
         let mut parts: Vec<_> = flow.iter().collect();
         if self.is_deployed() {
