@@ -316,8 +316,10 @@ impl Subscription for Events {
             let (last, messages, waiting) = self.rows.poll(self.last, address).await.ok()?;
             // Few probes and pings have a hint. A relay that expects some looks often enough by itself.
             let is_probed = waiting == Waiting::Routine && !relay.expects_pieces();
-            if is_probed || is_at_rest && (waiting == Waiting::Urgent || !messages.is_empty()) {
+            if is_probed || is_at_rest && waiting == Waiting::Urgent {
                 self.listener.note_miss();
+            } else if is_at_rest && !messages.is_empty() {
+                self.listener.expect(Hint::new(EVENT));
             }
             address.inspect(|_| relay.report(waiting));
             // The server has lost events, and gives out their numbers again.
