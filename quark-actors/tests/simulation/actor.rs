@@ -225,7 +225,12 @@ impl Journal {
 
     fn start(&self, work: Work, state: &State) -> Running<'_> {
         let is_ahead = self.run.ask(|model| {
+            // A message that has changed nothing still has its removal to store.
+            let last = model.runs().all().rfind(|run| (run.actor, run.silo) == (self.actor, self.silo));
+            let is_unstored =
+                |work| model.ledger().waiting().any(|it| it.is_untried && Work::Message(it.letter) == work);
             state.entries.iter().any(|change| !model.actor(self.actor).ever_stored.contains(change))
+                || last.is_some_and(|run| run.ending == Some(Ending::Returned) && is_unstored(run.work))
         });
         let id = self.run.report(Event::RunBegan { work, actor: self.actor, silo: self.silo, is_ahead });
         let ending = if matches!(work, Work::Job(_)) { Ending::Cancelled } else { Ending::Failed };

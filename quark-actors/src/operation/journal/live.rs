@@ -836,8 +836,9 @@ impl Journal {
     /// Returns why the code of a step, or of the job, must not end with this error: an earlier run has got it too, and has gone on.
     pub(crate) fn misfit_of_error(&self, step: u64, error: &Error) -> Option<String> {
         let Inner { open, entries, .. } = &mut *self.lock();
+        let past = open.past_within(step, entries).filter(|past| past.newest().is_some())?;
         let (source, newest) =
-            open.past_within(step, entries)?.source_of(|path| entries.has_ended_with(path, error))?;
+            past.source_of(!entries.has_error(error), |path| entries.has_ended_with(path, error))?;
         Some(format!(
             "it would end at the stored error of \"{source}\", although it has gone on from that to \"{newest}\" before; catch it again: {}",
             error.message()

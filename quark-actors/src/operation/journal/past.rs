@@ -126,9 +126,14 @@ impl Past {
         self.is_at_error = false;
     }
 
-    /// Returns the step in the past whose error is the one that `matches`, or has just been given, and the newest.
-    pub(super) fn source_of(&self, matches: impl Fn(&StepPath) -> bool) -> Option<(StepPath, StepPath)> {
-        let source = self.errors.iter().rev().find(|step| self.is_at_error || matches(step));
+    /// Returns the step in the past whose error is the one that `matches`, and the newest. An error that the code has made itself
+    /// counts as the one that has just been given.
+    pub(super) fn source_of(
+        &self,
+        is_own: bool,
+        matches: impl Fn(&StepPath) -> bool,
+    ) -> Option<(StepPath, StepPath)> {
+        let source = self.errors.iter().rev().find(|step| is_own && self.is_at_error || matches(step));
         source.cloned().zip(self.newest.clone())
     }
 }
