@@ -482,3 +482,47 @@ async def test_one_stop_for_all_rounds_comes_in_the_same_round_of_each_replay(qu
         await job.signal("stop")
         await quark_cluster.advance(days=2)
         assert (await job.status(), rounds_of("draft"), rounds_of("stopped")) == ("done", [0, 1, 2], [2, 2])
+
+
+@pytest.mark.parametrize("order", [1, -1], ids=["signal first", "deadline first"])
+async def test_no_deadline_overtakes_a_signal_that_came_in_time_in_a_replay(quark_cluster, order):
+    async def work():
+        for round in range(3):
+            await quark.step(f"work {round}", effect, "work", round)
+
+    @quark.task
+    async def approved_in_time() -> None:
+        answers = []
+
+        async def approval():
+            answers.append(await quark.until("approved"))
+
+        async def deadline():
+            await quark.sleep("deadline", DAY)
+            effects.append(("answers", len(answers)))
+
+        await asyncio.gather(*[approval(), deadline()][::order], work())
+
+    async with quark_cluster.silo("a", tasks=[approved_in_time]):
+        job = await approved_in_time.astart()
+        await quark_cluster.advance(hours=1)
+        await job.signal("approved")
+        await quark_cluster.advance(days=1)
+        assert (await job.status(), rounds_of("answers")) == ("done", [1])
+
+
+async def test_an_outer_step_of_a_strict_job_that_keeps_failing_uses_up_its_attempts(quark_cluster):
+    async def connect() -> None:
+        if not effects:
+            await quark.step("inner", effect, "inner", 0)
+        raise ConnectionError("down")
+
+    @quark.task(strict=True)
+    async def falls_back() -> None:
+        with pytest.raises(quark.StepFailed):
+            await quark.step("outer", connect).retry(quark.Retry(attempts=3))
+
+    async with quark_cluster.silo("a", tasks=[falls_back]):
+        job = await falls_back.astart()
+        await quark_cluster.advance(minutes=10)
+        assert await job.status() == "done"

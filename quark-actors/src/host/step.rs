@@ -399,8 +399,8 @@ impl Shared {
                     return self.give(Ok(Bytes::new())).await;
                 }
                 // A group of steps finds the winner of its race by their times.
-                if !self.plan.frees_thread {
-                    self.journal().keep_order_of_waits(self.number, &self.path).await;
+                if !self.plan.frees_thread && self.journal().entries(|all| all.has(&self.path)) {
+                    Box::pin(self.keep_order_of_waits()).await;
                 }
                 for failed in self.journal().take_handled(&self.path) {
                     self.journal().decided(&failed).await;

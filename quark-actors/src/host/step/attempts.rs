@@ -14,7 +14,7 @@ use crate::operation::journal::{Entry, EntryKind};
 use crate::operation::{Ending, Event, Run, RunContext, run_context};
 use crate::schedule::runs::task_log::TaskLog;
 use crate::step_failed::StepFailed;
-use crate::storage::ActorKey;
+use crate::storage::{ActorKey, to_millis};
 
 impl Shared {
     /// Returns `None` if the step has ended without one.
@@ -160,6 +160,7 @@ impl Shared {
         let number = self.journal().entries(|entries| entries.number(&self.path, EntryKind::Wait));
         let entry = Entry::with_outcome(&self.path, EntryKind::Outcome, outcome).with_number(number);
         let entry = entry
+            .with_end(self.entry(EntryKind::Wait).map(|_| to_millis(self.now())))
             .for_signal(matches!(self.plan.kind, StepKind::Signal(_)))
             .with_signal(self.plan.signal.as_ref().and_then(|_| self.journal().offered_signal(self.number)));
         self.store(

@@ -122,6 +122,8 @@ impl Shared {
         let (error, uncaught) = match report {
             Report::Value(_) => (None, None),
             Report::Refused(error) => (Some(error), journal.misfit_of_error(self.number, error)),
+            // Its policy decides about a row of failures, the first of which was not in the past.
+            Report::Failed(_) if journal.entries(|all| all.has_failed_last(&self.path)) => return None,
             Report::Failed(error) if error.kind() == ErrorKind::HandlerFailed && !is_crash(error) => {
                 (Some(error), None)
             }

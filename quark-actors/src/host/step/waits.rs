@@ -1,5 +1,6 @@
 //! How a step waits for a time, or for a state of its actor.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -36,6 +37,15 @@ impl Shared {
             self.store(wait.with_signal(self.plan.signal.clone()), Vec::new()).await?;
         }
         Ok(self.entry(EntryKind::Wait).and_then(|entry| entry.due()))
+    }
+
+    /// A wait that is the first of several branches may not know of the others.
+    pub(super) async fn keep_order_of_waits(&self) {
+        let may_have_branches = self.is_in_branch.load(Ordering::Relaxed)
+            || matches!(self.plan.kind, StepKind::Until(_) | StepKind::Signal(_));
+        self.journal()
+            .keep_order_of_waits(self.number, &self.path, self.plan.is_sleep(), may_have_branches)
+            .await;
     }
 
     pub(super) async fn sleep(&self, end: SystemTime) -> Result<Option<Next>> {

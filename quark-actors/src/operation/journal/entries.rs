@@ -175,7 +175,7 @@ pub(crate) struct Entry {
     /// For a request for a place: the limits that follow `other`.
     #[prost(string, repeated, tag = "27")]
     further: Vec<String>,
-    /// For the outcome of a child: when that has ended, in Unix milliseconds.
+    /// For the outcome of a child, or of a wait that had to wait: when that has ended, in Unix milliseconds.
     #[prost(int64, optional, tag = "28")]
     ended: Option<i64>,
     /// For a cancellation: how long the step had been open, in milliseconds.
@@ -475,7 +475,7 @@ impl Entries {
         }
         if !entry.path.is_empty() && (entry.kind() == EntryKind::Outcome || !self.has(&path)) {
             self.order.push(path.clone());
-            self.milestones.add(&path, entry.kind() == EntryKind::Outcome, self.wait(&path).is_some());
+            self.milestones.add(&path, entry.kind() == EntryKind::Outcome, entry.ended.map(from_millis));
         }
         if Mark::of(&entry).is_some_and(Mark::is_cancellation) {
             self.before_cancellation = self.order.len();
@@ -526,13 +526,25 @@ impl Entries {
         self.trail.past_of(outer, |path| self.mark(path).is_some())
     }
 
-    /// Returns how far a replay must get before a wait gives its stored outcome.
-    pub(super) fn milestone_of(&self, wait: &StepPath) -> Option<Milestone> {
-        let Milestone { step, has_ended } =
-            self.milestones.of_wait(wait).filter(|_| self.has_ended(wait))?.clone();
-        // A step that was cancelled may end only because the wait does.
-        let mark = self.mark(&step);
-        (mark != Some(Mark::Skipped)).then_some(Milestone { step, has_ended: has_ended && mark.is_none() })
+    /// Returns how far a replay must get before a step or a wait goes on.
+    pub(super) fn milestones_of(&self, path: &StepPath, is_sleep: bool) -> Vec<Milestone> {
+        let mut all = match self.wait(path).and_then(Entry::due) {
+            _ if self.has_ended(path) => self.milestones.of_step(path),
+            Some(end) if is_sleep => self.milestones.waits_before(path, Some(end)),
+            _ => Vec::new(),
+        };
+        all.retain_mut(|Milestone { step, has_ended }| {
+            // A step that was cancelled may end only because this one does.
+            *has_ended &= self.mark(step).is_none() && self.has_ended(step);
+            self.mark(step) != Some(Mark::Skipped)
+        });
+        all
+    }
+
+    /// Returns true if an attempt of a step has failed, and nothing was stored within it since.
+    pub(crate) fn has_failed_last(&self, path: &StepPath) -> bool {
+        self.get(path, EntryKind::Attempt).is_some()
+            && self.within(path).all(|inner| self.trail.position(inner) < self.trail.position(path))
     }
 
     /// See [`Trail::was_present`].

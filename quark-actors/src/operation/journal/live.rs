@@ -643,32 +643,22 @@ impl Journal {
 
     /// Keeps the [order of stored waits](super::wait_order) for a step that has just begun. It gives up on a replay that stands still,
     /// and does so before a cancelled step would run again.
-    pub(crate) async fn keep_order_of_waits(&self, step: u64, path: &StepPath) {
-        let (is_early, has_due) = {
-            let Inner { open, entries, .. } = &mut *self.lock();
-            let is_early = entries.milestone_of(path).is_some_and(|milestone| open.put_off(step, milestone));
-            (is_early, open.early_waits().has_due())
-        };
-        if is_early {
-            Box::pin(self.outwait_milestone(step)).await;
-        } else if has_due {
-            let given = self.until(&self.decided, |inner| !inner.open.early_waits().has_due());
-            // In Rust, the job may have stopped polling such a wait.
-            if Box::pin(tokio::time::timeout(CATCHING_UP / 2, given)).await.is_err() {
-                self.lock().open.forget_due_waits();
-            }
-        }
-    }
-
-    async fn outwait_milestone(&self, wait: u64) {
-        let mut passed = None;
-        while !self.lock().open.early_waits().is_due(wait) && passed != Some(self.passed()) {
-            passed = Some(self.passed());
-            tokio::select! {
-                biased;
-                () = self.leaving() => return,
-                () = self.new_entry(wait) => passed = None,
-                () = tokio::time::sleep(CATCHING_UP / 2) => {}
+    pub(crate) async fn keep_order_of_waits(
+        &self,
+        step: u64,
+        path: &StepPath,
+        is_sleep: bool,
+        may_have_branches: bool,
+    ) {
+        for milestone in self.entries(|all| all.milestones_of(path, is_sleep)) {
+            let put_off = || self.lock().open.put_off(step, &milestone, may_have_branches);
+            while let Some(reached) = put_off() {
+                tokio::select! {
+                    biased;
+                    () = self.leaving() => return,
+                    () = self.new_entry(step) => {}
+                    () = tokio::time::sleep(CATCHING_UP / 2) => self.lock().open.give_up_order_at(reached),
+                }
             }
         }
     }
@@ -699,11 +689,7 @@ impl Journal {
 
     pub(crate) fn end(&self, step: u64) {
         self.change(|inner| {
-            let had_due_waits = inner.open.early_waits().has_due();
             inner.open.end(step);
-            if had_due_waits && !inner.open.early_waits().has_due() {
-                self.decided.notify_waiters();
-            }
             for (_, id) in inner.offered_signals.extract_if(.., |(other, _)| *other == step) {
                 inner.open.wake_for_signal(name_in(&id));
             }

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use super::entries::{Entries, Entry};
 use super::past::{Aside, Past};
 use super::path::StepPath;
-use super::wait_order::{EarlyWaits, Milestone};
+use super::wait_order::{EarlySteps, Milestone};
 use crate::persist::StoredState;
 
 /// The number of the job itself.
@@ -156,7 +156,7 @@ pub(super) struct OpenSteps {
     working: BTreeSet<u64>,
     last_number: u64,
     numbers: HashMap<StepPath, u64>,
-    early_waits: EarlyWaits,
+    early_steps: EarlySteps,
 }
 
 impl Default for OpenSteps {
@@ -167,7 +167,7 @@ impl Default for OpenSteps {
             working: BTreeSet::new(),
             last_number: JOB,
             numbers: HashMap::new(),
-            early_waits: EarlyWaits::default(),
+            early_steps: EarlySteps::default(),
         }
     }
 }
@@ -245,7 +245,6 @@ impl OpenSteps {
             outer.inner.remove(&number);
         }
         self.update(step.outer);
-        self.early_waits.end(number);
         self.reach(&Milestone { step: step.path, has_ended: true });
     }
 
@@ -300,29 +299,33 @@ impl OpenSteps {
 
     // ---- The order of stored waits -------------------------------------------------------------------------------
 
-    /// Returns true, and wakes the wait later, if its level has yet to reach the milestone.
-    pub(super) fn put_off(&mut self, wait: u64, milestone: Milestone) -> bool {
-        let Some(outer) = self.steps.get(&wait).map(|step| step.outer) else { return false };
-        let is_early =
-            !self.has_come_to(outer, &milestone.step) || milestone.has_ended && self.has(&milestone.step);
-        if is_early {
-            self.early_waits.add(wait, milestone);
-        }
-        is_early
+    /// Has a step woken when the run reaches a milestone; see [`EarlySteps::add`]. Only another branch could still begin its step.
+    pub(super) fn put_off(
+        &mut self,
+        number: u64,
+        milestone: &Milestone,
+        may_have_branches: bool,
+    ) -> Option<usize> {
+        let step = self.steps.get(&number)?;
+        let may_begin = may_have_branches && step.path.depth() == milestone.step.depth();
+        let is_early = may_begin && !self.has_come_to(step.outer, &milestone.step)
+            || milestone.has_ended && self.has(&milestone.step);
+        if is_early { self.early_steps.add(number, milestone) } else { None }
     }
 
     fn reach(&mut self, milestone: &Milestone) {
-        for wait in self.early_waits.reach(milestone, |wait| self.steps.contains_key(wait)) {
-            self.steps[&wait].signal.notify_one();
-        }
+        let steps = self.early_steps.reach(milestone);
+        self.notify(&steps);
     }
 
-    pub(super) fn early_waits(&self) -> &EarlyWaits {
-        &self.early_waits
+    /// See [`EarlySteps::give_up_at`].
+    pub(super) fn give_up_order_at(&mut self, reached: usize) {
+        let steps = self.early_steps.give_up_at(reached);
+        self.notify(&steps);
     }
 
-    pub(super) fn forget_due_waits(&mut self) {
-        self.early_waits.forget_due();
+    fn notify(&self, steps: &[u64]) {
+        steps.iter().filter_map(|step| self.steps.get(step)).for_each(|step| step.signal.notify_one());
     }
 
     // ---- The past ------------------------------------------------------------------------------------------------

@@ -62,6 +62,10 @@ impl Trail {
         self.skipped = self.last;
     }
 
+    pub(super) fn position(&self, step: &StepPath) -> Option<usize> {
+        Some(self.worked.get(step)?.0)
+    }
+
     /// Returns true for a step that runs have worked on as the present one of its level.
     pub(super) fn was_present(&self, step: &StepPath) -> bool {
         self.worked.get(step).is_some_and(|(_, aside)| aside.counts_at(step.depth() - 1))

@@ -4,9 +4,11 @@
 //! earlier round than it did.
 //!
 //! 1. **A stored wait ends when its level has got as far as it was at that time.**
-//! 2. **No further step begins until the job's code has that outcome.**
+//! 2. **What has ended after it does not overtake it.** For a sleep, which has no outcome, the times tell that.
+//! 3. **A run that cannot keep this order gives it up**, as after a deploy that has removed a step.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::time::SystemTime;
 
 use super::path::StepPath;
 
@@ -18,92 +20,107 @@ pub(super) struct Milestone {
     pub(super) has_ended: bool,
 }
 
-/// How far the levels of a journal had got when their waits ended.
+/// What has preceded the ends of the steps and waits of a journal.
 #[derive(Default)]
 pub(super) struct Milestones {
     /// The last of each level.
     of_levels: BTreeMap<StepPath, Milestone>,
-    of_waits: BTreeMap<StepPath, Milestone>,
+    of_steps: BTreeMap<StepPath, Vec<Milestone>>,
+    /// The waits of each level with their ends, in that order.
+    waits: BTreeMap<StepPath, Vec<(SystemTime, StepPath)>>,
 }
 
 impl Milestones {
-    /// Takes the first entry of a step, or its outcome.
-    pub(super) fn add(&mut self, path: &StepPath, is_outcome: bool, has_waited: bool) {
+    /// Takes the first entry of a step, or its outcome. That of a wait comes with its time.
+    pub(super) fn add(&mut self, path: &StepPath, is_outcome: bool, end_of_wait: Option<SystemTime>) {
         let (mut level, mut before) = (StepPath::default(), None);
         for step in path.outer_paths().chain([path.clone()]) {
             let milestone = Milestone { step: step.clone(), has_ended: is_outcome && step == *path };
             before = self.of_levels.insert(std::mem::replace(&mut level, step), milestone);
         }
-        if let Some(before) = before.filter(|before| has_waited && before.step != *path) {
-            self.of_waits.insert(path.clone(), before);
+        let mut all = if is_outcome { self.waits_before(path, None) } else { return };
+        if let Some(end) = end_of_wait {
+            all.extend(before);
+            self.waits
+                .entry(path.outer_paths().last().unwrap_or_default())
+                .or_default()
+                .push((end, path.clone()));
+        }
+        all.retain(|milestone| milestone.step != *path);
+        if !all.is_empty() {
+            self.of_steps.insert(path.clone(), all);
         }
     }
 
-    /// Returns `None` if nothing has happened beside the wait.
-    pub(super) fn of_wait(&self, wait: &StepPath) -> Option<&Milestone> {
-        self.of_waits.get(wait)
+    /// Returns those of a step or wait that has an outcome.
+    pub(super) fn of_step(&self, path: &StepPath) -> Vec<Milestone> {
+        self.of_steps.get(path).cloned().unwrap_or_default()
+    }
+
+    /// Returns the last wait of each level around a step that has ended before this time, or so far.
+    pub(super) fn waits_before(&self, path: &StepPath, time: Option<SystemTime>) -> Vec<Milestone> {
+        let last = |level| {
+            let waits = self.waits.get(&level)?;
+            let earlier = waits.partition_point(|(end, _)| time.is_none_or(|time| *end < time));
+            Some(Milestone { step: waits[..earlier].last()?.1.clone(), has_ended: true })
+        };
+        path.outer_paths().chain([StepPath::default()]).filter_map(last).collect()
     }
 }
 
-/// The open waits of a run that have come before their milestones, by their numbers.
+/// The steps of a run that have come before their milestones, by their numbers.
 #[derive(Default)]
-pub(super) struct EarlyWaits {
+pub(super) struct EarlySteps {
     early: BTreeMap<Milestone, Vec<u64>>,
-    /// Those whose milestones have been reached since.
-    due: BTreeSet<u64>,
+    reached: usize,
+    is_given_up: bool,
 }
 
-impl EarlyWaits {
-    pub(super) fn add(&mut self, wait: u64, milestone: Milestone) {
-        self.early.entry(milestone).or_default().push(wait);
+impl EarlySteps {
+    /// Returns the number of milestones that the run has reached; `None` if the step need not wait after all.
+    pub(super) fn add(&mut self, step: u64, milestone: &Milestone) -> Option<usize> {
+        (!self.is_given_up).then(|| {
+            self.early.entry(milestone.clone()).or_default().push(step);
+            self.reached
+        })
     }
 
-    /// Returns the waits that are due now.
-    pub(super) fn reach(&mut self, milestone: &Milestone, is_open: impl Fn(&u64) -> bool) -> Vec<u64> {
-        let mut waits = self.early.remove(milestone).unwrap_or_default();
-        waits.retain(is_open);
-        self.due.extend(&waits);
-        waits
+    /// Returns the steps that have waited for it.
+    pub(super) fn reach(&mut self, milestone: &Milestone) -> Vec<u64> {
+        self.reached += 1;
+        self.early.remove(milestone).unwrap_or_default()
     }
 
-    pub(super) fn end(&mut self, wait: u64) {
-        self.due.remove(&wait);
-    }
-
-    pub(super) fn forget_due(&mut self) {
-        self.due.clear();
-    }
-
-    pub(super) fn is_due(&self, wait: u64) -> bool {
-        self.due.contains(&wait)
-    }
-
-    pub(super) fn has_due(&self) -> bool {
-        !self.due.is_empty()
+    /// Gives the order up if the run has still reached only so many milestones. Returns the steps that wait no more.
+    pub(super) fn give_up_at(&mut self, reached: usize) -> Vec<u64> {
+        if reached != self.reached {
+            return Vec::new();
+        }
+        self.is_given_up = true;
+        let mut steps: Vec<_> = std::mem::take(&mut self.early).into_values().flatten().collect();
+        steps.sort_unstable();
+        steps
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
-    fn the_milestone_of_a_wait_is_the_last_event_of_its_own_level() {
-        let mut all = Milestones::default();
-        for (step, is_outcome) in [
-            ("stop", false),
-            ("pause", false),
-            ("round\nreview", false),
-            ("stop", true),
-            ("pause", true),
-            ("round\nreview", true),
-        ] {
-            all.add(&step.into(), is_outcome, is_outcome);
-        }
-        let of = |wait: &str| all.of_wait(&wait.into()).map(|it| (it.step.as_str(), it.has_ended));
-        assert_eq!(
-            ["stop", "pause", "round\nreview"].map(of),
-            [Some(("round", false)), Some(("stop", true)), None]
-        );
+    fn a_wait_follows_the_last_event_of_its_level_and_precedes_all_later_ends() {
+        let (mut all, at) =
+            (Milestones::default(), |seconds| Some(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)));
+        all.add(&"stop".into(), false, None);
+        all.add(&"round\nreview".into(), false, None);
+        all.add(&"stop".into(), true, at(5));
+        all.add(&"round\nreview".into(), true, at(7));
+        let only = |step: &str, has_ended| [Milestone { step: step.into(), has_ended }];
+        assert_eq!(all.of_step(&"stop".into()), only("round", false));
+        assert_eq!(all.of_step(&"round\nreview".into()), only("stop", true));
+        assert_eq!(all.waits_before(&"sleep".into(), at(5)), []);
+        assert_eq!(all.waits_before(&"sleep".into(), at(6)), only("stop", true));
     }
 }
