@@ -1,6 +1,7 @@
 """Waits: a job that sleeps, or waits for a condition, is suspended and goes on later."""
 
 import asyncio
+import time
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -11,7 +12,8 @@ from boxes import gate, runs, time_for_a_mistake
 from boxes import each_store, fresh  # noqa: F401
 from flows import DAY, Flow, beginnings, results, start, work
 from flows import no_results, silo  # noqa: F401
-from support import until
+from support import LIMIT, until
+from time_limits import keep_waiting
 
 
 async def test_a_job_of_a_month_goes_through_a_deploy_that_adds_and_reorders_steps(quark_cluster, each_store):
@@ -125,6 +127,12 @@ async def test_a_suspended_run_can_do_nothing_more_and_its_actor_becomes_idle(qu
     async with quark_cluster.silo("a", actors=[kind]) as silo:
         await start(silo, script, kind=kind)
         await quark_cluster.advance(hours=1)
+        # The clock waits for the suspension, but the thread that has reported it may tell the actor later.
+        end = time.monotonic() + LIMIT
+        while "idle" not in runs:
+            keep_waiting(end, "the actor is idle")
+            await asyncio.sleep(0.1)
+            await quark_cluster.advance(minutes=1)
         assert (runs, len(beginnings)) == (["all were refused", "idle"], 1)
         await quark_cluster.advance(DAY)
     assert results == [None]
