@@ -16,6 +16,7 @@ use crate::operation::job::{Change, Command, StoredJob, cause_of};
 use crate::operation::journal::{Entry, EntryKind};
 use crate::persist::StoreLink;
 use crate::rows::Rows;
+use crate::schedule::jobs::endings;
 use crate::schedule::jobs::lines::{self, Found};
 use crate::schedule::jobs::retries::Family;
 use crate::schedule::jobs::{reads, retries};
@@ -116,7 +117,7 @@ impl<'a> Batch<'a> {
             };
             if link.commit_rows(job.actor().clone(), rows).await? {
                 match self.action {
-                    Action::Cancel => lines::end_cancelled(link, job.id(), wake).await?,
+                    Action::Cancel => endings::end_cancelled(link, job.id(), wake).await?,
                     Action::RunAgain => self.dismiss_children(job.id()).await?,
                     Action::Retry | Action::Dismiss => {}
                 }

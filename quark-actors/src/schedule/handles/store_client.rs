@@ -18,7 +18,7 @@ use crate::letter::{Body, Letter, OutgoingMessage};
 use crate::operation::job::{JobId, StoredJob};
 use crate::persist::StoreLink;
 use crate::rows::Rows;
-use crate::schedule::jobs::{conversion, lines, reads, signals};
+use crate::schedule::jobs::{conversion, endings, lines, reads, signals};
 use crate::schedule::messages::intake::{self, Incoming};
 use crate::schedule::runs::journal_store::STORE_PAUSES;
 use crate::schedule::wakeup::Wakeup;
@@ -116,7 +116,7 @@ impl StoreClient {
         let answer = book::answer(&self.link, actor, question, &|to, wakeup| self.wake(to, wakeup)).await?;
         match (question.topic(), answer.jobs.first()) {
             (Topic::Cancel, Some(job)) => {
-                lines::end_cancelled(&self.link, &job.id.parse()?, &|to, wakeup| self.wake(to, wakeup))
+                endings::end_cancelled(&self.link, &job.id.parse()?, &|to, wakeup| self.wake(to, wakeup))
                     .await?;
                 self.wake(actor.clone(), Wakeup::Verdicts);
             }

@@ -7,7 +7,7 @@ use quark_core::{Error, Result, Text};
 use serde::Serialize;
 
 use super::dropped::Dropped;
-use super::{erasures, lines, reads, signals};
+use super::{endings, erasures, lines, reads, signals};
 use crate::operation::QueuedMessage;
 use crate::operation::job::{Change, JobId, ON_JOB_END, StoredJob};
 use crate::operation::journal::{Dismissal, Entry, EntryKind};
@@ -199,7 +199,7 @@ pub(crate) async fn finish(link: &StoreLink, jobs: Vec<JobId>) -> Result<Vec<Job
             if !job.status().has_ended()
                 && entries.dismissal() == Some(Dismissal::Erased)
                 && entries.is_settled()
-                && let Some((rows, _)) = lines::ending(&context, &job, NOBODY).await?
+                && let Some((rows, _)) = endings::ending(&context, &job, NOBODY).await?
             {
                 link.commit_rows(id.actor().clone(), rows).await?;
             }

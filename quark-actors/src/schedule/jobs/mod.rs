@@ -3,6 +3,7 @@
 pub(crate) mod conversion;
 pub(crate) mod dropped;
 pub(crate) mod due;
+pub(crate) mod endings;
 pub(crate) mod erasures;
 pub(crate) mod forgetting;
 pub(crate) mod lines;

@@ -6,7 +6,7 @@ use quark_core::Result;
 use super::courier::Courier;
 use crate::operation::job::verdicts::children_cancelled;
 use crate::operation::job::{JobRecord, StoredJob};
-use crate::schedule::jobs::{lines, reads};
+use crate::schedule::jobs::{endings, reads};
 use crate::storage::jobs::JobRow;
 
 /// The number of jobs that are dealt with at once.
@@ -33,7 +33,7 @@ pub(crate) async fn carry_out(courier: &Courier<'_>) -> Result<bool> {
 /// Ends a job that [needs no run](StoredJob::ends_at_once) for that.
 pub(crate) async fn end(courier: &Courier<'_>, job: &StoredJob) -> Result<()> {
     if let Some((rows, record)) =
-        lines::ending(courier.context, job, &|to, wakeup| courier.wake(to, wakeup)).await?
+        endings::ending(courier.context, job, &|to, wakeup| courier.wake(to, wakeup)).await?
         && courier.commit_ending(rows, job.id().message(), record.clone()).await?
     {
         record.inspect(JobRecord::warn_of_unread_signals);

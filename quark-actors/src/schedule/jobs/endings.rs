@@ -1,0 +1,41 @@
+//! Ends a job that has a verdict, without a run.
+
+use quark_core::Result;
+
+use super::{lines, reads, signals};
+use crate::operation::job::{JobEnd, JobId, JobRecord, StoredJob};
+use crate::persist::StoreLink;
+use crate::rows::Rows;
+use crate::schedule::wakeup::Wake;
+use crate::type_context::TypeContext;
+
+/// Returns the rows that end a job with a verdict without a run, and what those get who wait for it; `None` if it has no verdict.
+pub(crate) async fn ending(
+    context: &TypeContext,
+    job: &StoredJob,
+    wake: Wake<'_>,
+) -> Result<Option<(Rows, Option<JobRecord>)>> {
+    let link = context.link()?;
+    // A job is kept by the store's clock, which a new silo may not have read yet.
+    link.now().await?;
+    Box::pin(signals::take_in(link, Some(job.actor()), wake)).await?;
+    let entries = &reads::entries(link, job.id()).await?;
+    Ok(entries.verdict().map(|verdict| {
+        let (history, outcome, dismissal) = (job.history(), &Err(verdict), entries.dismissal());
+        let end = JobEnd { context, job, history, entries, outcome, dismissal, news: None };
+        (end.rows(""), end.record())
+    }))
+}
+
+/// Ends a task that was cancelled before its first run, since no worker may be there to. Any other job is left to its silo.
+pub(crate) async fn end_cancelled(link: &StoreLink, id: &JobId, wake: Wake<'_>) -> Result<()> {
+    let job = reads::load(link, id).await?;
+    let context = TypeContext::stand_in(id.actor().actor_type.clone(), link.clone());
+    if let Some(job) = job.filter(|job| job.policy().runs_anywhere() && StoredJob::ends_at_once(job.row()))
+        && let Some((rows, record)) = ending(&context, &job, wake).await?
+        && lines::commit(link, id.actor(), rows, None, wake).await?
+    {
+        record.inspect(JobRecord::warn_of_unread_signals);
+    }
+    Ok(())
+}
