@@ -12,9 +12,6 @@ use super::{background_load, machine};
 use crate::earlier_commit::{Earlier, release};
 use crate::process::{Failure, Result};
 
-/// Rounds are short, so that the speed of the machine hardly changes within one.
-const SECONDS: f64 = 0.6;
-
 fn cases() -> Vec<Case> {
     let works = [
         ("handler", Store::None),
@@ -27,7 +24,11 @@ fn cases() -> Vec<Case> {
     let of = |program, works: &[(&'static str, Store)]| -> Vec<_> {
         works.iter().map(|(work, store)| Case::new(program, work, *store)).collect()
     };
-    [of(Program::Python, &works), of(Program::Rust, &works), of(Program::Cpp, &works[..2])].concat()
+    let [start, backlog, job] = ["task-start", "task-backlog", "job"]
+        .map(|work| Case::new(Program::Python, work, Store::Postgres).in_one_process());
+    let blocking = Case { program: Program::Peer("quark-def"), ..backlog };
+    let of_jobs = vec![start, backlog, blocking, job, job.callers(1)];
+    [of(Program::Python, &works), of_jobs, of(Program::Rust, &works), of(Program::Cpp, &works[..2])].concat()
 }
 
 pub(super) fn run(build: &Build, selection: &Selection, quick: bool) -> Result<()> {
@@ -46,7 +47,7 @@ pub(super) fn run(build: &Build, selection: &Selection, quick: bool) -> Result<(
     println!("| | calls a second / released | |\n|---|---:|---|");
     for case in &cases {
         let rate =
-            |programs: &Programs| programs.measure(case, SECONDS, &stores).map(|figures| figures["rate"]);
+            |programs: &Programs| programs.measure(case, case.seconds(), &stores).map(|figures| figures["rate"]);
         let ratios = (0..rounds).map(|_| Ok(rate(&current)? / rate(&released)?));
         let ratio = median(ratios.collect::<Result<_>>()?).unwrap_or_default();
         let verdict = match ratio {

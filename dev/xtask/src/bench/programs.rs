@@ -81,6 +81,10 @@ fn is_used(program: Program, cases: &[Case]) -> bool {
     cases.iter().any(|case| case.program == program)
 }
 
+fn need_python(cases: &[Case]) -> bool {
+    cases.iter().any(|case| matches!(case.program, Program::Python | Program::Peer(_)))
+}
+
 /// Compiles the benchmark of a source tree into the folder of its library.
 fn compile_cpp(tree: &Path, library: &Path) -> Result<()> {
     let (source, program) = (tree.join("dev/bench/cpp/quark.cpp"), library.join(IN_CPP));
@@ -110,9 +114,7 @@ impl Programs {
         if uses(Program::Cpp) {
             compile_cpp(&root(), &binaries)?;
         }
-        let needs_python =
-            cases.iter().any(|case| matches!(case.program, Program::Python | Program::Peer(_)));
-        let python = needs_python.then(|| build.python()).transpose()?;
+        let python = need_python(cases).then(|| build.python()).transpose()?;
         let of_peers = [
             ("sql", "asyncpg"),
             ("pgqueuer", "pgqueuer"),
@@ -137,7 +139,7 @@ impl Programs {
         if uses(Program::Cpp) {
             compile_cpp(&earlier.tree, &binaries)?;
         }
-        let venv = uses(Program::Python).then(|| earlier.install_wheel()).transpose()?;
+        let venv = need_python(cases).then(|| earlier.install_wheel()).transpose()?;
         let (python, script) = (venv.map(|venv| venv.python()), earlier.tree.join(SCRIPT));
         Ok(Self { binaries, profile: "dist", python, script, packages: Vec::new() })
     }
