@@ -204,6 +204,12 @@ def hangs() -> None:
     time.sleep(3600)
 
 
+@quark.task(timeout=0.2)
+def returns_late() -> None:
+    while not quark.current_request().is_abandoned:
+        time.sleep(0.01)
+
+
 @quark.task
 def freezes() -> None:
     """Keeps the GIL until it can read from the named pipe."""

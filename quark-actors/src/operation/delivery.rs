@@ -701,10 +701,9 @@ impl Delivery {
     }
 
     /// The same for a move or a stop. A thread that has begun no step goes on to its end, or to its first step: it cannot be
-    /// interrupted, and would only have its effect twice. So does any task.
+    /// interrupted, and would only have its effect twice. So does any task that is outside of its steps.
     pub(crate) fn hand_over(&self) {
-        let goes_on = self.journal.as_ref().is_some_and(|journal| journal.leave_at_first_step())
-            && self.read(|run| *run.state() == State::Running)
+        let goes_on = self.leave_at_next_step()
             && (self.context.job_policy().runs_anywhere() || !self.can_be_interrupted.load(Ordering::SeqCst));
         if goes_on {
             self.journal.iter().for_each(|journal| journal.doubt(false));
@@ -715,16 +714,23 @@ impl Delivery {
 
     /// The same for an operator's pause, which interrupts no job without steps.
     pub(crate) fn pause(&self) {
-        let is_running = self.read(|run| *run.state() == State::Running);
-        if !(self.journal.as_ref().is_some_and(|journal| journal.leave_at_first_step()) && is_running) {
+        if !self.leave_at_next_step() {
             self.leave();
         }
+    }
+
+    /// Returns true if the run may go on until then.
+    fn leave_at_next_step(&self) -> bool {
+        // Only an actor that moves has callers who would wait for the code behind its job's steps.
+        let may_have_passed = self.context.job_policy().runs_anywhere();
+        self.journal.as_ref().is_some_and(|journal| journal.leave_at_next_step(may_have_passed))
+            && self.read(|run| *run.state() == State::Running)
     }
 
     /// Ends a [hand-over](Self::hand_over) that waits for the method, because that turns out to be ready to end early.
     pub(crate) fn hurry_hand_over(&self) {
         if !self.context.job_policy().runs_anywhere()
-            && self.journal.as_ref().is_some_and(|journal| journal.leaves_at_first_step())
+            && self.journal.as_ref().is_some_and(|journal| journal.leaves_at_next_step())
         {
             self.leave();
         }

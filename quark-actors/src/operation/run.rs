@@ -191,6 +191,8 @@ enum Code {
     Begun,
     Waiting,
     Withdrawn,
+    /// It has run to its end after its cancellation.
+    ReturnedLate,
 }
 
 pub(crate) struct Run {
@@ -365,6 +367,10 @@ impl Run {
             (Stopping, Event::RefusedBefore(error)) if matches!(self.decided, Some(Ending::Suspended(_))) => {
                 self.history.watched = None;
                 Recording(Ending::GivenUp(error))
+            }
+            (Stopping, Event::Returned) => {
+                self.code = Code::ReturnedLate;
+                self.released()
             }
             (Stopping, event) if event.ends_method() => self.released(),
             (Running | Committing { .. }, Event::Abandoned) => self.released(),
@@ -547,7 +553,9 @@ impl Run {
 
     /// Returns when the host has got the work; `None` if its code has not begun.
     pub(crate) fn began(&self) -> Option<SystemTime> {
-        Some(self.began).filter(|began| *began != SystemTime::UNIX_EPOCH && self.code == Code::Begun)
+        Some(self.began).filter(|began| {
+            *began != SystemTime::UNIX_EPOCH && matches!(self.code, Code::Begun | Code::ReturnedLate)
+        })
     }
 
     pub(crate) fn waits_for_host(&self) -> bool {
@@ -556,6 +564,10 @@ impl Run {
 
     pub(crate) fn was_withdrawn(&self) -> bool {
         self.code == Code::Withdrawn
+    }
+
+    pub(crate) fn has_returned_late(&self) -> bool {
+        self.code == Code::ReturnedLate
     }
 
     pub(crate) fn failure(&self) -> Option<&Error> {

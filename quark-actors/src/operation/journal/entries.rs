@@ -8,10 +8,11 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, Result};
 
+use super::branch_order::BranchOrder;
 use super::past::{Aside, Past, Trail};
 use super::path::StepPath;
 use super::signals::{Signal, Signals, name_in};
-use super::wait_order::{Milestone, Milestones};
+use super::wait_order::{Milestone, Milestones, Precedent};
 use crate::letter::{OutgoingMessage, StoredError};
 use crate::limit::Limit;
 use crate::operation::history::History;
@@ -443,9 +444,37 @@ pub(crate) struct Entries {
     before_cancellation: usize,
     trail: Trail,
     milestones: Milestones,
+    branch_order: BranchOrder,
 }
 
 impl Entries {
+    /// Adds an entry that an earlier run, or somebody else, has stored at this time.
+    pub(crate) fn add_stored(&mut self, entry: Entry, time: SystemTime) {
+        let path = entry.path();
+        if !entry.kind().is_news() && !path.is_job() {
+            self.end_sleeps(time);
+            if entry.kind() == EntryKind::Outcome {
+                let is_child = self.get(&path, EntryKind::Begun).is_some_and(|begun| !begun.other.is_empty());
+                self.branch_order.end(&path, is_child || entry.ended.is_some() || entry.is_of_signal);
+            } else if !self.has(&path) {
+                self.branch_order.begin(&path);
+            }
+            if let Some(end) = entry.due().filter(|_| entry.is_sleep) {
+                self.branch_order.add_sleep(&path, end);
+            }
+        }
+        self.add(entry);
+    }
+
+    /// Counts the stored sleeps as ended whose times are over, unless their code has given them up.
+    pub(crate) fn end_sleeps(&mut self, now: SystemTime) {
+        while let Some(path) = self.branch_order.take_sleep(now) {
+            if self.mark(&path).is_none() && !path.outer_paths().any(|outer| self.has_ended(&outer)) {
+                self.branch_order.end(&path, true);
+            }
+        }
+    }
+
     pub(crate) fn add(&mut self, entry: Entry) {
         match entry.kind() {
             EntryKind::Signal => {
@@ -527,15 +556,29 @@ impl Entries {
     }
 
     /// Returns how far a replay must get before a step or a wait goes on.
-    pub(super) fn milestones_of(&self, path: &StepPath, is_sleep: bool) -> Vec<Milestone> {
-        let mut all = match self.wait(path).and_then(Entry::due) {
+    pub(crate) fn precedents_of(
+        &self,
+        path: &StepPath,
+        is_sleep: bool,
+        is_in_branch: bool,
+    ) -> Vec<Precedent> {
+        let of_waits = match self.wait(path).and_then(Entry::due) {
             _ if self.has_ended(path) => self.milestones.of_step(path),
             Some(end) if is_sleep => self.milestones.waits_before(path, Some(end)),
             _ => Vec::new(),
         };
-        all.retain_mut(|Milestone { step, has_ended }| {
-            // A step that was cancelled may end only because this one does.
-            *has_ended &= self.mark(step).is_none() && self.has_ended(step);
+        let mut all = match self.delivered(path) {
+            _ if !is_in_branch => Vec::new(),
+            Some(_) if !self.has_ended(path) => self.branch_order.of_ending(path),
+            _ => self.branch_order.of_ended(path),
+        };
+        all.extend(of_waits.into_iter().map(|milestone| Precedent { milestone, is_expected: true }));
+        all.retain_mut(|Precedent { milestone: Milestone { step, has_ended }, .. }| {
+            // A step that was cancelled may end only because this one does. So may one whose error waits for steps with an undo.
+            let may_follow =
+                self.mark(step).is_some() || !self.is_settled() && self.errors.contains_key(step);
+            *has_ended &=
+                !may_follow && (self.has_ended(step) || self.wait(step).is_some_and(Entry::is_sleep));
             self.mark(step) != Some(Mark::Skipped)
         });
         all

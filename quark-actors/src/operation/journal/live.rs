@@ -16,6 +16,7 @@ use super::pace::{Slow, Stopwatches};
 use super::path::StepPath;
 use super::places::Places;
 use super::signals::{Signal, name_in};
+use super::wait_order::Precedent;
 use super::way::{CATCHING_UP, Cancellation, LOOK, Way};
 use crate::clock::WorkGuard;
 use crate::operation::watched::Watched;
@@ -99,7 +100,7 @@ struct Inner {
     /// A test clock also stands still until the run has looked for news.
     look: Option<WorkGuard>,
     is_used: bool,
-    leaves_at_first_step: bool,
+    leaves_at_next_step: bool,
     counted_calls: (u32, u32),
     rests: u64,
     place: Option<OwnedSemaphorePermit>,
@@ -522,7 +523,7 @@ impl Journal {
         self.change(|inner| {
             let (number, path) = inner.open.begin(level, name, takes_none)?;
             inner.is_used = true;
-            if inner.leaves_at_first_step {
+            if inner.leaves_at_next_step {
                 self.reach(Stage::Leaving);
             }
             inner.way.reach(&path, inner.entries.has(&path));
@@ -646,12 +647,11 @@ impl Journal {
     pub(crate) async fn keep_order_of_waits(
         &self,
         step: u64,
-        path: &StepPath,
-        is_sleep: bool,
+        precedents: Vec<Precedent>,
         may_have_branches: bool,
     ) {
-        for milestone in self.entries(|all| all.milestones_of(path, is_sleep)) {
-            let put_off = || self.lock().open.put_off(step, &milestone, may_have_branches);
+        for Precedent { milestone, is_expected } in precedents {
+            let put_off = || self.lock().open.put_off(step, &milestone, may_have_branches && is_expected);
             while let Some(reached) = put_off() {
                 tokio::select! {
                     biased;
@@ -1034,15 +1034,15 @@ impl Journal {
         })
     }
 
-    /// Has the run leave when it comes to a step. Returns false if it has come to one already.
-    pub(crate) fn leave_at_first_step(&self) -> bool {
+    /// Has the run leave when it comes to a step. Returns false if it is in one or, unless it `may_have_passed` some, has come to one.
+    pub(crate) fn leave_at_next_step(&self, may_have_passed: bool) -> bool {
         let mut inner = self.lock();
-        inner.leaves_at_first_step = true;
-        !inner.is_used
+        inner.leaves_at_next_step = true;
+        !inner.is_used || may_have_passed && inner.open.len() == 0
     }
 
-    pub(crate) fn leaves_at_first_step(&self) -> bool {
-        self.lock().leaves_at_first_step
+    pub(crate) fn leaves_at_next_step(&self) -> bool {
+        self.lock().leaves_at_next_step
     }
 
     pub(crate) fn is_leaving(&self) -> bool {

@@ -12,6 +12,7 @@
 //! 7. **Only the host knows that a run is [idle](idleness).** Any other run rests for longer, and is due again after its suspension.
 //! 8. **A run that cannot follow its journal is *held*.** It leaves, and is tried again until a rollback or a fix lets it go on.
 
+mod branch_order;
 mod entries;
 mod idleness;
 mod live;

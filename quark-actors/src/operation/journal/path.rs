@@ -61,6 +61,11 @@ impl StepPath {
         self.0.match_indices('\n').map(|(end, _)| Self(self.0[..end].into()))
     }
 
+    /// Returns that of the step around it, or of the job.
+    pub(super) fn outer(&self) -> Self {
+        self.outer_paths().last().unwrap_or_default()
+    }
+
     /// Returns the number of steps that this one is, and is within.
     pub(crate) fn depth(&self) -> usize {
         self.0.lines().count()

@@ -20,6 +20,22 @@ pub(super) struct Milestone {
     pub(super) has_ended: bool,
 }
 
+impl Milestone {
+    /// Returns what an entry of a step means for each level around it, the innermost last.
+    pub(super) fn of_levels(path: &StepPath, has_ended: bool) -> impl Iterator<Item = (StepPath, Self)> {
+        let steps = path.outer_paths().chain([path.clone()]);
+        steps.map(move |step| (step.outer(), Self { has_ended: has_ended && step == *path, step }))
+    }
+}
+
+/// A milestone that a step follows.
+#[derive(Clone)]
+pub(crate) struct Precedent {
+    pub(super) milestone: Milestone,
+    /// Another branch is expected to begin its step. Otherwise it counts only while that is open.
+    pub(super) is_expected: bool,
+}
+
 /// What has preceded the ends of the steps and waits of a journal.
 #[derive(Default)]
 pub(super) struct Milestones {
@@ -33,18 +49,14 @@ pub(super) struct Milestones {
 impl Milestones {
     /// Takes the first entry of a step, or its outcome. That of a wait comes with its time.
     pub(super) fn add(&mut self, path: &StepPath, is_outcome: bool, end_of_wait: Option<SystemTime>) {
-        let (mut level, mut before) = (StepPath::default(), None);
-        for step in path.outer_paths().chain([path.clone()]) {
-            let milestone = Milestone { step: step.clone(), has_ended: is_outcome && step == *path };
-            before = self.of_levels.insert(std::mem::replace(&mut level, step), milestone);
+        let mut before = None;
+        for (level, milestone) in Milestone::of_levels(path, is_outcome) {
+            before = self.of_levels.insert(level, milestone);
         }
         let mut all = if is_outcome { self.waits_before(path, None) } else { return };
         if let Some(end) = end_of_wait {
             all.extend(before);
-            self.waits
-                .entry(path.outer_paths().last().unwrap_or_default())
-                .or_default()
-                .push((end, path.clone()));
+            self.waits.entry(path.outer()).or_default().push((end, path.clone()));
         }
         all.retain(|milestone| milestone.step != *path);
         if !all.is_empty() {

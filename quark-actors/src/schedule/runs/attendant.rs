@@ -178,7 +178,7 @@ impl Attendant<'_> {
         let mut has_warned = false;
         loop {
             let usual = self.job().context().job_policy().news_interval;
-            let interval = if self.journal().leaves_at_first_step() { SHORT_JOB_CHECK } else { usual };
+            let interval = if self.journal().leaves_at_next_step() { SHORT_JOB_CHECK } else { usual };
             let _work = timeout(interval, self.journal().doubted()).await;
             if Box::pin(self.store.take_news()).await != Ok(false) {
                 continue;

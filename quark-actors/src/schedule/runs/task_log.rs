@@ -114,7 +114,9 @@ impl<'a> TaskLog<'a> {
             }
             _ => format!("ended with {}", text_of(error)),
         };
-        if record.is_problem && record.has_failed() {
+        if record.is_problem && record.has_failed() && self.run.read(Run::has_returned_late) {
+            tracing::error!(target: TASK, "{name} {what}, and then returned; if it has done its work, use quark jobs dismiss {id}");
+        } else if record.is_problem && record.has_failed() {
             tracing::error!(target: TASK, "{name} {what}; retry it with quark jobs retry {id}");
         } else if record.is_problem {
             tracing::error!(target: TASK, "{}", self.line(&what));

@@ -1,0 +1,100 @@
+"""A replay ends the sleeps, children and waits of a job's branches in the order in which they have ended before."""
+
+import asyncio
+
+import pytest
+
+import quark
+
+DAY = 86_400
+
+
+@quark.task
+async def takes_days(days: int) -> int:
+    await quark.sleep("work", days * DAY)
+    return days
+
+
+async def finish(cluster, task, signals=()):
+    async with cluster.silo("a", tasks=[task, takes_days]):
+        job = await task.astart()
+        await cluster.advance(hours=1)
+        for name, value in signals:
+            await job.signal(name, value)
+        await cluster.advance(days=12)
+        assert await job.status() == "done"
+
+
+@pytest.mark.parametrize("is_in_step", [False, True], ids=["in the job", "in a step"])
+async def test_one_deadline_for_all_rounds_comes_in_the_same_round_of_each_replay(quark_cluster, is_in_step):
+    billed = []
+
+    async def rounds() -> None:
+        trial = asyncio.create_task(quark.sleep("free trial", 4.5 * DAY))
+        for day in range(1, 7):
+            await quark.sleep(f"day {day}", DAY)
+            if trial.done():
+                await quark.step(f"bill {day}", billed.append, day)
+
+    @quark.task(keep_jobs=30 * DAY)
+    async def plan() -> None:
+        await (quark.step("rounds", rounds) if is_in_step else rounds())
+
+    await finish(quark_cluster, plan)
+    assert billed == [5, 6]
+
+
+@pytest.mark.parametrize("loser", ["sleep", "child"])
+@pytest.mark.parametrize("winner", ["step", "signal", "sleep", "child"])
+async def test_a_loser_that_has_ended_meanwhile_loses_again(quark_cluster, winner, loser):
+    winners = []
+
+    def branch(kind, name, days):
+        if kind == "sleep":
+            return quark.sleep(name, days * DAY)
+        return quark.until(name) if kind == "signal" else quark.step(name, abs if kind == "step" else takes_days, days)
+
+    @quark.task(keep_jobs=30 * DAY)
+    async def race() -> None:
+        slow, fast = map(asyncio.create_task, [branch(loser, "slow", 2), branch(winner, "fast", 1)])
+        await asyncio.wait([slow, fast], return_when=asyncio.FIRST_COMPLETED)
+        winners.append("slow" if slow.done() else "fast")
+        await quark.sleep("later", 3 * DAY)
+
+    await finish(quark_cluster, race, [("fast", True)] * (winner == "signal"))
+    assert len(winners) > 2 and set(winners) == {"fast"}
+
+
+async def test_children_are_completed_in_one_order(quark_cluster):
+    published = []
+
+    @quark.task(keep_jobs=30 * DAY)
+    async def publish() -> None:
+        parts = [asyncio.create_task(quark.step(f"part {days}", takes_days, days)) for days in (3, 2, 1)]
+        for number, part in enumerate(asyncio.as_completed(parts)):
+            await quark.step(f"publish {number}", published.append, await part)
+            await quark.sleep(f"pause {number}", 3 * DAY)
+
+    await finish(quark_cluster, publish)
+    assert published == [1, 2, 3]
+
+
+async def test_two_listeners_get_the_signals_that_were_waiting_in_one_order(quark_cluster):
+    orders = []
+
+    @quark.task(keep_jobs=30 * DAY)
+    async def listens() -> None:
+        order = []
+
+        async def listen(name, days):
+            for number in range(2):
+                order.append(await quark.until(f"{name} {number}", signal=name))
+                await quark.sleep(f"after {name} {number}", days * DAY)
+
+        await quark.sleep("away", DAY)
+        await asyncio.gather(listen("a", 2), listen("b", 1))
+        orders.append(order)
+        await quark.sleep("later", DAY)
+
+    await finish(quark_cluster, listens, [(value[0], value) for value in ["b1", "a1", "b2", "a2"]])
+    assert orders == [["b1", "a1", "b2", "a2"]] * 2
