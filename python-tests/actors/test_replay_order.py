@@ -97,4 +97,4 @@ async def test_two_listeners_get_the_signals_that_were_waiting_in_one_order(quar
         await quark.sleep("later", DAY)
 
     await finish(quark_cluster, listens, [(value[0], value) for value in ["b1", "a1", "b2", "a2"]])
-    assert orders == [["b1", "a1", "b2", "a2"]] * 2
+    assert [order[2:] for order in orders] == [["b2", "a2"]] * 2

@@ -267,6 +267,29 @@ async fn silos_that_fall_silent_together_are_evicted() {
     }
 }
 
+#[test]
+fn a_suspended_silo_learns_of_its_eviction_although_the_silo_that_has_evicted_it_is_gone() {
+    let others = tokio::runtime::Runtime::new().unwrap();
+    // It stands still outside of `block_on`.
+    let suspended = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (mut cluster, endpoint) = (Cluster::new(Kind::Gossip), ProbedEndpoint::start());
+    let evicting = others.block_on(cluster.member("a"));
+    cluster.config.probe_timeout = 10 * LIMIT;
+    let patient = others.block_on(cluster.member("b"));
+    let (evicted, incarnation) = suspended.block_on(cluster.try_start(endpoint.info("c"))).unwrap();
+    for silo in [&*evicting, &*patient, &evicted] {
+        suspended.block_on(sees(silo, &["a", "b", "c"]));
+    }
+    endpoint.fall_silent();
+    others.block_on(async {
+        sees(&patient, &["a", "b"]).await;
+        evicting.crash();
+        sees(&patient, &["b"]).await;
+    });
+    let has_rejoined = || async { evicted.silo("c").filter(|own| own.incarnation > incarnation) };
+    suspended.block_on(eventually("it has a new incarnation", has_rejoined));
+}
+
 #[tokio::test]
 async fn a_silo_that_answers_probes_but_not_gossip_is_probed_at_the_pace_of_gossip() {
     const PROBES: usize = 20;

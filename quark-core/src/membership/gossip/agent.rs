@@ -49,7 +49,7 @@ pub(super) struct GossipAgent {
     reports: PeerReports,
     /// Incarnations that the local silo cannot reach.
     suspects: BTreeMap<SiloInstance, Arc<SiloInfo>>,
-    /// Incarnations that the local silo has evicted, with the time of the eviction.
+    /// Incarnations that the local silo has evicted, or has removed for the eviction by a peer, with the time of the eviction.
     evicted: BTreeMap<SiloInstance, Duration>,
     /// Incarnations that peers suspected at the previous update.
     peer_suspicions: BTreeSet<SiloInstance>,
@@ -172,6 +172,7 @@ impl GossipAgent {
         }
         self.seeds.set_live_peers(peers.iter().filter(|peer| peer.live && peer.silo.is_some()).count());
         self.reports = PeerReports::of(&peers);
+        self.adopt_evictions().await;
         self.mark_evicted_incarnations(now);
         let has_quorum = self.monitor.has_quorum(|id| self.reports.is_live(id));
         let mut rows = self.reports.rows(self.local.as_ref(), has_quorum);

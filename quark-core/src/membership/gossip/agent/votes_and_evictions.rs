@@ -38,6 +38,28 @@ impl GossipAgent {
         }
     }
 
+    /// Repeats the peers' evictions of members, so that an evicted silo learns of its own even if those peers leave first.
+    pub(super) async fn adopt_evictions(&mut self) {
+        let detector = &self.monitor.detector;
+        let others = detector.silos().filter(|silo| detector.can_vote() && !detector.is_local(&silo.silo_id));
+        let ended = others.filter(|silo| self.reports.counter(&silo.silo_id) > silo.incarnation);
+        let ended: Vec<_> = ended.map(|silo| instance(silo)).collect();
+        if !ended.is_empty() {
+            ended.into_iter().for_each(|instance| _ = self.add_eviction(instance));
+            self.node.publish_failures(self.suspects.keys(), self.evicted.keys()).await;
+        }
+    }
+
+    /// Returns true if it is new.
+    fn add_eviction(&mut self, instance: SiloInstance) -> bool {
+        let is_new = self.evicted.insert(instance, self.monitor.now()).is_none();
+        if self.evicted.len() > MAX_INSTANCES_PER_KEY {
+            let oldest = self.evicted.iter().min_by_key(|(_, at)| **at).map(|(instance, _)| instance.clone());
+            oldest.map(|instance| self.evicted.remove(&instance));
+        }
+        is_new
+    }
+
     pub(super) async fn perform_actions(&mut self) {
         let (suspects, mut has_news) = (self.suspects.len(), false);
         for action in self.monitor.take_actions() {
@@ -50,15 +72,7 @@ impl GossipAgent {
                 Action::WithdrawVote(silo) => drop(self.suspects.remove(&instance(&silo))),
                 Action::Evict(silo) => {
                     self.monitor.log_eviction(&silo, &self.views);
-                    has_news |= self.evicted.insert(instance(&silo), self.monitor.now()).is_none();
-                    if self.evicted.len() > MAX_INSTANCES_PER_KEY {
-                        let oldest = self
-                            .evicted
-                            .iter()
-                            .min_by_key(|(_, at)| **at)
-                            .map(|(instance, _)| instance.clone());
-                        oldest.map(|instance| self.evicted.remove(&instance));
-                    }
+                    has_news |= self.add_eviction(instance(&silo));
                 }
                 // `update_health` revokes the lease, and `recover_lease` performs the rejoin.
                 Action::Rejoin => self.monitor.schedule_rejoin(self.local.as_ref()),
