@@ -587,3 +587,21 @@ async def test_a_job_with_steps_lets_go_of_what_it_has_read_without_a_garbage_co
         await until("its copy of the state is freed", lambda: runs[0]() is None)
     finally:
         gc.enable()
+
+
+async def test_a_step_that_fails_on_a_thread_lets_go_of_its_variables_without_a_garbage_collection(quark_cluster, silo):
+    def fail():
+        runs.append(weakref.ref(variable := {"large"}))
+        raise quark.ActorError(len(variable))
+
+    async def script(self):
+        with pytest.raises(quark.ActorError):
+            await quark.step("fail", fail)
+
+    gc.disable()
+    try:
+        await start(silo, script)
+        await quark_cluster.settle()
+        await until("the variable is freed", lambda: runs[0]() is None)
+    finally:
+        gc.enable()

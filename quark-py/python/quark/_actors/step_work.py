@@ -414,7 +414,7 @@ async def _on_thread(outer: Level, call: Callable[[], Any]) -> Any:
     context, level = contextvars.copy_context(), running_step.get()
     level.began = None
 
-    def run() -> None:
+    def run(result: "Future[Any]") -> None:
         level.began, level.thread = time.monotonic(), threading.get_ident()
         if result.set_running_or_notify_cancel():
             try:
@@ -428,8 +428,9 @@ async def _on_thread(outer: Level, call: Callable[[], Any]) -> Any:
                 result.set_exception(failure)
             except BaseException as error:
                 result.set_exception(error)
+        del result  # An exception's traceback has this frame. The cycle would keep the function's variables until a garbage collection.
 
-    outer.job.on_thread(run)
+    outer.job.on_thread(functools.partial(run, result))
     waited: Awaitable[Any] = asyncio.wrap_future(result)
     try:
         return await asyncio.shield(waited)
@@ -441,3 +442,5 @@ async def _on_thread(outer: Level, call: Callable[[], Any]) -> Any:
                     return returned
                 getattr(returned, "close", lambda: None)()
         raise
+    finally:
+        del result, waited  # It has this frame, too.
