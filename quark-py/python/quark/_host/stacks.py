@@ -34,9 +34,20 @@ class _Step(NamedTuple):
 def of_actor(actor_type: str, actor_id: str) -> List[Tuple[str, List[str]]]:
     """Returns the running methods of an actor, each with the lines at which it waits."""
     stacks = [*map(_of_thread, sys._current_frames().values()), *map(_of_task, _tasks())]
-    steps = (step for stack in stacks for step in _steps(stack) if step.actor[:2] == (actor_type, actor_id) and step.frames)
+    steps = (step for stack in _with_atomic_methods(stacks) for step in _steps(stack) if step.actor[:2] == (actor_type, actor_id) and step.frames)
     own = list({step.caller: step for step in steps}.values())[:_MAX_STACKS]
     return [(step.actor[2], [_describe(frame) for frame in step.frames[-_MAX_FRAMES:]]) for step in own]
+
+
+def _with_atomic_methods(stacks: List[List[FrameType]]) -> Iterator[List[FrameType]]:
+    """An atomic method has a thread or a task of its own. Its frames replace those that wait for it."""
+
+    def calls(stack: List[FrameType], *names: str) -> Iterator[Tuple[Any, int]]:
+        return ((frame.f_locals.get("self"), at) for at, frame in enumerate(stack) if _is_function(frame, "quark._sql.turns", *names))
+
+    held = {call: stack[at:] for stack in stacks for call, at in calls(stack, "_hold", "_hold_async")}
+    for stack in stacks:
+        yield next((stack[:at] + held[call] for call, at in calls(stack, "run", "run_async") if call in held), stack)
 
 
 def blocker(thread: int) -> Optional[Tuple[Optional[Tuple[str, str, str]], str, str]]:
