@@ -12,7 +12,7 @@ from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Seconds
 from .._silo import stores
 from .._silo.stores import Location
-from .._sql import stand_in, turns
+from .._sql import stand_in, turns, uncommitted
 from .._sql.signals import Receiver, Signal
 from . import signalling
 from .definition import METHOD
@@ -26,6 +26,10 @@ class TaskHandle(JobHandle[_Result]):
     def __init__(self, location: Location, id: str, annotation: object, is_awaited: bool) -> None:
         super().__init__(id, functools.partial(_find, location, id), annotation, is_awaited)
         self._location = location
+
+    def result(self, timeout: Optional[Seconds] = None) -> Any:
+        wait = functools.partial(super().result, timeout)
+        return uncommitted.result(self.id, wait, self._is_awaited) if self._is_uncommitted() else wait()
 
     def status(self) -> Any:
         return self._known("queued") if self._is_uncommitted() else super().status()
