@@ -13,6 +13,26 @@ from .._runtime.logging import logger
 from .._sql.outbox import Message
 
 
+class _EarlierSavepoints(set[str]):
+    """Those whose rollback drops a hook. Django lists only those of blocks, not of ``transaction.savepoint()``."""
+
+    #: The number with which the name of the latest one ends.
+    latest = 0
+
+    def __contains__(self, name: object) -> bool:
+        number = str(name).rpartition("_x")[2]
+        return super().__contains__(name) or number.isdecimal() and int(number) <= self.latest
+
+
+def on_commit(connection: Any, hook: Callable[[], None]) -> None:
+    """Adds a hook to the open transaction. Like a row, it is dropped by the rollback of any earlier savepoint."""
+    transaction.on_commit(hook, connection.alias)
+    of_blocks, *others = connection.run_on_commit[-1]
+    savepoints = _EarlierSavepoints(of_blocks)
+    savepoints.latest = connection.savepoint_state
+    connection.run_on_commit[-1] = (savepoints, *others)
+
+
 class Started:
     """A hook that does nothing. It says that a job is yet to be committed."""
 
@@ -43,7 +63,7 @@ def started(connection: Any) -> list[str]:
 
 def note_start(connection: Any, job: Optional[str]) -> None:
     if connection.in_atomic_block and job is not None:
-        transaction.on_commit(Started(connection, job), connection.alias)
+        on_commit(connection, Started(connection, job))
 
 
 class _Batch:
@@ -90,15 +110,16 @@ def keep(connection: Any, request: Any, store: Callable[[list[Message]], None]) 
     batch = first.batch if isinstance(first, _Request) else first
     if not isinstance(batch, _Batch):
         batch = _Batch(store)
-        _put_first(connection, batch).clear()  # It outlives the savepoint of its first request.
-    _put_first(connection, _Request(batch, request))
+        transaction.on_commit(batch, connection.alias)
+        _put_last_first(connection).clear()  # It outlives the savepoint of its first request.
+    on_commit(connection, _Request(batch, request))
+    _put_last_first(connection)
     # The hooks that the application has added so far still run if the store is away.
     transaction.on_commit(batch.raise_error, connection.alias)
 
 
-def _put_first(connection: Any, hook: Callable[[], None]) -> set[str]:
-    """Returns the savepoints with which Django would drop the hook."""
-    transaction.on_commit(hook, connection.alias)
+def _put_last_first(connection: Any) -> set[str]:
+    """Moves the latest hook. Returns the savepoints with which Django would drop it."""
     connection.run_on_commit.insert(0, connection.run_on_commit.pop())
     savepoints: set[str] = connection.run_on_commit[0][0]
     return savepoints

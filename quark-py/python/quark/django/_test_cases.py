@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Any, Callable, Optional
 
 from asgiref.sync import SyncToAsync
-from django.db import connections, transaction
+from django.db import connections
 
 from .._actors.refusals import ActorError, StepFailed
 from .._actors.retries import RetryLater
@@ -20,7 +20,7 @@ from .._runtime.types import Seconds
 from .._silo.asyncio_api import Client
 from .._sql import stand_in
 from ..testing import Cluster
-from . import _connections, _project, _settings
+from . import _connections, _pending, _project, _settings
 
 _running: "Optional[_Test]" = None
 _patched: set[type] = set()
@@ -34,7 +34,7 @@ class _Fate:
     def __init__(self, connection: Any) -> None:
         self._connection, self._is_committed = connection, not connection.in_atomic_block
         if connection.in_atomic_block:  # A `SimpleTestCase` may not connect.
-            transaction.on_commit(self, connection.alias)
+            _pending.on_commit(connection, self)
 
     def __call__(self) -> None:
         self._is_committed = True
