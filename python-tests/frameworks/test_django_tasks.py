@@ -116,6 +116,9 @@ with transaction.atomic():
         note.start("rolled back")
         quark.django.enqueue(quark.ref(Cart, 1).add)
         raise KeyError
+    savepoint = transaction.savepoint()
+    note.start("rolled back by hand")
+    transaction.savepoint_rollback(savepoint)
     transaction.on_commit(lambda: jobs.append(note.start("hook")))
 quark.django.enqueue(quark.ref(Cart, 1).add)
 print([job.id for job in jobs])
@@ -224,6 +227,37 @@ def test_other_databases_are_named_at_a_start_and_at_the_first_write(app):
     assert worker.text.count("routed is atomic, but writes to the database 'other'") == 1, worker.text
 
 
+LEFT_OPEN = """
+def leave_open(fails: bool) -> None:
+    transaction.atomic().__enter__()
+    Row.objects.create(text="lost")
+    if fails:
+        raise LookupError("its own error")
+
+plain = quark.task(name="plain", retry=quark.Retry(attempts=1))(leave_open)
+atomic = quark.task(name="atomic", retry=quark.Retry(attempts=1))(quark.django.atomic(leave_open))
+"""
+
+
+@both_databases
+def test_a_task_that_leaves_an_atomic_block_open_fails_alone(app, is_sqlite):
+    app.write({"shop/tasks.py": TASKS + LEFT_OPEN})
+    app.migrate()
+    code = """
+        import pytest, quark
+        from shop.tasks import atomic, count, note, plain
+        for task in (plain, atomic):
+            for fails, text in [(True, "its own error"), (False, "was left open")]:
+                with pytest.raises(quark.JobFailed, match=text):
+                    task.start(fails).result(20)
+                note.start("kept").result(20)
+                print(count.start().result(20))
+    """
+    with app.silo("--max-tasks", "1") as worker:
+        assert app.view(code).split() == ["1", "2", "3", "4"]
+    assert "was left open" in worker.text
+
+
 POOL = [pytest.param({"pool": {"min_size": 1, "max_size": 4}}, 16, id="pool")] if django.VERSION >= (5, 1) else []
 
 
@@ -277,7 +311,11 @@ class Shared:
         with self.assertRaises(KeyError), transaction.atomic():
             note.start("rolled back")
             raise KeyError
-        note.start("sent")
+        with transaction.atomic():
+            note.start("sent")
+            savepoint = transaction.savepoint()
+            note.start("rolled back by hand")
+            transaction.savepoint_rollback(savepoint)
         quark.django.settle()
         self.assertEqual(sorted(Row.objects.values_list("text", flat=True)), ["own", "sent"])
         self.assertEqual(count.start().result(), 2)

@@ -9,7 +9,8 @@ import psycopg
 import pytest
 
 import quark
-from drivers import Rollback, database, driver, one_driver, server  # noqa: F401
+from drivers import Rollback, database, driver, one_driver, server, two_drivers  # noqa: F401
+from quark._host import stacks
 from support import LIMIT
 
 ONCE = quark.Retry(attempts=1)
@@ -237,6 +238,95 @@ async def test_an_atomic_task_that_is_cancelled_is_rolled_back(db, sql):
         with pytest.raises(quark.JobCancelled, match="timeout=0.5"):
             await (await billing.astart()).result(LIMIT)
     assert began.is_set() and db.invoices() == []
+
+
+@pytest.mark.parametrize("driver", ["Psycopg", "SqlAlchemy", "Django"], indirect=True)
+@pytest.mark.parametrize("query", ["SELECT 1", "SELECT pg_sleep(60)"])
+async def test_an_atomic_task_that_hangs_loses_its_locks_when_it_is_cancelled(db, sql, query):
+    began, released = threading.Event(), threading.Event()
+
+    @quark.task(retry=ONCE)
+    @sql.atomic
+    def bill(item: int) -> None:
+        sql.execute(f"INSERT INTO invoice VALUES ('ann', 0, {item})")
+        began.set()
+        while not released.wait(0.001):
+            with contextlib.suppress(Exception), sql.savepoint():
+                sql.execute(query)
+                released.wait()
+
+    async with db.silo(tasks=[bill]):
+        try:
+            job = await bill.astart(1)
+            assert await asyncio.to_thread(began.wait, LIMIT)
+            await job.cancel()
+            await asyncio.to_thread(db.rows, f"SET lock_timeout = '{LIMIT}s'; LOCK invoice")
+        finally:
+            released.set()
+        with pytest.raises(quark.JobCancelled):
+            await job.result(LIMIT)
+        await (await bill.astart(2)).result(LIMIT)
+    assert db.invoices() == [("ann", 0, 2)]
+
+
+@two_drivers
+async def test_the_stack_of_an_atomic_task_has_its_own_line(db, sql):
+    def look() -> list:
+        return stacks.of_actor("look", "7")
+
+    async def look_async() -> list:
+        found = asyncio.Future()
+        found.get_loop().call_soon(lambda: found.set_result(look()))
+        return await found
+
+    task = quark.task(name="look")(sql.atomic(look_async if sql.is_async else look))
+    async with db.silo(tasks=[task]):
+        [(_, lines)] = await (await task.using(id=7).astart()).result(LIMIT)
+    assert " in look" in lines[-1]
+
+
+class Unprintable(Exception):
+    def __str__(self):
+        raise KeyError
+
+
+class Response(Exception):
+    def __getattr__(self, name):
+        raise (AttributeError if name.startswith("_") else KeyError)(name)
+
+
+class Empty(Exception):
+    def __len__(self):
+        return 0
+
+
+@pytest.mark.parametrize("driver", ["Django", "Asyncpg"], indirect=True)
+@pytest.mark.parametrize("kind", [ValueError, Unprintable, Response, Empty, RecursionError])
+async def test_an_atomic_task_fails_with_any_exception(db, sql, kind):
+    def load() -> None:
+        error = kind("M\udcfcller.csv")
+        raise error from error if kind is RecursionError else None
+
+    async def load_async() -> None:
+        load()
+
+    task = quark.task(retry=ONCE)(sql.atomic(load_async if sql.is_async else load))
+    async with db.silo(tasks=[task]):
+        with pytest.raises(quark.JobFailed, match=kind.__name__):
+            await (await task.astart()).result(LIMIT)
+
+
+@two_drivers
+async def test_a_wait_for_a_result_before_the_commit_says_so(db, sql):
+    async def wait() -> None:
+        await (await echo.astart("early")).result(LIMIT)
+
+    async with db.silo(tasks=[echo]):
+        with pytest.raises(quark.InvalidArgumentError, match="has not committed"):
+            if sql.is_async:
+                await sql.atomic(wait)()
+            else:
+                await asyncio.to_thread(sql.atomic(lambda: echo.start("early").result(LIMIT)))
 
 
 @quark.task

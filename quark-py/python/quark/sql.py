@@ -130,7 +130,7 @@ def _begin(pool: Any) -> Iterator[turns.Open]:
         raise InvalidArgumentError(f"pool: a `def` method needs a ConnectionPool of psycopg, not {_kind(pool)}")
     with pool.connection() as taken, taken.transaction(), savepoints.watching_psycopg(taken, turns.begin_savepoint):
         execute = functools.partial(_execute, taken)
-        yield turns.Open(taken, execute, functools.partial(execute, _PROBE), taken.transaction)
+        yield turns.Open(taken, execute, functools.partial(execute, _PROBE), taken.transaction, raw=taken)
 
 
 @contextlib.asynccontextmanager

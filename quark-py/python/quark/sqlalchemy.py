@@ -195,7 +195,8 @@ def _begin(sessions: Any) -> Iterator[turns.Open]:
     _check_commits(sessions)
     with sessions.begin() as taken:
         execute, check = functools.partial(_flush_and_execute, taken), functools.partial(_check_not_lost, taken)
-        yield turns.Open(taken, execute, check, taken.begin_nested, taken.connection())
+        connection = taken.connection()
+        yield turns.Open(taken, execute, check, taken.begin_nested, connection, raw=connection.connection.dbapi_connection)
 
 
 @contextlib.asynccontextmanager

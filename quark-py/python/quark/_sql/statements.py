@@ -4,6 +4,7 @@ import contextlib
 from typing import Any, Callable, Iterator, NamedTuple, Optional, Tuple
 
 from .._runtime.errors import InvalidArgumentError, PayloadTooLargeError
+from .._runtime.requests import encodable
 
 
 class Statement(NamedTuple):
@@ -22,15 +23,20 @@ Execute = Callable[[Statement], Any]
 
 
 def server_error(error: BaseException) -> Tuple[Optional[str], str]:
-    """Returns the SQLSTATE and the first line of a driver's error, also within that of a framework."""
+    """Returns the SQLSTATE and the first line of a driver's error, also within that of a framework. It never fails, whatever the
+    program has raised.
+    """
     cause: Optional[BaseException] = error
-    code = None
-    while cause is not None:
-        found = getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None)
-        if found or not code:
-            code, error = found, cause
-        cause = cause.__cause__
-    return code, str(error).partition("\n")[0] or type(error).__name__
+    code, text, seen = None, "", set()
+    with contextlib.suppress(Exception):
+        while cause is not None and id(cause) not in seen:
+            seen.add(id(cause))
+            found = getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None)
+            if found or not code:
+                code, error = encodable(str(found)) if found else None, cause
+            cause = cause.__cause__
+        text = encodable(str(error)).partition("\n")[0]
+    return code, text or type(error).__name__
 
 
 @contextlib.contextmanager

@@ -10,7 +10,7 @@ import dataclasses
 import functools
 import inspect
 import weakref
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from typing import Any, AsyncContextManager, Callable, ContextManager, Hashable, Iterator, NamedTuple, Optional, Set, TypeVar, Union, cast
 
 from .. import _quark
@@ -26,6 +26,7 @@ from .._values.messages import shortened
 from . import stand_in
 from .after_commit import AfterCommit
 from .savepoints import Savepoints
+from .sessions import Breaker
 from .statements import Execute, Statement, explained, server_error
 from .threads import Threads
 
@@ -33,6 +34,8 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 
 _BEGIN, _END = Statement("SELECT quark.begin_turn_6()"), Statement("SELECT quark.end_turn_6()")
 _JOIN = "SELECT quark.join_turn_6({})"
+#: In seconds. The silo tells only event loops of a cancellation, so a thread has to ask.
+_CANCELLATION_POLL = 0.25
 
 
 class Open(NamedTuple):
@@ -53,6 +56,10 @@ class Open(NamedTuple):
     framework: Any = None
     #: Whether the results of `execute` and `check` are awaited.
     is_async: bool = False
+    #: The connection of a blocking driver, whose session ends if the task is cancelled.
+    raw: Any = None
+    #: Surrounds a `def` method.
+    around: Callable[[], ContextManager[None]] = contextlib.nullcontext
 
 
 class Source(NamedTuple):
@@ -202,7 +209,7 @@ class _PlainCall:
                 return self._work()
         result = None
         with (self._source.begin_plain or self._source.begin)(self._origin) as transaction:
-            with self._entered(transaction):
+            with self._entered(transaction), transaction.around():
                 result = self._work()
             self._after_commit.confirm(transaction.check)
         self._after_commit.run()
@@ -247,6 +254,7 @@ class _Call:
         self._outer = outer if outer is not None and outer.turn is self._turn and outer.source == self._key else None
         self._joined: Optional[_quark.Transaction] = None
         self._outcome: "Future[Any]" = Future()
+        self._breaker = Breaker()
         self._has_joined = self._may_commit = self._is_committed = False
         self._after_commit = AfterCommit(self._name)
         self._entered: Optional[Running] = None
@@ -259,7 +267,20 @@ class _Call:
         most = inspect.getattr_static(type(self._actor), "threads", None)
         threads = _threads.get(runner) or _threads.setdefault(runner, Threads(most if type(most) is int and most > 0 else 32))
         threads.run(functools.partial(contextvars.copy_context().run, self._hold))
-        return self._outcome.result()
+        # A step may still commit after its job is cancelled. In a test cluster, the connection may be the test's own.
+        job = running_job() if is_in_atomic_task() and not stand_in.current() else None
+        while job is not None and not self._breaker.is_tripped and not wait([self._outcome], _CANCELLATION_POLL).done:
+            if job.is_cancelled:
+                self._breaker.trip()
+        return self._result()
+
+    def _result(self) -> Any:
+        if (error := self._outcome.exception()) is None:  # `result` alone overlooks an exception that is falsy.
+            return self._outcome.result()
+        try:
+            raise error
+        finally:
+            del error, self._outcome  # The traceback leads to both, and the cycle would keep the method's variables.
 
     def _hold(self) -> None:
         result = None
@@ -267,21 +288,23 @@ class _Call:
             joined = self._join()
             with self._source.begin(self._origin) as transaction:
                 self._enter(transaction)
+                with self._breaker.armed(transaction.raw):
+                    if joined:
+                        with explained():
+                            transaction.execute(_BEGIN)
+                    with self._in_method(), transaction.around():
+                        result = requests.call_on_thread(self._work, self._name)
+                    self._after_commit.confirm(transaction.check)
+                    _meet_arrivals(None)
+                    if joined:
+                        with explained():
+                            transaction.execute(_END)
+                    else:
+                        transaction.check()
                 if joined:
-                    with explained():
-                        transaction.execute(_BEGIN)
-                with self._in_method():
-                    result = requests.call_on_thread(self._work, self._name)
-                self._after_commit.confirm(transaction.check)
-                _meet_arrivals(None)
-                if joined:
-                    with explained():
-                        transaction.execute(_END)
                     self._outcome.set_result(result)
                     transaction.execute(_joining(joined.wait(None)))
                     self._has_joined = True
-                else:
-                    transaction.check()
                 self._may_commit = True
         except BaseException as error:
             self._leave()
@@ -314,7 +337,7 @@ class _Call:
             outcome.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
         if not self._outcome.done():
             raise asyncio.CancelledError
-        return self._outcome.result()
+        return self._result()
 
     async def _hold_async(self) -> None:
         from .._runtime.event_loop import bridge, wait_for
@@ -390,14 +413,15 @@ class _Call:
 
     def _failed(self, error: BaseException) -> None:
         code, text = server_error(error)
-        if self._has_joined and (self._is_committed or code is None or getattr(error, "statement", None)):
-            # It may come from a hook of the application, after the COMMIT.
-            logging.log_failure("quark.handler", self._actor.type_name, error, "the end of the transaction of %s failed", self._name)
-            code = None
-        if self._joined:
-            self._joined.end(None if self._has_joined and self._is_committed else (code, text))
-        if not self._outcome.done():
-            self._outcome.set_exception(error)
+        try:
+            if self._has_joined and (self._is_committed or code is None or getattr(error, "statement", None)):
+                code = None  # It may come from a hook of the application, after the COMMIT.
+                logging.log_failure("quark.handler", self._actor.type_name, error, "the end of the transaction of %s failed", self._name)
+        finally:
+            if self._joined:
+                self._joined.end(None if self._has_joined and self._is_committed else (code, text))
+            if not self._outcome.done():
+                self._outcome.set_exception(error)
 
 
 def _meet_arrivals(bridge: Any) -> Any:

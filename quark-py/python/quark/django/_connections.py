@@ -4,14 +4,18 @@ import asyncio
 import contextlib
 import functools
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, Callable
 
 from asgiref.sync import SyncToAsync
 from django.db import connections
 from django.db.backends.signals import connection_created
+from django.db.transaction import TransactionManagementError
 
+from .._actors.step_levels import running_task
+from .._runtime.logging import logger
 from .._runtime.process import has_running_loop
+from .._runtime.requests import current_request
 from .._sql import writes
 from . import _budget, _settings
 
@@ -31,14 +35,37 @@ def renewed(is_job: bool, closes_all: bool = False) -> Iterator[None]:
         _close_broken()
         yield
     else:
-        for connection in connections.all():
+        for connection in (own := connections.all()):
             _prepare(connection, is_job)
         _thread.is_in_run = True
         try:
-            yield
+            with closing_blocks(own):
+                yield
         finally:
             _thread.is_in_run = False
             _end_run(closes_all)
+
+
+@contextlib.contextmanager
+def closing_blocks(own: Iterable[Any]) -> Iterator[None]:
+    """Rolls back the atomic blocks that the code within leaves open, and lets that code fail. Django would refuse all
+    further use of their connection, or take the next commit for the end of a savepoint.
+    """
+    depths, error = [(connection, len(connection.atomic_blocks)) for connection in own], None
+    try:
+        yield
+    finally:
+        for connection, depth in depths:
+            if left := connection.atomic_blocks[depth:]:
+                text = f"a transaction.atomic() on {connection.alias!r} was left open, so it is rolled back"
+                logger("quark.handler").warning("%s: %s", running_task() or current_request() or "a function", text)
+                error = TransactionManagementError(text)
+                if not depth:  # A suspended generator may yet leave its block, and must not connect again for that.
+                    connection.close()
+                for block in reversed(left):
+                    block.__exit__(type(error), error, None)
+    if error is not None:
+        raise error
 
 
 def has_lost_a_database() -> bool:

@@ -257,4 +257,5 @@ def _begin_plain(alias: str) -> Iterator[turns.Open]:
         is_real = not _test_cases.is_in_test_case(connection)
         after_commit = functools.partial(transaction.on_commit, using=alias) if is_real else None
         execute, probe = functools.partial(_execute, alias), Statement(f"SELECT 1{connection.features.bare_select_suffix}")
-        yield turns.Open(None, execute, functools.partial(execute, probe), nested, connection, after_commit, Django())
+        raw, around = connection.connection if is_real else None, functools.partial(_connections.closing_blocks, [connection])
+        yield turns.Open(None, execute, functools.partial(execute, probe), nested, connection, after_commit, Django(), raw=raw, around=around)
