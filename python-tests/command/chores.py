@@ -230,7 +230,7 @@ def converts() -> str:
 
 @quark.task
 async def runs_tool() -> None:
-    sys.exit(0)
+    asyncio.get_running_loop().call_soon(sys.exit, 0)
 
 
 @quark.task

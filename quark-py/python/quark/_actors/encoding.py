@@ -8,6 +8,7 @@ import typing
 from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Tuple, cast
 
 from .._runtime.errors import InvalidArgumentError, ProtocolError
+from .._runtime.logging import warn_once
 from .._runtime.properties import cached_property
 from .._values import secrets
 from .._values.annotations import resolved, substituted, type_arguments
@@ -145,13 +146,24 @@ class Method:
     def reply(self, result: Any) -> bytes:
         """Encodes the result of the method."""
         try:
-            return self.codec.encode(result) if type(result) is self._result.simple else self._result.write(result)
+            if type(result) is self._result.simple:
+                return self.codec.encode(result)
+            reply = self._result.write(result)
+            if self._is_task and self._returned not in (None, EMPTY, Any):
+                self._warn_unless_readable(reply)
+            return reply
         except Exception as error:
             reason = problem(error)
         if inspect.iscoroutine(result):
             result.close()
             reason = "an await is missing" if self.is_async else "the method is not a coroutine function; make it an `async def`"
         raise TypeError(f"{self.full_name}: the result {shortened(result)} cannot be encoded: {reason}")
+
+    def _warn_unless_readable(self, reply: bytes) -> None:
+        try:
+            self.result(reply)
+        except ProtocolError as error:
+            warn_once(f"result of {self.full_name}", "%s; the job is done, but its result() raises an error", error.message)
 
 
 def checked(full_name: str, converter: Converter) -> Callable[[bytes], Any]:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, List, NamedTup
 from .. import _quark
 from .._runtime.owner import running, running_step
 from .interleaving import View
+from .retries import final
 
 if TYPE_CHECKING:
     import asyncio
@@ -81,10 +82,18 @@ class Level:
     def outermost(self) -> "Level":
         return self._chain[-1] if self._chain else self
 
+    def misuse(self, problem: str) -> TypeError:
+        """Returns the error for a step or a wait that is written wrongly. It ends a new job of a task, whose further attempts would only
+        repeat its side effects. A job that is under way keeps its attempts, so that the rollback of a bad deploy can save it.
+        """
+        job, request = self.outermost, self.job.request
+        is_new = request is not None and request.attempt == 1 and not job.begun and not job.steps.is_replaying
+        return final(TypeError(problem)) if is_new and hasattr(self.actor, "_quark_task") else TypeError(problem)
+
     def check_awaited(self, is_over: bool) -> None:
         name = next(iter(self.unawaited.values())) if is_over and self.unawaited else self.dropped
         if name is not None:
-            raise TypeError(f"the step {name!r} was never awaited, so it has not run; in a `def` function, end it with .blocking()")
+            raise self.misuse(f"the step {name!r} was never awaited, so it has not run; in a `def` function, end it with .blocking()")
 
     def time_left(self) -> Optional[float]:
         """Returns the seconds until the timeout of the attempt, if it has one."""

@@ -23,6 +23,7 @@ from .._runtime.errors import InvalidArgumentError, ReentrantError
 from .._runtime.logging import warn_once
 from .._runtime.owner import running_step
 from .._runtime.process import is_async
+from .._runtime.signals import is_own_exit
 from .._values import secrets
 from .._values.annotations import resolved, substituted
 from .._values.codecs import CODECS
@@ -168,11 +169,20 @@ class Work:
         """Makes an attempt, and returns the encoded result."""
         if _is_async(self._function) or _begins_tasks(self._function):
             with self._around(step):
-                result = await self._call_on_loop(step)
+                result = await self._without_exit(self._call_on_loop(step))
         else:
             result = await _on_thread(self._level, functools.partial(self._call_surrounded, step))
-            result = await result if inspect.isawaitable(result) else result
+            result = await self._without_exit(result) if inspect.isawaitable(result) else result
         return self.encoded(step, result, results)
+
+    async def _without_exit(self, work: Awaitable[Any]) -> Any:
+        """In a task, ``sys.exit()`` fails the step instead of ending the event loop."""
+        try:
+            return await work
+        except SystemExit as ended:
+            if hasattr(self._level.actor, "_quark_task") and is_own_exit(ended):
+                raise RuntimeError(f"the function has raised {ended!r}") from ended
+            raise
 
     async def _call_on_loop(self, step: _quark.OpenStep) -> Any:
         result = self._call(step)
@@ -233,7 +243,7 @@ class Work:
 
         async def awaited() -> Any:
             level.task, level.thread = id(asyncio.current_task()), None
-            return await asyncio.wait_for(result, timeout)
+            return await asyncio.wait_for(self._without_exit(result), timeout)
 
         return asyncio.run_coroutine_threadsafe(awaited(), loop).result()
 
@@ -367,9 +377,9 @@ def work_of(level: Level, function: Any, values: Tuple[Any, ...], names: Dict[st
     if not callable(function):
         if inspect.iscoroutine(function):
             function.close()
-        raise TypeError(f"function={shortened(function)}: must be a function or a method; do not call it")
+        raise level.misuse(f"function={shortened(function)}: must be a function or a method; do not call it")
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError(f"function={shortened(function)}: yields, but a step has one result; collect the items in a function of your own")
+        raise level.misuse(f"function={shortened(function)}: yields, but a step has one result; collect the items in a function of your own")
     actor, kind = level.actor, type(level.actor)
     if getattr(function, "__self__", None) is actor:
         name = getattr(function, "__name__", "")

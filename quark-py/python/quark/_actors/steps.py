@@ -533,7 +533,7 @@ def step(name: str, function: Callable[..., Any], /, *values: Any, **names: Any)
     raises :class:`StepFailed` when that ends. In a ``def`` job, end the chain with :meth:`Step.blocking`.
     """
     level = current_level("quark.step")
-    return Step(level, _checked(name), work_of(level, function, values, names))
+    return Step(level, _checked(level, name), work_of(level, function, values, names))
 
 
 def sleep(name: str, seconds: Optional[Seconds] = None, *, until: Optional[datetime] = None) -> Wait[None]:
@@ -541,13 +541,14 @@ def sleep(name: str, seconds: Optional[Seconds] = None, *, until: Optional[datet
 
     A job that only waits is suspended, and needs no memory. It then begins again, and passes its stored steps.
     """
-    level, name = current_level("quark.sleep"), _checked(name)
+    level = current_level("quark.sleep")
+    name = _checked(level, name)
     if (seconds is None) == (until is None):
-        raise TypeError(f"quark.sleep({name!r}): needs either seconds or until=")
+        raise level.misuse(f"quark.sleep({name!r}): needs either seconds or until=")
     if until is None:
         return Wait(level, _Plan(name, "sleep", _quark.waiting_time("seconds", seconds)))
     if not isinstance(until, datetime):
-        raise TypeError(f"until={shortened(until)}: must be a datetime; quark.until waits for a condition")
+        raise level.misuse(f"until={shortened(until)}: must be a datetime; quark.until waits for a condition")
     if until.utcoffset() is None:
         raise InvalidArgumentError(f"until={until!r}: needs a time zone, because silos may have different ones")
     return Wait(level, _Plan(name, "sleep until", until.timestamp()))
@@ -574,21 +575,22 @@ def until(
 
     A condition that stays true is never missed. One that becomes false again may be.
     """
-    level, name = current_level("quark.until"), _checked(name)
+    level = current_level("quark.until")
+    name = _checked(level, name)
     seconds = None if timeout is None else _quark.waiting_time("timeout", timeout)
     if signal is not None and (condition is not None or not isinstance(signal, str)):
-        raise TypeError(f"signal={shortened(signal)}: must be the name of a signal, and takes no condition")
+        raise level.misuse(f"signal={shortened(signal)}: must be the name of a signal, and takes no condition")
     if condition is None:
         return Wait(level, _Plan(name, "signal", seconds, signal=signal))
     if hasattr(level.actor, "_quark_task"):
         problem = "a task has no state whose change would end the wait; wait for a signal, as in quark.until(name, timeout=60)"
         raise final(TypeError(f"condition={shortened(condition)}: {problem}"))
     if not callable(condition) or inspect.iscoroutinefunction(condition):
-        raise TypeError(f"condition={shortened(condition)}: must be a plain function, as in lambda: self.state.is_approved")
+        raise level.misuse(f"condition={shortened(condition)}: must be a plain function, as in lambda: self.state.is_approved")
     return Wait(level, _Plan(name, "until", seconds), condition)
 
 
-def _checked(name: Any) -> str:
+def _checked(level: Level, name: Any) -> str:
     if not isinstance(name, str):
-        raise TypeError(f"name={shortened(name)}: must be str, not {type(name).__name__}; a step or a wait begins with its name")
+        raise level.misuse(f"name={shortened(name)}: must be str, not {type(name).__name__}; a step or a wait begins with its name")
     return name

@@ -23,6 +23,7 @@ from .._runtime.owner import running
 from .._runtime.parts import send_all, send_all_blocking
 from .._runtime.process import Done, has_running_loop
 from .._runtime.requests import current
+from .._runtime.signals import is_own_exit
 
 if TYPE_CHECKING:
     import asyncio
@@ -416,8 +417,12 @@ class Runner:
             job.advise(error.after)
         elif is_final(self.retry_policy, error, self.actor_type, job.given_never):
             job.advise("never")
-        elif isinstance(error, SystemExit) and method.is_async:  # It ends the event loop.
+        elif isinstance(error, SystemExit) and method.is_async and not self.is_exit_of_task(error):  # It ends the event loop.
             job.advise("crash")
+
+    def is_exit_of_task(self, error: BaseException) -> bool:
+        """A task that calls ``sys.exit()`` only fails, because it would end one worker after the other."""
+        return self._is_task and is_own_exit(error)
 
     def reject(self, job: Job, error: ArgumentsError) -> Optional[Job]:
         """Ends a step whose arguments do not fit."""
@@ -546,6 +551,8 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
         except Exception as error:
             return runner.fail(job, actor, method, error)
         except BaseException as error:
+            if runner.is_exit_of_task(error):
+                return runner.fail(job, actor, method, error)
             is_on_thread = method is not None and not method.is_async
             # A cancellation is not a failure, but a timed-out deactivation has no caller, so it is logged.
             is_cut_off = job.reason is not None and bool(error.args)

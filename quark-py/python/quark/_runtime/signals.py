@@ -6,10 +6,25 @@ A web server only notes a signal, and acts on it when its application has starte
 import contextlib
 import signal
 import threading
+import traceback
 from types import FrameType
 from typing import Any, Callable, Dict, Iterator, Optional
 
+from .. import _quark
 from .errors import NotRunningError
+
+
+def is_own_exit(error: BaseException) -> bool:
+    """Returns whether the running code has called ``sys.exit()``. A signal handler or a forked child means the whole process."""
+    if not isinstance(error, SystemExit) or _quark.is_forked():
+        return False
+    # A handler gets the frame that it has interrupted, and may have been replaced since.
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    for outer, inner in zip(frames, frames[1:]):
+        for value in inner.f_locals.values():
+            if value is outer or type(value) is tuple and any(item is outer for item in value):
+                return False
+    return True
 
 
 @contextlib.contextmanager
