@@ -27,6 +27,8 @@ lock = threading.Lock()
 silos_and_clients: "weakref.WeakSet[Any]" = weakref.WeakSet()
 #: For the silos that have one, the URL of the store and the name of the cluster. Tasks are started there.
 stores: "weakref.WeakKeyDictionary[_quark.SiloOrClient, tuple[str, str]]" = weakref.WeakKeyDictionary()
+#: The names of the tasks and actor classes that each of those silos runs.
+types: "weakref.WeakKeyDictionary[_quark.SiloOrClient, set[str]]" = weakref.WeakKeyDictionary()
 
 
 def close_dead_bridges() -> None:

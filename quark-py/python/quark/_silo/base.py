@@ -455,6 +455,7 @@ class SiloBase(Base):
         self._context.network = self._native.network
         if isinstance(storage, str):
             self._context.store = process.stores[self._native] = storage, cluster
+            process.types[self._native] = {name for name, *_ in native_actors}
             stand_in.set_store(self._native.network, (storage, cluster))
         process.silos_and_clients.add(self._native)
 

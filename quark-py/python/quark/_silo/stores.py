@@ -20,9 +20,29 @@ from . import environment, local_cluster
 _CLOSING = 2.0
 
 _lock = threading.Lock()
-_open: "dict[Location, _quark.Jobs]" = {}
+_open: "dict[Location, _OpenStore]" = {}
 #: What a forked child has inherited, and must neither use nor close.
-_inherited: list[_quark.Jobs] = []
+_inherited: "list[_OpenStore]" = []
+
+
+class _OpenStore:
+    """Follows a file of SQLite that is deleted and made anew. Unlike a silo, it holds nothing of the old one."""
+
+    def __init__(self, url: str, cluster: str) -> None:
+        self._jobs = _quark.Jobs.in_store(url, cluster)
+        self._file, self._cluster = local_cluster.file_url(url), cluster
+        self._inode = self._current_inode()
+
+    def jobs(self) -> _quark.Jobs:
+        if self._file is not None and (inode := self._current_inode()) not in (None, self._inode):
+            self._jobs, self._inode = _quark.Jobs.in_store(self._file, self._cluster), inode
+        return self._jobs
+
+    def _current_inode(self) -> Optional[int]:
+        try:
+            return None if self._file is None else os.stat(self._file.removeprefix("sqlite:")).st_ino
+        except OSError:
+            return None
 
 
 class Location(NamedTuple):
@@ -39,8 +59,8 @@ class Location(NamedTuple):
         with _lock:
             if self not in _open:
                 logging.install()
-                _open[self] = _quark.Jobs.in_store(self.url, self.cluster)
-            return _open[self]
+                _open[self] = _OpenStore(self.url, self.cluster)
+            return _open[self].jobs()
 
     def __repr__(self) -> str:
         return f"<the store of the cluster {self.cluster!r}>"  # The URL may have a password.
@@ -120,10 +140,13 @@ def of_cluster(cluster: str) -> Optional[_quark.Jobs]:
 
 
 def _of_silos(task: str) -> Optional[tuple[str, str]]:
-    found = {location for native, location in list(process.stores.items()) if native.is_running}
+    silos = {native: location for native, location in list(process.stores.items()) if native.is_running}
+    found = set(silos.values())
     if len(found) > 1:
         problem = "the silos of this process have different stores or clusters"
         raise InvalidArgumentError(f"{task} cannot be started from here: {problem}; start it within an actor or a task")
+    if found and not any(task in process.types.get(native, ()) for native in silos):
+        _compare_once(*next(iter(found)), f"the store of this process's silo, which does not run {task}")
     return next(iter(found), None)
 
 
@@ -134,20 +157,20 @@ def _of_variables() -> Optional[tuple[str, str]]:
     if url is None:
         return None
     found = url, _quark.variable("QUARK_CLUSTER") or "quark"
-    _compare_once(*found)
+    _compare_once(*found, "QUARK_STORAGE")
     return found
 
 
-def _compare_with_folder(url: str, cluster: str) -> None:
-    """Warns if this process has variables that the worker in its folder lacks."""
+def _compare_with_folder(url: str, cluster: str, origin: str) -> None:
+    """Warns if this process starts tasks where the worker in its folder does not look."""
     runs = [run for run in local_cluster.all_runs() if run.storage]
     if runs and not any(local_cluster.is_same(run.storage, url) and run.cluster == cluster for run in runs):
-        text = "tasks are started in %s (QUARK_STORAGE, cluster %s), but the worker in this folder has %s (cluster %s)"
+        text = "tasks are started in %s (%s, cluster %s), but the worker in this folder has %s (cluster %s)"
         place = _quark.storage_text(local_cluster.file_url(url) or url)
-        logging.logger("quark.handler").warning(text, place, cluster, runs[0].storage, runs[0].cluster)
+        logging.logger("quark.handler").warning(text, place, origin, cluster, runs[0].storage, runs[0].cluster)
 
 
-_compare_once: Callable[[str, str], None] = functools.lru_cache(maxsize=16)(_compare_with_folder)
+_compare_once: Callable[[str, str, str], None] = functools.lru_cache(maxsize=1024)(_compare_with_folder)
 
 
 def _of_folder() -> Optional[tuple[str, str]]:
