@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -170,6 +171,7 @@ def test_a_default_store_that_holds_work_stays_until_the_program_overwrites_it(h
     assert (
         "are in .quark/states.db" in kept and "so it stays in use, whatever the program has for QUARK_STORAGE" in kept
     )
+    assert "Tasks that are started in another store do not run here" in kept and "--storage URL" in kept
     left = log_with(OVERWRITE)
     assert (
         "are in shop.db" in left and ".quark/states.db holds states or open jobs, which this silo does not see" in left
@@ -231,3 +233,37 @@ def test_a_worker_warns_if_an_option_takes_it_away_from_the_web_app(folder, opti
     write_app(folder, naming=DJANGO.format(database={"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}))
     with workers([folder], "app", *option) as [one]:
         assert ("the web app starts its tasks in" in one.text) == bool(option)
+
+
+def test_a_running_web_app_uses_the_new_store_after_the_folder_was_reset(folder):
+    os.mkfifo(folder / "gate")
+    code = "import app\nwhile True: print(app.pid.start().result(), flush=True); open('gate').read()"
+    with contextlib.ExitStack() as stack:
+        with workers([write_app(folder)], "app", env=ENVIRONMENT) as [old]:
+            web = stack.enter_context(child("-c", code, command=[sys.executable], env=ENVIRONMENT, cwd=folder))
+            web.wait_for(f"^{old.process.pid}$")
+        shutil.rmtree(folder / ".quark")
+        with workers([folder], "app", env=ENVIRONMENT) as [new]:
+            (folder / "gate").write_text("")
+            web.wait_for(f"^{new.process.pid}$")
+
+
+def test_a_script_is_told_that_its_own_silo_takes_a_task_that_it_does_not_run(folder):
+    silo = "quark.blocking.Silo(membership='memory://own', storage='sqlite:own.db', {})"
+    code = f"import quark\nwith {silo}: app.pid.start()"
+    other = "tasks=[quark.task(name='other')(lambda: None)]"
+    with workers([write_app(folder)], "app", env=ENVIRONMENT):
+        assert not web_app(folder, code=code.format("tasks=[app.pid]")).stderr
+        told = web_app(folder, code=code.format(other)).stderr
+    assert re.search(r"own.db .*does not run pid.* but the worker in this folder has \S+/states.db", told)
+
+
+def test_a_second_worker_in_a_folder_says_that_it_shares_the_work(folder):
+    with workers([write_app(folder)], "app", "--workers", "2", env=ENVIRONMENT) as [first]:
+        with workers([folder], "app", env=ENVIRONMENT) as [second]:
+            assert "another `quark run`" in second.text and "another `quark run`" not in first.text
+
+
+def test_a_call_without_a_worker_says_how_to_store_a_task():
+    env = {**PLAIN, "QUARK_STORAGE": "sqlite:shop.db"}
+    assert "With --task" in run("call", "pid", "--enqueue", env=env).stderr

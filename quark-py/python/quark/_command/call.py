@@ -67,10 +67,12 @@ def run(options: Options) -> int:
         raise options.refused(f"--repeat does not go with {'--enqueue' if options.enqueue else '--key'}")
     try:
         options.url()
-    except UsageError:
+    except UsageError as error:
         options.storage = variable("QUARK_STORAGE")
-        if not options.task or not (options.storage or local_cluster.storage()):
+        if not (options.storage or local_cluster.storage()):
             raise
+        if not options.task:
+            raise options.refused(f"{error}. With --task, a task is stored and waits for a worker") from None
         return _run_task(options, stores.opened(options).jobs(), None)
     if is_once:
         options.check_discovery()

@@ -141,6 +141,11 @@ class Settings:
         own = local_cluster.Run(cluster, self._launch.ports, local_cluster.file_url(storage))
         local_cluster.amend(self._folder, self._launch.ports, own)
         others = local_cluster.runs(self._folder)
+        if self._warns and any(run.cluster == cluster and run.ports != own.ports for run in others):
+            log.warning(
+                "another `quark run` in this folder shares the work, with the code that it was started with; "
+                "stop it if you have edited the program since"
+            )
         if own.storage is not None:
             others += stack.enter_context(
                 local_cluster.beside_file(own._replace(ports=[own.ports[self._launch.position]]))
@@ -184,7 +189,10 @@ class Settings:
         elif self._keeps_file and storage.reason == _DEFAULT:
             sought = [name for name in map("QUARK_{}".format, map(str.upper, self._defaults)) if name in self._sought]
             if sought or framework:
-                text = "%s holds states or open jobs, so it stays in use, whatever the program has for %s; %s"
+                text = (
+                    "%s holds states or open jobs, so it stays in use, whatever the program has for %s; %s. "
+                    "Tasks that are started in another store do not run here; --storage URL changes to that store now"
+                )
                 log.warning(text, file, " and ".join(sought) or "its store", way_out)
         elif "storage" in self._defaults and not local_cluster.is_same(storage.value, local_cluster.DEFAULT_STORAGE):
             if self._keeps_file or _holds_work(cluster):
