@@ -94,6 +94,12 @@ impl Steps {
         self.journal().is_replaying(self.level)
     }
 
+    /// Returns true if the job has begun a step, in this run or in an earlier one.
+    #[must_use]
+    pub fn has_any(&self) -> bool {
+        self.journal().is_used()
+    }
+
     /// Returns the id of the job.
     #[must_use]
     pub fn job_id(&self) -> String {

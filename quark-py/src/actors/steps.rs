@@ -184,6 +184,11 @@ impl Steps {
     }
 
     #[getter]
+    fn has_any(&self) -> bool {
+        self.0.has_any()
+    }
+
+    #[getter]
     fn job_id(&self) -> String {
         self.0.job_id()
     }

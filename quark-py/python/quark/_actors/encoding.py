@@ -149,7 +149,8 @@ class Method:
             if type(result) is self._result.simple:
                 return self.codec.encode(result)
             reply = self._result.write(result)
-            if self._is_task and self._returned not in (None, EMPTY, Any):
+            # As after a forgotten `return`. Reading any other result back would take time, and run the program's validators.
+            if result is None and self._is_task and self._returned not in (None, EMPTY, Any):
                 self._warn_unless_readable(reply)
             return reply
         except Exception as error:

@@ -86,8 +86,8 @@ class Level:
         """Returns the error for a step or a wait that is written wrongly. It ends a new job of a task, whose further attempts would only
         repeat its side effects. A job that is under way keeps its attempts, so that the rollback of a bad deploy can save it.
         """
-        job, request = self.outermost, self.job.request
-        is_new = request is not None and request.attempt == 1 and not job.begun and not job.steps.is_replaying
+        request = self.job.request
+        is_new = request is not None and request.attempt == 1 and not self.steps.has_any
         return final(TypeError(problem)) if is_new and hasattr(self.actor, "_quark_task") else TypeError(problem)
 
     def check_awaited(self, is_over: bool) -> None:
