@@ -88,6 +88,20 @@ async def a_task_waits_for_a_free_slot_of_any_worker(stage):
     assert await first.result() == 1
 
 
+@scenario(max_tasks=1)
+async def a_stop_lets_a_task_end_that_is_past_its_last_step(stage):
+    first = await stage.run()
+    job = await start(stage, errand, f"edit={stage.gate}.edited {stage.runs} {stage.gate}")
+    await stage.gate.reached()
+    await stage.start("b", max_tasks=1)
+    stopping = asyncio.ensure_future(stage.stop("a"))
+    while (await stage.run()).object == first.object:
+        await asyncio.sleep(0.01)
+    stage.gate.open()
+    await stopping
+    assert (await job.result(LIMIT), stage.runs.take()) == (1, "1")
+
+
 @scenario()
 async def a_task_without_a_worker_waits_for_one(stage):
     job = await start(stage, errand)
