@@ -43,11 +43,11 @@ def owns_its_branches(*packages: str) -> None:
     _owners.extend(f"{package}." for package in packages)
 
 
-def watch(job: Level, loop: asyncio.AbstractEventLoop) -> None:
+def watch(job: Level, loop: asyncio.AbstractEventLoop, witness: _quark.Witness) -> None:
     """Answers the questions about a run until it ends."""
     if loop not in _inquiries:
         _inquiries[loop] = _Inquiry()
-    _inquiries[loop].listen(weakref.ref(job), job.steps.witness(), None)
+    _inquiries[loop].listen(weakref.ref(job), witness, None)
 
 
 class _Inquiry:

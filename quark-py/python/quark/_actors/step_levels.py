@@ -4,6 +4,7 @@ import contextlib
 import contextvars
 import sys
 import time
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, Set, Tuple, TypeVar
 
 from .. import _quark
@@ -38,6 +39,11 @@ class CurrentStep(NamedTuple):
 class Level:
     """One run of a job, or one attempt of a step."""
 
+    #: Only for a job: its event loop answers whether it is idle.
+    has_witness: bool = False
+    #: That loop and the source of the questions, until a step may have to wait. Only one thread can take them.
+    unused_witness: "Iterator[Tuple[asyncio.AbstractEventLoop, _quark.Witness]]" = iter(())
+
     def __init__(
         self, job: "Job", actor: Any, steps: _quark.Steps, step: Optional[CurrentStep] = None, outer: "Optional[Level]" = None
     ) -> None:
@@ -58,8 +64,6 @@ class Level:
         #: The identity of the task in which its own code runs, and of the thread while that code is a `def`.
         self.task: Optional[int] = None
         self.thread: Optional[int] = None
-        #: Only for a job: its event loop answers whether it is idle.
-        self.has_witness: bool = False
         self._is_finishing = False
         #: Its code has ended with an error, or was interrupted.
         self.has_failed: bool = False
@@ -108,8 +112,10 @@ class Level:
 
     def has_branches(self, task: "asyncio.Task[Any]") -> bool:
         """Returns whether this task is not its own, or is not the only one that takes steps."""
-        others = (other for other in self._branches if other is not task and not other.done())
-        return id(task) != self.task or bool(self.unawaited) or next(others, None) is not None
+        if id(task) != self.task or self.unawaited:
+            return True
+        has_others = len(self._branches) > (task in self._branches)
+        return has_others and any(other is not task and not other.done() for other in self._branches)
 
     def has_cancelled_branch(self, task: "asyncio.Task[Any]") -> bool:
         """Returns whether this task is its own, and another one is in a step only because it has not run since its cancellation."""
@@ -150,14 +156,11 @@ class Level:
         work is lost.
         """
         self.has_failed = not has_succeeded
-        if not (self.unawaited or self._branches):
+        if not self.unawaited and (not self._branches or [*map(id, self._branches)] == [self.task]):
             self._is_finishing = True
             return
         import asyncio
 
-        if not self.unawaited and self._branches == {asyncio.current_task()}:
-            self._is_finishing = True
-            return
         if self.unawaited:
             await asyncio.sleep(0)  # Their tasks may just have been created.
         self._is_finishing = True

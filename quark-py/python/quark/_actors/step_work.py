@@ -169,24 +169,31 @@ class Work:
         """Makes an attempt, and returns the encoded result."""
         if _is_async(self._function) or _begins_tasks(self._function):
             with self._around(step):
-                result = await self._without_exit(self._call_on_loop(step))
+                result = await self._call_on_loop(step)
         else:
             result = await _on_thread(self._level, functools.partial(self._call_surrounded, step))
             result = await self._without_exit(result) if inspect.isawaitable(result) else result
         return self.encoded(step, result, results)
 
     async def _without_exit(self, work: Awaitable[Any]) -> Any:
-        """In a task, ``sys.exit()`` fails the step instead of ending the event loop."""
         try:
             return await work
         except SystemExit as ended:
-            if hasattr(self._level.actor, "_quark_task") and is_own_exit(ended):
-                raise RuntimeError(f"the function has raised {ended!r}") from ended
+            self._refuse_exit(ended)
             raise
 
+    def _refuse_exit(self, ended: SystemExit) -> None:
+        """In a task, ``sys.exit()`` fails the step instead of ending the event loop."""
+        if hasattr(self._level.actor, "_quark_task") and is_own_exit(ended):
+            raise RuntimeError(f"the function has raised {ended!r}") from ended
+
     async def _call_on_loop(self, step: _quark.OpenStep) -> Any:
-        result = self._call(step)
-        return await result if inspect.isawaitable(result) else result
+        try:
+            result = self._call(step)
+            return await result if inspect.isawaitable(result) else result
+        except SystemExit as ended:
+            self._refuse_exit(ended)
+            raise
 
     def _call_on_thread(self, step: _quark.OpenStep) -> Any:
         try:

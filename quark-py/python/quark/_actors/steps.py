@@ -95,10 +95,16 @@ def _end_of(task: "asyncio.Task[Any]") -> "asyncio.Future[None]":
 def _watch(job: Level, loop: "asyncio.AbstractEventLoop") -> None:
     """A loop that the job runs itself would end before the job, and then answer no more."""
     if not job.has_witness and (job.task is not None or loop is getattr(job.actor.silo, "_loop", None)):
+        job.has_witness, job.unused_witness = True, iter([(loop, job.steps.witness())])
+
+
+def _listen(job: Level) -> None:
+    """Has the job's loop answer from now on. Most runs never wait, and are spared that; questions keep until then."""
+    for loop, witness in job.unused_witness:
         from .idleness import watch
 
-        job.has_witness = True
-        watch(job, loop)
+        with contextlib.suppress(RuntimeError):  # The loop is closed.
+            loop.call_soon_threadsafe(watch, job, loop, witness, context=contextvars.Context())
 
 
 class _Entry(Coroutine[Any, Any, _Result]):
@@ -170,6 +176,9 @@ class _Entry(Coroutine[Any, Any, _Result]):
                 report: _Report = False
                 while True:
                     waiting = step.next(to_loop, report)
+                    only_stores = type(report) is bytes and self._plan.kind == "function" and self._plan.timeout is None
+                    if waiting is not None and not only_stores:
+                        _listen(self._level.outermost)
                     what, given = _RUN if waiting is None else await waiting
                     if what == "done":
                         break
@@ -209,9 +218,12 @@ class _Entry(Coroutine[Any, Any, _Result]):
             check_unchanged()
         if task is not None:
             self._plan.is_in_branch = level.has_branches(task)
-            _watch(level.outermost, task.get_loop())
-        elif level.thread != threading.get_ident():
-            level.steps.add_thread(requests.encodable(line_of_program()))
+            if not level.has_witness:
+                _watch(level.outermost, task.get_loop())
+        else:
+            _listen(level.outermost)
+            if level.thread != threading.get_ident():
+                level.steps.add_thread(requests.encodable(line_of_program()))
         return level.steps.begin(self._plan, task is None, self._arguments() if level.steps.compares_arguments else b"")
 
     def _result(self, data: bytes) -> _Result:
@@ -356,7 +368,7 @@ class Step(_Entry[_Result]):
             return self._do_blocking(step, given)
         # In a task of its own, so that a cancellation from outside is told from one that the function raises.
         level = self._level_of_attempt(step)
-        attempt = contexts.separate().run(loop.create_task, self._attempt(step, level))
+        attempt = contexts.separate().run(loop.create_task, self._attempt(step, level, loop))
         try:
             if self._plan.timeout is None:
                 await _end_of(attempt)
@@ -407,9 +419,9 @@ class Step(_Entry[_Result]):
         level.timeout, level.attempt = self._plan.timeout, step
         return level
 
-    async def _attempt(self, step: _quark.OpenStep, level: Level) -> _Report:
+    async def _attempt(self, step: _quark.OpenStep, level: Level, loop: "asyncio.AbstractEventLoop") -> _Report:
         has_succeeded = False
-        level.task = id(_asynchronous()[0].current_task())
+        level.task = id(_asynchronous()[0].current_task(loop))
         running_step.set(level)  # The context is that of the attempt's own task.
         try:
             try:
