@@ -70,7 +70,8 @@ def test_a_lost_thread_is_named_with_its_line_and_a_queue_that_stands_still_is_a
 def test_the_log_advises_no_retry_of_a_task_that_has_returned_after_its_timeout():
     with worker() as one:
         chores.returns_late.start()
-        assert one.wait_for(r"returns_late timed out after 0.2 s(.*) quark jobs").group(1).startswith(", and then returned")
+        line = one.wait_for("returns_late timed out .* quark jobs .*").group()
+    assert "and then returned" in line and "retry" not in line
 
 
 def test_a_worker_whose_threads_are_all_lost_replaces_itself():

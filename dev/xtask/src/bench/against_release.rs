@@ -46,8 +46,9 @@ pub(super) fn run(build: &Build, selection: &Selection, quick: bool) -> Result<(
     println!("\n{}; {}; medians of {rounds} rounds.\n", machine(), background_load());
     println!("| | calls a second / released | |\n|---|---:|---|");
     for case in &cases {
-        let rate =
-            |programs: &Programs| programs.measure(case, case.seconds(), &stores).map(|figures| figures["rate"]);
+        let rate = |programs: &Programs| {
+            programs.measure(case, case.seconds(), &stores).map(|figures| figures["rate"])
+        };
         let ratios = (0..rounds).map(|_| Ok(rate(&current)? / rate(&released)?));
         let ratio = median(ratios.collect::<Result<_>>()?).unwrap_or_default();
         let verdict = match ratio {
