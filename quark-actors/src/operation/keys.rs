@@ -126,6 +126,11 @@ impl KeyedAttempt {
         !self.key.is_made() || self.key.is_in_doubt()
     }
 
+    /// Returns true if the store takes it no more, but would take another. A key that Quark has made does not outlive it for long.
+    pub(crate) fn needs_renewal(&self, now: Moment) -> bool {
+        now.real > self.expires && !self.key.is_made()
+    }
+
     /// Returns the row with an answer.
     pub(crate) fn row(&self, answer: &Result<Bytes>) -> StoredKey {
         let (reply, error) =

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::adapter::Adapter;
 use super::batches::Batches;
 use super::commit::{
-    Commit, CommitStore, Found, FoundWithKeys, Outcome, RecordChange, RowChange, StateChange,
+    Commit, CommitStore, Condition, Found, FoundWithKeys, Outcome, RecordChange, RowChange, StateChange,
     TransactionStore, is_expired,
 };
 use super::health::StoreHealth;
@@ -196,7 +196,13 @@ impl Committer {
         };
         async move {
             let decided = send_until_decided(|| this.send(commit.clone()));
-            this.measured(operation, Delivered::Unknown, decided).await
+            let outcome = this.measured(operation, Delivered::Unknown, decided).await;
+            if let Ok(Outcome::Unmet(index)) = outcome
+                && let Some(Condition::Before(_)) = commit.conditions.get(index)
+            {
+                this.doubt_clock();
+            }
+            outcome
         }
     }
 
@@ -219,7 +225,7 @@ impl Committer {
             return Ok(Outcome::Stored);
         }
         // A transaction that has failed returns no verdicts.
-        self.0.clock.iter().for_each(|clock| clock.is_doubted.store(true, Ordering::Relaxed));
+        self.0.doubt_clock();
         let head = self.read(actor).await.map_err(|error| error.with_delivered(Delivered::No))?.head();
         Ok(if head.as_ref().map(|head| head.tag) == expects {
             Outcome::Unmet(0)
@@ -320,13 +326,18 @@ impl Shared {
             Err(error) => return vec![Err(error.with_delivered(Delivered::No)); batch.len()],
         };
         if results.iter().any(|result| result.as_ref().is_err_and(is_expired)) {
-            clock.is_doubted.store(true, Ordering::Relaxed);
+            self.doubt_clock();
         }
         if results.iter().any(|result| result.as_ref().is_ok_and(Outcome::is_stored)) {
             self.health.report_write();
             self.send_hints(hints);
         }
         results
+    }
+
+    /// A commit may have come too late because the store's clock has jumped, or because this machine was suspended.
+    fn doubt_clock(&self) {
+        self.clock.iter().for_each(|clock| clock.is_doubted.store(true, Ordering::Relaxed));
     }
 
     fn hints_of(&self, commits: &[Commit]) -> Vec<Hint> {

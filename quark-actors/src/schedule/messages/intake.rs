@@ -203,8 +203,8 @@ impl Incoming {
                 wake(to.clone(), if self.is_job == Some(true) { Wakeup::Jobs } else { Wakeup::Messages });
                 return reply;
             }
-            // Otherwise the jobs that it has met have changed.
-            if !may_meet || began.elapsed() >= self.time_left {
+            // Otherwise the jobs that it has met have changed, or the store's clock is further than it seemed.
+            if !(may_meet || attempt.needs_renewal(link.now().await?)) || began.elapsed() >= self.time_left {
                 return Err(Error::new(
                     ErrorKind::Conflict,
                     "the message reached the store too late, and is not stored",

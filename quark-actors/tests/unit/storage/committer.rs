@@ -143,3 +143,17 @@ async fn commits_go_on_when_the_clock_of_the_store_jumps() {
     sleep(SECOND).await;
     assert_eq!(clock.now().await.unwrap(), SystemTime::UNIX_EPOCH + SECOND);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_clock_is_read_again_after_a_commit_has_come_too_late() {
+    let seconds = Arc::new(AtomicU64::new(0));
+    let shown = seconds.clone();
+    let clock = move || SystemTime::UNIX_EPOCH + Duration::from_secs(shown.load(Ordering::Relaxed));
+    let store: Arc<dyn Store> = Arc::new(MemoryStore::with_clock(clock));
+    let committer = Committer::new(&store, Arc::default(), Arc::default());
+    for expected in [Outcome::Unmet(0), Outcome::Stored] {
+        let conditions = vec![Condition::Before(committer.now().await.unwrap() + 30 * SECOND)];
+        seconds.store(54, Ordering::Relaxed);
+        assert_eq!(committer.commit(Commit { conditions, ..keep("a", None) }).await.unwrap(), expected);
+    }
+}
