@@ -245,9 +245,9 @@ def _trace_steps(tracer: Tracer) -> None:
                 with contextlib.suppress(ValueError):  # A coroutine that is dropped ends in another context.
                     _attempted.reset(token)
 
-    async def attempt_traced(self: Any, step: Any, level: Any) -> Any:
+    async def attempt_traced(self: Any, step: Any, level: Any, loop: Any) -> Any:
         with span_of(self, step):
-            return await attempt(self, step, level)
+            return await attempt(self, step, level, loop)
 
     def attempt_blocking_traced(self: Any, step: Any, given: Any) -> Any:
         # A child has the spans of its own job.
