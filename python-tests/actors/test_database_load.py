@@ -158,8 +158,20 @@ async def test_an_idle_worker_is_nearly_silent_with_many_names_and_old_failures(
             await server.until(
                 "a census", lambda: server.count("calls", "newest_jobs.*") and server.count("calls", ORDERS) > 11
             )
-        assert server.count("calls") <= 11 * server.count("calls", ORDERS)
+        assert server.count("calls") <= 9 * server.count("calls", ORDERS)
         assert server.mean("rows", READY) == server.mean("rows", "newest_jobs") == 1
+
+
+async def test_the_polls_of_an_idle_worker_also_find_the_signals_of_transactions(server):
+    async with server.worker([load_waits]):
+        job = await load_waits.using(id=1).astart()
+        await asyncio.wait_for(_has_status(job, "waiting"), LIMIT)
+        await server.until("the worker is at rest", lambda: server.count("calls", ORDERS) > 2)
+        server.reset()
+        await server.until("12 polls", lambda: server.count("calls", READY) >= 12)
+        assert server.count("calls", r"^SELECT quark\.has_intake") <= 2
+        assert server.value("SELECT quark.signal_task('load_waits', '1', 'go', cluster => %s)", server.cluster)
+        await job.result(LIMIT)
 
 
 async def test_a_poll_looks_once_at_each_name_and_priority_of_delayed_tasks(server):

@@ -433,6 +433,11 @@ pub trait TransactionStore: Send + Sync {
     /// Returns true if the intake has a message or a signal.
     fn has_intake(&self) -> BoxFuture<'static, Result<bool>>;
 
+    /// Returns the last time at which another read has seen, along the way, that it has none.
+    fn intake_seen_empty(&self) -> Option<tokio::time::Instant> {
+        None
+    }
+
     /// Moves the oldest messages of the intake, or `only` those for one actor, to the queues [`Queue::TRANSACTIONS`]. Returns their
     /// receivers.
     fn admit(&self, only: Option<ActorKey>) -> BoxFuture<'static, Result<Vec<ActorKey>>>;

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use quark_core::hints::Listener;
 use quark_core::{Caller, Result, View};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::intake::MESSAGES;
 use crate::clock::WorkGuard;
 use crate::persist::StoreLink;
 use crate::schedule::jobs::signals;
 use crate::schedule::wakeup::Wakeup;
+use crate::storage::commit::TransactionStore;
 use crate::storage::hints;
 
 /// The pause after a look that has found nothing. While hints reach the silo, it doubles up to the second.
@@ -34,7 +36,7 @@ pub(crate) async fn run(caller: Caller, link: StoreLink) {
         }
         pause = if admitted == Ok(true) { INTERVAL / 10 } else { (2 * pause).clamp(INTERVAL, longest) };
         let looked = Instant::now();
-        is_poll = timeout(pause, listener.next()).await.is_err();
+        is_poll = !wait_for_hint(&listener, &link, pause).await;
         while looked.elapsed() < LONG_INTERVAL
             && caller.is_running()
             && (has_failed || !is_in_charge(&caller, &caller.view()))
@@ -43,6 +45,18 @@ pub(crate) async fn run(caller: Caller, link: StoreLink) {
             sleep(4 * INTERVAL).await;
         }
     }
+}
+
+/// Returns false once nobody in this silo has seen an empty intake for the time of `pause`.
+async fn wait_for_hint(listener: &Listener, link: &StoreLink, pause: Duration) -> bool {
+    let mut looked = Instant::now();
+    while timeout_at(looked + pause, listener.next()).await.is_err() {
+        match link.transactions().and_then(TransactionStore::intake_seen_empty) {
+            Some(seen) if seen > looked => looked = seen,
+            _ => return false,
+        }
+    }
+    true
 }
 
 /// Returns true if there was something.

@@ -4,26 +4,30 @@
 //! whether a task is new, and the [upkeep](super::upkeep) names the snapshot.
 //!
 //! No index shows that a signal is new, but it takes a number. So a worker without hints also reads when a number has been taken.
+//!
+//! An idle worker's poll also looks at the intake, which saves its silo a statement for that.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use quark_core::Result;
 use quark_core::postgres::Row;
+use tokio::time::Instant;
 
 use super::rows::select;
 use super::{Inner, rows, signed};
 use crate::storage::jobs::{Occasion, ReadyQuery};
 use crate::storage::to_millis;
 
-/// Small tasks have their values. The `body` of the others is null. Without a task, there is a row that only has the last two columns.
+/// Small tasks have their values. The `body` of the others is null. Without a task, there is a row that only has the last three columns.
 const READ: &str = select!(
-    "(SELECT index, pg_stat_get_xact_tuples_returned(index), pg_sequence_last_value('quark.numbers')
-        FROM to_regclass('quark.job_ready') index OFFSET 0) start (index, before, last_number)
+    "(SELECT index, pg_stat_get_xact_tuples_returned(index), pg_sequence_last_value('quark.numbers'),
+            CASE WHEN $7 THEN quark.has_intake_6($1) OR quark.has_intake_6($1 || ' signals') END
+        FROM to_regclass('quark.job_ready') index OFFSET 0) start (index, before, last_number, has_intake)
     LEFT JOIN quark.ready_tasks_11($1, $2, $3, $4, $5, $6) ON true,
     LATERAL (SELECT result IS NULL AND octet_length(arguments) + octet_length(body) <= 2048) size (is_small)",
     ", CASE WHEN is_small THEN arguments END AS arguments, CASE WHEN is_small THEN body END AS body,
-    pg_stat_get_xact_tuples_returned(index) - before AS passed, last_number"
+    pg_stat_get_xact_tuples_returned(index) - before AS passed, last_number, has_intake"
 );
 const HAS_NEW: &str = "SELECT quark.has_new_tasks_11($1, $2, $3), pg_sequence_last_value('quark.numbers')";
 /// A read is slow if it passes over this many entries of the index for nothing.
@@ -35,7 +39,10 @@ const SLACK: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
-pub(super) struct ReadyTasks(Mutex<LastRead>);
+pub(super) struct ReadyTasks {
+    last: Mutex<LastRead>,
+    intake_seen_empty: Mutex<Option<Instant>>,
+}
 
 #[derive(Clone, Copy, Default)]
 enum LastRead {
@@ -49,7 +56,12 @@ enum LastRead {
 
 impl ReadyTasks {
     fn last(&self) -> MutexGuard<'_, LastRead> {
-        self.0.lock().expect("no panic while locked")
+        self.last.lock().expect("no panic while locked")
+    }
+
+    /// Returns when the last read began that has found the intake empty.
+    pub(super) fn intake_seen_empty(&self) -> Option<Instant> {
+        *self.intake_seen_empty.lock().expect("no panic while locked")
     }
 
     /// Returns at most `most` of each name.
@@ -72,7 +84,12 @@ impl ReadyTasks {
         let lowests: Vec<_> = demands.iter().map(|demand| i32::from(demand.lowest)).collect();
         let taken: Vec<_> =
             demands.iter().flat_map(|demand| &demand.taken).map(|it| it.cast_signed()).collect();
-        let mut found = store.read(READ, &[&names, &mosts, &lowests, &to_millis(*now), &taken]).await?;
+        let (is_idle, began) = (query.occasion != Occasion::News, Instant::now());
+        let mut found =
+            store.read(READ, &[&names, &mosts, &lowests, &to_millis(*now), &taken, &is_idle]).await?;
+        if found.first().is_some_and(|row| matches!(row.try_get("has_intake"), Ok(Some(false)))) {
+            *self.intake_seen_empty.lock().expect("no panic while locked") = Some(began);
+        }
         let column = |name: &str| found.first().and_then(|row| row.try_get::<_, i64>(name).ok());
         let passed = column("passed").unwrap_or(0);
         let next = match last {

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use quark_core::postgres::{Access, Parameter, record_literal};
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
+use tokio::time::Instant;
 
 use super::batch::Batch;
 use super::{PostgresStore, rows};
@@ -35,6 +36,10 @@ impl TransactionStore for PostgresStore {
                 .await?;
             found.first().map_or(Ok(false), |row| rows::field(row, 0))
         })
+    }
+
+    fn intake_seen_empty(&self) -> Option<Instant> {
+        self.0.ready_tasks.intake_seen_empty()
     }
 
     fn admit(&self, only: Option<ActorKey>) -> BoxFuture<'static, Result<Vec<ActorKey>>> {
