@@ -230,7 +230,8 @@ impl Venv {
         let script = process::target().join("zig-cc");
         let target = format!("{}-linux-gnu.2.17", std::env::consts::ARCH);
         let flags = builder_paths::c_flags()?;
-        let text = format!("maturin zig cc -- -fno-sanitize=all -target {target} {flags} \"$@\"");
+        // Unlike other compilers, zig adds debug information and sanitizers by default.
+        let text = format!("maturin zig cc -- -g0 -fno-sanitize=all -target {target} {flags} \"$@\"");
         self.once("zig-cc", &text, || files::write_script(&script, &text))?;
         Ok(script)
     }
@@ -249,7 +250,12 @@ impl Venv {
         }
         step(&format!("Python environment with {} ({})", base.version, base.program), || {
             let _ = fs::remove_dir_all(&self.folder);
-            process::run_quietly(process::command(&base.program).args(["-m", "venv"]).arg(&self.folder))?;
+            match uv(&["venv", "--seed", "--no-project", "--python", &base.program]) {
+                Some(mut uv) => process::run_quietly(uv.arg(&self.folder))?,
+                None => process::run_quietly(
+                    process::command(&base.program).args(["-m", "venv"]).arg(&self.folder),
+                )?,
+            };
             self.write_stamp("python", &stamp)
         })
     }
@@ -266,9 +272,10 @@ impl Venv {
         }
         self.once(files[0], &content, || {
             step(&format!("Python packages of {}", files[0]), || {
+                let mut pip = uv(&["pip"]).unwrap_or_else(|| self.pip());
                 // Most modules of the packages are never imported.
-                let pip = ["install", "--quiet", "--no-compile", "--requirement"];
-                process::run_quietly(self.pip().args(pip).arg(folder.join(files[0])))
+                pip.args(["install", "--quiet", "--no-compile", "--requirement"]).arg(folder.join(files[0]));
+                process::run_quietly(pip.env("VIRTUAL_ENV", &self.folder))
                     .map(drop)
                     .map_err(|failure| failure.hint("the first installation needs access to a package index"))
             })
@@ -303,6 +310,15 @@ impl Venv {
         fs::write(self.stamp(name), text)
             .map_err(|e| Failure::new(format!("{}: {e}", self.stamp(name).display())))
     }
+}
+
+/// Creates a command of uv, if that is installed. It sets up an environment several times as fast as pip.
+fn uv(arguments: &[&str]) -> Option<Command> {
+    process::run_quietly(process::command("uv").arg("--version")).ok()?;
+    let mut uv = process::command("uv");
+    // These variables would make it install into another Python.
+    uv.args(arguments).env_remove("UV_PYTHON").env_remove("UV_SYSTEM_PYTHON");
+    Some(uv)
 }
 
 /// Locks a resource that several commands use, until the returned file is dropped.
