@@ -103,18 +103,40 @@ programs! {
     pressure_in_c: "quark-ffi/tests/c/pressure.c", "cc", "c11";
     stops_in_c: "quark-ffi/tests/c/stops.c", "cc", "c11";
     membership_and_transport_without_a_silo_in_c: "quark-ffi/tests/c/standalone.c", "cc", "c11";
-    actors_in_cpp: "quark-ffi/tests/cpp/actors.cpp", "c++", "c++20" "c++17";
     exceptions_in_cpp: "quark-ffi/tests/cpp/exceptions.cpp", "c++", "c++20" "c++17";
-    ownership_in_cpp: "quark-ffi/tests/cpp/ownership.cpp", "c++", "c++20" "c++17";
-    placement_in_cpp: "quark-ffi/tests/cpp/placement.cpp", "c++", "c++20" "c++17";
-    results_in_cpp: "quark-ffi/tests/cpp/results.cpp", "c++", "c++20" "c++17";
-    steps_and_waits_in_cpp: "quark-ffi/tests/cpp/steps.cpp", "c++", "c++20" "c++17";
-    sagas_in_cpp: "quark-ffi/tests/cpp/sagas.cpp", "c++", "c++20" "c++17";
-    steps_side_by_side_in_cpp: "quark-ffi/tests/cpp/branches.cpp", "c++", "c++17";
-    values_in_cpp: "quark-ffi/tests/cpp/values.cpp", "c++", "c++17";
-    spans_in_cpp: "quark-ffi/tests/cpp/spans.cpp", "c++", "c++20" "c++17";
     the_c_example: "examples/c/echo.c", "cc", "c99";
     the_cpp_example: "examples/cpp/echo.cpp", "c++", "c++17";
+}
+
+/// Like [`test_program`], for a program in C++ that is compiled together with others (`together.hpp`).
+fn test_joined_program(name: &str, joined: &str) {
+    let source = |name| root().join(format!("quark-ffi/tests/cpp/{name}.cpp"));
+    sanitizers::run_with(&[&source(joined)], "c++", "c++20", &[name]);
+    if is_deep() {
+        let program = compile(&source(name), "c++", "c++17");
+        run(&program);
+        run_under_valgrind(&program);
+    }
+}
+
+macro_rules! joined_programs {
+    ($($test:ident: $name:literal in $joined:literal;)+) => {
+        $(#[test] fn $test() {
+            test_joined_program($name, $joined);
+        })+
+    };
+}
+
+joined_programs! {
+    actors_in_cpp: "actors" in "of_actors";
+    ownership_in_cpp: "ownership" in "of_actors";
+    placement_in_cpp: "placement" in "of_actors";
+    results_in_cpp: "results" in "of_actors";
+    steps_and_waits_in_cpp: "steps" in "of_jobs";
+    sagas_in_cpp: "sagas" in "of_jobs";
+    steps_side_by_side_in_cpp: "branches" in "of_jobs";
+    values_in_cpp: "values" in "of_actors";
+    spans_in_cpp: "spans" in "of_actors";
 }
 
 #[test]

@@ -358,4 +358,5 @@ int main() {
     CHECK(fine(other.try_call("Cart", "2", "clear")).text() == "null");
     CHECK(fine(quark::ActorRef<Cart>(other, "1").try_call(&Cart::total)) == 0);
     CHECK(other.try_stop());
+    return 0;
 }

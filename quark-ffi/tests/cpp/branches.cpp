@@ -311,4 +311,5 @@ int main(int argc, char **) {
     if (std::getenv("QUARK_TEST_DEEP") != nullptr) the_earliest_wins_a_race_after_an_outage();
     silo.stop();
     CHECK(fails(Jobs(silo).try_status(sleeper), QUARK_NOT_RUNNING, "is not running"));
+    return 0;
 }

@@ -91,4 +91,5 @@ int main() {
     CHECK(fails(jobs.try_status(cancelled), QUARK_INVALID_ARGUMENT, "no such job") && jobs.status(done) == "done");
     network.advance(4h).value();
     CHECK(fails(jobs.try_status(done), QUARK_INVALID_ARGUMENT, "no such job") && fails(jobs.try_cancel("7"), QUARK_INVALID_ARGUMENT, "is no id"));
+    return 0;
 }

@@ -141,4 +141,5 @@ int main() {
     check_spans({"0 call buy 19", "19 request buy 20", "20 step charge #1 21 HANDLER_FAILED", "20 step charge #2 22", "20 step close #1 25",
                  "22 call say 23", "23 request say 24"});
     CHECK(silo->try_stop());
+    return 0;
 }

@@ -167,4 +167,5 @@ int main() {
     orders_go_on_where_they_were(quark::TestNetwork::create("orders", 1min).value(), false);
     orders_go_on_where_they_were(quark::TestNetwork::restarting_jobs("restarts", 1min).value(), true);
     quark_set_log_callback(nullptr, nullptr, nullptr, 0);
+    return 0;
 }

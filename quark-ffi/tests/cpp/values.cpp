@@ -68,4 +68,5 @@ int main() {
     CHECK(is_written_as(std::map<std::string, Size>{{"hd", {1920, 1080}}}, R"({"hd":{"height":1080,"width":1920}})") ||
           is_written_as(std::map<std::string, Size>{{"hd", {1920, 1080}}}, R"({"hd":{"width":1920,"height":1080}})"));
     CHECK(fails(read<std::vector<Size>>(R"([{"width":1}])"), QUARK_INVALID_ARGUMENT, "[0]: "));
+    return 0;
 }

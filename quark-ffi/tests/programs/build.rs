@@ -8,6 +8,10 @@ use std::process::Command;
 use crate::support::{check, include_folder, library_folder, scratch_folder};
 
 const WARNINGS: [&str; 4] = ["-Wall", "-Wextra", "-Wpedantic", "-Werror"];
+/// With these, gcc collects its garbage less often, and calls the checks of the address sanitizer instead of inlining them. clang
+/// ignores them with a warning.
+const QUICKER: [&str; 2] =
+    ["--param=ggc-min-heapsize=1000000", "--param=asan-instrumentation-with-call-threshold=0"];
 
 /// Compiles a program for one language standard and returns its path.
 pub(crate) fn compile(source: &Path, compiler: &str, standard: &str) -> PathBuf {
@@ -68,9 +72,10 @@ fn translate(
     let what = format!("{compiler} -std={standard} {}", source.display());
     let version = check(Command::new(compiler).arg("--version"), compiler);
     let mut hasher = DefaultHasher::new();
-    (check(command().args(["-E", "-P"]), &what), version, standard, flags).hash(&mut hasher);
+    (check(command().args(["-E", "-P"]), &what), &version, standard, flags).hash(&mut hasher);
     kept(source, &hasher, extension, |file| {
         let mut cc = command();
+        cc.args(QUICKER.iter().filter(|_| !version.contains("clang")));
         prepare(&mut cc, file);
         check(&mut cc, &what);
     })
