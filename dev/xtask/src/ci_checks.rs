@@ -22,7 +22,7 @@ const CHECKS: [Check; 11] = [
     // It builds the documentation of the crates, where a warning is an error.
     ("released", released::check),
     ("site", site::check),
-    ("typing", typing::check),
+    ("typing", || typing::check(false)),
     ("packages", || packages::check(false)),
     ("targets", platforms::check),
     ("readme", readme::check),
@@ -40,6 +40,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     let in_depth = |check: Check| -> Check {
         match check.0 {
             "features" if is_deep => (check.0, || features(true)),
+            "typing" if is_deep => (check.0, || typing::check(true)),
             "packages" if is_deep => (check.0, || packages::check(true)),
             _ => check,
         }

@@ -13,13 +13,13 @@ const SETTINGS: &str = "python-tests/pyproject.toml";
 
 type TypeCheck = fn(&Venv) -> Result<()>;
 
-/// Runs all checks, even if one fails.
-pub(crate) fn check() -> Result<()> {
+/// Runs all checks, even if one fails. With `is_deep`, the modules in Python are also compared with what they are at run time.
+pub(crate) fn check(is_deep: bool) -> Result<()> {
     let venv = Venv::ready(Needs::Types)?;
     venv.install_wheel(Profile::Debug)?;
     let checks: [(&str, TypeCheck); 4] = [
         ("mypy", mypy),
-        ("stubtest", stubtest),
+        ("stubtest", if is_deep { stubtest_of_all } else { stubtest_of_the_native_module }),
         ("pyright", pyright),
         ("completeness of the types", completeness),
     ];
@@ -39,17 +39,19 @@ fn mypy(venv: &Venv) -> Result<()> {
     process::run(&mut mypy)
 }
 
-/// Checks the stubs against the native module.
-fn stubtest(venv: &Venv) -> Result<()> {
-    let allowed = "--allowlist=python-tests/typing/stubtest-allowlist.txt";
-    process::run(process::command(venv.python()).args([
-        "-m",
-        "mypy.stubtest",
-        allowed,
-        "--mypy-config-file",
-        SETTINGS,
-        "quark",
-    ]))
+fn stubtest_of_the_native_module(venv: &Venv) -> Result<()> {
+    process::run(stubtest(venv).arg("quark._quark"))
+}
+
+/// This reads all the libraries again that mypy has read.
+fn stubtest_of_all(venv: &Venv) -> Result<()> {
+    process::run(stubtest(venv).args(["--allowlist=python-tests/typing/stubtest-allowlist.txt", "quark"]))
+}
+
+fn stubtest(venv: &Venv) -> Command {
+    let mut stubtest = process::command(venv.python());
+    stubtest.args(["-m", "mypy.stubtest", "--mypy-config-file", SETTINGS]);
+    stubtest
 }
 
 /// Checks the sample programs with pyright, in strict mode.
