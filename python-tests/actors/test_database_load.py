@@ -169,7 +169,7 @@ async def test_the_polls_of_an_idle_worker_also_find_the_signals_of_transactions
         await server.until("the worker is at rest", lambda: server.count("calls", ORDERS) > 2)
         server.reset()
         await server.until("12 polls", lambda: server.count("calls", READY) >= 12)
-        assert server.count("calls", r"^SELECT quark\.has_intake") <= 2
+        assert server.count("calls", "SELECT quark.has_intake") <= 2
         assert server.value("SELECT quark.signal_task('load_waits', '1', 'go', cluster => %s)", server.cluster)
         await job.result(LIMIT)
 
