@@ -10,15 +10,17 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use quark_core::{Caller, ErrorKind, HashRanges, HashRing, Request, SiloId, SiloStatus, Text, View, host};
+use quark_core::{
+    Caller, Delivered, Error, ErrorKind, HashRanges, HashRing, Request, SiloId, SiloStatus, Text, View, host,
+};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use self::claim_backoff::ClaimBackoff;
 use self::encoding::Incarnations;
 use self::queue::HandoverQueue;
-use self::rights::Rights;
 pub(crate) use self::rights::RingKey;
+use self::rights::{HandoverReply, Rights};
 use crate::actor::{EndReason, Luggage, Right};
 
 /// Hands actors to another silo.
@@ -91,6 +93,10 @@ impl ProcessedView {
     fn incarnations(&self, silo: &SiloId) -> Incarnations {
         let receiver = self.view.silo(silo.as_str()).map_or(0, |info| info.incarnation);
         Incarnations { sender: self.incarnation.unwrap_or_default(), receiver }
+    }
+
+    fn is_leaving(&self, silo: &SiloId) -> bool {
+        self.view.silo(silo.as_str()).is_some_and(|info| info.status == SiloStatus::ShuttingDown)
     }
 
     /// Returns false if the sender of a message and this silo have different views of each other's incarnation. One of the two
@@ -346,8 +352,10 @@ impl Handover {
             tokio::spawn(async move {
                 let refused = match call_peer(&this, &silo, CLAIM, payload).await {
                     Some(Ok(answer)) => encoding::decode_ranges(&answer),
-                    Some(Err(ErrorKind::NoHandler)) => Some(HashRanges::new()),
-                    Some(Err(ErrorKind::Unreachable)) if is_listed => Some(HashRanges::new()),
+                    Some(Err(error)) if error.kind() == ErrorKind::NoHandler => Some(HashRanges::new()),
+                    Some(Err(error)) if error.kind() == ErrorKind::Unreachable && is_listed => {
+                        Some(HashRanges::new())
+                    }
                     _ => None,
                 };
                 if let (Some(refused), Some(this)) = (refused, this.upgrade())
@@ -450,6 +458,8 @@ async fn run(of: Weak<Handover>, mut views: watch::Receiver<Arc<View>>) {
 
 /// Sends the messages for one silo, one after the other, until there are no more.
 async fn send_to(of: Weak<Handover>, to: SiloId) {
+    // The number of the last message that may have arrived.
+    let mut delivered = None;
     loop {
         let Some(this) = of.upgrade() else { return };
         let next = {
@@ -471,13 +481,20 @@ async fn send_to(of: Weak<Handover>, to: SiloId) {
         let answer = call_peer(&of, &to, TAKE, message).await;
         let Some(this) = of.upgrade() else { return };
         let now = this.began.elapsed();
+        if !matches!(&answer, Some(Err(error)) if error.delivered() == Delivered::No) {
+            delivered = Some(number);
+        }
         let reply = match &answer {
             Some(Ok(answer)) => encoding::decode_reply(answer),
+            // A silo takes no requests while it waits for its last ones, so it cannot give this answer itself.
+            _ if delivered != Some(number) && locked(&this.seen).is_leaving(&to) => {
+                Some(HandoverReply { leaves: true, ..HandoverReply::default() })
+            }
             _ => None,
         };
         let Some(reply) = reply else {
             let mut pause = RETRY_DELAY;
-            if let Some(Err(ErrorKind::PayloadTooLarge)) = answer {
+            if matches!(&answer, Some(Err(error)) if error.kind() == ErrorKind::PayloadTooLarge) {
                 pause = LONG_RETRY_DELAY;
                 tracing::error!(target: quark_core::HANDLER, actor_type = %this.name, silo = %to, "a state is too large for that silo, so its actor cannot move");
             }
@@ -502,10 +519,10 @@ async fn call_peer(
     silo: &SiloId,
     method: &'static str,
     payload: Bytes,
-) -> Option<Result<Bytes, ErrorKind>> {
+) -> Option<Result<Bytes, Error>> {
     let call = {
         let this = of.upgrade()?;
         this.caller.get()?.call((this.name.clone(), NO_ACTOR), method, payload)
     };
-    Some(call.to_silo(silo.clone()).timeout(REQUEST_TIMEOUT).await.map_err(|error| error.kind()))
+    Some(call.to_silo(silo.clone()).timeout(REQUEST_TIMEOUT).await)
 }

@@ -286,3 +286,10 @@ fn a_silo_that_starts_again_before_others_see_its_leave_loses_no_state() {
     // With this seed, such a restart happens while actors move.
     simulate(68, 100);
 }
+
+#[test]
+fn an_actor_does_not_wait_for_a_new_owner_that_is_about_to_end() {
+    // The first run of a process draws further random numbers, so the seed needs one before it.
+    simulate(734, 30);
+    simulate(735, 100);
+}
