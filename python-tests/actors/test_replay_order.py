@@ -44,6 +44,23 @@ async def test_one_deadline_for_all_rounds_comes_in_the_same_round_of_each_repla
     assert billed == [5, 6]
 
 
+async def test_a_deadline_waits_for_slow_code_between_the_steps_of_a_replay(quark_cluster):
+    seen = []
+
+    @quark.task(keep_jobs=30 * DAY)
+    async def plan() -> None:
+        trial = asyncio.create_task(quark.sleep("free trial", 2 * DAY))
+        await quark.step("welcome", abs, 0)
+        if seen:
+            await asyncio.sleep(2.5)
+        seen.append(trial.done())
+        await quark.step("remind", abs, 0)
+        await trial
+
+    await finish(quark_cluster, plan)
+    assert seen == [False, False]
+
+
 @pytest.mark.parametrize("loser", ["sleep", "child"])
 @pytest.mark.parametrize("winner", ["step", "signal", "sleep", "child"])
 async def test_a_loser_that_has_ended_meanwhile_loses_again(quark_cluster, winner, loser):

@@ -139,13 +139,16 @@ async def test_workers_share_tasks_by_their_free_slots(quark_cluster, store):
         await asyncio.gather(*(silo.stop() for silo in silos))
 
 
-@pytest.mark.parametrize("has_step", [False, True], ids=["plain", "after its last step"])
-async def test_a_running_task_stays_while_workers_join_and_its_own_stops(quark_cluster, has_step):
-    runs, go_on = [], asyncio.Event()
+@pytest.mark.parametrize("place", ["plain", "after its last step", "beside a wait"])
+async def test_a_running_task_stays_while_workers_join_and_its_own_stops(quark_cluster, place):
+    runs, waits, go_on = [], [], asyncio.Event()
 
     @quark.task
     async def long(number: int) -> None:
-        if has_step:
+        if place == "beside a wait":
+            waits.append(asyncio.create_task(quark.until("stop")))
+            await asyncio.sleep(0)
+        if place != "plain":
             await quark.step("first", abs, number)
         runs.append(number)
         await go_on.wait()

@@ -492,7 +492,9 @@ impl Shared {
         let expected = self.began + journal.entries(|entries| entries.time_until_cancellation(&self.path));
         while mark.is_cancellation()
             && !self.plan.holds_thread
-            && (passed != Some(journal.passed()) || journal.is_behind_error(&self.path))
+            && (passed != Some(journal.passed())
+                || journal.held_up_at().is_some()
+                || journal.is_behind_error(&self.path))
         {
             // It has lost its race again.
             if self.is_outlived() {
@@ -529,6 +531,9 @@ impl Shared {
     /// Waits until the job's own code may run. In a run that leaves, or only has to end, that is never.
     async fn go_on(&self) -> Result<()> {
         let journal = self.journal();
+        if journal.leaves_at_next_step() && !journal.is_leaving() {
+            self.job().leave();
+        }
         let must_halt =
             || journal.is_leaving() || journal.verdict().is_some() && journal.entries(Entries::is_settled);
         if !must_halt() {

@@ -701,7 +701,7 @@ impl Delivery {
     }
 
     /// The same for a move or a stop. A thread that has begun no step goes on to its end, or to its first step: it cannot be
-    /// interrupted, and would only have its effect twice. So does any task that is outside of its steps.
+    /// interrupted, and would only have its effect twice. So does any task that is outside of its steps, also beside a wait.
     pub(crate) fn hand_over(&self) {
         let goes_on = self.leave_at_next_step()
             && (self.context.job_policy().runs_anywhere() || !self.can_be_interrupted.load(Ordering::SeqCst));

@@ -43,6 +43,7 @@ pub(crate) struct Journal {
     /// Apart from `changed`, so that no step wakes the task that waits for it.
     got_verdict: Notify,
     step_cancelled: Notify,
+    step_put_off: Notify,
     /// Has the run look whether its job is still its own, and has news.
     doubt: Notify,
     taking_place: tokio::sync::Mutex<()>,
@@ -191,6 +192,7 @@ impl Journal {
             changed: Notify::new(),
             got_verdict: Notify::new(),
             step_cancelled: Notify::new(),
+            step_put_off: Notify::new(),
             doubt: Notify::new(),
             taking_place: tokio::sync::Mutex::default(),
             reads: AtomicU64::new(0),
@@ -642,8 +644,7 @@ impl Journal {
         }
     }
 
-    /// Keeps the [order of stored waits](super::wait_order) for a step that has just begun. It gives up on a replay that stands still,
-    /// and does so before a cancelled step would run again.
+    /// Keeps the [order of stored waits](super::wait_order) for a step that has just begun.
     pub(crate) async fn keep_order_of_waits(
         &self,
         step: u64,
@@ -651,16 +652,28 @@ impl Journal {
         may_have_branches: bool,
     ) {
         for Precedent { milestone, is_expected } in precedents {
-            let put_off = || self.lock().open.put_off(step, &milestone, may_have_branches && is_expected);
-            while let Some(reached) = put_off() {
+            while self.lock().open.put_off(step, &milestone, may_have_branches && is_expected) {
+                self.step_put_off.notify_one();
                 tokio::select! {
                     biased;
                     () = self.leaving() => return,
                     () = self.new_entry(step) => {}
-                    () = tokio::time::sleep(CATCHING_UP / 2) => self.lock().open.give_up_order_at(reached),
                 }
             }
         }
+    }
+
+    pub(crate) async fn step_put_off(&self) {
+        self.step_put_off.notified().await;
+    }
+
+    /// See [`OpenSteps::held_up_at`].
+    pub(crate) fn held_up_at(&self) -> Option<usize> {
+        self.lock().open.held_up_at()
+    }
+
+    pub(crate) fn give_up_order(&self) {
+        self.lock().open.give_up_order();
     }
 
     /// Returns the id of the signal that a step is about to take.
@@ -1034,11 +1047,16 @@ impl Journal {
         })
     }
 
-    /// Has the run leave when it comes to a step. Returns false if it is in one or, unless it `may_have_passed` some, has come to one.
+    /// Has the run leave when it comes to a step. Returns false if one works or, unless it `may_have_passed` some, it has come to one.
     pub(crate) fn leave_at_next_step(&self, may_have_passed: bool) -> bool {
         let mut inner = self.lock();
         inner.leaves_at_next_step = true;
-        !inner.is_used || may_have_passed && inner.open.len() == 0
+        self.changed.notify_waiters();
+        !inner.is_used || may_have_passed && !inner.open.is_working()
+    }
+
+    pub(crate) async fn asked_to_leave(&self) {
+        self.until(&self.changed, |inner| inner.leaves_at_next_step).await;
     }
 
     pub(crate) fn leaves_at_next_step(&self) -> bool {

@@ -300,17 +300,12 @@ impl OpenSteps {
     // ---- The order of stored waits -------------------------------------------------------------------------------
 
     /// Has a step woken when the run reaches a milestone; see [`EarlySteps::add`]. Only another branch could still begin its step.
-    pub(super) fn put_off(
-        &mut self,
-        number: u64,
-        milestone: &Milestone,
-        may_have_branches: bool,
-    ) -> Option<usize> {
-        let step = self.steps.get(&number)?;
+    pub(super) fn put_off(&mut self, number: u64, milestone: &Milestone, may_have_branches: bool) -> bool {
+        let Some(step) = self.steps.get(&number) else { return false };
         let may_begin = may_have_branches && step.path.depth() == milestone.step.depth();
         let is_early = may_begin && !self.has_come_to(step.outer, &milestone.step)
             || milestone.has_ended && self.has(&milestone.step);
-        if is_early { self.early_steps.add(number, milestone) } else { None }
+        is_early && self.early_steps.add(number, milestone)
     }
 
     fn reach(&mut self, milestone: &Milestone) {
@@ -318,10 +313,14 @@ impl OpenSteps {
         self.notify(&steps);
     }
 
-    /// See [`EarlySteps::give_up_at`].
-    pub(super) fn give_up_order_at(&mut self, reached: usize) {
-        let steps = self.early_steps.give_up_at(reached);
+    pub(super) fn give_up_order(&mut self) {
+        let steps = self.early_steps.give_up();
         self.notify(&steps);
+    }
+
+    /// While a step waits for a milestone, returns the number of those that the run has reached.
+    pub(super) fn held_up_at(&self) -> Option<usize> {
+        self.early_steps.all().any(|step| self.is_open(step)).then(|| self.early_steps.reached())
     }
 
     fn notify(&self, steps: &[u64]) {

@@ -89,12 +89,20 @@ pub(super) struct EarlySteps {
 }
 
 impl EarlySteps {
-    /// Returns the number of milestones that the run has reached; `None` if the step need not wait after all.
-    pub(super) fn add(&mut self, step: u64, milestone: &Milestone) -> Option<usize> {
-        (!self.is_given_up).then(|| {
+    /// Returns false if the step need not wait after all.
+    pub(super) fn add(&mut self, step: u64, milestone: &Milestone) -> bool {
+        if !self.is_given_up {
             self.early.entry(milestone.clone()).or_default().push(step);
-            self.reached
-        })
+        }
+        !self.is_given_up
+    }
+
+    pub(super) fn reached(&self) -> usize {
+        self.reached
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = u64> {
+        self.early.values().flatten().copied()
     }
 
     /// Returns the steps that have waited for it.
@@ -103,11 +111,8 @@ impl EarlySteps {
         self.early.remove(milestone).unwrap_or_default()
     }
 
-    /// Gives the order up if the run has still reached only so many milestones. Returns the steps that wait no more.
-    pub(super) fn give_up_at(&mut self, reached: usize) -> Vec<u64> {
-        if reached != self.reached {
-            return Vec::new();
-        }
+    /// Returns the steps that wait no more.
+    pub(super) fn give_up(&mut self) -> Vec<u64> {
         self.is_given_up = true;
         let mut steps: Vec<_> = std::mem::take(&mut self.early).into_values().flatten().collect();
         steps.sort_unstable();

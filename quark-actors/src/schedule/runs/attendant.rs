@@ -8,8 +8,8 @@ use tokio::time::{sleep, timeout};
 use super::journal_store::JournalStore;
 use super::rests::Rests;
 use super::strangers::Strangers;
-use super::suspects;
 use super::task_log::TaskLog;
+use super::{stalled_replay, suspects};
 use crate::directory::Mailboxes;
 use crate::operation::journal::Journal;
 use crate::operation::{Delivery, Event, Run, SLOW_END, State};
@@ -84,6 +84,7 @@ impl Attendant<'_> {
                 self.wind_down(),
                 self.check_job(),
                 self.mark_cancelled_steps(),
+                self.watch_replay(),
                 rests.attend()
             );
         };
@@ -169,6 +170,14 @@ impl Attendant<'_> {
             // A failure cancels the steps beside it too, and then ends the run.
             sleep(GRACE).await;
             drop(Box::pin(self.store.mark_cancelled()).await);
+        }
+    }
+
+    /// Never returns.
+    async fn watch_replay(&self) {
+        loop {
+            self.journal().step_put_off().await;
+            Box::pin(stalled_replay::watch(self.job(), self.journal())).await;
         }
     }
 

@@ -9,6 +9,7 @@ pub(crate) mod journal_store;
 mod rests;
 pub(crate) mod round;
 pub(crate) mod rounds;
+mod stalled_replay;
 pub(crate) mod strangers;
 pub(crate) mod suspects;
 pub(crate) mod task_log;

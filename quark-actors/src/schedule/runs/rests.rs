@@ -3,6 +3,7 @@
 //! 1. **A run that is known to be idle is suspended until its waits end.**
 //! 2. **Any other stays in memory for far longer**, without a slot unless it blocks a thread. Then it is suspended too, but is due again. So a wrong guess loses
 //!    no live code.
+//! 3. **A run that is to leave at its next step also does so once it is idle.**
 
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
@@ -23,7 +24,7 @@ const ASKING: (Duration, Duration) = (Duration::from_millis(1), Duration::from_s
 /// The real time that a thread which the job has just started gets to take its first step. No host can see it before that.
 const NEW_THREAD: Duration = Duration::from_millis(20);
 /// The real time for which a test clock waits for a run that is not known to be idle.
-const TEST_PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const TEST_PATIENCE: Duration = Duration::from_secs(5);
 
 pub(super) struct Rests<'a> {
     store: &'a JournalStore,
@@ -66,9 +67,16 @@ impl<'a> Rests<'a> {
             tokio::select! {
                 biased;
                 () = self.journal().rest_ends(rest) => {}
+                () = Box::pin(self.leave_when_idle()) => self.journal().rest_ends(rest).await,
                 () = Box::pin(self.suspend_after(rest)) => self.journal().rest_ends(rest).await,
             }
         }
+    }
+
+    async fn leave_when_idle(&self) {
+        self.journal().asked_to_leave().await;
+        self.outwait_live_code(&Notify::new()).await;
+        self.job().leave();
     }
 
     async fn suspend_after(&self, rest: u64) {

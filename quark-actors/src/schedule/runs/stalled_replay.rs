@@ -1,0 +1,39 @@
+//! Gives up the order of stored waits when a replay cannot keep it, as after a deploy that has removed a step.
+//!
+//! Time alone does not show that, because the code between two steps may be slow. So the host is asked whether the run is idle.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::rests::TEST_PATIENCE;
+use crate::operation::Delivery;
+use crate::operation::journal::Journal;
+use crate::storage::ActorKey;
+
+/// The real time without progress after which the host is asked.
+const STANDSTILL: Duration = Duration::from_secs(1);
+/// The longest real time for which live code is waited for. It may in turn wait for a step that is held up.
+const SLOW_CODE: Duration = Duration::from_secs(60);
+
+/// Returns when the order holds up no step any more.
+pub(super) async fn watch(job: &Delivery, journal: &Journal) {
+    let patience = if job.context().options().clock.is_test_clock() { TEST_PATIENCE } else { SLOW_CODE };
+    let mut since = Instant::now();
+    while let Some(reached) = journal.held_up_at() {
+        sleep(STANDSTILL).await;
+        let line = journal.idleness().live_code().await;
+        if journal.held_up_at() != Some(reached) {
+            since = Instant::now();
+        } else if line.is_none() || since.elapsed() >= patience {
+            line.inspect(|line| warn(job, line));
+            journal.give_up_order();
+        }
+    }
+}
+
+fn warn(job: &Delivery, line: &str) {
+    let (ActorKey { actor_type, actor_id }, method) = (job.work().actor(), job.work().method());
+    tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, line,
+        "a replay waits no longer for code outside of its steps, so its waits may end in another order; make that code a step or a wait");
+}
