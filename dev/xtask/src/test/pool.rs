@@ -32,8 +32,16 @@ impl Job {
         self.name.contains("python-tests/interop/")
     }
 
+    /// Returns true if it has so many busy processes that any other job would starve.
+    fn runs_alone(&self) -> bool {
+        self.name.contains("test_many_silos.py")
+    }
+
     /// Crowded jobs wait for one compiler, which looks like spare time. Together, they would then starve their silos.
     fn fits_beside(&self, running: &[Running], cores: usize) -> bool {
+        if running.iter().any(|one| self.runs_alone() || one.job.runs_alone()) {
+            return false;
+        }
         !self.is_crowded() || running.iter().filter(|one| one.job.is_crowded()).count() < cores
     }
 }
