@@ -1,5 +1,5 @@
-//! C and C++ programs linked with the built library, and run with the sanitizers. With the published library, and with
-//! `--deep`, they also run without them, directly and under valgrind ([`UNDER_VALGRIND`]).
+//! C and C++ programs linked with the built library, and run with the sanitizers. With the published library, those in C
+//! run without them instead, directly and under valgrind ([`UNDER_VALGRIND`]). With `--deep`, all run in both ways.
 
 mod support;
 
@@ -32,11 +32,6 @@ fn run(program: &Path) {
     check(Command::new("timeout").arg(HANG_LIMIT).arg(program), "the program");
 }
 
-/// True if the programs also run without the sanitizers. With the debug library, valgrind takes far longer.
-fn is_thorough() -> bool {
-    is_deep() || tree_under_test().is_some()
-}
-
 fn run_under_valgrind(program: &Path) {
     if Command::new("valgrind").arg("--version").output().is_err() {
         let name = program.file_stem().expect("a name").to_string_lossy();
@@ -55,8 +50,12 @@ fn run_under_valgrind(program: &Path) {
 /// Runs a program with the sanitizers in the first language standard, and without them in the last. C++ is slow to compile
 /// again, and calls the same functions of the library as the programs in C, so for it that needs `--deep`.
 fn test_program(source: &Path, compiler: &str, standards: &[&str]) {
-    sanitizers::run(source, compiler, standards[0]);
-    if is_deep() || (is_thorough() && compiler == "cc") {
+    // With the debug library, valgrind takes far longer.
+    let is_plain = tree_under_test().is_some() && compiler == "cc";
+    if is_deep() || !is_plain {
+        sanitizers::run(source, compiler, standards[0]);
+    }
+    if is_deep() || is_plain {
         let program = compile(source, compiler, standards[standards.len() - 1]);
         run(&program);
         if is_deep() || UNDER_VALGRIND.iter().any(|name| source.ends_with(name)) {

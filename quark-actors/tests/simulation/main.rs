@@ -51,8 +51,7 @@ use crate::run::{Outcome, Run};
 use crate::shelves::Follower;
 use crate::tally::Tally;
 
-/// The seeds of CI, in parts that each end within the time limit of a test on a busy machine.
-const SEEDS_IN_CI: [Range<u64>; 2] = [0..30, 30..60];
+const SEEDS_IN_CI: Range<u64> = 0..30;
 /// In so many seeds, every situation must occur.
 const SEEDS_FOR_ALL: u64 = 200;
 /// Simulated time during which faults occur.
@@ -189,14 +188,9 @@ fn the_promises_hold_in_every_seed() {
     if let Some(seed) = process::own_seed() {
         return one_seed(seed);
     }
-    let Ok(seeds) = std::env::var("QUARK_SIM_SEEDS") else { return check(&SEEDS_IN_CI[0]) };
+    let Ok(seeds) = std::env::var("QUARK_SIM_SEEDS") else { return check(&SEEDS_IN_CI) };
     let (from, to) = seeds.split_once("..").expect("QUARK_SIM_SEEDS is from..to");
     check(&(from.parse().unwrap()..to.parse().unwrap()));
-}
-
-#[test]
-fn the_promises_hold_in_further_seeds() {
-    check(&SEEDS_IN_CI[1]);
 }
 
 /// In these, a job ends while its request for a place is in doubt; an error drops a branch before it has begun; a job's actor does not

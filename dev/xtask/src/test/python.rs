@@ -103,6 +103,10 @@ pub(super) fn jobs_of_other_versions(wheel: &Path, all: bool, filter: Option<&st
             Pytest::new(&format!("python3.{}", python.minor), venv.python(), filter).of_another_python();
         jobs.extend(pytest.jobs(&pytest.shares(&files)?));
     }
+    // Repeats look for races, which the first interpreter does.
+    if !all && std::env::var_os("QUARK_TEST_ENDS").is_none() {
+        jobs.iter_mut().for_each(|job| _ = job.command.env("QUARK_TEST_ENDS", "1"));
+    }
     Ok(jobs)
 }
 

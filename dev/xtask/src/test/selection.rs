@@ -25,8 +25,7 @@ const QUICK: [(&str, &str); 1] = [("QUARK_SIM_SEEDS", "0..6")];
 /// The Rust targets of `--quick`: the rules, and the simulation of everything.
 const QUICK_TARGETS: [&str; 3] = ["quark_core", "quark_actors", "simulation"];
 /// The tests among them that `--quick` leaves out, by a part of their names: those with servers, and most seeds.
-const NOT_QUICK: [&str; 4] =
-    ["store_contract_tests", "in_further_seeds", "with_rare_situations", "a_seed_reproduces"];
+const NOT_QUICK: [&str; 3] = ["store_contract_tests", "with_rare_situations", "a_seed_reproduces"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Depth {
