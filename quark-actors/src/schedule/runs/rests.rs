@@ -24,7 +24,7 @@ const ASKING: (Duration, Duration) = (Duration::from_millis(1), Duration::from_s
 /// The real time that a thread which the job has just started gets to take its first step. No host can see it before that.
 const NEW_THREAD: Duration = Duration::from_millis(20);
 /// The real time for which a test clock waits for a run that is not known to be idle.
-pub(super) const TEST_PATIENCE: Duration = Duration::from_secs(5);
+const TEST_PATIENCE: Duration = Duration::from_secs(5);
 
 pub(super) struct Rests<'a> {
     store: &'a JournalStore,

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::rests::TEST_PATIENCE;
 use crate::operation::Delivery;
 use crate::operation::journal::Journal;
 use crate::storage::ActorKey;
@@ -14,18 +13,18 @@ use crate::storage::ActorKey;
 /// The real time without progress after which the host is asked.
 const STANDSTILL: Duration = Duration::from_secs(1);
 /// The longest real time for which live code is waited for. It may in turn wait for a step that is held up.
-const SLOW_CODE: Duration = Duration::from_secs(60);
+const SLOW_CODE: Duration = Duration::from_secs(10);
 
 /// Returns when the order holds up no step any more.
 pub(super) async fn watch(job: &Delivery, journal: &Journal) {
-    let patience = if job.context().options().clock.is_test_clock() { TEST_PATIENCE } else { SLOW_CODE };
     let mut since = Instant::now();
     while let Some(reached) = journal.held_up_at() {
-        sleep(STANDSTILL).await;
-        let line = journal.idleness().live_code().await;
+        sleep(STANDSTILL / 10).await;
+        let is_due = since.elapsed() >= STANDSTILL;
+        let line = if is_due { journal.idleness().live_code().await } else { None };
         if journal.held_up_at() != Some(reached) {
             since = Instant::now();
-        } else if line.is_none() || since.elapsed() >= patience {
+        } else if is_due && line.is_none() || since.elapsed() >= SLOW_CODE {
             line.inspect(|line| warn(job, line));
             journal.give_up_order();
         }
