@@ -22,7 +22,7 @@ class Alarm(quark.Actor[int]):
 
 
 @pytest.fixture
-def alarms():
+async def alarms():
     Alarm.running.clear()
 
     class Held(Alarm):

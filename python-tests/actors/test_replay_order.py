@@ -61,6 +61,27 @@ async def test_a_deadline_waits_for_slow_code_between_the_steps_of_a_replay(quar
     assert seen == [False, False]
 
 
+async def test_new_steps_do_not_keep_a_deadline_waiting_for_one_that_was_removed(quark_cluster):
+    runs = []
+
+    @quark.task(keep_jobs=30 * DAY)
+    async def polls() -> None:
+        runs.append(None)
+        deadline = asyncio.create_task(quark.sleep("deadline", DAY))
+        await quark.step("kept", abs, 0)
+        if len(runs) == 1:
+            await quark.step("removed", abs, 0)
+            await deadline
+        for number in range(100):
+            await quark.step(f"poll {number}", asyncio.sleep, 0.2)
+            if deadline.done():
+                return
+        raise AssertionError("no deadline")
+
+    await finish(quark_cluster, polls)
+    assert len(runs) == 2
+
+
 @pytest.mark.parametrize("loser", ["sleep", "child"])
 @pytest.mark.parametrize("winner", ["step", "signal", "sleep", "child"])
 async def test_a_loser_that_has_ended_meanwhile_loses_again(quark_cluster, winner, loser):

@@ -159,6 +159,9 @@ async def test_a_running_task_stays_while_workers_join_and_its_own_stops(quark_c
         async with quark_cluster.silo("b", tasks=[long]):
             stopping = asyncio.ensure_future(first.stop())
             await asyncio.sleep(0.3)
+            if waits:
+                await jobs[0].signal("stop")
+                await until("one wait has ended", lambda: any(wait.done() for wait in waits))
             assert not stopping.done()
             go_on.set()
             await asyncio.gather(stopping, *(job.result(LIMIT) for job in jobs))

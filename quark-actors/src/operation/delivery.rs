@@ -714,6 +714,7 @@ impl Delivery {
 
     /// The same for an operator's pause, which interrupts no job without steps.
     pub(crate) fn pause(&self) {
+        self.journal.iter().for_each(|journal| journal.leave_after_wait());
         if !self.leave_at_next_step() {
             self.leave();
         }

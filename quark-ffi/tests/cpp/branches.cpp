@@ -74,7 +74,7 @@ static void never_waits(const Job &job) {
 
 static void review(const Job &job) {
     steps::StepGroup group(job);
-    group.sleep("deadline", 4s), group.sleep("later", 4500ms);
+    group.sleep("deadline", 4min), group.sleep("later", 5min);
     group.signal("approved");
     const std::size_t winner = group.wait_first("review");
     winners += static_cast<int>(winner) + 10;
@@ -245,25 +245,27 @@ static void callbacks_block_what_the_main_thread_waits_for(const Jobs &jobs) {
     sigwait(&signals, &number), asker.join();
 }
 
-/// With an argument, only the groups run. The library is not instrumented, so the thread sanitizer can check only those.
 /// The signal of one job comes in time, but its silo returns only after the deadline.
 static void the_earliest_wins_a_race_after_an_outage() {
-    const auto config = [](const char *id) { return std::move(quark::Config(id).membership("memory://outage").storage("memory://outage")); };
+    quark::TestNetwork network = quark::TestNetwork::create("outage", 1min).value();
+    const auto config = [&](const char *id) { return std::move(quark::Config(id).membership(network.url()).storage(network.url())); };
     quark::Config of_first = config("first"), of_other = config("other"), of_second = config("second");
     quark::Silo other(quark::add_actor<Napper>(of_other)), first(quark::add_actor<Video>(of_first));
     const Jobs jobs(other);
     const std::string approved = jobs.start(quark::letter<Video>("approved", &Video::run, "review"));
     const std::string ignored = jobs.start(quark::letter<Video>("ignored", &Video::run, "review"));
-    wait_until([&] { return jobs.status(approved) == "waiting" && jobs.status(ignored) == "waiting"; });
+    network.advance(1min).value();
+    CHECK(jobs.status(approved) == "waiting" && jobs.status(ignored) == "waiting");
     first.stop();
     jobs.signal(approved, "approved");
-    std::this_thread::sleep_for(5s);
+    network.advance(6min).value();
     quark::Silo second(quark::add_actor<Video>(of_second));
     jobs.result(approved), jobs.result(ignored);
     CHECK(winners == 12 + 10);
     second.stop(), other.stop();
 }
 
+/// With an argument, only the groups run. The library is not instrumented, so the thread sanitizer can check only those.
 int main(int argc, char **) {
     quark::Config config("a");
     quark::ActorOptions options;
@@ -308,7 +310,7 @@ int main(int argc, char **) {
     a_refusal_beside_a_waiting_thread_ends_the_job();
     callbacks_block_what_the_main_thread_waits_for(jobs);
     jobs_do_not_block_an_event_loop();
-    if (std::getenv("QUARK_TEST_DEEP") != nullptr) the_earliest_wins_a_race_after_an_outage();
+    the_earliest_wins_a_race_after_an_outage();
     silo.stop();
     CHECK(fails(Jobs(silo).try_status(sleeper), QUARK_NOT_RUNNING, "is not running"));
     return 0;

@@ -27,6 +27,9 @@ impl Shared {
             Box::pin(self.wait_for_slots(limit)).await?;
         }
         self.outwait_errors().await;
+        if self.journal().leaves_at_next_step() && !self.journal().is_leaving() {
+            self.job().leave();
+        }
         self.go_on().await?;
         self.check_may_run().await?;
         if self.plan.kind == StepKind::Call && self.entry(EntryKind::Call).is_none() {

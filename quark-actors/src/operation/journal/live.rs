@@ -102,6 +102,7 @@ struct Inner {
     look: Option<WorkGuard>,
     is_used: bool,
     leaves_at_next_step: bool,
+    leaves_after_wait: bool,
     counted_calls: (u32, u32),
     rests: u64,
     place: Option<OwnedSemaphorePermit>,
@@ -667,9 +668,10 @@ impl Journal {
         self.step_put_off.notified().await;
     }
 
-    /// See [`OpenSteps::held_up_at`].
+    /// While that order holds up a step, returns a number that grows with the replay, but not with new steps.
     pub(crate) fn held_up_at(&self) -> Option<usize> {
-        self.lock().open.held_up_at()
+        let inner = self.lock();
+        Some(inner.open.held_up_at()? + inner.way.passed())
     }
 
     pub(crate) fn give_up_order(&self) {
@@ -1053,6 +1055,15 @@ impl Journal {
         inner.leaves_at_next_step = true;
         self.changed.notify_waiters();
         !inner.is_used || may_have_passed && !inner.open.is_working()
+    }
+
+    /// Has it also leave instead of going on from a wait that is open.
+    pub(crate) fn leave_after_wait(&self) {
+        self.lock().leaves_after_wait = true;
+    }
+
+    pub(crate) fn leaves_after_wait(&self) -> bool {
+        self.lock().leaves_after_wait
     }
 
     pub(crate) async fn asked_to_leave(&self) {

@@ -318,7 +318,7 @@ impl OpenSteps {
         self.notify(&steps);
     }
 
-    /// While a step waits for a milestone, returns the number of those that the run has reached.
+    /// While a step waits for a milestone, returns the number of such waits that have ended.
     pub(super) fn held_up_at(&self) -> Option<usize> {
         self.early_steps.all().any(|step| self.is_open(step)).then(|| self.early_steps.reached())
     }

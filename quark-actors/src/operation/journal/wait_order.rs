@@ -107,8 +107,9 @@ impl EarlySteps {
 
     /// Returns the steps that have waited for it.
     pub(super) fn reach(&mut self, milestone: &Milestone) -> Vec<u64> {
-        self.reached += 1;
-        self.early.remove(milestone).unwrap_or_default()
+        let steps = self.early.remove(milestone).unwrap_or_default();
+        self.reached += steps.len();
+        steps
     }
 
     /// Returns the steps that wait no more.
