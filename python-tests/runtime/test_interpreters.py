@@ -1,8 +1,22 @@
 """Kinds of interpreters. Quark supports only the main interpreter, with a GIL; importing it in another one raises an error."""
 
 import sysconfig
+from pathlib import Path
 
+import quark
 from support import ends_well, run_child
+
+
+def test_every_module_has_the_syntax_of_this_interpreter_and_the_command_can_be_imported():
+    for file in Path(quark.__file__).parent.rglob("*.py"):
+        compile(file.read_bytes(), file, "exec")
+    ends_well(
+        """
+        import importlib, pkgutil, quark._command
+        for module in pkgutil.walk_packages(quark._command.__path__, "quark._command."):
+            importlib.import_module(module.name)
+        """
+    )
 
 
 def test_the_import_fails_in_a_subinterpreter_without_affecting_the_main_one():

@@ -99,7 +99,8 @@ class Child:
         def reference_of(value: Any) -> Optional[tuple[int, str]]:
             if type(value).__name__ not in _SHARED:
                 return None
-            objects[number := next(numbers)] = value
+            number = next(numbers)
+            objects[number] = value
             return number, type(value).__name__
 
         return Channel(end, reference_of, objects.__getitem__)
