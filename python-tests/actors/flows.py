@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import inspect
 from typing import Any, AsyncIterator, Callable, Dict, List, Optional
 
 import pytest
@@ -84,7 +85,7 @@ async def work(name: str, result: Any = None) -> Any:
 async def start(silo: Any, script: Callable[[Flow], Any], actor_id: str = "a", kind: Any = Flow) -> Flow:
     Flow.script = script
     flow = silo.actor(kind, actor_id)
-    await quark.enqueue(flow.run if asyncio.iscoroutinefunction(script) else flow.run_on_thread)
+    await quark.enqueue(flow.run if inspect.iscoroutinefunction(script) else flow.run_on_thread)
     return flow
 
 

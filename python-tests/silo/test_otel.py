@@ -1,6 +1,7 @@
 """Spans and metrics for the OpenTelemetry SDK and prometheus_client of the program."""
 
 import re
+import sys
 import time
 from pathlib import Path
 from typing import Any, AsyncIterator, Dict, Iterator, List
@@ -186,6 +187,7 @@ async def test_without_instrumentation_there_are_no_spans() -> None:
         assert await a.call("T", "1", "m") == b"False"
 
 
+@pytest.mark.skipif(sys.version_info < (3, 10), reason="opentelemetry-sdk 1.46 needs CPython 3.10")
 async def test_metrics_reach_the_readers_of_the_program() -> None:
     a = silo()
     reader = InMemoryMetricReader(metric_producers=[quark.otel.MetricProducer(a)])

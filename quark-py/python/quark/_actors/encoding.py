@@ -7,6 +7,8 @@ import re
 import typing
 from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Tuple, cast
 
+import msgspec
+
 from .._runtime.errors import InvalidArgumentError, ProtocolError
 from .._runtime.logging import warn_once
 from .._runtime.properties import cached_property
@@ -74,6 +76,8 @@ class Method:
                 way_out = "its decorator needs functools.wraps" if is_wrapper else "take a list or a dict"
                 raise TypeError(f"{parameter} is not supported: {way_out}")
             hint = substituted(hints.get(parameter.name, EMPTY), types)
+            # Before Python 3.11, a default of None makes each type optional. These take None anyway, and fit in no union.
+            hint = next((kind for kind in (object, msgspec.Raw) if hint == Optional[kind]), hint)
             parameters.append(parameter.replace(annotation=hint))
         returned = substituted(hints.get("return", EMPTY), types)
         return signature.replace(parameters=parameters, return_annotation=returned)
