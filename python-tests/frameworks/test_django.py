@@ -40,7 +40,9 @@ assert asyncio.run(view()) == 3
 def test_the_command_runs_the_actors_of_the_apps_and_clients_call_them_also_after_a_fork(project, postgres_url):
     with project.silo("--workers", "2"):
         ended = project.python("-c", VIEWS)
-        assert (ended.returncode, ended.stderr) == (0, "")
+        # From 3.12 on, CPython warns of each fork beside threads.
+        said = [line for line in ended.stderr.splitlines() if "use of fork() may lead to deadlocks" not in line]
+        assert (ended.returncode, said) == (0, [])
         assert project.call("Cart", "7", "runs")[-2:] == ["add", "runs"]
     with psycopg.connect(postgres_url) as connection:
         assert connection.execute("SELECT id, state FROM quark.states WHERE cluster = %s", [project.cluster]).fetchall() == [("7", 3)]
