@@ -4,6 +4,7 @@ import copy
 import functools
 import inspect
 import re
+import sys
 import typing
 from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Tuple, cast
 
@@ -77,7 +78,8 @@ class Method:
                 raise TypeError(f"{parameter} is not supported: {way_out}")
             hint = substituted(hints.get(parameter.name, EMPTY), types)
             # Before Python 3.11, a default of None makes each type optional. These take None anyway, and fit in no union.
-            hint = next((kind for kind in (object, msgspec.Raw) if hint == Optional[kind]), hint)
+            if sys.version_info < (3, 11) and parameter.default is None:
+                hint = next((kind for kind in (object, msgspec.Raw) if hint == Optional[kind]), hint)
             parameters.append(parameter.replace(annotation=hint))
         returned = substituted(hints.get("return", EMPTY), types)
         return signature.replace(parameters=parameters, return_annotation=returned)
