@@ -440,6 +440,30 @@ async def test_a_skip_is_stored_so_that_the_option_can_go(quark_cluster):
     assert (info.status, rounds_of("receipt")) == ("done", [3, 4, 5])
 
 
+async def test_an_error_that_a_deploy_has_only_left_out_does_not_count_as_caught(quark_cluster):
+    async def try_card() -> None:
+        raise Declined()
+
+    @quark.task(keep_jobs=30 * DAY)
+    async def pay(name: str) -> None:
+        effects.append(version)
+        if version != "moved up":
+            await quark.step("first", abs, 0)
+        if version == "without":
+            await quark.sleep("later", 2 * DAY)
+        try:
+            await quark.step("card", try_card)
+        except Declined:
+            if version == "interrupted":
+                await quark.sleep("before the end", 1.5 * DAY)
+            raise
+
+    job = None
+    for version in ["interrupted", "without", "moved up"]:
+        job, info = await deploy(quark_cluster, pay, 3 if version == "moved up" else 1, job)
+    assert (info.status, effects.count("moved up")) == ("refused", 1)
+
+
 async def test_the_step_after_a_race_whose_losers_are_cancelled_has_a_past(quark_cluster):
     def version(charge):
         async def run(customer: str) -> None:

@@ -40,7 +40,8 @@ impl Shared {
                 return Ok(true);
             }
             let is_error = outcome.as_ref().is_some_and(|outcome| outcome.outcome().is_err());
-            if is_error && journal.entries(|all| all.was_present(&self.path)) {
+            // A run that has left the step out, or has cancelled it, has not gone on from its error.
+            if is_error && mark.is_none() && journal.entries(|all| all.was_present(&self.path)) {
                 journal.give_past_error(self.number, &self.path);
             }
         }
