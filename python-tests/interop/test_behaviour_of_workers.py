@@ -20,8 +20,10 @@ LOCATION = contextvars.ContextVar("location")
 
 
 @pytest.fixture(autouse=True)
-def _store_of_the_stage(monkeypatch):
+def _store_of_the_stage(monkeypatch, server_url):
     monkeypatch.setattr(stores, "location", lambda task: LOCATION.get())
+    yield
+    stores.close(server_url)
 
 
 @quark.external_task
