@@ -255,6 +255,36 @@ async def test_a_paused_type_stores_its_starts_and_begins_no_step_across_a_resta
         assert sorted(runs) == ["ann", "second a", "second b", "slow a", "slow b"]
 
 
+async def test_a_pause_that_is_lifted_before_the_next_step_causes_no_replay(quark_cluster, memory):
+    waits, go_on = [], asyncio.Event()
+
+    @quark.task
+    async def render() -> None:
+        waits.append(asyncio.create_task(quark.until("stop")))
+        await quark.step("first", abs, 0)
+        runs.append("code")
+        await go_on.wait()
+        await quark.step("last", work, await waits[-1])
+
+    async def has_both():
+        return len(await job.steps()) == 2
+
+    async with running(quark_cluster, memory) as (_, admin), quark_cluster.silo("w", tasks=[render], **memory):
+        job = await render.astart()
+        await until("its code runs", lambda: runs)
+        await eventually(has_both)
+        await time_for_a_mistake()
+        await admin.pause(job)
+        await job.signal("look for news")
+        await time_for_a_mistake()
+        await admin.resume(job)
+        await job.signal("stop", "now")
+        await until("its wait ends", waits[0].done)
+        go_on.set()
+        await job.result(LIMIT)
+    assert runs == ["code", "now"]
+
+
 async def test_a_paused_job_ends_its_step_and_waits_with_its_news_unless_it_is_cancelled(quark_cluster, each_store):
     async def approval(self):
         runs.append(await quark.until("answer", timeout=7200))

@@ -411,6 +411,20 @@ async def test_a_job_that_returns_waits_for_the_steps_of_its_other_tasks_but_not
     assert await (await quark.last_job(flow.run)).status() == "done"
 
 
+async def test_a_job_that_returns_beside_a_waiting_step_is_warned_of_its_replay(quark_cluster, silo, caplog):
+    async def later():
+        if quark.current_step().attempt == 1:
+            raise quark.RetryLater(DAY)
+
+    async def script(self):
+        self.tasks = [asyncio.ensure_future(quark.step("forgotten", later))]
+
+    flow = await start(silo, script)
+    await quark_cluster.advance(2 * DAY)
+    assert (await (await quark.last_job(flow.run)).status(), len(beginnings)) == ("done", 2)
+    await until("it is logged", lambda: any("await or cancel" in line and "forgotten" in line for line in caplog.messages))
+
+
 async def test_a_call_that_is_open_for_longer_than_its_key_is_kept_fails(quark_cluster):
     kind: Any = type("Flow", (Flow,), {"keep_keys": 100})
 

@@ -11,6 +11,7 @@ import pytest
 import quark
 from behaviour import MARKS, Declined, scenario
 from quark._silo import stores
+from quark.admin import Admin
 from support import LIMIT, until
 
 pytestmark = MARKS
@@ -101,6 +102,19 @@ async def a_stop_lets_a_task_end_that_is_past_its_last_step(stage):
         await asyncio.sleep(0.01)
     stage.gate.open()
     await stopping
+    assert (await job.result(LIMIT), stage.runs.take()) == (1, "1")
+
+
+@scenario(max_tasks=2)
+async def a_pause_that_is_lifted_before_the_next_step_repeats_nothing(stage):
+    job = await start(stage, errand, f"{stage.runs} {stage.gate} edit={stage.gate}.edited")
+    await stage.gate.reached()
+    admin = Admin(stage.url, stage.cluster)
+    await asyncio.to_thread(admin.pause, "errand")
+    await asyncio.sleep(1.5)  # A worker looks for pauses every second.
+    await asyncio.to_thread(admin.resume, "errand")
+    await (await start(stage, errand)).result(LIMIT)
+    stage.gate.open()
     assert (await job.result(LIMIT), stage.runs.take()) == (1, "1")
 
 

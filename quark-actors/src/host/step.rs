@@ -531,7 +531,8 @@ impl Shared {
     /// Waits until the job's own code may run. In a run that leaves, or only has to end, that is never.
     async fn go_on(&self) -> Result<()> {
         let journal = self.journal();
-        if journal.leaves_after_wait() && !journal.is_leaving() {
+        // Waits that were only held back would end together, and in no order, when the pause is lifted.
+        if journal.is_pausing() && !journal.is_leaving() {
             self.job().leave();
         }
         let must_halt =

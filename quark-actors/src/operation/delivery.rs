@@ -11,7 +11,9 @@ use tokio::time::{Instant, timeout};
 
 use super::job::verdicts::{children_cancelled, timed_out};
 use super::job::{JobEnd, JobRecord, StoredJob, places_freed};
-use super::journal::{Dismissal, Entries, Entry, EntryKind, JOB, Journal, Rest, StepPath, state_digest};
+use super::journal::{
+    Departure, Dismissal, Entries, Entry, EntryKind, JOB, Journal, Rest, StepPath, state_digest,
+};
 use super::message::report_given_up;
 use super::run::{Context, Ending, Event, Run, State, is_crash};
 use super::stored_work::StoredWork;
@@ -703,7 +705,7 @@ impl Delivery {
     /// The same for a move or a stop. A thread that has begun no step goes on to its end, or to its first step: it cannot be
     /// interrupted, and would only have its effect twice. So does any task that is outside of its steps, also beside a wait.
     pub(crate) fn hand_over(&self) {
-        let goes_on = self.leave_at_next_step()
+        let goes_on = self.leave_at_next_step(Departure::HandOver)
             && (self.context.job_policy().runs_anywhere() || !self.can_be_interrupted.load(Ordering::SeqCst));
         if goes_on {
             self.journal.iter().for_each(|journal| journal.doubt(false));
@@ -713,18 +715,19 @@ impl Delivery {
     }
 
     /// The same for an operator's pause, which interrupts no job without steps.
-    pub(crate) fn pause(&self) {
-        self.journal.iter().for_each(|journal| journal.leave_after_wait());
-        if !self.leave_at_next_step() {
+    pub(crate) fn set_paused(&self, reason: Departure, is_paused: bool) {
+        if !is_paused {
+            self.journal.iter().for_each(|journal| journal.lift(reason));
+        } else if !self.leave_at_next_step(reason) {
             self.leave();
         }
     }
 
     /// Returns true if the run may go on until then.
-    fn leave_at_next_step(&self) -> bool {
+    fn leave_at_next_step(&self, reason: Departure) -> bool {
         // Only an actor that moves has callers who would wait for the code behind its job's steps.
         let may_have_passed = self.context.job_policy().runs_anywhere();
-        self.journal.as_ref().is_some_and(|journal| journal.leave_at_next_step(may_have_passed))
+        self.journal.as_ref().is_some_and(|journal| journal.leave_at_next_step(reason, may_have_passed))
             && self.read(|run| *run.state() == State::Running)
     }
 

@@ -34,8 +34,7 @@ use crate::directory::Mailboxes;
 use crate::operation::Run;
 use crate::operation::job::JobId;
 use crate::operation::job::verdicts::{self, cancellation};
-use crate::operation::journal::Rest;
-use crate::operation::journal::{Entry, Places, Slow};
+use crate::operation::journal::{Departure, Entry, Places, Rest, Slow};
 use crate::persist::Draft;
 use crate::reminder::ReminderOp;
 use crate::storage::ActorKey;
@@ -118,9 +117,8 @@ impl Dispatcher {
 
     fn obey(&self, orders: &Orders, before: &Orders) {
         let name = self.context.name();
-        if orders.paused.contains_key(name.as_str()) {
-            self.active.jobs().iter().for_each(|job| job.pause());
-        }
+        let is_paused = orders.paused.contains_key(name.as_str());
+        self.active.jobs().iter().for_each(|job| job.set_paused(Departure::PausedType, is_paused));
         if let Some((is_erased, mailboxes)) = orders.erased_since(before).zip(self.mailboxes.upgrade()) {
             mailboxes.reload(&|id| is_erased(name, id));
         }

@@ -9,6 +9,7 @@ use quark_core::{Error, Result};
 use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
+use super::departure::{Departure, Departures};
 use super::entries::{Entries, Entry, EntryKind, Mark};
 use super::idleness::Idleness;
 use super::open_steps::{Activity, Arrival, Level, OpenSteps, Rest, Wait};
@@ -101,8 +102,7 @@ struct Inner {
     /// A test clock also stands still until the run has looked for news.
     look: Option<WorkGuard>,
     is_used: bool,
-    leaves_at_next_step: bool,
-    leaves_after_wait: bool,
+    departures: Departures,
     counted_calls: (u32, u32),
     rests: u64,
     place: Option<OwnedSemaphorePermit>,
@@ -526,7 +526,7 @@ impl Journal {
         self.change(|inner| {
             let (number, path) = inner.open.begin(level, name, takes_none)?;
             inner.is_used = true;
-            if inner.leaves_at_next_step {
+            if inner.departures.has_any() {
                 self.reach(Stage::Leaving);
             }
             inner.way.reach(&path, inner.entries.has(&path));
@@ -695,6 +695,11 @@ impl Journal {
     /// Records that the code of a level has ended while other tasks are in its steps.
     pub(crate) fn finish(&self, level: Level) {
         self.change(|inner| inner.open.finish(level).inspect(|path| inner.way.excuse(path)));
+    }
+
+    /// Returns true if that is so for the job's own code.
+    pub(crate) fn has_returned(&self) -> bool {
+        !self.lock().open.goes_on(Level::default())
     }
 
     /// See [`OpenSteps::is_outlived`].
@@ -1050,28 +1055,29 @@ impl Journal {
     }
 
     /// Has the run leave when it comes to a step. Returns false if one works or, unless it `may_have_passed` some, it has come to one.
-    pub(crate) fn leave_at_next_step(&self, may_have_passed: bool) -> bool {
+    pub(crate) fn leave_at_next_step(&self, reason: Departure, may_have_passed: bool) -> bool {
         let mut inner = self.lock();
-        inner.leaves_at_next_step = true;
+        inner.departures.add(reason);
         self.changed.notify_waiters();
         !inner.is_used || may_have_passed && !inner.open.is_working()
     }
 
-    /// Has it also leave instead of going on from a wait that is open.
-    pub(crate) fn leave_after_wait(&self) {
-        self.lock().leaves_after_wait = true;
+    /// Takes such a reason back.
+    pub(crate) fn lift(&self, reason: Departure) {
+        self.lock().departures.remove(reason);
     }
 
-    pub(crate) fn leaves_after_wait(&self) -> bool {
-        self.lock().leaves_after_wait
+    /// Returns true if a pause is among the reasons.
+    pub(crate) fn is_pausing(&self) -> bool {
+        self.lock().departures.has_pause()
     }
 
     pub(crate) async fn asked_to_leave(&self) {
-        self.until(&self.changed, |inner| inner.leaves_at_next_step).await;
+        self.until(&self.changed, |inner| inner.departures.has_any()).await;
     }
 
     pub(crate) fn leaves_at_next_step(&self) -> bool {
-        self.lock().leaves_at_next_step
+        self.lock().departures.has_any()
     }
 
     pub(crate) fn is_leaving(&self) -> bool {

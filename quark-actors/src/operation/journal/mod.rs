@@ -13,6 +13,7 @@
 //! 8. **A run that cannot follow its journal is *held*.** It leaves, and is tried again until a rollback or a fix lets it go on.
 
 mod branch_order;
+mod departure;
 mod entries;
 mod idleness;
 mod live;
@@ -27,6 +28,7 @@ mod signals;
 mod wait_order;
 mod way;
 
+pub(crate) use self::departure::Departure;
 pub(crate) use self::entries::{Dismissal, Entries, Entry, EntryKind, Mark};
 pub use self::idleness::Witness;
 pub(crate) use self::live::{Journal, News};

@@ -9,7 +9,7 @@ use crate::haste;
 use crate::limit::Limit;
 use crate::operation::job::StoredJob;
 use crate::operation::job::verdicts::children_cancelled;
-use crate::operation::journal::{Entries, Entry, EntryKind, Journal, News, StepPath};
+use crate::operation::journal::{Departure, Entries, Entry, EntryKind, Journal, News, StepPath};
 use crate::operation::{Delivery, Event, Run};
 use crate::persist::{MAX_DRIFT, StoredState};
 use crate::rows::Rows;
@@ -55,6 +55,9 @@ impl JournalStore {
         let mut unused = Vec::new();
         if may_have_entries {
             unused = self.until_answered(|| self.load()).await?;
+            if !unused.is_empty() && !self.until_answered(|| self.may_use_slots()).await? {
+                unused.clear();
+            }
         } else {
             self.journal.load_nothing();
         }
@@ -176,23 +179,36 @@ impl JournalStore {
     pub(crate) async fn take_news(&self) -> Result<bool> {
         let read = async {
             let (link, own, known) = (self.job.context().link()?, self.row().row(), self.journal.news());
-            let row =
-                reads::load(link, &own.id).await?.filter(|now| now.row().state.version == own.state.version);
-            let Some(count) = row.map(|now| now.row().news) else { return Ok(false) };
+            let Some(count) = self.news_if_claimed().await? else { return Ok(false) };
             if count > known.count {
                 let mut news = Vec::new();
                 let take =
                     |_, _, entry: Entry| news.extend(Some(entry).filter(|entry| entry.kind().is_news()));
                 let position = reads::each_entry(link, &own.id, known.position.unwrap_or(0), take).await?;
+                if news.iter().any(|entry| entry.kind() == EntryKind::Granted)
+                    && !self.may_use_slots().await?
+                {
+                    return Ok(false);
+                }
                 let position = known.position.and(Some(position));
                 self.journal.take_news(news, Some(News { count, position }));
-                if self.journal.is_paused() {
-                    self.job.pause();
-                }
+                self.job.set_paused(Departure::PausedJob, self.journal.is_paused());
             }
             Ok(true)
         };
         self.journal.read_news(read).await
+    }
+
+    /// Returns the count of the job's news, or `None` if the run has lost its claim.
+    async fn news_if_claimed(&self) -> Result<Option<u64>> {
+        let own = self.row().row();
+        let now = reads::load(self.job.context().link()?, &own.id).await?;
+        Ok(now.filter(|now| now.row().state.version == own.state.version).map(|now| now.row().news))
+    }
+
+    /// A slot that the run has just read of may be meant for its successor, unless it still has its claim afterwards.
+    async fn may_use_slots(&self) -> Result<bool> {
+        Ok(self.news_if_claimed().await?.is_some())
     }
 
     /// Stores that the job's code has cancelled steps.

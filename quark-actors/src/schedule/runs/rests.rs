@@ -74,9 +74,13 @@ impl<'a> Rests<'a> {
     }
 
     async fn leave_when_idle(&self) {
-        self.journal().asked_to_leave().await;
-        self.outwait_live_code(&Notify::new()).await;
-        self.job().leave();
+        loop {
+            self.journal().asked_to_leave().await;
+            self.outwait_live_code(&Notify::new()).await;
+            if self.journal().leaves_at_next_step() {
+                return self.job().leave();
+            }
+        }
     }
 
     async fn suspend_after(&self, rest: u64) {
@@ -104,6 +108,7 @@ impl<'a> Rests<'a> {
             Some(None) if self.journal().verdict().is_some() => job.revoke(),
             Some(waits) => {
                 unsure_since.inspect(|since| self.warn(*since));
+                self.warn_of_early_return();
                 job.suspend(waits.unwrap_or_default(), unsure_since);
             }
         }
@@ -166,6 +171,16 @@ impl<'a> Rests<'a> {
             self.clock().note_waited_for(id);
             journal.free_clock();
             asking.await;
+        }
+    }
+
+    fn warn_of_early_return(&self) {
+        let job = self.job();
+        let (ActorKey { actor_type, actor_id }, method) = (job.work().actor(), job.work().method());
+        if self.journal().has_returned() && job.context().is_first_warning(&format!("return of {method}")) {
+            let step = self.journal().rest().step.unwrap_or_default();
+            tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %step,
+                "a job has ended its code while a step is open, so it waits for that and is then replayed; await or cancel the step first");
         }
     }
 
