@@ -1,6 +1,7 @@
 """A replay ends the sleeps, children and waits of a job's branches in the order in which they have ended before."""
 
 import asyncio
+import time
 
 import pytest
 
@@ -101,6 +102,36 @@ async def test_a_loser_that_has_ended_meanwhile_loses_again(quark_cluster, winne
 
     await finish(quark_cluster, race, [("fast", True)] * (winner == "signal"))
     assert len(winners) > 2 and set(winners) == {"fast"}
+
+
+@pytest.mark.parametrize("kind", ["signal", "sleep", "child"])
+async def test_a_replay_does_not_end_winner_and_loser_together(quark_cluster, kind):
+    winners = []
+
+    def branch(name):
+        if kind == "signal":
+            return quark.until(name)
+        days = 1 if name == "approve" else 2
+        return quark.sleep(name, days * DAY) if kind == "sleep" else quark.step(name, takes_days, days)
+
+    async def keep_loop_busy(branches):
+        while not all(one.done() for one in branches):
+            time.sleep(0.005)
+            await asyncio.sleep(0)
+
+    @quark.task(keep_jobs=30 * DAY)
+    async def race() -> None:
+        await quark.sleep("away", DAY)
+        branches = [asyncio.create_task(branch(name), name=name) for name in ("approve", "reject")]
+        beside = [asyncio.create_task(keep_loop_busy(branches))] if len(winners) % 2 else []
+        done, _ = await asyncio.wait(branches, return_when=asyncio.FIRST_COMPLETED)
+        winners.append(tuple(one.get_name() for one in done))
+        await asyncio.gather(*branches, *beside)
+        for number in range(3):
+            await quark.sleep(f"later {number}", DAY)
+
+    await finish(quark_cluster, race, [("approve", True), ("reject", True)] * (kind == "signal"))
+    assert len(winners) > 3 and set(winners) == {("approve",)}
 
 
 async def test_children_are_completed_in_one_order(quark_cluster):

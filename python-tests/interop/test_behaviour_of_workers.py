@@ -111,7 +111,6 @@ async def a_pause_that_is_lifted_before_the_next_step_repeats_nothing(stage):
     await stage.gate.reached()
     admin = Admin(stage.url, stage.cluster)
     await asyncio.to_thread(admin.pause, "errand")
-    await asyncio.sleep(1.5)  # A worker looks for pauses every second.
     await asyncio.to_thread(admin.resume, "errand")
     await (await start(stage, errand)).result(LIMIT)
     stage.gate.open()

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     import logging
 
     from .._host.lifecycle import Job
+    from .branch_endings import BranchEndings
 
 _Result = TypeVar("_Result")
 #: Their frames are left out when a line of the program is named.
@@ -73,6 +74,8 @@ class Level:
         self._branches: "Set[asyncio.Task[Any]]" = set()
         #: Exists once its end has waited for those.
         self._all_left: "Optional[asyncio.Event]" = None
+        #: Exists once a branch has begun a wait or a child.
+        self._endings: "Optional[BranchEndings]" = None
         #: The names of the steps that were made and have not begun, by identity.
         self.unawaited: Dict[int, str] = {}
         #: The name of one that never will.
@@ -139,6 +142,17 @@ class Level:
         if task not in self._branches:
             self._branches.add(task)
             task.add_done_callback(self._branch_ended)
+
+    def order_endings(self) -> None:
+        """Has its branches end their steps one at a time from now on."""
+        if self._endings is None:
+            from .branch_endings import BranchEndings
+
+            self._endings = BranchEndings()
+
+    async def turn_to_end(self) -> None:
+        if self._endings is not None:
+            await self._endings.take_turn()
 
     def _branch_ended(self, task: "asyncio.Task[Any]") -> None:
         self._branches.discard(task)

@@ -179,7 +179,10 @@ class _Entry(Coroutine[Any, Any, _Result]):
                     only_stores = type(report) is bytes and self._plan.kind == "function" and self._plan.timeout is None
                     if waiting is not None and not only_stores:
                         _listen(self._level.outermost)
-                    what, given = _RUN if waiting is None else await waiting
+                    if waiting is not None and self._plan.is_in_branch:
+                        what, given = await self._in_turn(waiting)
+                    else:
+                        what, given = _RUN if waiting is None else await waiting
                     if what == "done":
                         break
                     report = await self._do(step, given, task.get_loop())
@@ -200,6 +203,19 @@ class _Entry(Coroutine[Any, Any, _Result]):
             raise _cancellation(error) from None
         await hold(self._level, reason)
 
+    async def _in_turn(self, waiting: "Awaitable[Tuple[str, Any]]") -> Tuple[str, Any]:
+        """Returns what a step in a branch does next. Its result or error waits for those of other branches."""
+        try:
+            what, given = await waiting
+        except CallCancelledError:
+            raise
+        except Exception:
+            await self._level.turn_to_end()
+            raise
+        if what == "done":
+            await self._level.turn_to_end()
+        return what, given
+
     def _begin(self, task: "Optional[asyncio.Task[Any]]") -> _quark.OpenStep:
         """Without a task, this thread blocks in it."""
         # It belongs to the step that awaits it, which need not be the one that has made it.
@@ -218,6 +234,8 @@ class _Entry(Coroutine[Any, Any, _Result]):
             check_unchanged()
         if task is not None:
             self._plan.is_in_branch = level.has_branches(task)
+            if self._plan.is_in_branch and (self._is_wait or self._plan.child):
+                level.order_endings()
             if not level.has_witness:
                 _watch(level.outermost, task.get_loop())
         else:
