@@ -14,6 +14,8 @@ TIMES = int(os.environ.get("QUARK_TEST_ENDS", "3"))
 #: Seconds per program. An exit takes at most 5 s; the rest is for a heavily loaded machine.
 LIMIT = 15.0
 
+pytestmark = pytest.mark.timeout(120 + TIMES * LIMIT)
+
 COMMON = """
 import asyncio, os, signal, sys, threading, time, quark
 from quark import blocking

@@ -1,6 +1,6 @@
 """Interpreters that exit while event loops are busy; like test_exits.py."""
 
-from test_exits import ends
+from test_exits import ends, pytestmark  # noqa: F401
 
 
 def test_row_26_a_thousand_unfinished_asyncio_calls_do_not_delay_the_exit():

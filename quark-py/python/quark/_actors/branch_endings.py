@@ -1,12 +1,13 @@
 """Ends the steps of a job's branches one at a time.
 
-A replay ends waits in their earlier order, but at once. Without a gap between them, `asyncio.wait` would report two winners where
-an earlier run has seen one.
+A replay ends waits in their earlier order, but at once. Without a gap between them, `asyncio.wait` would report two
+winners where an earlier run has seen one.
 """
 
 import asyncio
 
-#: The iterations of the event loop in which the job's code learns of an ending. Each `gather`, `wait` or task around it takes up to two.
+#: The iterations of the event loop in which the job's code learns of an ending. Each `gather`, `wait` or task
+#: around it takes up to two.
 _ITERATIONS = 8
 
 
