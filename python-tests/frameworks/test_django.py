@@ -40,8 +40,8 @@ assert asyncio.run(view()) == 3
 def test_the_command_runs_the_actors_of_the_apps_and_clients_call_them_also_after_a_fork(project, postgres_url):
     with project.silo("--workers", "2"):
         ended = project.python("-c", VIEWS)
-        # From 3.12 on, CPython warns of each fork beside threads.
-        said = [line for line in ended.stderr.splitlines() if "use of fork() may lead to deadlocks" not in line]
+        # From 3.12 on, CPython warns of each fork beside threads. From 3.13 on, it also shows the line.
+        said = [line for line in ended.stderr.splitlines() if not re.search(r"fork\(\) (may lead to|== 0:)", line)]
         assert (ended.returncode, said) == (0, [])
         assert project.call("Cart", "7", "runs")[-2:] == ["add", "runs"]
     with psycopg.connect(postgres_url) as connection:
@@ -120,6 +120,7 @@ def test_the_fixture_runs_the_actors_anew_for_each_test_and_leaves_no_connection
 
 
 LIVE = """
+import re
 import urllib.request, quark.django
 from django.http import HttpResponse
 from django.urls import path

@@ -378,6 +378,8 @@ static quark_silo_t *lend_silo_with_store(void) {
         CHECK(quark_config_set_actor_method(config, "T", "keep_beside", "()", true) == QUARK_OK);
         CHECK(quark_config_set_actor_job(config, "T", "keep_job", "()") == QUARK_OK);
         CHECK(quark_config_set_actor_job(config, "T", "echo_job", "()") == QUARK_OK);
+        /* One turn is lent to many cases, which take minutes under valgrind. */
+        CHECK(quark_config_set_actor_turn_timeout_ms(config, "T", 3600000) == QUARK_OK);
         OK(quark_silo_start(config, &actors_silo, &error));
         quark_config_free(config);
     }

@@ -35,7 +35,7 @@ pub(crate) fn root() -> PathBuf {
 }
 
 /// Seconds after which a program is taken to hang. Far more than any needs, also under valgrind on a busy machine.
-pub(crate) const HANG_LIMIT: &str = "900";
+pub(crate) const HANG_LIMIT: &str = "3600";
 
 /// Fails the test as out of time if a program has the exit code of `timeout`, which `out_of_time` in check.h has too.
 pub(crate) fn check_time(status: ExitStatus, what: &str, said: &str) {
