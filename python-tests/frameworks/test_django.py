@@ -1,6 +1,7 @@
 """`quark.django` with actors: the command, clients, settings and the fixture."""
 
 import contextlib
+import re
 
 import psycopg
 import pytest
