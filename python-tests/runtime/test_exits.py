@@ -103,6 +103,38 @@ sys.exit(7)
     )
 
 
+def test_row_26_the_interpreter_may_exit_while_a_thread_of_quark_drops_an_object():
+    ends(
+        """
+import gc
+entered, local = threading.Event(), threading.local()
+
+class Connection:
+    def __del__(self, sleep=time.sleep):
+        entered.set()
+        while True:
+            sleep(0.001)
+
+class SlowEnd:
+    def __del__(self, sleep=time.sleep):
+        sleep(0.05)  # The thread wakes while the interpreter is finalized.
+
+def connect(request):
+    local.connection = Connection()
+
+sys.modules["slow_end"] = SlowEnd()
+with blocking.Silo("a", membership=url, handler=connect) as silo:
+    silo.call("T", "1", "")
+del silo
+gc.collect()
+entered.wait()
+sys.exit(7)
+""",
+        7,
+        times=1,
+    )
+
+
 # CPython 3.10 crashes in the same way without Quark if the program's own threads are busy.
 @pytest.mark.skipif(sys.version_info[:2] == (3, 10), reason="CPython 3.10 crashes when it exits beside busy threads")
 @pytest.mark.parametrize(

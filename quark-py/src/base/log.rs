@@ -8,6 +8,7 @@ use quark_core::host::{self, LogReceiver, LogRecord, LogValue};
 
 use crate::base::errors::OrRaise as _;
 use crate::base::interpreter_state::call_python;
+use crate::base::thread_exit;
 
 /// Passes log messages to `emit(level, target, message, fields)`, on a separate thread; None removes the
 /// function. [`set_log_level`] selects the messages.
@@ -16,7 +17,7 @@ pub(crate) fn set_log(py: Python<'_>, emit: Option<Py<PyAny>>) -> PyResult<()> {
     let receiver = emit.map(|emit| {
         Arc::new(move |record: &LogRecord| {
             // Does nothing while the interpreter is being finalized.
-            let _ = Python::try_attach(|py| {
+            let _ = thread_exit::attach(|py| {
                 let emitted = fields(py, record).and_then(|fields| {
                     call_python(emit.bind(py), (record.level, record.target, &record.message, fields))
                 });

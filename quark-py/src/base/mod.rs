@@ -7,4 +7,5 @@ pub(crate) mod helper_thread;
 pub(crate) mod interpreter_state;
 pub(crate) mod log;
 pub(crate) mod shared_callable;
+pub(crate) mod thread_exit;
 pub(crate) mod thread_setup;

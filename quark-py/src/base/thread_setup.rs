@@ -7,13 +7,14 @@ use pyo3::prelude::*;
 use quark_core::host::{self, WorkerHooks};
 
 use crate::base::interpreter_state::{self, call_python};
+use crate::base::thread_exit;
 
 /// Returns hooks that give each thread a permanent Python thread state: creating one per request is slow, and with
 /// CPython before 3.12 may deadlock a child forked meanwhile. The GIL is taken once per batch.
 pub(crate) fn python_hooks() -> WorkerHooks {
     WorkerHooks {
         thread: |work| {
-            let _ = Python::try_attach(|py| {
+            let _ = thread_exit::attach(|py| {
                 if let Err(error) = begin_thread(py) {
                     error.write_unraisable(py, None);
                 }
