@@ -1,10 +1,13 @@
 """Silos with carts in processes of their own: ``cart_silos.py ID MEMBERSHIP CLUSTER [STORAGE]`` runs one until its standard input
 is closed. It prints ``ready ENDPOINT``, then ``ID REASON`` for each cart that is deactivated. With ``CART_VERSION=2``
-in the environment, it runs `NextCart`, whose state has another schema; with ``hot``, `HotCart`.
+in the environment, it runs `NextCart`, whose state has another schema; with ``hot``, `HotCart`; with
+``measured``, `MeasuredCart`.
 """
 
 import asyncio
+import ctypes
 import dataclasses
+import gc
 import os
 import signal
 import sys
@@ -36,6 +39,23 @@ class Cart(quark.Actor[Basket]):
 
     async def on_deactivate(self, reason: str) -> None:
         print(self.id, reason, flush=True)
+
+
+class Mallinfo(ctypes.Structure):
+    _fields_ = [(name, ctypes.c_int) for name in "arena ordblks smblks hblks hblkhd usmblks fsmblks uordblks fordblks keepcost".split()]
+
+
+class MeasuredCart(Cart):
+    type_name = "Cart"
+
+    async def trim_heap(self) -> int:
+        """Frees what glibc keeps from the busiest moment so far, and returns the KiB that are in use."""
+        gc.collect()
+        glibc = ctypes.CDLL(None)
+        glibc.mallinfo.restype = Mallinfo
+        glibc.malloc_trim(0)
+        heap = glibc.mallinfo()
+        return (heap.uordblks + heap.hblkhd) // 1024
 
 
 @dataclasses.dataclass
@@ -120,7 +140,7 @@ class Process:
 
 
 async def main(silo_id: str, membership: str, cluster: str, storage: Optional[str] = None) -> None:
-    cart = {"2": NextCart, "hot": HotCart}.get(os.environ.get("CART_VERSION", ""), Cart)
+    cart = {"2": NextCart, "hot": HotCart, "measured": MeasuredCart}.get(os.environ.get("CART_VERSION", ""), Cart)
     async with quark.Silo(silo_id, membership=membership, cluster=cluster, actors=[cart], storage=storage) as silo:
         print("ready", silo.endpoint, flush=True)
         await asyncio.get_running_loop().run_in_executor(None, sys.stdin.read)

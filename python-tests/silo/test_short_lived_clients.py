@@ -10,7 +10,7 @@ import pytest
 import redis
 
 import quark
-from cart_silos import Cart, Process
+from cart_silos import Cart, MeasuredCart, Process
 from support import until
 
 CLIENTS = int(os.environ.get("QUARK_TEST_CLIENTS", "200"))
@@ -21,13 +21,15 @@ REST = CLIENTS / 2500
 
 class Usage(NamedTuple):
     memory_kib: int
+    heap_kib: int
     cpu_percent: float
     redis_keys: int
 
 
 @pytest.mark.timeout(120 + CLIENTS // 20)
 @pytest.mark.parametrize("kind", ["redis", "gossip"])
-async def test_clients_that_left_cost_nothing(kind: str, redis_url: str, cluster_name: str):
+async def test_clients_that_left_cost_nothing(kind: str, redis_url: str, cluster_name: str, monkeypatch):
+    monkeypatch.setenv("CART_VERSION", "measured")
     silo_url = client_url = redis_url
     if kind == "gossip":
         with socket.socket(type=socket.SOCK_DGRAM) as free:
@@ -54,14 +56,18 @@ async def test_clients_that_left_cost_nothing(kind: str, redis_url: str, cluster
             await until("all connections are closed", lambda: descriptors() <= at_start + 2)
             ticks = cpu_ticks()
             await asyncio.sleep(REST)
+            cpu = (cpu_ticks() - ticks) / REST
+            async with silo.client() as client:
+                heap = await client.actor(MeasuredCart, "ann").trim_heap()
             memory = int((process / "status").read_text().partition("RssAnon:")[2].split()[0])
             with redis.Redis.from_url(redis_url) as server:
-                return Usage(memory, (cpu_ticks() - ticks) / REST, len(server.keys(f"{cluster_name}:*")))
+                return Usage(memory, heap, cpu, len(server.keys(f"{cluster_name}:*")))
 
         at_start = descriptors()
         before, after = await usage_after(CLIENTS // 10), await usage_after(CLIENTS)
         print(f"\n{kind}: {before} after a warm-up, {after} after {CLIENTS} more clients")
         assert after.memory_kib < before.memory_kib + 4096 and after.redis_keys <= before.redis_keys + 1
+        assert after.heap_kib < before.heap_kib + 1024
         async with silo.client() as client:
             status = await client.call("quark.silo", "-", "quark.status")
             assert b'"healthy"' in status, status
