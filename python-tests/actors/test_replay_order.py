@@ -1,4 +1,4 @@
-"""A replay ends the sleeps, children and waits of a job's branches in the order in which they have ended before."""
+"""A replay ends the steps and waits of a job's branches in the order in which they have ended before."""
 
 import asyncio
 import time
@@ -6,6 +6,8 @@ import time
 import pytest
 
 import quark
+from boxes import each_store  # noqa: F401
+from support import until
 
 DAY = 86_400
 
@@ -16,8 +18,8 @@ async def takes_days(days: int) -> int:
     return days
 
 
-async def finish(cluster, task, signals=()):
-    async with cluster.silo("a", tasks=[task, takes_days]):
+async def finish(cluster, task, signals=(), /, **store):
+    async with cluster.silo("a", tasks=[task, takes_days], **store):
         job = await task.astart()
         await cluster.advance(hours=1)
         for name, value in signals:
@@ -62,7 +64,7 @@ async def test_a_deadline_waits_for_slow_code_between_the_steps_of_a_replay(quar
     assert seen == [False, False]
 
 
-async def test_new_steps_do_not_keep_a_deadline_waiting_for_one_that_was_removed(quark_cluster):
+async def test_new_steps_do_not_keep_a_deadline_waiting_for_one_that_was_removed(quark_cluster, caplog):
     runs = []
 
     @quark.task(keep_jobs=30 * DAY)
@@ -81,6 +83,7 @@ async def test_new_steps_do_not_keep_a_deadline_waiting_for_one_that_was_removed
 
     await finish(quark_cluster, polls)
     assert len(runs) == 2
+    await until("it is logged", lambda: any("another order" in line and "removed" in line for line in caplog.messages))
 
 
 @pytest.mark.parametrize("loser", ["sleep", "child"])
@@ -167,3 +170,97 @@ async def test_two_listeners_get_the_signals_that_were_waiting_in_one_order(quar
 
     await finish(quark_cluster, listens, [(value[0], value) for value in ["b1", "a1", "b2", "a2"]])
     assert [order[2:] for order in orders] == [["b2", "a2"]] * 2
+
+
+async def replay_often():
+    for number in range(4):
+        await quark.sleep(f"later {number}", DAY)
+
+
+@pytest.mark.parametrize("shape", ["step", "failure", "chain", "gather"])
+async def test_a_race_of_functions_has_the_same_winner_in_each_replay(quark_cluster, shape):
+    winners, decided = [], asyncio.Event()
+
+    async def fast():
+        if shape == "failure":
+            with pytest.raises(quark.StepFailed):
+                await quark.step("fast", int, "x").retry(quark.Retry(attempts=1))
+        elif shape == "gather":
+            await asyncio.gather(*(quark.step(f"fast {number}", abs, 0) for number in range(5)))
+        else:
+            for number in range(5 if shape == "chain" else 1):
+                await quark.step(f"fast {number}", abs, 0)
+
+    @quark.task(keep_jobs=30 * DAY)
+    async def race() -> None:
+        branches = [asyncio.create_task(quark.step("slow", decided.wait)), asyncio.create_task(fast())]
+        done, _ = await asyncio.wait(branches, return_when=asyncio.FIRST_COMPLETED)
+        winners.append([branches.index(one) for one in done])
+        decided.set()
+        await asyncio.gather(*branches)
+        await replay_often()
+
+    await finish(quark_cluster, race)
+    assert winners == [[1]] * 5
+
+
+@pytest.mark.parametrize("kind", ["function", "sleep", "child"])
+async def test_steps_that_end_in_the_same_instant_keep_their_order(quark_cluster, each_store, caplog, kind):
+    orders = []
+
+    async def branch(number):
+        name = str(number)
+        await (quark.sleep(name, 0.5) if kind == "sleep" else quark.step(name, takes_days if kind == "child" else abs, 0))
+        return number
+
+    @quark.task(keep_jobs=30 * DAY)
+    async def race() -> None:
+        branches = [asyncio.create_task(branch(number)) for number in range(20)]
+        orders.append([await one for one in asyncio.as_completed(branches)])
+        await replay_often()
+
+    await finish(quark_cluster, race, **each_store)
+    assert orders == orders[:1] * 5 and not [line for line in caplog.messages if "another order" in line]
+
+
+@pytest.mark.parametrize("join", ["gather", "nested", *["group"] * hasattr(asyncio, "TaskGroup")])
+async def test_a_plain_fan_out_does_not_end_its_steps_one_at_a_time(quark_cluster, join):
+    seen_together, ended = [], []
+
+    async def one(name):
+        await quark.step(name, abs, 0)
+        ended.append(name)
+        await asyncio.sleep(0)
+        seen_together.append(ended[-1] != name)
+
+    async def some(prefix):
+        await asyncio.gather(*(one(f"{prefix} {number}") for number in range(3)))
+
+    @quark.task(keep_jobs=30 * DAY)
+    async def fans_out() -> None:
+        if join == "group":
+            async with asyncio.TaskGroup() as group:
+                for name in "abc":
+                    group.create_task(one(name))
+        else:
+            await asyncio.gather(*map(one if join == "gather" else some, "abc"))
+        await quark.sleep("later", DAY)
+
+    await finish(quark_cluster, fans_out)
+    assert any(seen_together)
+
+
+@pytest.mark.parametrize("loser", ["cancelled", "awaited again", "forgotten"])
+async def test_a_loser_that_would_take_the_signal_of_a_later_round_is_reported(quark_cluster, caplog, loser):
+    @quark.task(keep_jobs=30 * DAY)
+    async def chat() -> None:
+        pending = set()
+        for number in range(2):
+            new = {asyncio.create_task(quark.until(f"{name} {number}", signal=name)) for name in ("message", "stop")}
+            waits = new | pending if loser == "awaited again" else new
+            _, pending = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+            for one in pending if loser == "cancelled" else ():
+                one.cancel()
+
+    await finish(quark_cluster, chat, [("message", 1), ("message", 2)])
+    assert any("'stop 0' has lost its race" in line for line in caplog.messages) == (loser == "forgotten")

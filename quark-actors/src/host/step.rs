@@ -218,6 +218,39 @@ impl Step {
         self.0.is_in_branch.store(true, Ordering::Relaxed);
     }
 
+    /// Says, before the first [`next`](Self::next), that the job's code can see whether it ends before others. The host then gives it
+    /// the outcome only when the step [is first](Self::is_first).
+    pub fn enter_race(&self) {
+        self.0.journal().enter_race(self.0.number, &self.0.path);
+    }
+
+    /// Returns false while a step of its race is open that has finished earlier.
+    #[must_use]
+    pub fn is_first(&self) -> bool {
+        self.0.journal().is_first_in_race(self.0.number, self.0.now())
+    }
+
+    /// Waits for that.
+    ///
+    /// # Errors
+    /// `CANCELLED` once the run was cancelled or suspended.
+    pub fn becomes_first(&self) -> BoxFuture<'static, Result<()>> {
+        let (this, mut is_over) = (self.0.clone(), self.0.is_over.subscribe());
+        Box::pin(async move {
+            let journal = this.journal();
+            while !journal.is_first_in_race(this.number, this.now()) {
+                tokio::select! {
+                    biased;
+                    _ = is_over.changed() => {}
+                    () = journal.leaving() => return this.halt().await,
+                    () = journal.gets_verdict() => return this.go_on().await,
+                    () = journal.new_entry(this.number) => {}
+                }
+            }
+            Ok(())
+        })
+    }
+
     /// Returns true if it matters whether its level has other branches, for a host to which that question costs time.
     #[must_use]
     pub fn may_be_added_in_past(&self) -> bool {

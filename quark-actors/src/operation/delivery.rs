@@ -684,7 +684,7 @@ impl Delivery {
             _ => self.stored_job().held(None),
         };
         let news_read = self.journal.as_ref().map_or(0, |journal| journal.news().count);
-        let stamped = self.journal.as_ref().map(|journal| journal.stamped(entry));
+        let stamped = self.journal.as_ref().map(|journal| journal.stamped(entry, self.context.now()));
         rows.push(self.stored_job().journal().added_after(stamped.as_ref().unwrap_or(entry), news_read));
         rows
     }

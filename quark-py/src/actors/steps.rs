@@ -285,6 +285,19 @@ impl OpenStep {
         self.0.set_undo(letter(message, inherited(current.as_ref()))?).or_raise(py)
     }
 
+    fn enter_race(&self) {
+        self.0.enter_race();
+    }
+
+    fn is_first(&self) -> bool {
+        self.0.is_first()
+    }
+
+    fn becomes_first<'py>(&self, bridge: &Bound<'py, Bridge>) -> PyResult<Bound<'py, PyAny>> {
+        let first = self.0.becomes_first();
+        run(bridge.py(), Some(bridge), async { first.await.map(|()| ReturnValue::Nothing) })
+    }
+
     fn may_begin(&self) -> bool {
         self.0.may_begin()
     }

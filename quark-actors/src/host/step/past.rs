@@ -89,8 +89,10 @@ impl Shared {
         match self.plan.if_past {
             Some(IfPast::Skip) if is_stored => self.end_with(Ok(Bytes::new())).await?,
             Some(IfPast::Skip) if skips < MAX_STEPS => {
-                let skip =
-                    journal.stamped(&Entry::with_outcome(&self.path, EntryKind::Outcome, Ok(Bytes::new())));
+                let skip = journal.stamped(
+                    &Entry::with_outcome(&self.path, EntryKind::Outcome, Ok(Bytes::new())),
+                    self.now(),
+                );
                 journal.skips(level, |skips| skips.push(skip));
                 return Ok(true);
             }

@@ -11,6 +11,7 @@ use quark_core::{Error, Result};
 use super::branch_order::BranchOrder;
 use super::past::{Aside, Past, Trail};
 use super::path::StepPath;
+use super::races::Finish;
 use super::signals::{Signal, Signals, name_in};
 use super::wait_order::{Milestone, Milestones, Precedent};
 use crate::letter::{OutgoingMessage, StoredError};
@@ -191,6 +192,9 @@ pub(crate) struct Entry {
     /// For an outcome: it is that of a wait for a signal.
     #[prost(bool, tag = "32")]
     is_of_signal: bool,
+    /// For the outcome of a step in a race: see [`Finish`].
+    #[prost(int64, optional, tag = "33")]
+    finished: Option<i64>,
 }
 
 impl Entry {
@@ -362,6 +366,15 @@ impl Entry {
         Self { aside: self.aside | aside.bits(), ..self }
     }
 
+    pub(super) fn with_finish(self, finish: Option<Finish>) -> Self {
+        Self { finished: finish.filter(|_| self.kind() == EntryKind::Outcome).map(Finish::time), ..self }
+    }
+
+    pub(super) fn finish(&self) -> Option<Finish> {
+        let end = self.time.filter(|_| self.is_sleep).map(|millis| millis.saturating_mul(1_000));
+        self.finished.map(Finish::Outcome).or(end.map(Finish::Sleep))
+    }
+
     pub(crate) fn for_sleep(self, is_sleep: bool) -> Self {
         Self { is_sleep, ..self }
     }
@@ -438,6 +451,7 @@ pub(crate) struct Entries {
     /// The steps that have ended with an error, each with its position among them.
     errors: BTreeMap<StepPath, usize>,
     last_undo: u32,
+    last_finish: i64,
     /// The step of each first entry and of each outcome, in their order.
     order: Vec<StepPath>,
     /// So many of those precede the last cancellation of a step, or the last failure of the job.
@@ -510,6 +524,7 @@ impl Entries {
             self.before_cancellation = self.order.len();
         }
         self.extend_trail(&path, &entry);
+        self.last_finish = self.last_finish.max(entry.finished.unwrap_or_default());
         if entry.undo.is_some() {
             self.last_undo = self.last_undo.max(entry.count);
         }
@@ -593,6 +608,18 @@ impl Entries {
     /// See [`Trail::was_present`].
     pub(crate) fn was_present(&self, path: &StepPath) -> bool {
         self.trail.was_present(path)
+    }
+
+    /// A step that was cancelled has none, because it may end only after the winner of its race.
+    pub(super) fn finish_of(&self, path: &StepPath) -> Option<Finish> {
+        let entry = self.get(path, EntryKind::Outcome).or_else(|| self.wait(path))?;
+        entry.finish().filter(|_| self.mark(path).is_none())
+    }
+
+    /// Returns the finish of a new outcome.
+    pub(super) fn next_finish(&mut self, now: i64) -> Finish {
+        self.last_finish = now.max(self.last_finish).saturating_add(1);
+        Finish::Outcome(self.last_finish)
     }
 
     /// Returns the place of the next undo in their order.

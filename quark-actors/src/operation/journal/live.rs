@@ -1,9 +1,8 @@
 //! The journal of one run: what its steps, its turns and its dispatcher share, and what they wait for.
 
-use std::collections::{HashMap, hash_map};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quark_core::{Error, Result};
 use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit};
@@ -15,12 +14,14 @@ use super::idleness::Idleness;
 use super::open_steps::{Activity, Arrival, Level, OpenSteps, Rest, Wait};
 use super::pace::{Slow, Stopwatches};
 use super::path::StepPath;
+use super::pending_entries::PendingEntries;
 use super::places::Places;
 use super::signals::{Signal, name_in};
 use super::wait_order::Precedent;
 use super::way::{CATCHING_UP, Cancellation, LOOK, Way};
 use crate::clock::WorkGuard;
 use crate::operation::watched::Watched;
+use crate::storage::to_millis;
 
 /// The most steps that one run marks as skipped.
 const MAX_SKIPPED: usize = 1_000;
@@ -82,10 +83,7 @@ struct Inner {
     stopwatches: Stopwatches,
     /// The steps whose error has had to wait for steps with an undo.
     held_errors: Vec<u64>,
-    /// For each step, its entries that are on their way to the store.
-    undecided: HashMap<StepPath, Vec<Entry>>,
-    /// Those whose commits have ended in doubt.
-    in_doubt: Vec<Entry>,
+    undecided: PendingEntries,
     /// See [`Journal::name_cause`].
     causes: Vec<String>,
     news: News,
@@ -162,16 +160,16 @@ impl Inner {
         cancelled.map(|one| self.entries.cancelled(&one.path, one.mark, one.open_for)).collect()
     }
 
-    /// Returns true while a wait that has lost its race has an entry on its way. Its signal is neither taken nor free until then.
-    fn is_giving_signal_back(&self) -> bool {
-        self.undecided.iter().any(|(path, entries)| {
-            let took_signal = |entry: &Entry| entry.kind() == EntryKind::Outcome && !entry.other().is_empty();
-            entries.iter().any(|entry| entry.is_renewed_wait() || took_signal(entry) && !self.open.has(path))
-        })
+    fn stamped(&self, entry: Entry) -> Entry {
+        let path = entry.path();
+        let finish = self.open.racer(&path).and_then(|step| self.open.races().finish_of(step));
+        entry.set_aside(self.open.aside(&path)).with_finish(finish)
     }
 
-    fn offer(&mut self, entry: &Entry) {
-        self.undecided.entry(entry.path()).or_default().push(entry.clone());
+    /// Returns true if the order of a race puts another step behind this one, whatever their order in the store.
+    fn beats(&self, step: u64, other: &StepPath) -> bool {
+        let both = self.open.races().finish_of(step).zip(self.entries.finish_of(other));
+        both.is_some_and(|(own, other)| own.time() <= other.time())
     }
 }
 
@@ -298,45 +296,41 @@ impl Journal {
 
     /// Records that an entry is on its way to the store.
     pub(crate) fn offer(&self, entry: &Entry) {
-        self.change(|inner| inner.offer(entry));
+        self.change(|inner| inner.undecided.add(entry));
     }
 
     /// The same for entries that no step of this run has made. Returns false, and takes none, once the run is suspended or has left.
     pub(crate) fn offer_while_running(&self, entries: &[Entry]) -> bool {
         self.change(|inner| {
             let is_running = self.stage.get() < Stage::Left;
-            entries.iter().filter(|_| is_running).for_each(|entry| inner.offer(entry));
+            entries.iter().filter(|_| is_running).for_each(|entry| inner.undecided.add(entry));
             is_running
         })
     }
 
     /// Returns the entries that are on their way, or in doubt.
     pub(crate) fn undecided(&self) -> Vec<Entry> {
-        let inner = self.lock();
-        inner.undecided.values().flatten().chain(&inner.in_doubt).cloned().collect()
+        self.lock().undecided.all()
     }
 
     /// `is_stored` is `None` if only the next run can find that out.
     pub(crate) fn decide(&self, entry: Entry, is_stored: Option<bool>) {
         self.change(|inner| {
             let path = entry.path();
-            if let hash_map::Entry::Occupied(mut offered) = inner.undecided.entry(path.clone()) {
-                let place = offered.get().iter().position(|other| other.kind() == entry.kind());
-                offered.get_mut().swap_remove(place.unwrap_or_default());
-                if offered.get().is_empty() {
-                    offered.remove();
-                }
-            }
+            inner.undecided.remove(&entry);
             inner.is_unsure |= is_stored.is_none();
+            if let Some(step) = inner.open.racer(&path).filter(|_| is_stored == Some(false)) {
+                inner.open.race(step, None);
+            }
             if is_stored == Some(true) {
                 let given_back = (entry.kind() == EntryKind::Wait)
                     .then(|| inner.entries.taken_signal(&path).cloned())
                     .flatten();
                 given_back.inspect(|signal| inner.open.wake_for_signal(signal.name()));
-                inner.entries.add(entry.set_aside(inner.open.aside(&path)));
+                inner.entries.add(inner.stamped(entry));
                 inner.open.wake(&path).inspect(|signal| signal.notify_one());
             } else if is_stored.is_none() {
-                inner.in_doubt.push(entry);
+                inner.undecided.add_unknown(entry);
             }
         });
         self.decided.notify_waiters();
@@ -345,12 +339,12 @@ impl Journal {
     /// Returns true if the step has an outcome, or if that may be on its way.
     pub(crate) fn has_ended(&self, path: &StepPath) -> bool {
         let inner = self.lock();
-        inner.entries.has_ended(path) || inner.undecided.contains_key(path)
+        inner.entries.has_ended(path) || inner.undecided.has(path)
     }
 
     /// Waits until no entry of this step is on its way.
     pub(crate) async fn decided(&self, path: &StepPath) {
-        self.until(&self.decided, |inner| !inner.undecided.contains_key(path)).await;
+        self.until(&self.decided, |inner| !inner.undecided.has(path)).await;
     }
 
     pub(crate) async fn all_decided(&self) {
@@ -583,7 +577,7 @@ impl Journal {
             let is_free = |signal: &&Signal| {
                 let id = signal.id();
                 !inner.offered_signals.iter().any(|(other, offered)| *other != step && *offered == id)
-                    && !inner.undecided.values().flatten().any(|entry| entry.other() == id)
+                    && !inner.undecided.takes_signal(&id)
             };
             let is_in_time = |signal: &&Signal| wait.until.is_none_or(|end| signal.sent() <= end);
             let found = if takes_it { all.untaken(name).find(is_free) } else { all.first(name) };
@@ -614,7 +608,8 @@ impl Journal {
 
     /// Waits until the signals of lost races are free again, also in the store.
     pub(crate) async fn signals_given_back(&self) {
-        self.until(&self.decided, |inner| !inner.is_giving_signal_back()).await;
+        self.until(&self.decided, |inner| !inner.undecided.gives_signal_back(|path| inner.open.has(path)))
+            .await;
     }
 
     /// Records that a wait has found its signal.
@@ -653,6 +648,9 @@ impl Journal {
         may_have_branches: bool,
     ) {
         for Precedent { milestone, is_expected } in precedents {
+            if milestone.has_ended && self.lock().beats(step, &milestone.step) {
+                continue;
+            }
             while self.lock().open.put_off(step, &milestone, may_have_branches && is_expected) {
                 self.step_put_off.notify_one();
                 tokio::select! {
@@ -674,8 +672,21 @@ impl Journal {
         Some(inner.open.held_up_at()? + inner.way.passed())
     }
 
-    pub(crate) fn give_up_order(&self) {
-        self.lock().open.give_up_order();
+    /// See [`OpenSteps::give_up_order`].
+    pub(crate) fn give_up_order(&self) -> Option<StepPath> {
+        self.lock().open.give_up_order()
+    }
+
+    /// Has a step that has just begun keep the [order of races](super::races).
+    pub(crate) fn enter_race(&self, step: u64, path: &StepPath) {
+        let Inner { open, entries, .. } = &mut *self.lock();
+        open.race(step, entries.finish_of(path));
+    }
+
+    /// A job with a verdict gets its errors in an order of their own.
+    pub(crate) fn is_first_in_race(&self, step: u64, now: SystemTime) -> bool {
+        let inner = self.lock();
+        inner.verdict.is_some() || inner.open.races().is_first(step, to_millis(now) * 1_000)
     }
 
     /// Returns the id of the signal that a step is about to take.
@@ -870,8 +881,18 @@ impl Journal {
     }
 
     /// Returns an entry of this run as it is to be stored.
-    pub(crate) fn stamped(&self, entry: &Entry) -> Entry {
-        entry.clone().set_aside(self.lock().open.aside(&entry.path()))
+    pub(crate) fn stamped(&self, entry: &Entry, now: SystemTime) -> Entry {
+        let inner = &mut *self.lock();
+        if let Some(step) = inner.open.racer(&entry.path()) {
+            match entry.kind() {
+                EntryKind::Outcome => {
+                    inner.open.race(step, Some(inner.entries.next_finish(to_millis(now) * 1_000)))
+                }
+                EntryKind::Wait | EntryKind::Attempt => inner.open.race(step, entry.finish()),
+                _ => {}
+            }
+        }
+        inner.stamped(entry.clone())
     }
 
     // ---- The way -------------------------------------------------------------------------------------------------

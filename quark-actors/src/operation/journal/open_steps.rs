@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use super::entries::{Entries, Entry};
 use super::past::{Aside, Past};
 use super::path::StepPath;
+use super::races::{Finish, Races};
 use super::wait_order::{EarlySteps, Milestone};
 use crate::persist::StoredState;
 
@@ -157,6 +158,7 @@ pub(super) struct OpenSteps {
     last_number: u64,
     numbers: HashMap<StepPath, u64>,
     early_steps: EarlySteps,
+    races: Races,
 }
 
 impl Default for OpenSteps {
@@ -168,6 +170,7 @@ impl Default for OpenSteps {
             last_number: JOB,
             numbers: HashMap::new(),
             early_steps: EarlySteps::default(),
+            races: Races::default(),
         }
     }
 }
@@ -245,6 +248,7 @@ impl OpenSteps {
             outer.inner.remove(&number);
         }
         self.update(step.outer);
+        self.leave_race(number);
         self.reach(&Milestone { step: step.path, has_ended: true });
     }
 
@@ -313,9 +317,12 @@ impl OpenSteps {
         self.notify(&steps);
     }
 
-    pub(super) fn give_up_order(&mut self) {
+    /// Returns a step that was waited for, if possible one that has not begun.
+    pub(super) fn give_up_order(&mut self) -> Option<StepPath> {
+        let awaited = self.early_steps.awaited().min_by_key(|path| self.has(path)).cloned();
         let steps = self.early_steps.give_up();
         self.notify(&steps);
+        awaited
     }
 
     /// While a step waits for a milestone, returns the number of such waits that have ended.
@@ -325,6 +332,30 @@ impl OpenSteps {
 
     fn notify(&self, steps: &[u64]) {
         steps.iter().filter_map(|step| self.steps.get(step)).for_each(|step| step.signal.notify_one());
+    }
+
+    // ---- Races ---------------------------------------------------------------------------------------------------
+
+    pub(super) fn races(&self) -> &Races {
+        &self.races
+    }
+
+    /// Returns the number of a step that races.
+    pub(super) fn racer(&self, path: &StepPath) -> Option<u64> {
+        self.numbers.get(path).copied().filter(|number| self.races.has(*number))
+    }
+
+    /// Has a step race, or changes its finish.
+    pub(super) fn race(&mut self, number: u64, finish: Option<Finish>) {
+        self.leave_race(number);
+        if let Some(step) = self.steps.get(&number) {
+            self.races.enter(number, step.outer, finish);
+        }
+    }
+
+    fn leave_race(&mut self, number: u64) {
+        let next = self.races.leave(number);
+        self.notify(&next);
     }
 
     // ---- The past ------------------------------------------------------------------------------------------------

@@ -105,6 +105,10 @@ impl EarlySteps {
         self.early.values().flatten().copied()
     }
 
+    pub(super) fn awaited(&self) -> impl Iterator<Item = &StepPath> {
+        self.early.keys().map(|milestone| &milestone.step)
+    }
+
     /// Returns the steps that have waited for it.
     pub(super) fn reach(&mut self, milestone: &Milestone) -> Vec<u64> {
         let steps = self.early.remove(milestone).unwrap_or_default();

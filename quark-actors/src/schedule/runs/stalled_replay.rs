@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::operation::Delivery;
-use crate::operation::journal::Journal;
+use crate::operation::journal::{Journal, StepPath};
 use crate::storage::ActorKey;
 
 /// The real time without progress after which the host is asked.
@@ -25,14 +25,20 @@ pub(super) async fn watch(job: &Delivery, journal: &Journal) {
         if journal.held_up_at() != Some(reached) {
             since = Instant::now();
         } else if is_due && line.is_none() || since.elapsed() >= SLOW_CODE {
-            line.inspect(|line| warn(job, line));
-            journal.give_up_order();
+            warn(job, &journal.give_up_order().unwrap_or_default(), line);
         }
     }
 }
 
-fn warn(job: &Delivery, line: &str) {
+fn warn(job: &Delivery, step: &StepPath, line: Option<String>) {
     let (ActorKey { actor_type, actor_id }, method) = (job.work().actor(), job.work().method());
+    let Some(line) = line else {
+        if job.context().is_first_warning(&format!("order of {method}")) {
+            tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %step,
+                "a replay does not come to a stored step, as after a deploy, so its waits may end in another order");
+        }
+        return;
+    };
     tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, line,
         "a replay waits no longer for code outside of its steps, so its waits may end in another order; make that code a step or a wait");
 }

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     import logging
 
     from .._host.lifecycle import Job
-    from .branch_endings import BranchEndings
+    from .races import Races
 
 _Result = TypeVar("_Result")
 #: Their frames are left out when a line of the program is named.
@@ -74,8 +74,8 @@ class Level:
         self._branches: "Set[asyncio.Task[Any]]" = set()
         #: Exists once its end has waited for those.
         self._all_left: "Optional[asyncio.Event]" = None
-        #: Exists once a branch has begun a wait or a child.
-        self._endings: "Optional[BranchEndings]" = None
+        #: Exists once a branch has begun a step.
+        self._races: "Optional[Races]" = None
         #: The names of the steps that were made and have not begun, by identity.
         self.unawaited: Dict[int, str] = {}
         #: The name of one that never will.
@@ -143,16 +143,13 @@ class Level:
             self._branches.add(task)
             task.add_done_callback(self._branch_ended)
 
-    def order_endings(self) -> None:
-        """Has its branches end their steps one at a time from now on."""
-        if self._endings is None:
-            from .branch_endings import BranchEndings
+    def race_of(self, task: "asyncio.Task[Any]") -> "Optional[Races]":
+        """Returns what orders the end of the step that a branch has entered, unless the code cannot see an order."""
+        if self._races is None:
+            from .races import Races
 
-            self._endings = BranchEndings()
-
-    async def turn_to_end(self) -> None:
-        if self._endings is not None:
-            await self._endings.take_turn()
+            self._races = Races(self.task)
+        return self._races if self._races.enter(task) else None
 
     def _branch_ended(self, task: "asyncio.Task[Any]") -> None:
         self._branches.discard(task)
@@ -161,6 +158,8 @@ class Level:
 
     def leave(self, task: "asyncio.Task[Any]") -> None:
         self._tasks.pop(task, None)
+        if self._races is not None:
+            self._races.leave(task)
         if self._all_left is not None and not self._tasks:
             with contextlib.suppress(RuntimeError):  # The loop may be closed.
                 self._all_left.set()

@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 
     from typing_extensions import ParamSpec, Self
 
+    from .races import Races
+
     _Parameters = ParamSpec("_Parameters")
 
 _Result = TypeVar("_Result", covariant=True)
@@ -173,14 +175,15 @@ class _Entry(Coroutine[Any, Any, _Result]):
             step = self._begin(task)
             try:
                 self._level.enter(task, self._is_wait)
+                races = self._enter_race(step, task) if self._plan.is_in_branch else None
                 report: _Report = False
                 while True:
                     waiting = step.next(to_loop, report)
                     only_stores = type(report) is bytes and self._plan.kind == "function" and self._plan.timeout is None
                     if waiting is not None and not only_stores:
                         _listen(self._level.outermost)
-                    if waiting is not None and self._plan.is_in_branch:
-                        what, given = await self._in_turn(waiting)
+                    if waiting is not None and races is not None:
+                        what, given = await races.next_in_turn(step, waiting)
                     else:
                         what, given = _RUN if waiting is None else await waiting
                     if what == "done":
@@ -203,18 +206,14 @@ class _Entry(Coroutine[Any, Any, _Result]):
             raise _cancellation(error) from None
         await hold(self._level, reason)
 
-    async def _in_turn(self, waiting: "Awaitable[Tuple[str, Any]]") -> Tuple[str, Any]:
-        """Returns what a step in a branch does next. Its result or error waits for those of other branches."""
-        try:
-            what, given = await waiting
-        except CallCancelledError:
-            raise
-        except Exception:
-            await self._level.turn_to_end()
-            raise
-        if what == "done":
-            await self._level.turn_to_end()
-        return what, given
+    def _enter_race(self, step: _quark.OpenStep, task: "asyncio.Task[Any]") -> "Optional[Races]":
+        plan, races = self._plan, self._level.race_of(task)
+        if races is not None:
+            step.enter_race()
+            if plan.signal is not None and (loser := races.forgotten_wait(task, plan.name, plan.signal)):
+                text = "the wait %r has lost its race but is still open, so it takes the next signal %r instead of %r at %s; cancel it, or await it again"
+                warn_once(f"loser {plan.place}", text, loser, plan.signal, plan.name, plan.place)
+        return races
 
     def _begin(self, task: "Optional[asyncio.Task[Any]]") -> _quark.OpenStep:
         """Without a task, this thread blocks in it."""
@@ -234,8 +233,6 @@ class _Entry(Coroutine[Any, Any, _Result]):
             check_unchanged()
         if task is not None:
             self._plan.is_in_branch = level.has_branches(task)
-            if self._plan.is_in_branch and (self._is_wait or self._plan.child):
-                level.order_endings()
             if not level.has_witness:
                 _watch(level.outermost, task.get_loop())
         else:
