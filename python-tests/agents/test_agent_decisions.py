@@ -261,7 +261,7 @@ async def test_an_agent_whose_branch_outlives_an_interrupted_run_asks_no_model(s
 
 @each_rule
 @pytest.mark.parametrize("shop", [True], indirect=True, ids=["restart_jobs"])
-async def test_an_unchanged_agent_comes_to_all_its_steps_and_a_call_without_approval_has_only_one(shop, rule):
+async def test_an_unchanged_agent_comes_to_all_its_steps_and_a_call_without_approval_has_only_one(shop, rule, caplog):
     agent = shop.agent(rule, ["large"])
 
     async def work(desk):
@@ -281,3 +281,4 @@ async def test_an_unchanged_agent_comes_to_all_its_steps_and_a_call_without_appr
     large = ["validate", "rejected", *asked, "validate"] if rule == "validator" else [*stop, *asked]
     small = asked if rule == "handler" else []
     assert own == ["model", *small, "tool", "model", *large, "tool", "model"]
+    assert not [line for line in caplog.messages if "another order" in line]

@@ -165,7 +165,7 @@ class _Decisions:
     ) -> ValidatedToolCall[Any]:
         subject = self._subject(call, is_approved)
         name = self._round.name_for("rejected", *subject)
-        stored = await self._round.decision(name)
+        stored = self._round.decision(name)
         begun = self._round.tool_step(self._context, call.tool_call_id)
         has_passed = (
             bool(begun) or self._round.has_decision("stopped", *subject) or self._was_put_forward(call, is_approved)
@@ -180,6 +180,7 @@ class _Decisions:
         stop = _stop_of(live) if live else outcome
 
         if stored:
+            await self._round.replay(name, stored)
             if live and stop and stops.kind_of(stop) == stored["kind"]:
                 return live
             return await self._validated(call, is_approved, metadata, live, self._restored(call, stored))
@@ -199,13 +200,14 @@ class _Decisions:
         """Returns the result of the call, or its stop."""
         call, is_approved = validated.call, validated.ctx.tool_call_approved
         name = self._round.name_for("stopped", *self._subject(call, is_approved))
-        if stored := await self._round.decision(name):
+        if stored := self._round.decision(name):
+            is_same, outcome = False, None
             if self._is_step(call):  # Nothing could hold another tool back.
                 gate = Gate(self._agent, stored["steps"])
                 outcome = await gate.run(lambda: execute(validated), stops.STOPS)
-                if not gate.is_shut and stops.kind_of(outcome) == stored["kind"]:
-                    return outcome
-            return self._restored(call, stored)
+                is_same = not gate.is_shut and stops.kind_of(outcome) == stored["kind"]
+            await self._round.replay(name, stored)
+            return outcome if is_same else self._restored(call, stored)
         if begun := self._round.tool_step(self._context, call.tool_call_id):
             return await self._execute_again(validated, execute, begun)
 
@@ -283,7 +285,7 @@ class _Decisions:
         ids = [call.tool_call_id for call in requests.approvals]
         begun = {one: found for one in ids if (found := self._round.tool_step(self._context, one))}
         name = self._round.name_for("verdicts", self._context.run_step)
-        stored = await self._round.decision(name)
+        stored = self._round.decision(name)
 
         # Without stored decisions, a call that a new rule defers may have run without a verdict.
         unasked = [one for one, found in begun.items() if found.has_ended and not found.follows_program]
@@ -297,6 +299,7 @@ class _Decisions:
         results = live if isinstance(live, DeferredToolResults) else DeferredToolResults()
 
         if stored:
+            await self._round.replay(name, stored)
             for one in ids:
                 given = results.approvals.pop(one, None)
                 if (kept := stored["verdicts"].get(one)) is not None:
@@ -316,7 +319,8 @@ class _Decisions:
         call_id, asked = call.tool_call_id, asked_of(self._agent)
         asked.pop(call_id, None)
         name = self._round.name_for("arguments", *self._subject(call, False))
-        if stored := await self._round.decision(name):
+        if stored := self._round.decision(name):
+            await self._round.replay(name, stored)
             arguments = stored["arguments"]
             if stops.plain(requests.validated_args.get(call_id)) != arguments:
                 requests.validated_args[call_id] = copy.deepcopy(arguments)
@@ -392,9 +396,11 @@ async def decide_output(agent: str, word: str, context: RunContext[Any], check: 
     present = current_rounds().of(agent)
     await present.recall()
     name = present.name_for(word, "output", context.run_step, context.tool_call_id)
-    stored = await present.decision(name)
+    stored = present.decision(name)
     gate = Gate(agent, stored["steps"] if stored else None)
     outcome = await gate.run(check, (ModelRetry, ValidationError))
+    if stored:
+        await present.replay(name, stored)
     if isinstance(outcome, (ModelRetry, ValidationError)):
         if not stored:
             if present.has_decisions:  # Otherwise this rejection may be the one that has ended the run.

@@ -136,14 +136,18 @@ class Round:
     def has_decision(self, *words: object) -> bool:
         return not self.is_new and self._own + purpose(*words) in self._stored
 
-    async def decision(self, name: str) -> Optional[dict[str, Any]]:
-        """Returns what an earlier run of the job has decided."""
+    def decision(self, name: str) -> Optional[dict[str, Any]]:
+        """Returns what an earlier run of the job has decided. `replay` must follow the code that has led to it."""
         found = None if self.is_new else self._stored.get(name)
         if found is None:
             return None
-        decision = await _as_step(name, found.result)
+        decision: dict[str, Any] = found.result
         self._settled.update(decision["steps"])
         return decision
+
+    async def replay(self, name: str, decision: dict[str, Any]) -> None:
+        """Passes the step of a stored decision. Any earlier, it would wait for the steps that were stored before it."""
+        await _as_step(name, decision)
 
     async def store(self, name: str, decision: dict[str, Any], steps: list[str]) -> None:
         """Stores a decision, with the steps that have led to it. A round that is over needs none: what has not run
