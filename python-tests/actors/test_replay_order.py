@@ -210,7 +210,9 @@ async def test_steps_that_end_in_the_same_instant_keep_their_order(quark_cluster
 
     async def branch(number):
         name = str(number)
-        await (quark.sleep(name, 0.5) if kind == "sleep" else quark.step(name, takes_days if kind == "child" else abs, 0))
+        await (
+            quark.sleep(name, 0.5) if kind == "sleep" else quark.step(name, takes_days if kind == "child" else abs, 0)
+        )
         return number
 
     @quark.task(keep_jobs=30 * DAY)

@@ -25,7 +25,10 @@ pub(super) async fn watch(job: &Delivery, journal: &Journal) {
         if journal.held_up_at() != Some(reached) {
             since = Instant::now();
         } else if is_due && line.is_none() || since.elapsed() >= SLOW_CODE {
-            warn(job, &journal.give_up_order().unwrap_or_default(), line);
+            // A job with a verdict need not come to its steps.
+            if let Some(step) = journal.give_up_order().filter(|_| journal.verdict().is_none()) {
+                warn(job, &step, line);
+            }
         }
     }
 }

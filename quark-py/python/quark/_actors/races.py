@@ -42,7 +42,7 @@ class Races:
         self._watched.discard(task)
 
     def forgotten_wait(self, task: "asyncio.Task[Any]", name: str, signal: str) -> Optional[str]:
-        """Notes a new wait. Returns one that would take its signal, although that has lost a race and is not awaited."""
+        """Notes a new wait. Returns a loser of an earlier race that nobody awaits, and that would take its signal."""
         earlier, reference = self._takers.pop(signal, (None, None))
         if _waiters_of(task) and not self._is_only_joined(task):
             self._takers[signal] = name, weakref.ref(task)
