@@ -7,7 +7,7 @@ import pytest
 
 import quark
 from boxes import each_store  # noqa: F401
-from support import until
+from support import LIMIT, until
 
 DAY = 86_400
 
@@ -151,6 +151,22 @@ async def test_children_are_completed_in_one_order(quark_cluster):
     assert published == [1, 2, 3]
 
 
+@pytest.mark.parametrize("has_other_work", [False, True])
+async def test_a_job_in_as_completed_is_idle_if_only_its_waits_are_left(quark_cluster, has_other_work):
+    runs, other = [], asyncio.get_running_loop().create_future()
+
+    @quark.task
+    async def waits() -> None:
+        runs.append(None)
+        await next(asyncio.as_completed([quark.sleep("a", 60), quark.sleep("b", 120), *[other] * has_other_work]))
+
+    async with quark_cluster.silo("a", tasks=[waits]):
+        job = await waits.astart()
+        await quark_cluster.advance(90)
+        await job.result(LIMIT)
+    assert len(runs) == (1 if has_other_work else 2)
+
+
 async def test_two_listeners_get_the_signals_that_were_waiting_in_one_order(quark_cluster):
     orders = []
 
@@ -177,12 +193,14 @@ async def replay_often():
         await quark.sleep(f"later {number}", DAY)
 
 
-@pytest.mark.parametrize("shape", ["step", "failure", "chain", "gather"])
+@pytest.mark.parametrize("shape", ["step", "failure", "chain", "gather", "nested"])
 async def test_a_race_of_functions_has_the_same_winner_in_each_replay(quark_cluster, shape):
     winners, decided = [], asyncio.Event()
 
-    async def fast():
-        if shape == "failure":
+    async def fast(depth=5):
+        if shape == "nested" and depth:
+            await asyncio.gather(fast(depth - 1))
+        elif shape == "failure":
             with pytest.raises(quark.StepFailed):
                 await quark.step("fast", int, "x").retry(quark.Retry(attempts=1))
         elif shape == "gather":
@@ -217,7 +235,8 @@ async def test_steps_that_end_in_the_same_instant_keep_their_order(quark_cluster
 
     @quark.task(keep_jobs=30 * DAY)
     async def race() -> None:
-        branches = [asyncio.create_task(branch(number)) for number in range(20)]
+        numbers = range(20)[:: -1 if len(orders) % 2 else 1]
+        branches = [asyncio.create_task(branch(number)) for number in numbers]
         orders.append([await one for one in asyncio.as_completed(branches)])
         await replay_often()
 

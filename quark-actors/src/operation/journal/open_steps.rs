@@ -349,7 +349,7 @@ impl OpenSteps {
     pub(super) fn race(&mut self, number: u64, finish: Option<Finish>) {
         self.leave_race(number);
         if let Some(step) = self.steps.get(&number) {
-            self.races.enter(number, step.outer, finish);
+            self.races.enter(number, step.outer, &step.path, finish);
         }
     }
 

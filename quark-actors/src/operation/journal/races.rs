@@ -8,6 +8,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::path::StepPath;
+
 /// When a step has finished, in Unix microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Finish {
@@ -22,31 +24,32 @@ impl Finish {
     }
 }
 
-/// The level, the time of the finish, and the step.
-type Queue = BTreeSet<(u64, i64, u64)>;
+/// The level, the time of the finish, and the step. Names decide a tie, because steps may begin in another order in each run.
+type Place = (u64, i64, StepPath, u64);
+type Queue = BTreeSet<Place>;
 
 /// The open steps of a run that race, by their numbers.
 #[derive(Default)]
 pub(super) struct Races {
     /// Each with its level.
-    steps: BTreeMap<u64, (u64, Option<Finish>)>,
+    steps: BTreeMap<u64, (u64, StepPath, Option<Finish>)>,
     outcomes: Queue,
     sleeps: Queue,
 }
 
 impl Races {
-    pub(super) fn enter(&mut self, step: u64, level: u64, finish: Option<Finish>) {
-        self.steps.insert(step, (level, finish));
+    pub(super) fn enter(&mut self, step: u64, level: u64, path: &StepPath, finish: Option<Finish>) {
+        self.steps.insert(step, (level, path.clone(), finish));
         if let Some(finish) = finish {
-            self.queue_for(finish).insert((level, finish.time(), step));
+            self.queue_for(finish).insert((level, finish.time(), path.clone(), step));
         }
     }
 
     /// Returns the steps that may be first now.
     pub(super) fn leave(&mut self, step: u64) -> Vec<u64> {
-        let Some((level, Some(finish))) = self.steps.remove(&step) else { return Vec::new() };
-        self.queue_for(finish).remove(&(level, finish.time(), step));
-        [&self.outcomes, &self.sleeps].into_iter().filter_map(|queue| Some(head(queue, level)?.1)).collect()
+        let Some((level, path, Some(finish))) = self.steps.remove(&step) else { return Vec::new() };
+        self.queue_for(finish).remove(&(level, finish.time(), path, step));
+        [&self.outcomes, &self.sleeps].into_iter().filter_map(|queue| Some(head(queue, level)?.3)).collect()
     }
 
     pub(super) fn has(&self, step: u64) -> bool {
@@ -54,13 +57,16 @@ impl Races {
     }
 
     pub(super) fn finish_of(&self, step: u64) -> Option<Finish> {
-        self.steps.get(&step)?.1
+        self.steps.get(&step)?.2
     }
 
     pub(super) fn is_first(&self, step: u64, now: i64) -> bool {
-        let Some(&(level, Some(finish))) = self.steps.get(&step) else { return true };
-        let sleep = head(&self.sleeps, level).filter(|(time, _)| *time <= now);
-        sleep.into_iter().chain(head(&self.outcomes, level)).all(|other| (finish.time(), step) <= other)
+        let Some(&(level, ref path, Some(finish))) = self.steps.get(&step) else { return true };
+        let sleep = head(&self.sleeps, level).filter(|(_, time, ..)| *time <= now);
+        sleep
+            .into_iter()
+            .chain(head(&self.outcomes, level))
+            .all(|other| (finish.time(), path) <= (other.1, &other.2))
     }
 
     fn queue_for(&mut self, finish: Finish) -> &mut Queue {
@@ -71,9 +77,8 @@ impl Races {
     }
 }
 
-fn head(queue: &Queue, level: u64) -> Option<(i64, u64)> {
-    let &(of, time, step) = queue.range((level, i64::MIN, 0)..).next()?;
-    (of == level).then_some((time, step))
+fn head(queue: &Queue, level: u64) -> Option<&Place> {
+    queue.range((level, i64::MIN, StepPath::default(), 0)..).next().filter(|place| place.0 == level)
 }
 
 #[cfg(test)]
@@ -82,13 +87,15 @@ mod tests {
     use super::Races;
 
     #[test]
-    fn steps_end_by_their_finish_and_equal_sleeps_as_they_have_begun() {
+    fn steps_end_by_their_finish_and_equal_sleeps_by_their_names() {
         let mut races = Races::default();
-        for (step, finish) in (1..).zip([Outcome(9), Sleep(5), Sleep(5), Outcome(2)]) {
-            races.enter(step, 0, Some(finish));
+        for (step, (name, finish)) in
+            (1..).zip([("a", Outcome(9)), ("c", Sleep(5)), ("b", Sleep(5)), ("d", Outcome(2))])
+        {
+            races.enter(step, 0, &name.into(), Some(finish));
         }
         let mut woken = vec![4];
-        for next in [4, 2, 3, 1] {
+        for next in [4, 3, 2, 1] {
             let first: Vec<_> =
                 (1..=4).filter(|step| races.has(*step) && races.is_first(*step, 10)).collect();
             assert!(first == [next] && woken.contains(&next), "{first:?} {woken:?}");
@@ -99,10 +106,10 @@ mod tests {
     #[test]
     fn none_waits_for_another_level_a_step_that_works_or_a_time_that_has_not_come() {
         let mut races = Races::default();
-        races.enter(1, 0, Some(Outcome(9)));
-        races.enter(2, 0, None);
-        races.enter(3, 2, Some(Outcome(1)));
-        races.enter(4, 0, Some(Sleep(5)));
+        races.enter(1, 0, &"a".into(), Some(Outcome(9)));
+        races.enter(2, 0, &"b".into(), None);
+        races.enter(3, 2, &"b\nc".into(), Some(Outcome(1)));
+        races.enter(4, 0, &"d".into(), Some(Sleep(5)));
         assert!(races.is_first(1, 4) && !races.is_first(1, 5));
     }
 }

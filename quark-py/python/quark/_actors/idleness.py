@@ -12,6 +12,7 @@ import asyncio
 import contextlib
 import contextvars
 import gc
+import inspect
 import sys
 import time
 import types
@@ -110,6 +111,8 @@ class _Run:
         if waits_in == ("asyncio.tasks.", "_wait"):
             given = frames[-1].f_locals
             return given["timeout"] is None and (all(map(self._is_own, given["fs"])) or _is_owned(frames))
+        if len(frames) > 1 and self._completes_own(frames[-2]):
+            return True
         if waits_in[0] == "asyncio.taskgroups.":
             return True
         if waits_in == ("asyncio.locks.", "acquire") and self._holds(frames[-1].f_locals["self"]):
@@ -117,6 +120,19 @@ class _Run:
         is_group = waits_in[0].startswith("anyio.") and waits_in[1] == "__aexit__"
         is_coordination = is_group or waits_in[0] in ("asyncio.locks.", "asyncio.queues.")
         return is_coordination and (_is_owned(frames) or len(frames) == 1 and self._is_awaited_by_owner(task))
+
+    def _completes_own(self, frame: types.FrameType) -> bool:
+        """Returns whether this is ``as_completed``, with only tasks of this run left."""
+        if (_module_of(frame), frame.f_code.co_name) != ("asyncio.tasks.", "_wait_for_one"):
+            return False
+        given = frame.f_locals
+        left = getattr(given.get("self"), "_todo", None)
+        if left is None:  # Before Python 3.13, only its callback knows them.
+            callbacks = {id(one): one for task in self.tasks for one, _ in getattr(task, "_callbacks", None) or ()}
+            own = (one for one in callbacks.values() if getattr(one, "__qualname__", "").startswith("as_completed."))
+            closures = (inspect.getclosurevars(one).nonlocals for one in own)
+            left = next((one["todo"] for one in closures if one["done"] is given["done"]), None)
+        return left is not None and all(map(self._is_own, left))
 
     def _is_awaited_by_owner(self, task: "asyncio.Task[Any]") -> bool:
         """A task such as ``create_task(event.wait())`` has no frame of the code that has made it."""

@@ -14,7 +14,7 @@ from .._runtime.errors import CallCancelledError
 from .._runtime.event_loop import bridge
 
 #: The iterations of the event loop in which the job's code learns of an ending, and begins its next steps. Each
-#: `gather`, `wait` or task around it takes up to two.
+#: `gather` or task within a branch adds one.
 _ITERATIONS = 8
 
 
@@ -25,6 +25,7 @@ class Races:
         self._own_task = own_task
         self._loop = asyncio.get_running_loop()
         self._lock = asyncio.Lock()
+        self._iterations = _ITERATIONS
         #: The tasks that are in a step, and whose end the code may see before that of others.
         self._watched: set[asyncio.Task[Any]] = set()
         #: For each signal, the name and the task of the last wait that has begun in a race.
@@ -34,7 +35,9 @@ class Races:
         """Returns whether the step that this task begins is in a race."""
         if task.get_loop() is not self._loop:
             return False
-        if id(task) == self._own_task or not self._is_only_joined(task):
+        joiners = self._joiners_of(task)
+        self._iterations = max(self._iterations, _ITERATIONS + len(joiners))
+        if not self._is_fan_out(joiners):
             self._watched.add(task)
         return bool(self._watched)
 
@@ -44,8 +47,9 @@ class Races:
     def forgotten_wait(self, task: "asyncio.Task[Any]", name: str, signal: str) -> Optional[str]:
         """Notes a new wait. Returns a loser of an earlier race that nobody awaits, and that would take its signal."""
         earlier, reference = self._takers.pop(signal, (None, None))
-        if _waiters_of(task) and not self._is_only_joined(task):
-            self._takers[signal] = name, weakref.ref(task)
+        if not _waiters_of(task) or self._is_fan_out(self._joiners_of(task)):
+            return None
+        self._takers[signal] = name, weakref.ref(task)
         loser = reference() if reference else None
         return earlier if loser is not task and loser in self._watched and not _waiters_of(loser) else None
 
@@ -67,19 +71,23 @@ class Races:
             if not step.is_first():
                 await step.becomes_first(bridge())[0]
             async with self._lock:
-                for _ in range(_ITERATIONS):
+                iterations = 0
+                while (iterations := iterations + 1) <= self._iterations:
                     await asyncio.sleep(0)
                 if step.is_first():
                     return
 
-    def _is_only_joined(self, future: Any) -> bool:
-        """Returns whether only `await`, `gather` and `TaskGroup` lie between it and the level's own task."""
-        while id(future) != self._own_task:
-            waiters = _waiters_of(future)
-            if len(waiters) != 1:
-                return False
-            future = _joiner_of(waiters[0])
-        return True
+    def _joiners_of(self, future: Any) -> list[Any]:
+        """Returns what waits for it through nothing but `await`, `gather` and `TaskGroup`, the outermost last."""
+        joiners: list[Any] = []
+        while id(future) != self._own_task and len(waiters := _waiters_of(future)) == 1:
+            if (future := _joiner_of(waiters[0])) is None or future in joiners:
+                break
+            joiners.append(future)
+        return joiners
+
+    def _is_fan_out(self, joiners: list[Any]) -> bool:
+        return bool(joiners) and id(joiners[-1]) == self._own_task
 
 
 def _waiters_of(future: Any) -> list[Callable[..., Any]]:
