@@ -886,7 +886,7 @@ impl Journal {
         if let Some(step) = inner.open.racer(&entry.path()) {
             match entry.kind() {
                 EntryKind::Outcome => {
-                    inner.open.race(step, Some(inner.entries.next_finish(to_millis(now) * 1_000)))
+                    inner.open.race(step, Some(inner.entries.next_finish(to_millis(now) * 1_000)));
                 }
                 EntryKind::Wait | EntryKind::Attempt => inner.open.race(step, entry.finish()),
                 _ => {}

@@ -91,15 +91,19 @@ class Races:
 
 
 def _waiters_of(future: Any) -> list[Callable[..., Any]]:
-    """Returns its callbacks, apart from Quark's own."""
-    callbacks = (callback for callback, _ in getattr(future, "_callbacks", None) or ())
-    return [one for one in callbacks if not str(getattr(one, "__module__", "")).startswith("quark.")]
+    return [one for one, _ in getattr(future, "_callbacks", None) or () if not _only_keeps_books(one)]
+
+
+def _only_keeps_books(callback: Any) -> bool:
+    """Quark's own callbacks do, and that for the call graph of Python 3.14."""
+    is_own = str(getattr(callback, "__module__", "")).startswith("quark.")
+    return is_own or getattr(getattr(callback, "func", None), "__name__", "") == "_discard_awaited_by"
 
 
 def _joiner_of(callback: Any) -> Any:
     """Returns the task or the `gather` that waits with this callback. Anything else may be a race."""
     name, owner = getattr(callback, "__qualname__", ""), getattr(callback, "__self__", None)
-    if name == "gather.<locals>._done_callback":
+    if name.endswith("gather.<locals>._done_callback"):
         outer = dict(zip(callback.__code__.co_freevars, callback.__closure__)).get("outer")
         return outer and outer.cell_contents
     if name == "TaskGroup._on_task_done":
