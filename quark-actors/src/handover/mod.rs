@@ -2,6 +2,7 @@
 
 mod claim_backoff;
 mod encoding;
+mod pacing;
 mod queue;
 mod rights;
 
@@ -14,10 +15,12 @@ use quark_core::{
     Caller, Delivered, Error, ErrorKind, HashRanges, HashRing, Request, SiloId, SiloStatus, Text, View, host,
 };
 use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use self::claim_backoff::ClaimBackoff;
 use self::encoding::Incarnations;
+use self::pacing::Pacing;
 use self::queue::HandoverQueue;
 pub(crate) use self::rights::RingKey;
 use self::rights::{HandoverReply, Rights};
@@ -71,6 +74,7 @@ pub(crate) struct Handover {
     blocked: Mutex<Vec<RingKey>>,
     /// Silos for which a sender task is running.
     receivers: Mutex<BTreeSet<SiloId>>,
+    pacing: Pacing,
     wake: Arc<Notify>,
 }
 
@@ -85,6 +89,8 @@ struct ProcessedView {
     owned: HashRanges,
     /// Set while this silo owns ring positions that it has not been handed.
     claim_backoff: Option<ClaimBackoff>,
+    /// The requests that precede a claim in a large cluster.
+    greetings: Option<JoinSet<()>>,
     /// The time of the next check for silos absent from the view.
     next_release: Duration,
 }
@@ -93,6 +99,11 @@ impl ProcessedView {
     fn incarnations(&self, silo: &SiloId) -> Incarnations {
         let receiver = self.view.silo(silo.as_str()).map_or(0, |info| info.incarnation);
         Incarnations { sender: self.incarnation.unwrap_or_default(), receiver }
+    }
+
+    /// A silo of a static list is a member even if it has not started.
+    fn is_listed(&self, silo: &SiloId) -> bool {
+        self.view.silo(silo.as_str()).is_some_and(|info| info.protocol_version.is_none())
     }
 
     fn is_leaving(&self, silo: &SiloId) -> bool {
@@ -114,7 +125,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Handover {
     pub(crate) fn new(name: Text, residents: Weak<dyn Residents>) -> Arc<Self> {
-        let (caller, rights, seen, queue, blocked, receivers, wake) = Default::default();
+        let (caller, rights, seen, queue, blocked, receivers, pacing, wake) = Default::default();
         Arc::new(Self {
             name,
             residents,
@@ -125,6 +136,7 @@ impl Handover {
             queue,
             blocked,
             receivers,
+            pacing,
             wake,
         })
     }
@@ -279,6 +291,10 @@ impl Handover {
                 locked(&self.queue).add(again);
             }
         }
+        let incarnation = |view: &View, silo: &SiloId| view.silo(silo.as_str()).map(|info| info.incarnation);
+        self.pacing.retain(|silo| {
+            incarnation(after, silo).is_some_and(|now| incarnation(before, silo) == Some(now))
+        });
         // A silo's incarnation can decrease if Redis has lost its data.
         let is_new = |new: &&Arc<quark_core::SiloInfo>| {
             before.silo(new.silo_id.as_str()).is_none_or(|old| new.incarnation < old.incarnation)
@@ -325,29 +341,34 @@ impl Handover {
     fn claim(self: &Arc<Self>, seen: &mut ProcessedView, local: &SiloId) -> bool {
         let now = self.began.elapsed();
         if self.with(|rights| rights.wanted(now, &seen.owned).is_none()) {
-            seen.claim_backoff = None;
+            (seen.claim_backoff, seen.greetings) = (None, None);
             return false;
         }
         let runs_type =
             |silo: &&Arc<quark_core::SiloInfo>| silo.actors.iter().any(|name| *name == *self.name);
         let others = seen.view.silos().filter(runs_type).map(|silo| silo.silo_id.clone());
         let mut others = others.filter(|silo| silo != local).peekable();
-        let backoff = seen.claim_backoff.get_or_insert_with(|| ClaimBackoff::new(now));
-        let at_least =
-            if self.with(|rights| rights.is_claiming()) { REQUEST_TIMEOUT } else { Duration::ZERO };
+        let backoff = seen.claim_backoff.get_or_insert_with(|| {
+            ClaimBackoff::new(now, quark_core::hash_actor(&self.name, local.as_str()))
+        });
+        let unanswered = self.with(|rights| rights.awaited_replies()) as u32;
         let requests_wait = !locked(&self.blocked).is_empty();
-        if now < backoff.next(seen.ring.len() as u32, requests_wait, at_least) && others.peek().is_some() {
+        if now < backoff.next(seen.ring.len() as u32, requests_wait, unanswered) && others.peek().is_some() {
             return true;
         }
-        backoff.claimed(now);
         let others: BTreeSet<SiloId> = others.collect();
+        let mut greetings = seen.greetings.take().unwrap_or_else(|| self.greet(seen, &others, local));
+        while greetings.try_join_next().is_some() {}
+        if !greetings.is_empty() {
+            seen.greetings = Some(greetings);
+            return true;
+        }
+        seen.claim_backoff.iter_mut().for_each(|backoff| backoff.claimed(now, unanswered));
         let claim = self.with(|rights| rights.claim(now, &seen.owned, others.clone()));
         let Some((number, ranges)) = claim.filter(|_| !others.is_empty()) else { return false };
         let payload = encoding::encode_ranges(&ranges);
         for silo in others {
-            // A silo of a static list is a member even if it has not started.
-            let info = seen.view.silo(silo.as_str());
-            let is_listed = info.is_some_and(|info| info.protocol_version.is_none());
+            let is_listed = seen.is_listed(&silo);
             let (this, payload) = (Arc::downgrade(self), seen.incarnations(&silo).before(&payload));
             tokio::spawn(async move {
                 let refused = match call_peer(&this, &silo, CLAIM, payload).await {
@@ -366,6 +387,27 @@ impl Handover {
             });
         }
         true
+    }
+
+    /// Sends empty claims, a few at a time, if many silos are not known to answer. The claim itself cannot be paced, because it
+    /// needs all of its answers before the peers forget what they have handed over.
+    fn greet(
+        self: &Arc<Self>,
+        seen: &ProcessedView,
+        others: &BTreeSet<SiloId>,
+        local: &SiloId,
+    ) -> JoinSet<()> {
+        let silent = self.pacing.to_greet(others.iter().filter(|silo| !seen.is_listed(silo)), local);
+        let nothing = encoding::encode_ranges(&HashRanges::new());
+        let greetings = silent.into_iter().map(|silo| {
+            let (this, slot) = (Arc::downgrade(self), self.pacing.slot(&silo));
+            let payload = seen.incarnations(&silo).before(&nothing);
+            async move {
+                let _slot = slot.await;
+                call_peer(&this, &silo, CLAIM, payload).await;
+            }
+        });
+        greetings.collect()
     }
 
     // ---- Sending -----------------------------------------------------------------------------------------------------
@@ -461,6 +503,8 @@ async fn send_to(of: Weak<Handover>, to: SiloId) {
     // The number of the last message that may have arrived.
     let mut delivered = None;
     loop {
+        let Some(slot) = of.upgrade().map(|this| this.pacing.slot(&to)) else { return };
+        let slot = slot.await;
         let Some(this) = of.upgrade() else { return };
         let next = {
             // Read before the message, so that a message for an earlier incarnation is never addressed to a later one.
@@ -479,6 +523,7 @@ async fn send_to(of: Weak<Handover>, to: SiloId) {
         };
         drop(this);
         let answer = call_peer(&of, &to, TAKE, message).await;
+        drop(slot);
         let Some(this) = of.upgrade() else { return };
         let now = this.began.elapsed();
         if !matches!(&answer, Some(Err(error)) if error.delivered() == Delivered::No) {
@@ -524,5 +569,7 @@ async fn call_peer(
         let this = of.upgrade()?;
         this.caller.get()?.call((this.name.clone(), NO_ACTOR), method, payload)
     };
-    Some(call.to_silo(silo.clone()).timeout(REQUEST_TIMEOUT).await)
+    let answer = call.to_silo(silo.clone()).timeout(REQUEST_TIMEOUT).await;
+    of.upgrade()?.pacing.request_ended(silo, answer.is_ok());
+    Some(answer)
 }

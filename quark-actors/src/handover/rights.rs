@@ -501,9 +501,9 @@ impl Rights {
         Some(missing)
     }
 
-    /// Returns true while a claim awaits replies.
-    pub(crate) fn is_claiming(&self) -> bool {
-        self.claim.is_some()
+    /// Returns the number of replies that the claim lacks.
+    pub(crate) fn awaited_replies(&self) -> usize {
+        self.claim.as_ref().map_or(0, |claim| claim.unanswered.len())
     }
 
     /// Returns the positions that this silo owns but has no right to, except those being handed to peers or claimed by them.

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use quark_actors::{Beside, Client, ErrorKind, LoopbackNetwork, Result, Silo, Turn, WithActors as _, actor};
 use tokio::time::{Instant, sleep};
 
@@ -118,6 +119,53 @@ async fn the_last_silo_hands_over_to_one_that_joined_a_moment_ago() {
         Counter::at(&b, "ann").timeout(Duration::from_secs(60)).add(0, Duration::ZERO).await.unwrap(),
         2
     );
+}
+
+async fn start_many(
+    count: usize,
+    cluster: &str,
+    network: &LoopbackNetwork,
+    ledger: &Arc<Ledger>,
+) -> Vec<Silo> {
+    let mut silos = Vec::new();
+    for number in 0..count {
+        silos.push(start(&number.to_string(), cluster, network, ledger).await);
+    }
+    silos
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_in_a_large_cluster_opens_its_links_a_few_at_a_time() {
+    let (network, ledger) = (LoopbackNetwork::new(), Arc::new(Ledger::new()));
+    network.delay(Duration::from_millis(30), Duration::from_millis(30));
+    // The others never learn of the last silo, so it opens all of its links itself.
+    let silos = start_many(11, "paced?lag_ms=100000000", &network, &ledger).await;
+    let mut links = Vec::new();
+    for _ in 0..100 {
+        links.push(silos.iter().map(|silo| network.links("10", silo.id().as_str())).sum::<usize>());
+        sleep(Duration::from_millis(10)).await;
+    }
+    links.dedup();
+    assert_eq!(links, [0, 4, 8, 10]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn most_silos_of_a_large_cluster_stop_at_once_without_a_loss_or_a_pause() {
+    let (network, ledger) = (LoopbackNetwork::with_seed(1), Arc::new(Ledger::new()));
+    network.delay(Duration::from_millis(1), Duration::from_millis(5));
+    let silos = start_many(24, "shrinks?lag_ms=100", &network, &ledger).await;
+    let add_to_all = async |expected| {
+        let adds = (0..ACTORS).map(async |id| {
+            Counter::at(&silos[0], &*id.to_string()).add(0, ledger.began.elapsed()).await.unwrap()
+        });
+        assert_eq!(join_all(adds).await, [expected; ACTORS]);
+    };
+    sleep(PAUSE).await;
+    add_to_all(1).await;
+    let began = Instant::now();
+    join_all(silos[2..].iter().map(|silo| silo.stop(Duration::from_secs(20)))).await;
+    add_to_all(2).await;
+    assert!(began.elapsed() < 2 * PAUSE, "{:?}", began.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
