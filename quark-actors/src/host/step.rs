@@ -220,8 +220,11 @@ impl Step {
 
     /// Says, before the first [`next`](Self::next), that the job's code can see whether it ends before others. The host then gives it
     /// the outcome only when the step [is first](Self::is_first).
-    pub fn enter_race(&self) {
-        self.0.journal().enter_race(self.0.number, &self.0.path);
+    ///
+    /// If an earlier run has stored its outcome, returns a number that is higher for outcomes which came later.
+    #[must_use]
+    pub fn enter_race(&self) -> Option<i64> {
+        self.0.journal().enter_race(self.0.number, &self.0.path)
     }
 
     /// Returns false while a step of its race is open that has finished earlier.

@@ -285,8 +285,8 @@ impl OpenStep {
         self.0.set_undo(letter(message, inherited(current.as_ref()))?).or_raise(py)
     }
 
-    fn enter_race(&self) {
-        self.0.enter_race();
+    fn enter_race(&self) -> Option<i64> {
+        self.0.enter_race()
     }
 
     fn is_first(&self) -> bool {

@@ -677,10 +677,12 @@ impl Journal {
         self.lock().open.give_up_order()
     }
 
-    /// Has a step that has just begun keep the [order of races](super::races).
-    pub(crate) fn enter_race(&self, step: u64, path: &StepPath) {
-        let Inner { open, entries, .. } = &mut *self.lock();
-        open.race(step, entries.finish_of(path));
+    /// Has a step that has just begun keep the [order of races](super::races). Returns its stored place in that order.
+    pub(crate) fn enter_race(&self, step: u64, path: &StepPath) -> Option<i64> {
+        let Inner { open, entries, verdict, .. } = &mut *self.lock();
+        let finish = entries.finish_of(path);
+        open.race(step, finish);
+        finish?.of_outcome().filter(|_| verdict.is_none())
     }
 
     /// A job with a verdict gets its errors in an order of their own.

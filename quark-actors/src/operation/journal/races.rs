@@ -22,6 +22,10 @@ impl Finish {
         let (Self::Outcome(time) | Self::Sleep(time)) = self;
         time
     }
+
+    pub(super) fn of_outcome(self) -> Option<i64> {
+        matches!(self, Self::Outcome(_)).then(|| self.time())
+    }
 }
 
 /// The level, the time of the finish, and the step. Names decide a tie, because steps may begin in another order in each run.

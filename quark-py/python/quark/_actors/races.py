@@ -30,6 +30,9 @@ class Races:
         self._watched: set[asyncio.Task[Any]] = set()
         #: For each signal, the name and the task of the last wait that has begun in a race.
         self._takers: dict[str, tuple[str, weakref.ref[asyncio.Task[Any]]]] = {}
+        #: The stored finishes of the open steps under `as_completed`, and the latest of those that have ended.
+        self._finishes: dict[asyncio.Task[Any], int] = {}
+        self._last_finish = 0
 
     def enter(self, task: "asyncio.Task[Any]") -> bool:
         """Returns whether the step that this task begins is in a race."""
@@ -43,6 +46,14 @@ class Races:
 
     def leave(self, task: "asyncio.Task[Any]") -> None:
         self._watched.discard(task)
+        self._finishes.pop(task, None)
+
+    def is_overtaken(self, task: "asyncio.Task[Any]", finish: int) -> bool:
+        """Notes a stored step. Returns whether one that has finished later under `as_completed` has already ended."""
+        if not any(map(_belongs_to_as_completed, _waiters_of([task, *self._joiners_of(task)][-1]))):
+            return False
+        self._finishes[task] = finish
+        return finish < self._last_finish
 
     def forgotten_wait(self, task: "asyncio.Task[Any]", name: str, signal: str) -> Optional[str]:
         """Notes a new wait. Returns a loser of an earlier race that nobody awaits, and that would take its signal."""
@@ -53,7 +64,9 @@ class Races:
         loser = reference() if reference else None
         return earlier if loser is not task and loser in self._watched and not _waiters_of(loser) else None
 
-    async def next_in_turn(self, step: _quark.OpenStep, waiting: "Awaitable[tuple[str, Any]]") -> tuple[str, Any]:
+    async def next_in_turn(
+        self, step: _quark.OpenStep, task: "asyncio.Task[Any]", waiting: "Awaitable[tuple[str, Any]]"
+    ) -> tuple[str, Any]:
         """Returns what a step does next. Its result or error waits for the earlier ones."""
         try:
             what, given = await waiting
@@ -64,6 +77,7 @@ class Races:
             raise
         if what == "done":
             await self._take_turn(step)
+            self._last_finish = max(self._last_finish, self._finishes.get(task, 0))
         return what, given
 
     async def _take_turn(self, step: _quark.OpenStep) -> None:
@@ -92,6 +106,10 @@ class Races:
 
 def _waiters_of(future: Any) -> list[Callable[..., Any]]:
     return [one for one, _ in getattr(future, "_callbacks", None) or () if not _only_keeps_books(one)]
+
+
+def _belongs_to_as_completed(callback: Any) -> bool:
+    return str(getattr(callback, "__qualname__", "")).startswith(("as_completed.", "_AsCompletedIterator."))
 
 
 def _only_keeps_books(callback: Any) -> bool:

@@ -183,7 +183,7 @@ class _Entry(Coroutine[Any, Any, _Result]):
                     if waiting is not None and not only_stores:
                         _listen(self._level.outermost)
                     if waiting is not None and races is not None:
-                        what, given = await races.next_in_turn(step, waiting)
+                        what, given = await races.next_in_turn(step, task, waiting)
                     else:
                         what, given = _RUN if waiting is None else await waiting
                     if what == "done":
@@ -209,7 +209,9 @@ class _Entry(Coroutine[Any, Any, _Result]):
     def _enter_race(self, step: _quark.OpenStep, task: "asyncio.Task[Any]") -> "Optional[Races]":
         plan, races = self._plan, self._level.race_of(task)
         if races is not None:
-            step.enter_race()
+            if (finish := step.enter_race()) is not None and races.is_overtaken(task, finish):
+                text = "the step %r at %s comes later in this replay than before, so as_completed may give its results in another order; give that tasks from asyncio.create_task, because it shuffles coroutines"
+                warn_once(f"order {plan.place}", text, plan.name, plan.place)
             if plan.signal is not None and (loser := races.forgotten_wait(task, plan.name, plan.signal)):
                 text = "the wait %r has lost its race but is still open, so it takes the next signal %r instead of %r at %s; cancel it, or await it again"
                 warn_once(f"loser {plan.place}", text, loser, plan.signal, plan.name, plan.place)
