@@ -30,9 +30,9 @@ class Races:
         self._watched: set[asyncio.Task[Any]] = set()
         #: For each signal, the name and the task of the last wait that has begun in a race.
         self._takers: dict[str, tuple[str, weakref.ref[asyncio.Task[Any]]]] = {}
-        #: The stored finishes of the open steps under `as_completed`, and the latest of those that have ended.
-        self._finishes: dict[asyncio.Task[Any], int] = {}
-        self._last_finish = 0
+        #: The stored finishes of the open steps under an `as_completed`, and for each such loop that of its last step.
+        self._finishes: dict[asyncio.Task[Any], tuple[object, int]] = {}
+        self._last_finishes: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()
 
     def enter(self, task: "asyncio.Task[Any]") -> bool:
         """Returns whether the step that this task begins is in a race."""
@@ -50,10 +50,11 @@ class Races:
 
     def is_overtaken(self, task: "asyncio.Task[Any]", finish: int) -> bool:
         """Notes a stored step. Returns whether one that has finished later under `as_completed` has already ended."""
-        if not any(map(_belongs_to_as_completed, _waiters_of([task, *self._joiners_of(task)][-1]))):
+        loop = _as_completed_of([task, *self._joiners_of(task)][-1])
+        if loop is None:
             return False
-        self._finishes[task] = finish
-        return finish < self._last_finish
+        self._finishes[task] = loop, finish
+        return finish < self._last_finishes.get(loop, 0)
 
     def forgotten_wait(self, task: "asyncio.Task[Any]", name: str, signal: str) -> Optional[str]:
         """Notes a new wait. Returns a loser of an earlier race that nobody awaits, and that would take its signal."""
@@ -77,7 +78,9 @@ class Races:
             raise
         if what == "done":
             await self._take_turn(step)
-            self._last_finish = max(self._last_finish, self._finishes.get(task, 0))
+            if task in self._finishes:
+                loop, finish = self._finishes[task]
+                self._last_finishes[loop] = finish
         return what, given
 
     async def _take_turn(self, step: _quark.OpenStep) -> None:
@@ -108,8 +111,12 @@ def _waiters_of(future: Any) -> list[Callable[..., Any]]:
     return [one for one, _ in getattr(future, "_callbacks", None) or () if not _only_keeps_books(one)]
 
 
-def _belongs_to_as_completed(callback: Any) -> bool:
-    return str(getattr(callback, "__qualname__", "")).startswith(("as_completed.", "_AsCompletedIterator."))
+def _as_completed_of(future: Any) -> Optional[object]:
+    """Returns what stands for the `as_completed` that waits for it."""
+    for callback in _waiters_of(future):
+        if getattr(callback, "__qualname__", "").startswith(("as_completed.", "_AsCompletedIterator.")):
+            return getattr(callback, "__self__", callback)
+    return None
 
 
 def _only_keeps_books(callback: Any) -> bool:
