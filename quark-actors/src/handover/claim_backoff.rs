@@ -56,7 +56,11 @@ impl ClaimBackoff {
 
     /// `unanswered` belongs to the claim before this one.
     pub(super) fn claimed(&mut self, now: Duration, unanswered: u32) {
-        self.spread = if unanswered == 0 { 2 } else { MAX_SPREAD.min(2 * self.spread) };
+        self.spread = match unanswered as usize {
+            0 => 2,
+            1..=pacing::AT_ONCE => self.spread,
+            _ => MAX_SPREAD.min(2 * self.spread),
+        };
         (self.since, self.claims, self.jitter) = (now, self.claims.saturating_add(1), self.random.f64());
     }
 }

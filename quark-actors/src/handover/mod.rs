@@ -155,6 +155,7 @@ impl Handover {
     /// Begins to hand over all positions, because the silo stops.
     pub(crate) async fn leave(self: &Arc<Self>, deadline: Instant) {
         self.with(Rights::leave);
+        self.pacing.lift();
         if let Some(caller) = self.caller.get() {
             // A silo that joined a moment ago may be missing from the view, and may be the only peer.
             let _ = tokio::time::timeout_at(deadline, host::refresh_view(caller)).await;
@@ -460,6 +461,10 @@ impl Handover {
         }
         if request.method_name() == CLAIM {
             let claimed = encoding::decode_ranges(request.payload())?;
+            // A greeting must not replace what its sender was granted.
+            if claimed.is_empty() {
+                return Some(encoding::encode_ranges(&claimed));
+            }
             // Refuses the positions that the sender does not own in this silo's view. One of the two views is stale.
             let owned =
                 self.caller.get()?.view().ring(&self.name).ranges(from.as_str()).intersection(&claimed);

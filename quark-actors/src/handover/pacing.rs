@@ -60,6 +60,11 @@ impl Pacing {
         }
     }
 
+    /// Ends the limit. A silo that stops has no time to let the states for living silos wait behind dead ones.
+    pub(super) fn lift(&self) {
+        self.slots.close();
+    }
+
     /// Forgets the other silos.
     pub(super) fn retain(&self, is_kept: impl Fn(&SiloId) -> bool) {
         locked(&self.responsive).retain(is_kept);

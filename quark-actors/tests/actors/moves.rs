@@ -168,6 +168,26 @@ async fn most_silos_of_a_large_cluster_stop_at_once_without_a_loss() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_silo_that_stops_does_not_keep_states_waiting_behind_silent_silos() {
+    let (network, ledger) = (LoopbackNetwork::new(), Arc::new(Ledger::new()));
+    let silent = start_many(20, "silent", &network, &ledger).await;
+    let heir = start("heir", "silent", &network, &ledger).await;
+    let ids = (0..10_000).map(|id| id.to_string());
+    let owner = |id: &str| heir.owner("Counter", id).unwrap().unwrap();
+    let inherited: Vec<_> = ids.filter(|id| owner(id) == *heir.id()).collect();
+    sleep(PAUSE).await;
+    let stops = start("stops", "silent", &network, &ledger).await;
+    sleep(PAUSE).await;
+    let counter = Counter::at(&heir, inherited.into_iter().find(|id| owner(id) == *stops.id()).unwrap());
+    assert_eq!(counter.add(0, Duration::ZERO).await.unwrap(), 1);
+    for silo in &silent {
+        network.cut("stops", silo.id().as_str());
+    }
+    stops.stop(Duration::from_millis(100)).await;
+    assert_eq!(counter.add(0, Duration::ZERO).await.unwrap(), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_caller_that_does_not_know_of_a_leave_does_not_wait_for_the_last_turn() {
     let (network, ledger) = (LoopbackNetwork::new(), Arc::new(Ledger::new()));
     let (a, b) = (start("a", "late", &network, &ledger).await, start("b", "late", &network, &ledger).await);

@@ -45,8 +45,10 @@ fn neither_a_few_silent_silos_nor_one_bad_moment_delay_a_claim_for_long() {
     for _ in 0..20 {
         backoff.claimed(Duration::ZERO, 2);
         assert_eq!(backoff.next(100, true, 2), backoff.next(100, true, 0));
+        assert!(backoff.next(100, true, 99) <= MAX_DELAY + 2 * REQUEST_TIMEOUT);
     }
     for _ in 0..20 {
+        backoff.claimed(Duration::ZERO, 99);
         backoff.claimed(Duration::ZERO, 0);
         assert!(backoff.next(100, true, 99) <= MAX_DELAY + 2 * REQUEST_TIMEOUT);
     }
