@@ -260,7 +260,7 @@ async def test_as_completed_behind_a_semaphore_keeps_its_order_or_warns(quark_cl
         await replay_often()
 
     await finish(quark_cluster, race)
-    warnings = [line for line in caplog.messages if "another order" in line and __file__ in line]
+    warnings = [line for line in caplog.messages if "of race comes later in this replay" in line]
     assert (orders != orders[:1] * 5, len(warnings)) == (is_shuffled, is_shuffled)
 
 

@@ -210,8 +210,9 @@ class _Entry(Coroutine[Any, Any, _Result]):
         plan, races = self._plan, self._level.race_of(task)
         if races is not None:
             if (finish := step.enter_race()) is not None and races.is_overtaken(task, finish):
-                text = "the step %r at %s comes later in this replay than before, so as_completed may give its results in another order; give that tasks from asyncio.create_task, because it shuffles coroutines, and let them wait only in steps"
-                warn_once(f"order {plan.place}", text, plan.name, plan.place)
+                text = "the step %r of %s comes later in this replay than before, so as_completed may give its results in another order; it shuffles coroutines, so wrap them in asyncio.create_task, and let them wait only in steps"
+                type_name = self._level.actor.type_name
+                warn_once(f"order in {type_name}", text, plan.name, type_name)
             if plan.signal is not None and (loser := races.forgotten_wait(task, plan.name, plan.signal)):
                 text = "the wait %r has lost its race but is still open, so it takes the next signal %r instead of %r at %s; cancel it, or await it again"
                 warn_once(f"loser {plan.place}", text, loser, plan.signal, plan.name, plan.place)
