@@ -570,7 +570,11 @@ async fn errors_about_redis_do_not_contain_the_password() {
 async fn the_cost_of_a_heartbeat_does_not_depend_on_the_number_of_silos() {
     let server = Redis::start(&[]).unwrap();
     let mut cluster = Cluster::in_redis(&server.url());
-    let ids: Vec<_> = (10..40).map(|i| i.to_string()).collect();
+    // All silos share one thread, which more or faster ones would fill with their views and probes.
+    const SILOS: u64 = 16;
+    cluster.config.heartbeat = Duration::from_secs(1);
+    cluster.config.ttl = Duration::from_secs(30);
+    let ids: Vec<_> = (10..10 + SILOS).map(|i| i.to_string()).collect();
     let mut silos = Vec::new();
     for id in &ids {
         silos.push(cluster.member(id).await);
@@ -591,7 +595,7 @@ async fn the_cost_of_a_heartbeat_does_not_depend_on_the_number_of_silos() {
             calls = stats.lines().filter_map(call_count).collect();
             tokio::task::yield_now().await;
         }
-        (!calls.contains_key("zrange") && calls["mget"] <= ROWS * (calls["zadd"] + 30)).then_some(())
+        (!calls.contains_key("zrange") && calls["mget"] <= ROWS * (calls["zadd"] + SILOS)).then_some(())
     })
     .await;
 }
