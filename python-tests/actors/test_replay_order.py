@@ -244,26 +244,6 @@ async def test_steps_that_end_in_the_same_instant_keep_their_order(quark_cluster
     assert orders == orders[:1] * 5 and not [line for line in caplog.messages if "another order" in line]
 
 
-@pytest.mark.parametrize("is_shuffled", [False, True])
-async def test_as_completed_behind_a_semaphore_keeps_its_order_or_warns(quark_cluster, caplog, is_shuffled):
-    orders = []
-
-    async def branch(number, slots):
-        async with slots:
-            return await quark.step(str(number), abs, number)
-
-    @quark.task(keep_jobs=30 * DAY)
-    async def race() -> None:
-        numbers, slots = range(6)[:: -1 if is_shuffled and orders else 1], asyncio.Semaphore(2)
-        branches = [asyncio.create_task(branch(number, slots)) for number in numbers]
-        orders.append([await one for one in asyncio.as_completed(branches)])
-        await replay_often()
-
-    await finish(quark_cluster, race)
-    warnings = [line for line in caplog.messages if "of race comes later in this replay" in line]
-    assert (orders != orders[:1] * 5, len(warnings)) == (is_shuffled, is_shuffled)
-
-
 @pytest.mark.parametrize("join", ["gather", "nested", *["group"] * hasattr(asyncio, "TaskGroup")])
 async def test_a_plain_fan_out_does_not_end_its_steps_one_at_a_time(quark_cluster, join):
     seen_together, ended = [], []

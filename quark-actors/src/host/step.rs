@@ -220,11 +220,37 @@ impl Step {
 
     /// Says, before the first [`next`](Self::next), that the job's code can see whether it ends before others. The host then gives it
     /// the outcome only when the step [is first](Self::is_first).
-    ///
-    /// If an earlier run has stored its outcome, returns a number that is higher for outcomes which came later.
+    pub fn enter_race(&self) {
+        self.0.journal().enter_race(self.0.number);
+    }
+
+    /// Returns true if the journal shows that a step is in a race whose other branches have not begun yet.
     #[must_use]
-    pub fn enter_race(&self) -> Option<i64> {
-        self.0.journal().enter_race(self.0.number, &self.0.path)
+    pub fn rejoins_race(&self) -> bool {
+        self.0.journal().rejoins_race(self.0.number)
+    }
+
+    /// Returns what identifies it within its run.
+    #[must_use]
+    pub fn number(&self) -> u64 {
+        self.0.number
+    }
+
+    /// Returns the number of the open step that ends next in its race.
+    #[must_use]
+    pub fn follower(&self) -> Option<u64> {
+        self.0.journal().follower_in_race(self.0.number)
+    }
+
+    /// Returns true if a step of its race has finished earlier, but has not begun in this run.
+    #[must_use]
+    pub fn is_behind_gap(&self) -> bool {
+        self.0.journal().is_behind_gap(self.0.number)
+    }
+
+    /// Stops expecting those steps.
+    pub fn skip_gaps(&self) {
+        self.0.journal().skip_gaps(self.0.number);
     }
 
     /// Returns false while a step of its race is open that has finished earlier.

@@ -285,8 +285,28 @@ impl OpenStep {
         self.0.set_undo(letter(message, inherited(current.as_ref()))?).or_raise(py)
     }
 
-    fn enter_race(&self) -> Option<i64> {
-        self.0.enter_race()
+    fn enter_race(&self) {
+        self.0.enter_race();
+    }
+
+    fn rejoins_race(&self) -> bool {
+        self.0.rejoins_race()
+    }
+
+    fn number(&self) -> u64 {
+        self.0.number()
+    }
+
+    fn follower(&self) -> Option<u64> {
+        self.0.follower()
+    }
+
+    fn is_behind_gap(&self) -> bool {
+        self.0.is_behind_gap()
+    }
+
+    fn skip_gaps(&self) {
+        self.0.skip_gaps();
     }
 
     fn is_first(&self) -> bool {

@@ -319,8 +319,8 @@ impl Journal {
             let path = entry.path();
             inner.undecided.remove(&entry);
             inner.is_unsure |= is_stored.is_none();
-            if let Some(step) = inner.open.racer(&path).filter(|_| is_stored == Some(false)) {
-                inner.open.race(step, None);
+            if is_stored == Some(false) {
+                inner.open.set_finish(&path, None);
             }
             if is_stored == Some(true) {
                 let given_back = (entry.kind() == EntryKind::Wait)
@@ -677,12 +677,28 @@ impl Journal {
         self.lock().open.give_up_order()
     }
 
-    /// Has a step that has just begun keep the [order of races](super::races). Returns its stored place in that order.
-    pub(crate) fn enter_race(&self, step: u64, path: &StepPath) -> Option<i64> {
-        let Inner { open, entries, verdict, .. } = &mut *self.lock();
-        let finish = entries.finish_of(path);
-        open.race(step, finish);
-        finish?.of_outcome().filter(|_| verdict.is_none())
+    /// Has a step keep the [order of races](super::races).
+    pub(crate) fn enter_race(&self, step: u64) {
+        let Inner { open, entries, .. } = &mut *self.lock();
+        open.enter_race(step, entries);
+    }
+
+    /// See [`OpenSteps::rejoins_race`].
+    pub(crate) fn rejoins_race(&self, step: u64) -> bool {
+        let Inner { open, entries, .. } = &mut *self.lock();
+        open.rejoins_race(step, entries)
+    }
+
+    pub(crate) fn follower_in_race(&self, step: u64) -> Option<u64> {
+        self.lock().open.races().follower_of(step)
+    }
+
+    pub(crate) fn is_behind_gap(&self, step: u64) -> bool {
+        self.lock().open.races().is_behind_gap(step)
+    }
+
+    pub(crate) fn skip_gaps(&self, step: u64) {
+        self.lock().open.skip_gaps(step);
     }
 
     /// A job with a verdict gets its errors in an order of their own.
@@ -885,15 +901,7 @@ impl Journal {
     /// Returns an entry of this run as it is to be stored.
     pub(crate) fn stamped(&self, entry: &Entry, now: SystemTime) -> Entry {
         let inner = &mut *self.lock();
-        if let Some(step) = inner.open.racer(&entry.path()) {
-            match entry.kind() {
-                EntryKind::Outcome => {
-                    inner.open.race(step, Some(inner.entries.next_finish(to_millis(now) * 1_000)));
-                }
-                EntryKind::Wait | EntryKind::Attempt => inner.open.race(step, entry.finish()),
-                _ => {}
-            }
-        }
+        inner.open.note_finish(entry, || inner.entries.next_finish(to_millis(now) * 1_000));
         inner.stamped(entry.clone())
     }
 

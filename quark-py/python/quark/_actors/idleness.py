@@ -12,7 +12,6 @@ import asyncio
 import contextlib
 import contextvars
 import gc
-import inspect
 import sys
 import time
 import types
@@ -25,11 +24,12 @@ from .. import _quark
 from .._runtime.errors import QuarkError
 from .._runtime.event_loop import bridge
 from .._runtime.requests import encodable
+from .ordered_asyncio import Completions
 from .step_levels import Level, level_in
 
 #: A look at all tasks of a loop is followed by a pause that is this many times as long.
 _PAUSE_FACTOR = 10
-_PLUMBING = ("asyncio.", "anyio.", "contextlib.")
+_PLUMBING = ("asyncio.", "anyio.", "contextlib.", f"{Completions.__module__}.")
 #: What stands between two coroutines of a task, and has no attribute for the inner one.
 _WRAPPERS = ("coroutine_wrapper", "async_generator_asend", "async_generator_athrow", "anext_awaitable")
 #: A block keeps its object beside the function that ends it, and not within a bound method.
@@ -111,8 +111,8 @@ class _Run:
         if waits_in == ("asyncio.tasks.", "_wait"):
             given = frames[-1].f_locals
             return given["timeout"] is None and (all(map(self._is_own, given["fs"])) or _is_owned(frames))
-        if len(frames) > 1 and self._completes_own(frames[-2]):
-            return True
+        if len(frames) > 1 and frames[-2].f_code is Completions.next_done.__code__:
+            return all(map(self._is_own, frames[-2].f_locals["self"].pending))
         if waits_in[0] == "asyncio.taskgroups.":
             return True
         if waits_in == ("asyncio.locks.", "acquire") and self._holds(frames[-1].f_locals["self"]):
@@ -120,19 +120,6 @@ class _Run:
         is_group = waits_in[0].startswith("anyio.") and waits_in[1] == "__aexit__"
         is_coordination = is_group or waits_in[0] in ("asyncio.locks.", "asyncio.queues.")
         return is_coordination and (_is_owned(frames) or len(frames) == 1 and self._is_awaited_by_owner(task))
-
-    def _completes_own(self, frame: types.FrameType) -> bool:
-        """Returns whether this is ``as_completed``, with only tasks of this run left."""
-        if (_module_of(frame), frame.f_code.co_name) != ("asyncio.tasks.", "_wait_for_one"):
-            return False
-        given = frame.f_locals
-        left = getattr(given.get("self"), "_todo", None)
-        if left is None:  # Before Python 3.13, only its callback knows them.
-            callbacks = {id(one): one for task in self.tasks for one, _ in getattr(task, "_callbacks", None) or ()}
-            own = (one for one in callbacks.values() if getattr(one, "__qualname__", "").startswith("as_completed."))
-            closures = (inspect.getclosurevars(one).nonlocals for one in own)
-            left = next((one["todo"] for one in closures if one["done"] is given["done"]), None)
-        return left is not None and all(map(self._is_own, left))
 
     def _is_awaited_by_owner(self, task: "asyncio.Task[Any]") -> bool:
         """A task such as ``create_task(event.wait())`` has no frame of the code that has made it."""

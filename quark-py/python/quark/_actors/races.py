@@ -1,21 +1,36 @@
-"""Has the code of a job see the same winner of a race in each run.
+"""Has the code of a job see its parallel steps end in the same order in each run.
 
-The native module knows the order in which steps end. This module ends them one at a time, or `asyncio.wait` would
-report two winners where an earlier run has seen one. A plain fan-out cannot see an order, and is spared that.
+The native module knows that order. This module lets the code run between two endings, or `asyncio.wait` would report
+two winners where an earlier run has seen one. In a plain fan-out, steps follow each other without that pause.
 """
 
 import asyncio
+import math
 import weakref
-from collections.abc import Awaitable, Callable
-from typing import Any, Optional
+from collections.abc import Callable
+from typing import Any, NamedTuple, Optional
 
 from .. import _quark
-from .._runtime.errors import CallCancelledError
 from .._runtime.event_loop import bridge
+from .ordered_asyncio import Completions
 
 #: The iterations of the event loop in which the job's code learns of an ending, and begins its next steps. Each
 #: `gather` or task within a branch adds one.
 _ITERATIONS = 8
+#: The number of steps that are woken together. All of them wait again if another one gets in between.
+_BATCH = 64
+
+
+class _Waiter(NamedTuple):
+    """A step that has its outcome, and waits for earlier ones."""
+
+    step: _quark.OpenStep
+    depth: float
+    woken: "asyncio.Future[None]"
+
+    def wake(self, _cause: object = None) -> None:
+        if not self.woken.done():
+            self.woken.set_result(None)
 
 
 class Races:
@@ -30,31 +45,28 @@ class Races:
         self._watched: set[asyncio.Task[Any]] = set()
         #: For each signal, the name and the task of the last wait that has begun in a race.
         self._takers: dict[str, tuple[str, weakref.ref[asyncio.Task[Any]]]] = {}
-        #: The stored finishes of the open steps under an `as_completed`, and for each such loop that of its last step.
-        self._finishes: dict[asyncio.Task[Any], tuple[object, int]] = {}
-        self._last_finishes: weakref.WeakKeyDictionary[object, int] = weakref.WeakKeyDictionary()
+        #: For each task in a step, the number of joins between it and the level's own code; infinite if it is watched.
+        self._depths: dict[asyncio.Task[Any], float] = {}
+        #: That of the last step that has ended. The deeper it is, the later the code learns of it.
+        self._last_depth = 0.0
+        self._waiters: dict[Optional[int], _Waiter] = {}
 
-    def enter(self, task: "asyncio.Task[Any]") -> bool:
-        """Returns whether the step that this task begins is in a race."""
+    def __contains__(self, task: "asyncio.Task[Any]") -> bool:
+        return task in self._depths
+
+    def enter(self, task: "asyncio.Task[Any]", step: _quark.OpenStep) -> None:
         if task.get_loop() is not self._loop:
-            return False
+            return
         joiners = self._joiners_of(task)
         self._iterations = max(self._iterations, _ITERATIONS + len(joiners))
         if not self._is_fan_out(joiners):
             self._watched.add(task)
-        return bool(self._watched)
+        self._depths[task] = math.inf if task in self._watched else len(joiners)
+        step.enter_race()
 
     def leave(self, task: "asyncio.Task[Any]") -> None:
         self._watched.discard(task)
-        self._finishes.pop(task, None)
-
-    def is_overtaken(self, task: "asyncio.Task[Any]", finish: int) -> bool:
-        """Notes a stored step. Returns whether one that has finished later under `as_completed` has already ended."""
-        loop = _as_completed_of([task, *self._joiners_of(task)][-1])
-        if loop is None:
-            return False
-        self._finishes[task] = loop, finish
-        return finish < self._last_finishes.get(loop, 0)
+        self._depths.pop(task, None)
 
     def forgotten_wait(self, task: "asyncio.Task[Any]", name: str, signal: str) -> Optional[str]:
         """Notes a new wait. Returns a loser of an earlier race that nobody awaits, and that would take its signal."""
@@ -65,34 +77,55 @@ class Races:
         loser = reference() if reference else None
         return earlier if loser is not task and loser in self._watched and not _waiters_of(loser) else None
 
-    async def next_in_turn(
-        self, step: _quark.OpenStep, task: "asyncio.Task[Any]", waiting: "Awaitable[tuple[str, Any]]"
-    ) -> tuple[str, Any]:
-        """Returns what a step does next. Its result or error waits for the earlier ones."""
+    async def take_turn(self, task: "asyncio.Task[Any]", step: _quark.OpenStep) -> None:
+        """Waits until the job's code may learn of the result or the error of a step."""
+        depth = self._depths[task]
+        first: Optional[asyncio.Future[None]] = None
         try:
-            what, given = await waiting
-        except CallCancelledError:
-            raise
-        except Exception:
-            await self._take_turn(step)
-            raise
-        if what == "done":
-            await self._take_turn(step)
-            if task in self._finishes:
-                loop, finish = self._finishes[task]
-                self._last_finishes[loop] = finish
-        return what, given
+            while True:
+                if not step.is_first():
+                    first = first or step.becomes_first(bridge())[0]
+                    await self._wait(_Waiter(step, depth, self._loop.create_future()), first)
+                    first = first.result() if first.done() else first
+                elif not self._needs_pause(step, depth, self._last_depth) or await self._is_first_after_pause(step):
+                    break
+        finally:
+            if first is not None:
+                first.cancel()
+        self._last_depth = depth
+        self._wake_followers(step, depth)
 
-    async def _take_turn(self, step: _quark.OpenStep) -> None:
-        while True:
-            if not step.is_first():
-                await step.becomes_first(bridge())[0]
-            async with self._lock:
-                iterations = 0
-                while (iterations := iterations + 1) <= self._iterations:
-                    await asyncio.sleep(0)
-                if step.is_first():
-                    return
+    async def _wait(self, waiter: _Waiter, first: "asyncio.Future[None]") -> None:
+        self._waiters[waiter.step.number()] = waiter
+        first.add_done_callback(waiter.wake)
+        try:
+            await waiter.woken
+        finally:
+            first.remove_done_callback(waiter.wake)
+            self._waiters.pop(waiter.step.number(), None)
+
+    def _needs_pause(self, step: _quark.OpenStep, depth: float, depth_before: float) -> bool:
+        return bool(self._watched) or depth < depth_before or step.is_behind_gap()
+
+    async def _is_first_after_pause(self, step: _quark.OpenStep) -> bool:
+        async with self._lock:
+            iterations = 0
+            while (iterations := iterations + 1) <= self._iterations:
+                await asyncio.sleep(0)
+                if not step.is_first():
+                    return False
+            step.skip_gaps()
+            return True
+
+    def _wake_followers(self, step: _quark.OpenStep, depth: float) -> None:
+        """The native module would wake them too, but each in a later iteration, which takes long on a busy loop."""
+        for _ in range(_BATCH):
+            if (follower := self._waiters.pop(step.follower(), None)) is None:
+                return
+            follower.wake()
+            if self._needs_pause(follower.step, follower.depth, depth):
+                return
+            step, depth = follower.step, follower.depth
 
     def _joiners_of(self, future: Any) -> list[Any]:
         """Returns what waits for it through nothing but `await`, `gather` and `TaskGroup`, the outermost last."""
@@ -111,16 +144,10 @@ def _waiters_of(future: Any) -> list[Callable[..., Any]]:
     return [one for one, _ in getattr(future, "_callbacks", None) or () if not _only_keeps_books(one)]
 
 
-def _as_completed_of(future: Any) -> Optional[object]:
-    """Returns what stands for the `as_completed` that waits for it."""
-    for callback in _waiters_of(future):
-        if getattr(callback, "__qualname__", "").startswith(("as_completed.", "_AsCompletedIterator.")):
-            return getattr(callback, "__self__", callback)
-    return None
-
-
 def _only_keeps_books(callback: Any) -> bool:
     """Quark's own callbacks do, and that for the call graph of Python 3.14."""
+    if isinstance(getattr(callback, "__self__", None), Completions):
+        return False
     is_own = str(getattr(callback, "__module__", "")).startswith("quark.")
     return is_own or getattr(getattr(callback, "func", None), "__name__", "") == "_discard_awaited_by"
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import contextvars
+import functools
 import sys
 import time
 from collections.abc import Iterator
@@ -69,7 +70,7 @@ class Level:
         #: Its code has ended with an error, or was interrupted.
         self.has_failed: bool = False
         #: The tasks that are in one of its steps or waits, in their order.
-        self._tasks: "Dict[asyncio.Task[Any], None]" = {}
+        self._tasks: "Dict[asyncio.Task[Any], _quark.OpenStep]" = {}
         #: The tasks that have been in one, and have not ended.
         self._branches: "Set[asyncio.Task[Any]]" = set()
         #: Exists once its end has waited for those.
@@ -132,24 +133,31 @@ class Level:
     def is_in_step(self, task: "asyncio.Task[Any]") -> bool:
         return task in self._tasks
 
-    def enter(self, task: "asyncio.Task[Any]", is_wait: bool) -> None:
+    def enter(self, task: "asyncio.Task[Any]", step: _quark.OpenStep, is_wait: bool) -> None:
         """Notes that a task is in a step or a wait, until it leaves."""
         if self.is_within_finished if is_wait else self._is_finishing:
             import asyncio
 
             raise asyncio.CancelledError("the job or the step that has created this task has ended")
-        self._tasks[task] = None
+        self._tasks[task] = step
         if task not in self._branches:
             self._branches.add(task)
             task.add_done_callback(self._branch_ended)
 
-    def race_of(self, task: "asyncio.Task[Any]") -> "Optional[Races]":
-        """Returns what orders the end of the step that a branch has entered, unless the code cannot see an order."""
+    def enter_race(self, task: "asyncio.Task[Any]") -> "Races":
+        """Has the step of a task end in the same order in each run."""
         if self._races is None:
             from .races import Races
 
             self._races = Races(self.task)
-        return self._races if self._races.enter(task) else None
+        # The oldest step may have begun before it could know of any branch.
+        for one in (next(iter(self._tasks)), task):
+            if one not in self._races:
+                self._races.enter(one, self._tasks[one])
+        return self._races
+
+    def race_of(self, task: "asyncio.Task[Any]") -> "Optional[Races]":
+        return self._races if self._races is not None and task in self._races else None
 
     def _branch_ended(self, task: "asyncio.Task[Any]") -> None:
         self._branches.discard(task)
@@ -324,10 +332,24 @@ def current_level(what: str) -> Level:
     return level if level is not None and level.job is view.job else view.level
 
 
+def order_asyncio() -> None:
+    """Precedes the code of a job. A program without asyncio is spared its import."""
+    if "asyncio" in sys.modules:
+        _order_asyncio_once()
+
+
+@functools.lru_cache(maxsize=None)
+def _order_asyncio_once() -> None:
+    from . import ordered_asyncio
+
+    ordered_asyncio.install(in_job)
+
+
 async def with_all_steps(view: View, job: Awaitable[_Result]) -> _Result:
     """Runs a job until no task is left in its steps."""
     import asyncio
 
+    order_asyncio()
     has_succeeded, view.task = False, id(asyncio.current_task())
     try:
         result = await job

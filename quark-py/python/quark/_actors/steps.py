@@ -31,7 +31,6 @@ if TYPE_CHECKING:
 
     from typing_extensions import ParamSpec, Self
 
-    from .races import Races
 
     _Parameters = ParamSpec("_Parameters")
 
@@ -174,18 +173,16 @@ class _Entry(Coroutine[Any, Any, _Result]):
         try:
             step = self._begin(task)
             try:
-                self._level.enter(task, self._is_wait)
-                races = self._enter_race(step, task) if self._plan.is_in_branch else None
+                self._level.enter(task, step, self._is_wait)
+                if self._plan.is_in_branch or step.rejoins_race():
+                    self._enter_race(task)
                 report: _Report = False
                 while True:
                     waiting = step.next(to_loop, report)
                     only_stores = type(report) is bytes and self._plan.kind == "function" and self._plan.timeout is None
                     if waiting is not None and not only_stores:
                         _listen(self._level.outermost)
-                    if waiting is not None and races is not None:
-                        what, given = await races.next_in_turn(step, task, waiting)
-                    else:
-                        what, given = _RUN if waiting is None else await waiting
+                    what, given = _RUN if waiting is None else await self._next_in_turn(step, task, waiting)
                     if what == "done":
                         break
                     report = await self._do(step, given, task.get_loop())
@@ -206,17 +203,23 @@ class _Entry(Coroutine[Any, Any, _Result]):
             raise _cancellation(error) from None
         await hold(self._level, reason)
 
-    def _enter_race(self, step: _quark.OpenStep, task: "asyncio.Task[Any]") -> "Optional[Races]":
-        plan, races = self._plan, self._level.race_of(task)
-        if races is not None:
-            if (finish := step.enter_race()) is not None and races.is_overtaken(task, finish):
-                text = "the step %r of %s comes later in this replay than before, so as_completed may give its results in another order; it shuffles coroutines, so wrap them in asyncio.create_task, and let them wait only in steps"
-                type_name = self._level.actor.type_name
-                warn_once(f"order in {type_name}", text, plan.name, type_name)
-            if plan.signal is not None and (loser := races.forgotten_wait(task, plan.name, plan.signal)):
-                text = "the wait %r has lost its race but is still open, so it takes the next signal %r instead of %r at %s; cancel it, or await it again"
-                warn_once(f"loser {plan.place}", text, loser, plan.signal, plan.name, plan.place)
-        return races
+    def _enter_race(self, task: "asyncio.Task[Any]") -> None:
+        plan, races = self._plan, self._level.enter_race(task)
+        if plan.signal is not None and (loser := races.forgotten_wait(task, plan.name, plan.signal)):
+            text = "the wait %r has lost its race but is still open, so it takes the next signal %r instead of %r at %s; cancel it, or await it again"
+            warn_once(f"loser {plan.place}", text, loser, plan.signal, plan.name, plan.place)
+
+    async def _next_in_turn(self, step: _quark.OpenStep, task: "asyncio.Task[Any]", waiting: Any) -> Tuple[str, Any]:
+        """Returns what a step does next. In a race, its result or error waits for the earlier ones."""
+        try:
+            what, given = await waiting
+        except Exception as error:
+            if not isinstance(error, CallCancelledError) and (races := self._level.race_of(task)):
+                await races.take_turn(task, step)
+            raise
+        if what == "done" and (races := self._level.race_of(task)):
+            await races.take_turn(task, step)
+        return what, given
 
     def _begin(self, task: "Optional[asyncio.Task[Any]]") -> _quark.OpenStep:
         """Without a task, this thread blocks in it."""
