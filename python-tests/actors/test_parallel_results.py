@@ -1,10 +1,12 @@
 """However a job collects the results of its branches, each replay gets them in the same order."""
 
 import asyncio
+import contextlib
 import inspect
 import random
 import sys
 from asyncio import FIRST_COMPLETED, as_completed, create_task, wait
+from datetime import datetime, timezone
 
 import pytest
 
@@ -87,7 +89,45 @@ async def appended_by_tasks(branches):
         yield result
 
 
+async def through_a_queue(branches):
+    queue = asyncio.Queue(2)
+
+    async def produce(branch):
+        await queue.put(await branch)
+
+    async def consume():
+        results = []
+        while len(results) < len(ITEMS):
+            batch = [await queue.get()]
+            while not queue.empty():
+                batch.append(queue.get_nowait())
+            results += batch[::-1]  # So the bounds of a batch show.
+            await quark.step(f"save {len(results)}", take_a_while)
+        return results
+
+    for result in (await asyncio.gather(consume(), *map(produce, branches)))[0]:
+        yield result
+
+
+async def behind_a_lock(branches):
+    lock, buffer, results = asyncio.Lock(), [], []
+
+    async def produce(branch):
+        buffer.insert(0, await branch)
+        async with lock:
+            if buffer:
+                results.extend(buffer)
+                buffer.clear()
+                await quark.step(f"save {len(results)}", take_a_while)
+
+    await asyncio.gather(*map(produce, branches))
+    for result in results:
+        yield result
+
+
 COLLECTORS = [
+    through_a_queue,
+    behind_a_lock,
     completed,
     completed_after_gather,
     completed_after_a_step,
@@ -105,12 +145,14 @@ async def work(shape, name):
         await work("step", f"{name} b")
     elif shape == "nested":
         await asyncio.gather(asyncio.gather(work("step", name)))
-    else:
+    elif shape == "late":
+        await quark.sleep(name, until=datetime(2020, 1, 1, tzinfo=timezone.utc))
+    elif shape != "nothing":
         await quark.step(name, child if shape == "child" else take_a_while)
 
 
 @pytest.mark.parametrize("slots", [3, len(ITEMS)])
-@pytest.mark.parametrize("shapes", ["step", "child", "nested", "step chain nested child"])
+@pytest.mark.parametrize("shapes", ["step", "nested", "step chain nested child", "step step late nothing"])
 @pytest.mark.parametrize("collect", COLLECTORS)
 async def test_a_job_that_numbers_its_results_handles_each_once(quark_cluster, caplog, collect, shapes, slots):
     published, orders, kept = [], [], []
@@ -138,6 +180,79 @@ async def test_a_job_that_numbers_its_results_handles_each_once(quark_cluster, c
     assert sorted(published) == [*ITEMS]
     assert len(orders) > 2 and orders == [published[: len(order)] for order in orders]
     assert not [line for line in caplog.messages if "another order" in line]
+
+
+class UnknownLoop(asyncio.SelectorEventLoop):
+    def call_soon(self, *arguments, **options):
+        return super().call_soon(*arguments, **options)
+
+
+def run_twice(loops, cluster_name, function):
+    """Returns what it has returned in a job and in its replay."""
+    results = []
+
+    @quark.task(retry=quark.Retry(attempts=2, pauses=(0.001, 0.001)))
+    async def fails_once() -> None:
+        results.append(await function())
+        assert len(results) == 2
+
+    async def main():
+        url = f"memory://{cluster_name}"
+        async with quark.Silo(membership=url, storage=url, tasks=[fails_once]):
+            await (await fails_once.astart()).result(LIMIT)
+
+    with contextlib.closing(UnknownLoop() if loops == "unknown" else pytest.importorskip(loops).new_event_loop()) as loop:
+        loop.run_until_complete(main())
+    return results
+
+
+@pytest.mark.parametrize(("loops", "length"), [("asyncio", 100), ("uvloop", 100), ("unknown", 4)])
+def test_all_that_one_ending_sets_off_precedes_the_next(loops, length, cluster_name):
+    async def relay(left):
+        if left:
+            await create_task(relay(left - 1))
+
+    async def fan_out():
+        events = []
+
+        async def branch(item):
+            await quark.step(str(item), at_once)
+            events.append(item)
+            await relay(length)
+            events.append(item)
+
+        await asyncio.gather(*map(branch, ITEMS))
+        return events
+
+    first, second = run_twice(loops, cluster_name, fan_out)
+    assert first == second and first[::2] == first[1::2]
+
+
+@pytest.mark.parametrize("loops", ["asyncio", "uvloop"])
+@pytest.mark.parametrize("join", ["gather", *["group"] * hasattr(asyncio, "TaskGroup")])
+def test_a_plain_fan_out_ends_many_steps_in_an_iteration_also_beside_code_that_never_waits(loops, join, cluster_name):
+    async def fan_out():
+        iterations, endings = [], set()
+
+        async def spin():
+            while True:
+                iterations.append(await asyncio.sleep(0))
+
+        async def branch(item):
+            await quark.step(str(item), take_a_while)
+            endings.add(len(iterations))
+
+        spinner = create_task(spin())
+        if join == "gather":
+            await asyncio.gather(*map(branch, range(200)))
+        else:
+            async with asyncio.TaskGroup() as group:
+                for item in range(200):
+                    group.create_task(branch(item))
+        spinner.cancel()
+        return len(endings)
+
+    assert run_twice(loops, cluster_name, fan_out)[1] < 50
 
 
 async def use_asyncio(in_job: bool) -> None:

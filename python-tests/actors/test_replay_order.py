@@ -244,31 +244,23 @@ async def test_steps_that_end_in_the_same_instant_keep_their_order(quark_cluster
     assert orders == orders[:1] * 5 and not [line for line in caplog.messages if "another order" in line]
 
 
-@pytest.mark.parametrize("join", ["gather", "nested", *["group"] * hasattr(asyncio, "TaskGroup")])
-async def test_a_plain_fan_out_does_not_end_its_steps_one_at_a_time(quark_cluster, join):
-    seen_together, ended = [], []
-
-    async def one(name):
-        await quark.step(name, abs, 0)
-        ended.append(name)
-        await asyncio.sleep(0)
-        seen_together.append(ended[-1] != name)
-
-    async def some(prefix):
-        await asyncio.gather(*(one(f"{prefix} {number}") for number in range(3)))
+async def test_a_replay_does_not_expect_the_successor_of_a_sleep_before_its_end(quark_cluster, caplog):
+    async def sleeps(name):
+        for number in range(3):
+            await quark.sleep(f"{name} {number}", 100)
+            await quark.step(f"after {name} {number}", abs, 0)
 
     @quark.task(keep_jobs=30 * DAY)
-    async def fans_out() -> None:
-        if join == "group":
-            async with asyncio.TaskGroup() as group:
-                for name in "abc":
-                    group.create_task(one(name))
-        else:
-            await asyncio.gather(*map(one if join == "gather" else some, "abc"))
-        await quark.sleep("later", DAY)
+    async def naps() -> None:
+        await asyncio.gather(sleeps("a"), sleeps("b"))
+        await quark.sleep("later", 100)
 
-    await finish(quark_cluster, fans_out)
-    assert any(seen_together)
+    async with quark_cluster.silo("a", tasks=[naps]):
+        for _ in range(20):  # It depends on fractions of a millisecond.
+            job = await naps.astart()
+            await quark_cluster.advance(500)
+            await job.result(LIMIT)
+    assert "another order" not in caplog.text
 
 
 @pytest.mark.parametrize("loser", ["cancelled", "awaited again", "forgotten"])

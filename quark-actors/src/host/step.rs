@@ -224,10 +224,10 @@ impl Step {
         self.0.journal().enter_race(self.0.number);
     }
 
-    /// Returns true if the journal shows that a step is in a race whose other branches have not begun yet.
+    /// Returns true if the journal says when it ends. It may then be in a race whose other branches have not begun yet.
     #[must_use]
-    pub fn rejoins_race(&self) -> bool {
-        self.0.journal().rejoins_race(self.0.number)
+    pub fn has_finish(&self) -> bool {
+        self.0.journal().has_finish(&self.0.path)
     }
 
     /// Returns what identifies it within its run.
@@ -240,17 +240,6 @@ impl Step {
     #[must_use]
     pub fn follower(&self) -> Option<u64> {
         self.0.journal().follower_in_race(self.0.number)
-    }
-
-    /// Returns true if a step of its race has finished earlier, but has not begun in this run.
-    #[must_use]
-    pub fn is_behind_gap(&self) -> bool {
-        self.0.journal().is_behind_gap(self.0.number)
-    }
-
-    /// Stops expecting those steps.
-    pub fn skip_gaps(&self) {
-        self.0.journal().skip_gaps(self.0.number);
     }
 
     /// Returns false while a step of its race is open that has finished earlier.

@@ -156,7 +156,10 @@ impl StoreLink {
 
     /// Same as [`Moment::shown`], however old the last reading is; `None` without one.
     pub(crate) fn estimated_time(&self) -> Option<SystemTime> {
-        self.committer.estimated_time().map(|time| time + self.clock.ahead())
+        // In whole milliseconds, as there. Otherwise what follows a sleep could be dated before its end.
+        let ahead = self.clock.ahead();
+        let ahead = Duration::new(ahead.as_secs(), ahead.subsec_millis() * 1_000_000);
+        self.committer.estimated_time().map(|time| time + ahead)
     }
 
     fn moment(&self, real: SystemTime) -> Moment {

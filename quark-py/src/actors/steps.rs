@@ -289,8 +289,8 @@ impl OpenStep {
         self.0.enter_race();
     }
 
-    fn rejoins_race(&self) -> bool {
-        self.0.rejoins_race()
+    fn has_finish(&self) -> bool {
+        self.0.has_finish()
     }
 
     fn number(&self) -> u64 {
@@ -299,14 +299,6 @@ impl OpenStep {
 
     fn follower(&self) -> Option<u64> {
         self.0.follower()
-    }
-
-    fn is_behind_gap(&self) -> bool {
-        self.0.is_behind_gap()
-    }
-
-    fn skip_gaps(&self) {
-        self.0.skip_gaps();
     }
 
     fn is_first(&self) -> bool {

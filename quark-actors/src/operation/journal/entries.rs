@@ -192,7 +192,7 @@ pub(crate) struct Entry {
     /// For an outcome: it is that of a wait for a signal.
     #[prost(bool, tag = "32")]
     is_of_signal: bool,
-    /// For the outcome of a step in a race: see [`Finish`].
+    /// For the outcome of a step in a race, or a sleep that is over at once: see [`Finish`].
     #[prost(int64, optional, tag = "33")]
     finished: Option<i64>,
 }
@@ -367,7 +367,9 @@ impl Entry {
     }
 
     pub(super) fn with_finish(self, finish: Option<Finish>) -> Self {
-        Self { finished: finish.filter(|_| self.kind() == EntryKind::Outcome).map(Finish::time), ..self }
+        let is_last = self.kind() == EntryKind::Outcome || self.is_sleep;
+        let finish = finish.filter(|finish| is_last && matches!(finish, Finish::Outcome(_)));
+        Self { finished: finish.map(Finish::time), ..self }
     }
 
     pub(super) fn finish(&self) -> Option<Finish> {

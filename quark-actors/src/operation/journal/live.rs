@@ -16,6 +16,7 @@ use super::pace::{Slow, Stopwatches};
 use super::path::StepPath;
 use super::pending_entries::PendingEntries;
 use super::places::Places;
+use super::races::Finish;
 use super::signals::{Signal, name_in};
 use super::wait_order::Precedent;
 use super::way::{CATCHING_UP, Cancellation, LOOK, Way};
@@ -683,22 +684,12 @@ impl Journal {
         open.enter_race(step, entries);
     }
 
-    /// See [`OpenSteps::rejoins_race`].
-    pub(crate) fn rejoins_race(&self, step: u64) -> bool {
-        let Inner { open, entries, .. } = &mut *self.lock();
-        open.rejoins_race(step, entries)
+    pub(crate) fn has_finish(&self, path: &StepPath) -> bool {
+        self.lock().entries.finish_of(path).is_some()
     }
 
     pub(crate) fn follower_in_race(&self, step: u64) -> Option<u64> {
         self.lock().open.races().follower_of(step)
-    }
-
-    pub(crate) fn is_behind_gap(&self, step: u64) -> bool {
-        self.lock().open.races().is_behind_gap(step)
-    }
-
-    pub(crate) fn skip_gaps(&self, step: u64) {
-        self.lock().open.skip_gaps(step);
     }
 
     /// A job with a verdict gets its errors in an order of their own.
@@ -901,7 +892,17 @@ impl Journal {
     /// Returns an entry of this run as it is to be stored.
     pub(crate) fn stamped(&self, entry: &Entry, now: SystemTime) -> Entry {
         let inner = &mut *self.lock();
-        inner.open.note_finish(entry, || inner.entries.next_finish(to_millis(now) * 1_000));
+        if matches!(entry.kind(), EntryKind::Outcome | EntryKind::Wait | EntryKind::Attempt) {
+            let (path, now) = (entry.path(), to_millis(now) * 1_000);
+            let is_outcome = entry.kind() == EntryKind::Outcome;
+            let is_over = is_outcome || entry.finish().is_some_and(|end| end.time() <= now);
+            let finish = match inner.open.racer(&path) {
+                Some(_) if is_over => Some(inner.entries.next_finish(now)),
+                None if is_outcome => Some(Finish::EARLIEST),
+                _ => entry.finish(),
+            };
+            inner.open.set_finish(&path, finish);
+        }
         inner.stamped(entry.clone())
     }
 

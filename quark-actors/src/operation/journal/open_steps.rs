@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use quark_core::{Error, ErrorKind, Result};
 use tokio::sync::Notify;
 
-use super::entries::{Entries, Entry, EntryKind};
+use super::entries::{Entries, Entry};
 use super::past::{Aside, Past};
 use super::path::StepPath;
 use super::races::{Finish, Races};
@@ -227,7 +227,6 @@ impl OpenSteps {
         let Some(step) = self.steps.get_mut(&number) else { return };
         (step.attempt, step.names, step.is_finishing) = (step.attempt + 1, HashSet::new(), false);
         (step.past, step.skips) = (None, Vec::new());
-        self.races.end_attempt(number);
         for inner in std::mem::take(&mut step.inner) {
             self.end(inner);
         }
@@ -351,39 +350,10 @@ impl OpenSteps {
 
     pub(super) fn enter_race(&mut self, number: u64, entries: &Entries) {
         let Some(step) = self.steps.get(&number) else { return };
-        let level = step.path.outer();
-        let siblings = entries.within(&level).filter(|path| path.depth() == step.path.depth());
-        self.races.expect(step.outer, siblings.filter_map(|path| Some((entries.finish_of(path)?, path))));
         self.race(number, step.finish.or_else(|| entries.finish_of(&step.path)));
     }
 
-    /// Returns true if a step that seems to be alone has finished after one that has not begun. It is then in a race.
-    pub(super) fn rejoins_race(&mut self, number: u64, entries: &Entries) -> bool {
-        if self.steps.get(&number).and_then(|step| entries.finish_of(&step.path)).is_none() {
-            return false;
-        }
-        self.enter_race(number, entries);
-        if !self.races.is_behind_gap(number) {
-            self.leave_race(number);
-        }
-        self.races.has(number)
-    }
-
-    pub(super) fn skip_gaps(&mut self, number: u64) {
-        self.races.skip_gaps(number);
-    }
-
     /// Gives a step the finish of an entry that is on its way to the store.
-    pub(super) fn note_finish(&mut self, entry: &Entry, next_finish: impl FnOnce() -> Finish) {
-        let path = entry.path();
-        let finish = match entry.kind() {
-            EntryKind::Outcome => Some(self.racer(&path).map_or(Finish::EARLIEST, |_| next_finish())),
-            EntryKind::Wait | EntryKind::Attempt => entry.finish(),
-            _ => return,
-        };
-        self.set_finish(&path, finish);
-    }
-
     pub(super) fn set_finish(&mut self, path: &StepPath, finish: Option<Finish>) {
         if let Some(number) = self.racer(path) {
             self.race(number, finish);

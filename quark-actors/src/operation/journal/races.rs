@@ -2,10 +2,10 @@
 //!
 //! The store cannot give that order: commits overtake each other, and a sleep ends without one.
 //!
-//! 1. **The outcome of a racing step is stored with a [`Finish`]**, which is later than any before. That of a sleep is its time.
+//! 1. **The outcome of a racing step is stored with a [`Finish`]**, which is later than any before. That of a sleep is its time,
+//!    unless that was over when it began.
 //! 2. **Such a step ends after the open ones of its level with an earlier finish**, in the first run as in each replay.
 //! 3. **None waits for a step that has not begun**, or for a time that has not come. So no deploy makes this order hang.
-//! 4. **A stored step that has not begun leaves a *gap*.** The host lets the job's code run before it ends a step behind one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,28 +39,13 @@ pub(super) struct Races {
     steps: BTreeMap<u64, (u64, StepPath, Option<Finish>)>,
     outcomes: Queue,
     sleeps: Queue,
-    /// For each level that has asked, the stored steps that have not entered.
-    gaps: BTreeMap<u64, BTreeSet<(i64, StepPath)>>,
 }
 
 impl Races {
-    /// Reads the stored finishes of a level, once in each of its attempts.
-    pub(super) fn expect<'a>(&mut self, level: u64, stored: impl Iterator<Item = (Finish, &'a StepPath)>) {
-        let gaps = stored.map(|(finish, path)| (finish.time(), path.clone()));
-        self.gaps.entry(level).or_insert_with(|| gaps.collect());
-    }
-
-    pub(super) fn end_attempt(&mut self, level: u64) {
-        self.gaps.remove(&level);
-    }
-
     pub(super) fn enter(&mut self, step: u64, level: u64, path: &StepPath, finish: Option<Finish>) {
         self.steps.insert(step, (level, path.clone(), finish));
         if let Some(finish) = finish {
             self.queue_for(finish).insert((level, finish.time(), path.clone(), step));
-            if let Some(gaps) = self.gaps.get_mut(&level) {
-                gaps.remove(&(finish.time(), path.clone()));
-            }
         }
     }
 
@@ -97,23 +82,6 @@ impl Races {
         next.min().filter(|place| place.0 == *level).map(|place| place.3)
     }
 
-    pub(super) fn is_behind_gap(&self, step: u64) -> bool {
-        let Some((level, path, Some(finish))) = self.steps.get(&step) else { return false };
-        let first = self.gaps.get(level).and_then(BTreeSet::first);
-        first.is_some_and(|(time, other)| (*time, other) < (finish.time(), path))
-    }
-
-    /// Gives up the gaps before a step, as those of steps that a deploy has removed.
-    pub(super) fn skip_gaps(&mut self, step: u64) {
-        if let Some((level, path, Some(finish))) = self.steps.get(&step)
-            && let Some(gaps) = self.gaps.get_mut(level)
-        {
-            while gaps.first().is_some_and(|(time, other)| (*time, other) < (finish.time(), path)) {
-                gaps.pop_first();
-            }
-        }
-    }
-
     fn queue_for(&mut self, finish: Finish) -> &mut Queue {
         match finish {
             Finish::Outcome(_) => &mut self.outcomes,
@@ -148,22 +116,6 @@ mod tests {
             assert!(first == [next] && woken.contains(&next), "{first:?} {woken:?}");
             woken = races.leave(next);
         }
-    }
-
-    #[test]
-    fn a_gap_lasts_until_its_step_begins_or_is_skipped_and_returns_in_the_next_attempt() {
-        let (mut races, paths) = (Races::default(), ["a", "b", "c", "d"].map(Into::into));
-        let enter = |races: &mut Races, step: u8| {
-            races.expect(9, (0..).map(Outcome).zip(&paths));
-            races.enter(step.into(), 9, &paths[usize::from(step)], Some(Outcome(step.into())));
-            races.is_behind_gap(step.into())
-        };
-        assert!(enter(&mut races, 1) && enter(&mut races, 3));
-        races.skip_gaps(1);
-        assert!(!races.is_behind_gap(1) && races.is_behind_gap(3));
-        assert!(!enter(&mut races, 2) && !races.is_behind_gap(3));
-        races.end_attempt(9);
-        assert!(enter(&mut races, 3));
     }
 
     #[test]

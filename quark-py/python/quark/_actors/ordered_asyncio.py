@@ -10,7 +10,7 @@ import string
 import sys
 import threading
 import types
-from collections import deque
+import weakref
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import Any, Optional
 
@@ -141,16 +141,21 @@ class _OrderedSet(set[Any]):
     """Yields and pops its first members in their order, and then those that were added."""
 
     def __init__(self, members: Iterable[Any] = ()) -> None:
-        self._order = deque(members)
-        super().__init__(self._order)
+        members = list(members)
+        super().__init__(members)
+        self._order = [weakref.ref(one) for one in members]
+        #: Those before this index have been removed.
+        self._start = 0
 
     def __iter__(self) -> Iterator[Any]:
-        return iter([*filter(self.__contains__, self._order), *_in_order(self.difference(self._order))])
+        while self._start < len(self._order) and self._order[self._start]() not in self:
+            self._start += 1
+        places = range(self._start, len(self._order))
+        yield from (one for place in places if (one := self._order[place]()) in self)
+        yield from _in_order(self.difference(self._order[place]() for place in places))
 
     def pop(self) -> Any:
-        self._order = self._order or deque(self)
-        while self._order:
-            if (first := self._order.popleft()) in self:
-                self.remove(first)
-                return first
-        return self.pop() if self else super().pop()
+        for first in self:
+            self.remove(first)
+            return first
+        return super().pop()

@@ -71,6 +71,8 @@ class Level:
         self.has_failed: bool = False
         #: The tasks that are in one of its steps or waits, in their order.
         self._tasks: "Dict[asyncio.Task[Any], _quark.OpenStep]" = {}
+        #: Its own task, while that is one of them.
+        self._own_task: "Optional[asyncio.Task[Any]]" = None
         #: The tasks that have been in one, and have not ended.
         self._branches: "Set[asyncio.Task[Any]]" = set()
         #: Exists once its end has waited for those.
@@ -133,6 +135,9 @@ class Level:
     def is_in_step(self, task: "asyncio.Task[Any]") -> bool:
         return task in self._tasks
 
+    def stays_in_step(self, task: "asyncio.Task[Any]") -> bool:
+        return task in self._tasks and not _is_about_to_be_cancelled(task)
+
     def enter(self, task: "asyncio.Task[Any]", step: _quark.OpenStep, is_wait: bool) -> None:
         """Notes that a task is in a step or a wait, until it leaves."""
         if self.is_within_finished if is_wait else self._is_finishing:
@@ -140,6 +145,8 @@ class Level:
 
             raise asyncio.CancelledError("the job or the step that has created this task has ended")
         self._tasks[task] = step
+        if id(task) == self.task:
+            self._own_task = task
         if task not in self._branches:
             self._branches.add(task)
             task.add_done_callback(self._branch_ended)
@@ -149,11 +156,11 @@ class Level:
         if self._races is None:
             from .races import Races
 
-            self._races = Races(self.task)
-        # The oldest step may have begun before it could know of any branch.
-        for one in (next(iter(self._tasks)), task):
-            if one not in self._races:
-                self._races.enter(one, self._tasks[one])
+            self._races = Races(self)
+        # Its own step may have begun before it could know of any branch.
+        for one in (self._own_task, task):
+            if one is not None and (step := self._tasks.get(one)) is not None:
+                self._races.enter(one, step)
         return self._races
 
     def race_of(self, task: "asyncio.Task[Any]") -> "Optional[Races]":
@@ -166,6 +173,8 @@ class Level:
 
     def leave(self, task: "asyncio.Task[Any]") -> None:
         self._tasks.pop(task, None)
+        if task is self._own_task:
+            self._own_task = None
         if self._races is not None:
             self._races.leave(task)
         if self._all_left is not None and not self._tasks:

@@ -174,7 +174,7 @@ class _Entry(Coroutine[Any, Any, _Result]):
             step = self._begin(task)
             try:
                 self._level.enter(task, step, self._is_wait)
-                if self._plan.is_in_branch or step.rejoins_race():
+                if self._plan.is_in_branch or step.has_finish():
                     self._enter_race(task)
                 report: _Report = False
                 while True:
