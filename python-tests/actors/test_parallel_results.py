@@ -11,6 +11,7 @@ from datetime import datetime, timezone
 import pytest
 
 import quark
+from quark.admin import Admin
 from support import LIMIT
 
 DAY = 86_400
@@ -201,7 +202,9 @@ def run_twice(loops, cluster_name, function):
         async with quark.Silo(membership=url, storage=url, tasks=[fails_once]):
             await (await fails_once.astart()).result(LIMIT)
 
-    with contextlib.closing(UnknownLoop() if loops == "unknown" else pytest.importorskip(loops).new_event_loop()) as loop:
+    with contextlib.closing(
+        UnknownLoop() if loops == "unknown" else pytest.importorskip(loops).new_event_loop()
+    ) as loop:
         loop.run_until_complete(main())
     return results
 
@@ -253,6 +256,65 @@ def test_a_plain_fan_out_ends_many_steps_in_an_iteration_also_beside_code_that_n
         return len(endings)
 
     assert run_twice(loops, cluster_name, fan_out)[1] < 50
+
+
+@pytest.mark.parametrize("poll", ["wait", "gather"])
+def test_code_that_polls_does_not_keep_steps_from_ending(poll, cluster_name):
+    async def polls():
+        tasks = [create_task(work("step", str(item))) for item in ITEMS]
+        while not all(task.done() for task in tasks):
+            await (wait(tasks, timeout=0) if poll == "wait" else asyncio.gather(at_once(), at_once()))
+        return "ended"
+
+    assert run_twice("asyncio", cluster_name, polls) == ["ended"] * 2
+
+
+def test_a_cancelled_loser_leaves_its_step_before_the_next_one_ends(cluster_name):
+    async def races():
+        events = []
+
+        async def race(item):
+            loser = create_task(quark.step(f"slow {item}", asyncio.sleep, DAY))
+            await quark.step(f"fast {item}", asyncio.sleep, 0.01)
+            events.append(item)
+            loser.cancel()
+            await asyncio.gather(loser, return_exceptions=True)
+            events.append(item)
+
+        await asyncio.gather(*map(race, ITEMS))
+        return events
+
+    first, second = run_twice("asyncio", cluster_name, races)
+    assert first == second and first[::2] == first[1::2]
+
+
+@pytest.mark.parametrize("slots", [2, 3])
+async def test_a_retry_that_changes_the_order_of_stored_steps_says_so(quark_cluster, caplog, slots):
+    answers, last_has_ended = ["down", "1"], asyncio.Event()
+
+    @quark.task
+    async def imports() -> None:
+        semaphore = asyncio.Semaphore(slots)
+
+        async def branch(name, function):
+            async with semaphore:
+                await quark.step(name, function).retry(quark.Retry(attempts=1))
+            if name == "last":
+                last_has_ended.set()
+
+        functions = {"first": lambda: int(answers.pop(0)), "slow": last_has_ended.wait, "last": at_once}
+        error, *_ = await asyncio.gather(*map(branch, functions, functions.values()), return_exceptions=True)
+        if error:
+            raise error
+
+    async with quark_cluster.silo("a", tasks=[imports]):
+        job = await imports.astart()
+        with pytest.raises(quark.JobFailed):
+            await job.result(LIMIT)
+        await asyncio.to_thread(Admin(quark_cluster.url, "quark").jobs(imports).retry)
+        await quark_cluster.advance(60)
+        await job.result(LIMIT)
+    assert ("'last' in another order" in caplog.text) == (slots == 2)
 
 
 async def use_asyncio(in_job: bool) -> None:

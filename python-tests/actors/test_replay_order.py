@@ -244,25 +244,6 @@ async def test_steps_that_end_in_the_same_instant_keep_their_order(quark_cluster
     assert orders == orders[:1] * 5 and not [line for line in caplog.messages if "another order" in line]
 
 
-async def test_a_replay_does_not_expect_the_successor_of_a_sleep_before_its_end(quark_cluster, caplog):
-    async def sleeps(name):
-        for number in range(3):
-            await quark.sleep(f"{name} {number}", 100)
-            await quark.step(f"after {name} {number}", abs, 0)
-
-    @quark.task(keep_jobs=30 * DAY)
-    async def naps() -> None:
-        await asyncio.gather(sleeps("a"), sleeps("b"))
-        await quark.sleep("later", 100)
-
-    async with quark_cluster.silo("a", tasks=[naps]):
-        for _ in range(20):  # It depends on fractions of a millisecond.
-            job = await naps.astart()
-            await quark_cluster.advance(500)
-            await job.result(LIMIT)
-    assert "another order" not in caplog.text
-
-
 @pytest.mark.parametrize("loser", ["cancelled", "awaited again", "forgotten"])
 async def test_a_loser_that_would_take_the_signal_of_a_later_round_is_reported(quark_cluster, caplog, loser):
     @quark.task(keep_jobs=30 * DAY)

@@ -224,10 +224,10 @@ impl Step {
         self.0.journal().enter_race(self.0.number);
     }
 
-    /// Returns true if the journal says when it ends. It may then be in a race whose other branches have not begun yet.
+    /// Returns its place in the order, if that is stored. It may then be in a race whose other branches have not begun yet.
     #[must_use]
-    pub fn has_finish(&self) -> bool {
-        self.0.journal().has_finish(&self.0.path)
+    pub fn finish(&self) -> Option<i64> {
+        self.0.journal().finish_of(&self.0.path)
     }
 
     /// Returns what identifies it within its run.

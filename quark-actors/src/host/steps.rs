@@ -112,6 +112,12 @@ impl Steps {
         self.journal().finish(self.level);
     }
 
+    /// Returns true if the job had failed, and somebody has retried it.
+    #[must_use]
+    pub fn is_retried(&self) -> bool {
+        self.job().stored_job().row().state.retries > 0
+    }
+
     /// Says that the job's code ends with an error whose cause is the failure of this step. A retry then runs the step again.
     pub fn name_cause(&self, step: String) {
         self.journal().name_cause(step);

@@ -372,3 +372,21 @@ impl StoreLink {
         Ok((changes, first_due))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::MemoryStore;
+
+    #[tokio::test(start_paused = true)]
+    async fn on_a_test_clock_a_commit_is_not_dated_before_the_time_that_a_job_has_seen() {
+        let (store, clock): (Arc<dyn Store>, _) = (Arc::new(MemoryStore::default()), Clock::for_tests());
+        let link = StoreLink::for_tool(&store).on_clock(clock.clone());
+        link.now().await.unwrap();
+        for _ in 0..100 {
+            clock.advance(Duration::from_micros(370)).await;
+            let seen = whole_millis(link.estimated_time().unwrap());
+            assert!(seen <= link.now().await.unwrap().shown);
+        }
+    }
+}

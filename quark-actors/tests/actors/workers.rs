@@ -10,6 +10,7 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use quark_actors::host::{Options, TaskSlots};
 use quark_actors::jobs::{JobHandle, Jobs};
 use quark_actors::messages::{InOperation as _, Letter, Retry};
+use quark_actors::steps::child_step;
 use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome, RowChange};
 use quark_actors::storage::jobs::{JobChange, JobStore};
 use quark_actors::storage::queues::QueueStore;
@@ -292,4 +293,27 @@ async fn a_long_task_runs_without_other_suspects_before_it_is_given_up_but_besid
     for job in suspects.into_iter().chain([long]) {
         job.result::<()>(Some(120 * SECOND)).await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_suspect_with_live_code_does_not_hold_up_its_child_that_is_one_too() {
+    fn crash_twice(job: &Beside<()>) -> Result<()> {
+        let crash = Error::from("its process has died").with_retry_advice(RetryAdvice::Crash);
+        if job.operation().unwrap().attempt <= 2 { Err(crash) } else { Ok(()) }
+    }
+    let child = Task::new("child", |job: Beside<()>| async move { crash_twice(&job) });
+    let parent = Task::new("parent", |job: Beside<()>| async move {
+        crash_twice(&job)?;
+        tokio::select! {
+            result = child_step::<(), _>(&job, "part", Letter::task("child", ())) => result,
+            () = sleep(1_000 * SECOND) => Ok(()),
+        }
+    });
+    let tasks = [child, parent].map(|task| task.retry_policy(Retry::new().pauses(SECOND, SECOND)));
+    let world = World::new(false);
+    let options = Options { store: Some(world.store()), ..Options::default() };
+    let builder =
+        Silo::builder("a").membership("memory://parents".parse().unwrap()).network(&LoopbackNetwork::new());
+    let _silo = builder.tasks_with(options, 2, tasks).start().await.unwrap();
+    world.start(Letter::task("parent", ())).await.result::<()>(Some(50 * SECOND)).await.unwrap();
 }

@@ -197,6 +197,11 @@ impl Steps {
     fn compares_arguments(&self) -> bool {
         self.0.compares_arguments()
     }
+
+    #[getter]
+    fn is_retried(&self) -> bool {
+        self.0.is_retried()
+    }
 }
 
 /// Message, data, whether it is a refusal, the advice for the next attempt, and the code of an error that is its turn's own.
@@ -289,8 +294,8 @@ impl OpenStep {
         self.0.enter_race();
     }
 
-    fn has_finish(&self) -> bool {
-        self.0.has_finish()
+    fn finish(&self) -> Option<i64> {
+        self.0.finish()
     }
 
     fn number(&self) -> u64 {

@@ -684,8 +684,8 @@ impl Journal {
         open.enter_race(step, entries);
     }
 
-    pub(crate) fn has_finish(&self, path: &StepPath) -> bool {
-        self.lock().entries.finish_of(path).is_some()
+    pub(crate) fn finish_of(&self, path: &StepPath) -> Option<i64> {
+        self.lock().entries.finish_of(path).map(Finish::time)
     }
 
     pub(crate) fn follower_in_race(&self, step: u64) -> Option<u64> {
@@ -1034,6 +1034,11 @@ impl Journal {
 
     pub(crate) fn idleness(&self) -> &Idleness {
         &self.idleness
+    }
+
+    pub(crate) fn awaits_child(&self) -> bool {
+        let inner = self.lock();
+        inner.open.paths().any(|(path, _)| inner.entries.has_open_child(path))
     }
 
     pub(crate) fn is_resting(&self) -> bool {

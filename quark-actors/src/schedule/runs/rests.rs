@@ -64,6 +64,10 @@ impl<'a> Rests<'a> {
         loop {
             let rest = self.journal().rest_begins().await;
             (self.make_room)();
+            // Its child may be a suspect of the same crashes, and could not run beside it.
+            if self.job().read(|run| run.history().crashes > 0) && self.journal().awaits_child() {
+                self.acquitted.notify_one();
+            }
             tokio::select! {
                 biased;
                 () = self.journal().rest_ends(rest) => {}

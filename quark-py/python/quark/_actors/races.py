@@ -36,6 +36,9 @@ class Races:
         self._ready_code = ReadyCode(self._loop, level)
         #: The tasks that are in a step.
         self._tasks: set[asyncio.Task[Any]] = set()
+        #: Those that were cancelled, and are about to leave it.
+        self._unwinding: set[asyncio.Task[Any]] = set()
+        self._last_finish = 0
         #: For each signal, the name and the task of the last wait that has begun in a race.
         self._takers: dict[str, tuple[str, weakref.ref[asyncio.Task[Any]]]] = {}
         self._waiters: dict[Optional[int], _Waiter] = {}
@@ -52,6 +55,16 @@ class Races:
 
     def leave(self, task: "asyncio.Task[Any]") -> None:
         self._tasks.discard(task)
+        self._unwinding.discard(task)
+
+    def unwind(self, task: "asyncio.Task[Any]") -> None:
+        self._unwinding.add(task)
+
+    def is_overtaken(self, step: _quark.OpenStep) -> bool:
+        """Notes an ending. Returns whether a step with a later place has ended before."""
+        finish = step.finish() or self._last_finish
+        self._last_finish = max(self._last_finish, finish)
+        return finish < self._last_finish
 
     def forgotten_wait(self, task: "asyncio.Task[Any]", name: str, signal: str) -> Optional[str]:
         """Notes a new wait. Returns a loser of an earlier race that nobody awaits, and that would take its signal."""
@@ -89,9 +102,9 @@ class Races:
 
     async def _is_first_when_code_waits(self, task: "asyncio.Task[Any]", step: _quark.OpenStep) -> bool:
         async with self._lock:
-            while self._ready_code.precedes(task):
+            if await self._ready_code.outwait(task, self._unwinding):
                 self._streak = 0
-                await asyncio.sleep(0)
+            self._unwinding.clear()  # One that is still there takes long, as on a thread.
             return step.is_first()
 
     def _wake_followers(self, step: _quark.OpenStep) -> None:

@@ -1,14 +1,14 @@
 """Reads the queue of an event loop, to tell whether the code of a level is about to run."""
 
 import asyncio
+import contextlib
 import contextvars
 import gc
 import inspect
-import itertools
 import sys
 import weakref
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sized
 from typing import Any, Optional
 
 from .callbacks import group_of, only_keeps_books, waiters_of
@@ -19,8 +19,10 @@ from .step_levels import Level, level_in
 _WOKEN = -1
 #: It has only yielded, as with `sleep(0)`.
 _BUSY = -2
-#: Code that never waits must not hold up the steps. A kind is ignored once it has been found so often in a row.
-_PATIENCE = {_WOKEN: 1000, _BUSY: 16}
+#: The iterations for which an ending waits at most, so that code which polls cannot hold up the steps.
+_LONG_WAIT = 256
+#: The same once that has not been enough, for code that is only busy, and on an unknown kind of loop.
+_SHORT_WAIT = 16
 
 
 class ReadyCode:
@@ -29,22 +31,54 @@ class ReadyCode:
     def __init__(self, loop: asyncio.AbstractEventLoop, level: Level) -> None:
         self._queue = _queue_of(loop)
         self._reader = _readers.get(loop) or _readers.setdefault(loop, _Reader())
-        self._newest = self._reader.newest_of(level)
-        self._found: dict[int, int] = {}
-        #: On an unknown kind of loop, each ending waits for a fixed number of iterations.
-        self._guesses = itertools.cycle([True] * _PATIENCE[_BUSY] + [False])
+        self._queued = self._reader.queued_of(level)
+        #: The number of looks in a row that have found busy code.
+        self._busy_looks = 0
+        self._patience = _SHORT_WAIT if self._queue is None else _LONG_WAIT
 
-    def precedes(self, task: "asyncio.Task[Any]") -> bool:
-        """Returns whether the step of this task must wait for another iteration before it ends."""
+    async def outwait(self, task: "asyncio.Task[Any]", expected: Sized) -> bool:
+        """Lets it run before a task's step ends, until nothing is expected. Returns whether there was any."""
+        for waited in range(self._patience):
+            kinds = self._kinds_beside(task)
+            self._busy_looks = self._busy_looks + 1 if _BUSY in kinds else 0
+            if not expected and (not kinds or kinds == {_BUSY} and self._busy_looks > _SHORT_WAIT):
+                self._patience = _LONG_WAIT
+                return waited > 0
+            await asyncio.sleep(0)
+        self._patience = _SHORT_WAIT
+        return True
+
+    def _kinds_beside(self, task: "asyncio.Task[Any]") -> set[int]:
         if self._queue is None:
-            return next(self._guesses)
-        have_run = self._reader.read(self._queue)
-        for kind in [kind for kind, number in self._newest.items() if number <= have_run]:
-            del self._newest[kind]
+            return {_WOKEN}
+        kinds = self._queued.kinds_after(self._reader.read(self._queue))
         # A group that still waits for this task wakes nobody.
-        groups = {id(group_of(one)) for one in waiters_of(task)} if self._newest else ()
-        self._found = {kind: self._found.get(kind, 0) + 1 for kind in self._newest if kind not in groups}
-        return any(count <= _PATIENCE.get(kind, _PATIENCE[_WOKEN]) for kind, count in self._found.items())
+        return kinds and kinds - {id(group_of(one)) for one in waiters_of(task)}
+
+
+class _Queued:
+    """The callbacks of one level, by their numbers."""
+
+    def __init__(self) -> None:
+        self._newest_of_kinds: dict[int, int] = {}
+        #: The latest tasks that only go on within their steps, unless they are cancelled first.
+        self._in_steps: deque[tuple[int, weakref.ref[asyncio.Task[Any]]]] = deque(maxlen=128)
+
+    def add(self, number: int, callback: Any, arguments: Optional[tuple[Any, ...]], level: Level) -> None:
+        task = callback.__self__ if hasattr(getattr(callback, "__self__", None), "get_coro") else None
+        if task is not None and level.stays_in_step(task):
+            self._in_steps.append((number, weakref.ref(task)))
+        elif task is not None and _is_new(task.get_coro()):
+            self._newest_of_kinds[_WOKEN] = number
+        elif callback is not None and not only_keeps_books(callback):
+            self._newest_of_kinds[_kind_of(callback, arguments)] = number
+
+    def kinds_after(self, have_run: int) -> set[int]:
+        while self._in_steps and self._in_steps[0][0] <= have_run:
+            self._in_steps.popleft()
+        self._newest_of_kinds = {kind: number for kind, number in self._newest_of_kinds.items() if number > have_run}
+        is_cancelled = any(getattr(task(), "_must_cancel", False) for _, task in self._in_steps)
+        return {_WOKEN, *self._newest_of_kinds} if is_cancelled else {*self._newest_of_kinds}
 
 
 class _Reader:
@@ -53,11 +87,10 @@ class _Reader:
     def __init__(self) -> None:
         self._count = 0
         self._last: Callable[[], object] = lambda: None
-        self._newest: weakref.WeakKeyDictionary[Level, dict[int, int]] = weakref.WeakKeyDictionary()
+        self._levels: weakref.WeakKeyDictionary[Level, _Queued] = weakref.WeakKeyDictionary()
 
-    def newest_of(self, level: Level) -> dict[int, int]:
-        """Returns the number of its newest callback of each kind."""
-        return self._newest.setdefault(level, {})
+    def queued_of(self, level: Level) -> _Queued:
+        return self._levels.get(level) or self._levels.setdefault(level, _Queued())
 
     def read(self, queue: "deque[Any]") -> int:
         """Returns the number of the last callback that has run."""
@@ -68,9 +101,10 @@ class _Reader:
             begin -= 1
         for index in range(begin, end):
             self._count += 1
-            context, callback, arguments = _parts_of(queue[index])
-            if context and (level := level_in(context)) and (kind := _kind_of(callback, arguments, level)):
-                self.newest_of(level)[kind] = self._count
+            with contextlib.suppress(Exception):  # A callback may be a proxy, whose attributes raise anything.
+                context, callback, arguments = _parts_of(queue[index])
+                if context and (level := level_in(context)):
+                    self.queued_of(level).add(self._count, callback, arguments, level)
         if begin < end:
             # The callback of a socket comes again and again, so it cannot mark a place.
             mark = asyncio.get_running_loop().call_soon(int, context=contextvars.Context())
@@ -83,13 +117,9 @@ class _Reader:
 _readers: "weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Reader]" = weakref.WeakKeyDictionary()
 
 
-def _kind_of(callback: Any, arguments: Optional[tuple[Any, ...]], level: Level) -> Optional[int]:
-    """Returns None for what runs no code of the level."""
-    owner: Any = getattr(callback, "__self__", None)
-    if callback is None or asyncio.isfuture(owner) and level.stays_in_step(owner) or only_keeps_books(callback):
-        return None
+def _kind_of(callback: Any, arguments: Optional[tuple[Any, ...]]) -> int:
     if not arguments or not asyncio.isfuture(ended := arguments[0]) or not ended.done():
-        return _WOKEN if isinstance(owner, asyncio.Task) and _is_new(owner.get_coro()) else _BUSY
+        return _BUSY
     group = group_of(callback)
     return _WOKEN if group is None or ended.cancelled() or ended.exception() is not None else id(group)
 

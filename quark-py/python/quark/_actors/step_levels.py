@@ -163,6 +163,11 @@ class Level:
                 self._races.enter(one, step)
         return self._races
 
+    def unwind(self, task: "Optional[asyncio.Task[Any]]") -> None:
+        """Notes that a cancelled task waits for its attempt to end, which it will not have to in a replay."""
+        if task is not None and (races := self.race_of(task)):
+            races.unwind(task)
+
     def race_of(self, task: "asyncio.Task[Any]") -> "Optional[Races]":
         return self._races if self._races is not None and task in self._races else None
 

@@ -174,7 +174,7 @@ class _Entry(Coroutine[Any, Any, _Result]):
             step = self._begin(task)
             try:
                 self._level.enter(task, step, self._is_wait)
-                if self._plan.is_in_branch or step.has_finish():
+                if self._plan.is_in_branch or step.finish() is not None:
                     self._enter_race(task)
                 report: _Report = False
                 while True:
@@ -219,6 +219,12 @@ class _Entry(Coroutine[Any, Any, _Result]):
             raise
         if what == "done" and (races := self._level.race_of(task)):
             await races.take_turn(task, step)
+            if self._level.steps.is_retried and races.is_overtaken(step):
+                text = (
+                    "after its retry, a job of %s comes to the step %r in another order than before; "
+                    "that is harmless if steps are named by their items, but names from a counter now mean other items"
+                )
+                warn_once(f"order of {self._level.actor.type_name}", text, self._level.actor.type_name, self._plan.name)
         return what, given
 
     def _begin(self, task: "Optional[asyncio.Task[Any]]") -> _quark.OpenStep:
@@ -400,6 +406,7 @@ class Step(_Entry[_Result]):
                 return attempt.cancelled() or attempt.result()
         except asyncio.CancelledError:
             step.abandon()
+            self._level.unwind(asyncio.current_task())
             # A step with an undo goes on, because only its outcome tells whether it has taken effect.
             while self._plan.has_undo and not attempt.done() and not level.job.is_cancelled:
                 with contextlib.suppress(asyncio.CancelledError):
