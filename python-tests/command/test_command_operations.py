@@ -144,6 +144,10 @@ async def test_an_outage_is_mended_with_the_command(storage):
         assert await quark_("jobs", "retry", jobs[0].id, other) == "2 retried\n"
         assert await quark_("jobs", "retry", "Order", "--yes") == "the filter finds no job to retry\n"
         await asyncio.to_thread(until, lambda: list(ledger.values()) == [1] * 10)
+        # The ledger does not show the retried ones, which were charged before. The pause must find them ended.
+        await asyncio.gather(
+            *[silo.job(one.id).result(LIMIT) async for one in silo.jobs(Order)], return_exceptions=True
+        )
 
         assert await quark_("jobs", "pause", "Order") == "paused\n"
         await quark.start(silo.actor(Order, "20").fulfil, "ann")
