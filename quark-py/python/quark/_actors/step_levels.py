@@ -151,12 +151,10 @@ class Level:
             self._branches.add(task)
             task.add_done_callback(self._branch_ended)
 
-    def enter_race(self, task: "asyncio.Task[Any]") -> "Races":
+    def enter_race(self, task: "asyncio.Task[Any]", new_races: "Callable[[Level], Races]") -> "Races":
         """Has the step of a task end in the same order in each run."""
         if self._races is None:
-            from .races import Races
-
-            self._races = Races(self)
+            self._races = new_races(self)
         # Its own step may have begun before it could know of any branch.
         for one in (self._own_task, task):
             if one is not None and (step := self._tasks.get(one)) is not None:

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
     from typing_extensions import ParamSpec, Self
 
+    from .races import Races
 
     _Parameters = ParamSpec("_Parameters")
 
@@ -91,6 +92,12 @@ def _end_of(task: "asyncio.Task[Any]") -> "asyncio.Future[None]":
     ended = task.get_loop().create_future()
     task.add_done_callback(lambda _: None if ended.done() else ended.set_result(None))
     return ended
+
+
+def _new_races(level: Level) -> "Races":
+    from .races import Races
+
+    return Races(level)
 
 
 def _watch(job: Level, loop: "asyncio.AbstractEventLoop") -> None:
@@ -204,7 +211,7 @@ class _Entry(Coroutine[Any, Any, _Result]):
         await hold(self._level, reason)
 
     def _enter_race(self, task: "asyncio.Task[Any]") -> None:
-        plan, races = self._plan, self._level.enter_race(task)
+        plan, races = self._plan, self._level.enter_race(task, _new_races)
         if plan.signal is not None and (loser := races.forgotten_wait(task, plan.name, plan.signal)):
             text = "the wait %r has lost its race but is still open, so it takes the next signal %r instead of %r at %s; cancel it, or await it again"
             warn_once(f"loser {plan.place}", text, loser, plan.signal, plan.name, plan.place)
