@@ -288,6 +288,28 @@ def test_a_cancelled_loser_leaves_its_step_before_the_next_one_ends(cluster_name
     assert first == second and first[::2] == first[1::2]
 
 
+async def test_a_loser_that_is_cancelled_with_its_result_at_hand_does_so_too_beside_other_jobs(quark_cluster):
+    @quark.task
+    async def races() -> list[int]:
+        events = []
+
+        async def race(item):
+            both = [create_task(quark.step(f"{name} {item}", take_a_while)) for name in "ab"]
+            _, [loser] = await wait(both, return_when=FIRST_COMPLETED)
+            events.append(item)
+            loser.cancel()
+            await asyncio.gather(loser, return_exceptions=True)
+            events.append(item)
+
+        await asyncio.gather(*map(race, ITEMS))
+        return events
+
+    async with quark_cluster.silo("a", tasks=[races]):
+        for job in await asyncio.gather(*(races.astart() for _ in range(60))):
+            events = await job.result(LIMIT)
+            assert events[::2] == events[1::2]
+
+
 @pytest.mark.parametrize("slots", [2, 3])
 async def test_a_retry_that_changes_the_order_of_stored_steps_says_so(quark_cluster, caplog, slots):
     answers, last_has_ended = ["down", "1"], asyncio.Event()

@@ -218,7 +218,7 @@ impl Step {
         self.0.is_in_branch.store(true, Ordering::Relaxed);
     }
 
-    /// Says, before the first [`next`](Self::next), that the job's code can see whether it ends before others. The host then gives it
+    /// Says, as soon as the host knows of another branch, that the job's code can see whether it ends before others. The host then gives it
     /// the outcome only when the step [is first](Self::is_first).
     pub fn enter_race(&self) {
         self.0.journal().enter_race(self.0.number);
