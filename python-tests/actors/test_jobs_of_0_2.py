@@ -21,7 +21,7 @@ from command_for_tests import printed, wrong
 from jobs_of_0_2 import KEPT, LONG, STARTED, STEM, Declined, Order, Part
 from kept_stores import CLUSTER, LOADED, advance_to, run_sql
 from quark import _quark
-from quark._actors.jobs import step_infos
+from quark._workflows.jobs import step_infos
 from quark.admin import Admin
 from quark.testing import Cluster
 from sagas_of_0_2 import Saga

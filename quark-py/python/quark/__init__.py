@@ -135,13 +135,13 @@ if TYPE_CHECKING:
     from ._actors.collections import Log, Map
     from ._actors.following import Entries, States
     from ._actors.interleaving import interleaved, job
-    from ._actors.jobs import JobHandle, JobInfo, Jobs, StepInfo, last_job, start
+    from ._workflows.jobs import JobHandle, JobInfo, Jobs, StepInfo, last_job, start
     from ._actors.messages import enqueue
-    from ._actors.references import ref
+    from ._workflows.references import ref
     from ._actors.retries import Retry, RetryLater
-    from ._actors.step_levels import CurrentStep, current_step, in_job, is_replaying, skip_replayed
-    from ._actors.step_options import RESULT, Limit
-    from ._actors.steps import Step, Wait, sleep, step, until
+    from ._workflows.step_levels import CurrentStep, current_step, in_job, is_replaying, skip_replayed
+    from ._workflows.step_options import RESULT, Limit
+    from ._workflows.steps import Step, Wait, sleep, step, until
     from ._actors.times import cron
     from ._silo.asyncio_api import Client, Membership, Silo, Transport
     from ._tasks.external import external_task
@@ -157,13 +157,13 @@ else:
         **dict.fromkeys(("Log", "Map"), "_actors.collections"),
         **dict.fromkeys(("Entries", "States"), "_actors.following"),
         **dict.fromkeys(("Retry", "RetryLater"), "_actors.retries"),
-        **dict.fromkeys(("CurrentStep", "current_step", "in_job", "is_replaying", "skip_replayed"), "_actors.step_levels"),
-        **dict.fromkeys(("Step", "Wait", "sleep", "step", "until"), "_actors.steps"),
-        **dict.fromkeys(("RESULT", "Limit"), "_actors.step_options"),
-        **dict.fromkeys(("JobHandle", "JobInfo", "Jobs", "StepInfo", "last_job", "start"), "_actors.jobs"),
+        **dict.fromkeys(("CurrentStep", "current_step", "in_job", "is_replaying", "skip_replayed"), "_workflows.step_levels"),
+        **dict.fromkeys(("Step", "Wait", "sleep", "step", "until"), "_workflows.steps"),
+        **dict.fromkeys(("RESULT", "Limit"), "_workflows.step_options"),
+        **dict.fromkeys(("JobHandle", "JobInfo", "Jobs", "StepInfo", "last_job", "start"), "_workflows.jobs"),
         "cron": "_actors.times",
         "enqueue": "_actors.messages",
-        "ref": "_actors.references",
+        "ref": "_workflows.references",
         **dict.fromkeys(("Task", "task"), "_tasks.task"),
         "external_task": "_tasks.external",
         "BlockingJobHandle": "_tasks.handles",

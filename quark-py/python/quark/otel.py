@@ -223,7 +223,7 @@ def _is_interruption(job: Any, error: BaseException) -> bool:
 
 
 def _trace_steps(tracer: Tracer) -> None:
-    from ._actors.steps import Step
+    from ._workflows.steps import Step
 
     attempt, attempt_blocking, failed = Step._attempt, Step._do_blocking, Step._failed
 

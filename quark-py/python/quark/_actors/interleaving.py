@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from .._host.lifecycle import Job
     from .._quark import Bridge
     from .encoding import Values
-    from .step_levels import Level
+    from .._workflows.step_levels import Level
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 

@@ -6,7 +6,7 @@ from datetime import datetime, timezone
 from typing import Any
 
 from .. import _quark
-from .._actors.jobs import JobInfo, StepInfo, job_info, step_infos
+from .._workflows.jobs import JobInfo, StepInfo, job_info, step_infos
 from ..admin import Admin, _is_job
 from ..admin._selection import ACTIONS as BULK
 from ..admin._selection import announce

@@ -4,7 +4,7 @@ import time
 from collections.abc import Sequence
 from typing import Optional
 
-from .._actors.jobs import JobInfo, job_info
+from .._workflows.jobs import JobInfo, job_info
 from .._actors.refusals import JobFailed
 from .._quark import JobHandle
 from .._runtime.errors import InvalidArgumentError, QuarkTimeoutError

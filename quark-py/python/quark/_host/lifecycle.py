@@ -14,7 +14,7 @@ from .._actors.interleaving import NO_TURN, Turn, View
 from .._actors.messages import enqueue_in_turn
 from .._actors.refusals import ArgumentsError, failed_steps_in, failure, first_verdict, is_own, own
 from .._actors.retries import Retry, RetryLater, is_final, sole_member
-from .._actors.step_levels import order_asyncio, with_all_steps
+from .._workflows.step_levels import order_asyncio, with_all_steps
 from .._runtime import logging, requests
 from .._runtime.around import Run
 from .._runtime.contexts import separate

@@ -116,8 +116,8 @@ def _steps(stack: List[FrameType]) -> List[_Step]:
 
 def _level_of_attempt(frame: FrameType) -> Any:
     """An attempt of a step runs in a task or on a thread of its own, so the frames of its job do not lead to it."""
-    is_on_thread = _is_function(frame, "quark._actors.step_work", "run") and "level" in frame.f_code.co_freevars
-    return frame.f_locals.get("level") if is_on_thread or _is_function(frame, "quark._actors.steps", "_attempt") else None
+    is_on_thread = _is_function(frame, "quark._workflows.step_work", "run") and "level" in frame.f_code.co_freevars
+    return frame.f_locals.get("level") if is_on_thread or _is_function(frame, "quark._workflows.steps", "_attempt") else None
 
 
 def _is_function(frame: FrameType, module: str, *names: str) -> bool:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from .._actors.base import Actor, StateT, _Encoding
     from .._actors.following import States
-    from .._actors.jobs import JobHandle, Jobs, JobStatus
+    from .._workflows.jobs import JobHandle, Jobs, JobStatus
     from .._actors.proxies import ActorT, IfExists
     from .._tasks.task import Task
     from ..storage import Store
@@ -149,7 +149,7 @@ class Base:
         plain = _proxy_function()(self, actor, actor_id, timeout, one_way, encoding, idempotency_key, retry)
         if delay is None and priority is None and if_exists is None:
             return plain
-        from .._actors.references import with_terms
+        from .._workflows.references import with_terms
 
         return with_terms(plain, delay, priority, if_exists)
 
@@ -180,7 +180,7 @@ class Base:
         """Returns the handle of a job, whose result is read as ``returns``. ``timeout`` limits each question, except that about the
         result.
         """
-        from .._actors.jobs import handle_of
+        from .._workflows.jobs import handle_of
 
         stand_in.send_held_for(id)
         return handle_of(self, self._native.jobs(timeout).job(id), returns)
@@ -193,7 +193,7 @@ class Base:
         """Lists the jobs of a class, of a task, or of the type with this name, that have not ended or are remembered:
         ``async for job in silo.jobs(Order, status="failed")``, or ``for`` with a blocking silo or client.
         """
-        from .._actors.jobs import Jobs
+        from .._workflows.jobs import Jobs
 
         return Jobs(self, actor, status, timeout)
 

@@ -6,9 +6,9 @@ from typing import Any, Callable, Mapping, Optional, Sequence, Tuple
 
 from .. import _quark
 from .._actors import messages
-from .._actors.jobs import check_is_job
+from .._workflows.jobs import check_is_job
 from .._actors.proxies import Terms, Unconnected, target_of
-from .._actors.step_levels import running_job, running_task
+from .._workflows.step_levels import running_job, running_task
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.properties import cached_property
 from .._runtime.requests import current, running_cluster

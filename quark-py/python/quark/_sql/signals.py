@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Any, Callable, NamedTuple, Optional
 
 from .. import _quark
-from .._actors.jobs import asked, job_info, signal_fields
+from .._workflows.jobs import asked, job_info, signal_fields
 from .._runtime import logging
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from . import stand_in

@@ -18,7 +18,7 @@ from .._actors.base import Actor
 from .._actors.functions import member_of
 from .._actors.refusals import own
 from .._actors.retries import final
-from .._actors.step_levels import is_in_atomic_task, running_job, running_task
+from .._workflows.step_levels import is_in_atomic_task, running_job, running_task
 from .._runtime import logging, requests
 from .._runtime.errors import ConflictError, InvalidArgumentError
 from .._runtime.owner import running

@@ -2,7 +2,7 @@
 
 import re
 
-from .._actors.step_levels import note_effect
+from .._workflows.step_levels import note_effect
 from .._runtime.logging import warn_once
 from . import turns
 

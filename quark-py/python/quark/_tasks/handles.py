@@ -5,9 +5,9 @@ from datetime import datetime, timezone
 from typing import Any, Generic, Optional, TypeVar
 
 from .. import _quark
-from .._actors.jobs import JobHandle, JobInfo, JobStatus, NamesJob, StepInfo, asked, job_info
+from .._workflows.jobs import JobHandle, JobInfo, JobStatus, NamesJob, StepInfo, asked, job_info
 from .._actors.retries import final
-from .._actors.step_levels import running_task
+from .._workflows.step_levels import running_task
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Seconds
 from .._silo import stores

@@ -4,7 +4,7 @@ import functools
 from typing import Any, Optional
 
 from .. import _quark
-from .._actors.jobs import job_id_of
+from .._workflows.jobs import job_id_of
 from .._runtime.logging import logger
 from .._runtime.requests import running_cluster
 from .._silo import stores

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, Callable, Generic, Optional, TypeVar, ove
 
 from .. import _quark
 from .._actors import messages
-from .._actors.jobs import JobHandle, asked
+from .._workflows.jobs import JobHandle, asked
 from .._actors.proxies import IfExists, Startable, Target, Terms, Unconnected, id_text
 from .._actors.retries import Retry, final
-from .._actors.step_levels import note_effect
+from .._workflows.step_levels import note_effect
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import has_running_loop
 from .._runtime.requests import current

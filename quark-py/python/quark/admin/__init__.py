@@ -11,7 +11,7 @@ from typing import Any, Optional, Union
 
 from .. import _quark
 from .._actors.base import Actor
-from .._actors.jobs import JobInfo, NamesJob, job_id_of, job_info
+from .._workflows.jobs import JobInfo, NamesJob, job_id_of, job_info
 from .._actors.proxies import Startable, id_text
 from .._runtime.errors import InvalidArgumentError
 from .._silo import stores

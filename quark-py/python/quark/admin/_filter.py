@@ -10,7 +10,7 @@ from typing import Any, Callable, NamedTuple, Optional, Union
 import msgspec
 
 from .. import _quark
-from .._actors.jobs import JobInfo, JobStatus, job_info
+from .._workflows.jobs import JobInfo, JobStatus, job_info
 from .._runtime.errors import InvalidArgumentError
 from .._values.codecs import CODECS
 from .._values.messages import shortened

@@ -3,7 +3,7 @@
 from datetime import datetime, timezone
 from typing import NamedTuple, Optional
 
-from .._actors.jobs import JobInfo
+from .._workflows.jobs import JobInfo
 
 
 class Cause(NamedTuple):

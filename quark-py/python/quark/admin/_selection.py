@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import Callable, Optional
 
 from .. import _quark
-from .._actors.jobs import JobInfo
+from .._workflows.jobs import JobInfo
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._values.messages import shortened
 from ._filter import Filter, Found

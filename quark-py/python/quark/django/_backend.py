@@ -22,7 +22,7 @@ from django.utils.json import normalize_json
 from django.utils.module_loading import import_string
 
 from .. import _quark
-from .._actors.jobs import job_info
+from .._workflows.jobs import job_info
 from .._actors.refusals import ActorError, JobCancelled, JobFailed
 from .._actors.retries import Retry, RetryLater
 from .._runtime.errors import InvalidArgumentError

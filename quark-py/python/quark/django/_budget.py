@@ -14,7 +14,7 @@ from typing import Any, Callable
 
 from django.db import OperationalError, connections
 
-from .._actors.step_levels import running_job
+from .._workflows.step_levels import running_job
 from .._runtime import logging
 
 #: The seconds after which a turn fails, and a job says that it waits.

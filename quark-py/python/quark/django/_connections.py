@@ -12,7 +12,7 @@ from django.db import connections
 from django.db.backends.signals import connection_created
 from django.db.transaction import TransactionManagementError
 
-from .._actors.step_levels import running_task
+from .._workflows.step_levels import running_task
 from .._runtime.logging import logger
 from .._runtime.process import has_running_loop
 from .._runtime.requests import current_request

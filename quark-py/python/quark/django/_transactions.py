@@ -10,7 +10,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, transaction
 from django.utils.functional import Promise
 
-from .._actors.step_levels import is_in_atomic_task
+from .._workflows.step_levels import is_in_atomic_task
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
 from .._silo import local_cluster

@@ -15,7 +15,7 @@ from uuid import UUID
 from pydantic import BaseModel, TypeAdapter, ValidationError
 from pydantic_ai import ToolCallPart, ToolFailed
 
-from .._actors.step_levels import Level, current_level
+from .._workflows.step_levels import Level, current_level
 from .._runtime.logging import warn_once
 from ._stops import plain
 

@@ -12,9 +12,9 @@ from typing import Any, Dict, List, Optional, Tuple
 from pydantic_ai import ModelRetry, RunContext, ToolCallPart, ToolsetTool, UserError
 
 from .._actors.retries import Retry
-from .._actors.step_levels import Level, current_level
+from .._workflows.step_levels import Level, current_level
 from .._runtime.logging import warn_once
-from .._actors.steps import step
+from .._workflows.steps import step
 from .._values.messages import shortened
 from ._names import current_names
 from ._rounds import current_rounds

@@ -26,7 +26,7 @@ from pydantic_ai.agent import EventStreamHandler
 from pydantic_core import from_json, to_json
 
 from .._actors.collections import Log
-from .._actors.step_levels import Level, current_level
+from .._workflows.step_levels import Level, current_level
 from .._runtime.errors import QuarkError
 from .._runtime.requests import operation_id
 from ._names import unnumbered

@@ -36,8 +36,8 @@ from pydantic_ai.durable_exec import JSON_CODEC, BaseDurabilityCapability, CallT
 from pydantic_ai.exceptions import ToolRetriesExceeded, ToolRetryError
 from pydantic_ai.tool_manager import ToolManager, ValidatedToolCall
 
-from .._actors.step_levels import needs_steps
-from .._actors.steps import step
+from .._workflows.step_levels import needs_steps
+from .._workflows.steps import step
 from .._values.messages import shortened
 from . import _stops as stops
 from ._arguments import Asked, asked_of, restore_approved

@@ -22,10 +22,10 @@ from pydantic_ai.output import OutputContext
 from pydantic_ai.tool_manager import ToolManager
 from pydantic_ai.tools import AgentDepsT
 
-from .._actors.idleness import owns_its_branches
+from .._workflows.idleness import owns_its_branches
 from .._actors.retries import Retry, final
-from .._actors.step_levels import current_level, last_in_branch, needs_steps
-from .._actors.steps import sleep, step
+from .._workflows.step_levels import current_level, last_in_branch, needs_steps
+from .._workflows.steps import sleep, step
 from .._runtime.clock import now
 from .._runtime.requests import operation_id
 from .._runtime.types import Seconds

@@ -8,7 +8,7 @@ from pydantic_ai.durable_exec import is_non_retryable, model_error_retry_after
 
 from .._actors.refusals import StepFailed
 from .._actors.retries import Retry, RetryLater, is_final, sole_member
-from .._actors.step_levels import current_step
+from .._workflows.step_levels import current_step
 from .._runtime.errors import HandlerFailedError
 
 #: The longest pause, in seconds, that a provider can ask for.

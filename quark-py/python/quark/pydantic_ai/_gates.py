@@ -11,7 +11,7 @@ from typing import Any, Callable, Optional, TypeVar, Union
 
 from pydantic_ai import RunContext
 
-from .._actors.step_levels import current_level, state_reads
+from .._workflows.step_levels import current_level, state_reads
 
 _Result = TypeVar("_Result")
 

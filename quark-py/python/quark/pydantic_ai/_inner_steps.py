@@ -12,7 +12,7 @@ from pydantic_ai import UserError
 
 from .. import _quark
 from .._actors.retries import final
-from .._actors.step_levels import Level, current_level
+from .._workflows.step_levels import Level, current_level
 from .._runtime.logging import warn_once
 from ._chunks import chat_turn
 from ._gates import admit_step

@@ -14,7 +14,7 @@ from typing import Any, Iterator, Set
 from pydantic_ai import RunContext, UserError
 from pydantic_ai import durable_exec as library
 
-from .._actors.step_levels import Level, current_level
+from .._workflows.step_levels import Level, current_level
 
 _WORDS = {
     library.ModelRequestId: "model",

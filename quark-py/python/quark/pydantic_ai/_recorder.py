@@ -25,9 +25,9 @@ from pydantic_ai.durable_exec import JSON_CODEC, CallToolResult, is_non_retryabl
 
 from .._actors.refusals import ActorError, StepFailed, first_verdict
 from .._actors.retries import RetryLater, final, sole_member
-from .._actors.step_levels import current_level
-from .._actors.steps import step
-from .._actors.stored_steps import StoredSteps
+from .._workflows.step_levels import current_level
+from .._workflows.steps import step
+from .._workflows.stored_steps import StoredSteps
 from .._runtime.errors import QuarkError
 from ._chunks import Stopped
 from ._exchanges import Digests, Exchange

@@ -8,10 +8,10 @@ from typing import Any, Callable, NamedTuple, Optional
 
 from pydantic_ai import RunContext
 
-from .._actors.jobs import StepInfo
-from .._actors.step_levels import Level, current_level
-from .._actors.steps import step
-from .._actors.stored_steps import StoredSteps
+from .._workflows.jobs import StepInfo
+from .._workflows.step_levels import Level, current_level
+from .._workflows.steps import step
+from .._workflows.stored_steps import StoredSteps
 from ._names import current_names, purpose
 from ._parallel import ParallelCalls
 

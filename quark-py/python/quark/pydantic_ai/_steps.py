@@ -18,9 +18,9 @@ from pydantic_ai.durable_exec import (
 from .. import _quark
 from .._actors.refusals import StepFailed, members_of
 from .._actors.retries import Retry, final
-from .._actors.step_levels import current_level, current_step
-from .._actors.step_options import Limit
-from .._actors.steps import step
+from .._workflows.step_levels import current_level, current_step
+from .._workflows.step_options import Limit
+from .._workflows.steps import step
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Seconds
 from .._values.messages import shortened

@@ -9,8 +9,8 @@ from typing import Any
 
 from pydantic_ai import RunContext
 
-from .._actors.step_levels import current_level, last_in_branch
-from .._actors.steps import hold
+from .._workflows.step_levels import current_level, last_in_branch
+from .._workflows.steps import hold
 from ._changes import NOTE, ORIGIN, prompt_digest
 from ._names import current_names
 from ._rounds import current_rounds

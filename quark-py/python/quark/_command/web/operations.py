@@ -6,7 +6,7 @@ import time
 from datetime import datetime
 from typing import Any, Callable, Optional
 
-from ..._actors.jobs import JobInfo
+from ..._workflows.jobs import JobInfo
 from ..._runtime.errors import QuarkError
 from ...admin import Admin, JobSelection, Progress
 from ...admin._filter import Filter, Found

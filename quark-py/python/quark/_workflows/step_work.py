@@ -30,11 +30,11 @@ from .._values.codecs import CODECS
 from .._values.converter import Converter, Role
 from .._values.messages import name_of, problem, shortened
 from .called_jobs import after_check
-from .encoding import EMPTY, checked, is_hashable, own_method, result_converter
-from .functions import functions_of
-from .interleaving import Turn
-from .messages import Letter, letter_for
-from .proxies import Startable, Target, target_of
+from .._actors.encoding import EMPTY, checked, is_hashable, own_method, result_converter
+from .._actors.functions import functions_of
+from .._actors.interleaving import Turn
+from .._actors.messages import Letter, letter_for
+from .._actors.proxies import Startable, Target, target_of
 from .step_levels import Level
 from .step_options import Undo
 

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Any, Optional, TypeVar, Union, overload
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import is_async
 from .._runtime.types import ActorId, Seconds
-from .base import Actor
+from .._actors.base import Actor
 from .jobs import start
-from .proxies import IfExists, Startable, Target, Terms, Unconnected, proxy, target_of
+from .._actors.proxies import IfExists, Startable, Target, Terms, Unconnected, proxy, target_of
 
 if TYPE_CHECKING:
-    from .base import _Encoding
+    from .._actors.base import _Encoding
 
 ActorT = TypeVar("ActorT", bound=Actor[Any])
 

@@ -10,11 +10,11 @@ from .._runtime.requests import current
 from .._runtime.types import Seconds
 from .._values.codecs import CODECS
 from .._values.messages import problem, shortened
-from . import messages
-from .base import Actor
-from .encoding import EMPTY, checked, result_converter
-from .parameters import untyped
-from .proxies import Startable, Target, target_of
+from .._actors import messages
+from .._actors.base import Actor
+from .._actors.encoding import EMPTY, checked, result_converter
+from .._actors.parameters import untyped
+from .._actors.proxies import Startable, Target, target_of
 from .step_levels import note_effect
 
 if TYPE_CHECKING:

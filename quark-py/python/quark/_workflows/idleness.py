@@ -24,7 +24,7 @@ from .. import _quark
 from .._runtime.errors import QuarkError
 from .._runtime.event_loop import bridge
 from .._runtime.requests import encodable
-from .ordered_asyncio import Completions
+from .._fence.ordered_asyncio import Completions
 from .step_levels import Level, level_in
 
 #: A look at all tasks of a loop is followed by a pause that is this many times as long.

@@ -18,10 +18,10 @@ from .._runtime.owner import running, running_step
 from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
 from .._values.messages import shortened
-from .encoding import EMPTY, checked, result_converter
-from .interleaving import View
-from .refusals import failure, first_verdict, is_own
-from .retries import Retry, RetryLater, final, is_final, sole_member
+from .._actors.encoding import EMPTY, checked, result_converter
+from .._actors.interleaving import View
+from .._actors.refusals import failure, first_verdict, is_own
+from .._actors.retries import Retry, RetryLater, final, is_final, sole_member
 from .step_levels import CurrentStep, Level, check_unchanged, current_level, effect_so_far, last_in_branch, line_of_program, running_task
 from .step_options import Limit, Undo
 from .step_work import Misfit, Unstorable, Withdrawn, Work, results_of, returned_by, work_of
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from typing_extensions import ParamSpec, Self
 
-    from .races import Races
+    from .branch_order import Races
 
     _Parameters = ParamSpec("_Parameters")
 
@@ -95,7 +95,7 @@ def _end_of(task: "asyncio.Task[Any]") -> "asyncio.Future[None]":
 
 
 def _new_races(level: Level) -> "Races":
-    from .races import Races
+    from .branch_order import Races
 
     return Races(level)
 

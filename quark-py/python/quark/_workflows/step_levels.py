@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, List, NamedTup
 
 from .. import _quark
 from .._runtime.owner import running, running_step
-from .interleaving import View
-from .retries import final
+from .._actors.interleaving import View
+from .._actors.retries import final
 
 if TYPE_CHECKING:
     import asyncio
     import logging
 
     from .._host.lifecycle import Job
-    from .races import Races
+    from .branch_order import Races
 
 _Result = TypeVar("_Result")
 #: Their frames are left out when a line of the program is named.
@@ -352,7 +352,7 @@ def order_asyncio() -> None:
 
 @functools.lru_cache(maxsize=None)
 def _order_asyncio_once() -> None:
-    from . import ordered_asyncio
+    from .._fence import ordered_asyncio
 
     ordered_asyncio.install(in_job)
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sized
 from typing import Any, Optional
 
 from .callbacks import group_of, only_keeps_books, waiters_of
-from .step_levels import Level, level_in
+from .._workflows.step_levels import Level, level_in
 
 # The kinds of ready code. Any other number is the identity of a group that learns of a member's success.
 #: It has just been created, or a future has ended for which it waits.

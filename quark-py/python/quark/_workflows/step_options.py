@@ -9,7 +9,7 @@ from .._runtime.errors import InvalidArgumentError
 from .._runtime.requests import current
 from .._runtime.types import ActorId, Seconds
 from .._values.messages import shortened
-from .messages import Letter, check_takes_messages, letter_for, target_in
+from .._actors.messages import Letter, check_takes_messages, letter_for, target_in
 
 
 class Limit:

@@ -10,8 +10,8 @@ from typing import Any, NamedTuple, Optional
 
 from .. import _quark
 from .._runtime.event_loop import bridge
-from .callbacks import joiner_of, waiters_of
-from .ready_code import ReadyCode
+from .._fence.callbacks import joiner_of, waiters_of
+from .._fence.ready_code import ReadyCode
 from .step_levels import Level
 
 

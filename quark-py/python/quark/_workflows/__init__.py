@@ -1,0 +1,1 @@
+"""Jobs and what makes them workflows: their handles, steps, waits and children."""
