@@ -4,10 +4,10 @@ import time
 from collections.abc import Sequence
 from typing import Optional
 
-from .._workflows.jobs import JobInfo, job_info
 from .._actors.refusals import JobFailed
 from .._quark import JobHandle
 from .._runtime.errors import InvalidArgumentError, QuarkTimeoutError
+from .._workflows.jobs import JobInfo, job_info
 from ..blocking import Client
 from . import output, suggestions
 from .options import Options

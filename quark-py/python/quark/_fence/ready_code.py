@@ -11,8 +11,8 @@ from collections import deque
 from collections.abc import Callable, Sized
 from typing import Any, Optional
 
-from .callbacks import group_of, only_keeps_books, waiters_of
 from .._workflows.step_levels import Level, level_in
+from .callbacks import group_of, only_keeps_books, waiters_of
 
 # The kinds of ready code. Any other number is the identity of a group that learns of a member's success.
 #: It has just been created, or a future has ended for which it waits.

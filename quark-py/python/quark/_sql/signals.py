@@ -10,9 +10,9 @@ from collections.abc import Iterable
 from typing import Any, Callable, NamedTuple, Optional
 
 from .. import _quark
-from .._workflows.jobs import asked, job_info, signal_fields
 from .._runtime import logging
 from .._runtime.errors import InvalidArgumentError, QuarkError
+from .._workflows.jobs import asked, job_info, signal_fields
 from . import stand_in
 from .statements import Execute, Statement, explained
 

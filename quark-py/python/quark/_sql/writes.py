@@ -2,8 +2,8 @@
 
 import re
 
-from .._workflows.step_levels import note_effect
 from .._runtime.logging import warn_once
+from .._workflows.step_levels import note_effect
 from . import turns
 
 _WRITE = re.compile(

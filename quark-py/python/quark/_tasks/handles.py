@@ -5,15 +5,15 @@ from datetime import datetime, timezone
 from typing import Any, Generic, Optional, TypeVar
 
 from .. import _quark
-from .._workflows.jobs import JobHandle, JobInfo, JobStatus, NamesJob, StepInfo, asked, job_info
 from .._actors.retries import final
-from .._workflows.step_levels import running_task
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Seconds
 from .._silo import stores
 from .._silo.stores import Location
 from .._sql import stand_in, turns, uncommitted
 from .._sql.signals import Receiver, Signal
+from .._workflows.jobs import JobHandle, JobInfo, JobStatus, NamesJob, StepInfo, asked, job_info
+from .._workflows.step_levels import running_task
 from . import signalling
 from .definition import METHOD
 

@@ -4,12 +4,12 @@ import functools
 from typing import Any, Optional
 
 from .. import _quark
-from .._workflows.jobs import job_id_of
 from .._runtime.logging import logger
 from .._runtime.requests import running_cluster
 from .._silo import stores
 from .._sql import stand_in, turns
 from .._sql.signals import Receiver, Signal
+from .._workflows.jobs import job_id_of
 
 
 def running_framework() -> Optional[stores.Framework]:

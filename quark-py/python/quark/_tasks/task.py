@@ -10,10 +10,8 @@ from typing import TYPE_CHECKING, Any, Callable, Generic, Optional, TypeVar, ove
 
 from .. import _quark
 from .._actors import messages
-from .._workflows.jobs import JobHandle, asked
 from .._actors.proxies import IfExists, Startable, Target, Terms, Unconnected, id_text
 from .._actors.retries import Retry, final
-from .._workflows.step_levels import note_effect
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import has_running_loop
 from .._runtime.requests import current
@@ -22,6 +20,8 @@ from .._silo import stores
 from .._sql import outbox, turns
 from .._sql.signals import Receiver, Signal
 from .._values.messages import shortened
+from .._workflows.jobs import JobHandle, asked
+from .._workflows.step_levels import note_effect
 from . import signalling
 from .definition import METHOD, Definition, defined
 from .handles import BlockingJobHandle, TaskHandle

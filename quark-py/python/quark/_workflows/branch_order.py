@@ -9,9 +9,9 @@ import weakref
 from typing import Any, NamedTuple, Optional
 
 from .. import _quark
-from .._runtime.event_loop import bridge
 from .._fence.callbacks import joiner_of, waiters_of
 from .._fence.ready_code import ReadyCode
+from .._runtime.event_loop import bridge
 from .step_levels import Level
 
 

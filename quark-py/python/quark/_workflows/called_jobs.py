@@ -7,10 +7,10 @@ silos would start its child a second time.
 import contextlib
 from typing import Any, Callable
 
+from .._actors.proxies import Target, Unconnected
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
 from .._runtime.process import has_async_calls
-from .._actors.proxies import Target, Unconnected
 
 #: The types and methods about which a silo has answered.
 _known: set[tuple[str, str]] = set()

@@ -21,10 +21,10 @@ from collections.abc import Iterator
 from typing import Any, Optional
 
 from .. import _quark
+from .._fence.ordered_asyncio import Completions
 from .._runtime.errors import QuarkError
 from .._runtime.event_loop import bridge
 from .._runtime.requests import encodable
-from .._fence.ordered_asyncio import Completions
 from .step_levels import Level, level_in
 
 #: A look at all tasks of a loop is followed by a pause that is this many times as long.

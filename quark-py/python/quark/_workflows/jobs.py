@@ -1,20 +1,31 @@
 """Handles of jobs: start one, wait for its result in any process, look at its steps, or cancel it."""
 
+from collections.abc import AsyncIterator, Awaitable, Iterator
 from datetime import datetime, timezone
-from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Generic, Iterator, List, Literal, NamedTuple, Optional, Tuple, TypeVar, overload
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Callable,
+    Generic,
+    Literal,
+    NamedTuple,
+    Optional,
+    TypeVar,
+    overload,
+)
 
 from .. import _quark
+from .._actors import messages
+from .._actors.base import Actor
+from .._actors.encoding import EMPTY, checked, result_converter
+from .._actors.parameters import untyped
+from .._actors.proxies import Startable, Target, target_of
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import is_async
 from .._runtime.requests import current
 from .._runtime.types import Seconds
 from .._values.codecs import CODECS
 from .._values.messages import problem, shortened
-from .._actors import messages
-from .._actors.base import Actor
-from .._actors.encoding import EMPTY, checked, result_converter
-from .._actors.parameters import untyped
-from .._actors.proxies import Startable, Target, target_of
 from .step_levels import note_effect
 
 if TYPE_CHECKING:
@@ -45,7 +56,7 @@ class JobInfo(NamedTuple):
     #: The id of the job that has started it as a step.
     parent: Optional[str]
     #: The steps with an undo that may have taken effect, and were not undone.
-    doubts: Tuple[str, ...]
+    doubts: tuple[str, ...]
     #: While it waits: the name of the step or wait, or ``its next attempt``.
     waits_for: Optional[str] = None
     #: While it or one of its steps pauses after a failure, which is then the ``error``: the time of the next attempt.
@@ -58,7 +69,7 @@ class JobInfo(NamedTuple):
     #: Whether it is ``cancelled`` because it has not ended within its timeout.
     has_timed_out: bool = False
     #: The names of the signals that no wait has read, as of the end of its last run.
-    unread_signals: Tuple[str, ...] = ()
+    unread_signals: tuple[str, ...] = ()
 
 
 class StepInfo(NamedTuple):
@@ -66,8 +77,8 @@ class StepInfo(NamedTuple):
 
     #: Its name, behind those of its outer steps: ``agent/ask``.
     name: str
-    #: ``running``, ``waiting``, ``done``, ``refused``, ``failed`` or ``undone``; ``cancelled`` if the job's code has cancelled it, or it
-    #: was open when its job ended; ``skipped`` if a later run has left it out.
+    #: ``running``, ``waiting``, ``done``, ``refused``, ``failed`` or ``undone``; ``cancelled`` if the job's code has
+    #: cancelled it, or it was open when its job ended; ``skipped`` if a later run has left it out.
     status: str
     began: datetime
     ended: Optional[datetime]
@@ -92,12 +103,19 @@ def job_info(row: Any) -> JobInfo:
     return JobInfo._make([*row[:3], *_times(row[3:6]), *row[6:10], waits_for, *_times([retry_at]), *of_operators])
 
 
-def step_infos(rows: Any) -> List[StepInfo]:
-    return [StepInfo._make([*row[:2], *_times(row[2:5]), *row[5:8], CODECS[row[9]].plain(row[8]) if row[8] else None]) for row in rows]
+def step_infos(rows: Any) -> list[StepInfo]:
+    return [
+        StepInfo._make([*row[:2], *_times(row[2:5]), *row[5:8], CODECS[row[9]].plain(row[8]) if row[8] else None])
+        for row in rows
+    ]
 
 
-def asked(is_awaited: bool, ask: Optional[Callable[[Any], Any]], convert: Callable[[Any], Any] = lambda answer: answer) -> Any:
-    """Returns the converted answer of a native function that takes a bridge, or a coroutine of it. Without one, the answer is None."""
+def asked(
+    is_awaited: bool, ask: Optional[Callable[[Any], Any]], convert: Callable[[Any], Any] = lambda answer: answer
+) -> Any:
+    """Returns the converted answer of a native function that takes a bridge, or a coroutine of it. Without one, the
+    answer is None.
+    """
 
     async def on_loop() -> Any:
         from .._runtime.event_loop import bridge, wait_for
@@ -107,7 +125,7 @@ def asked(is_awaited: bool, ask: Optional[Callable[[Any], Any]], convert: Callab
     return on_loop() if is_awaited else convert(ask and ask(None))
 
 
-def signal_fields(name: str, value: object, key: Optional[str]) -> Tuple[str, bytes, Optional[str]]:
+def signal_fields(name: str, value: object, key: Optional[str]) -> tuple[str, bytes, Optional[str]]:
     """Returns a signal as the native module takes it, checked."""
     if key is not None and not isinstance(key, str):
         raise TypeError(f"idempotency_key={shortened(key)}: must be str")
@@ -137,10 +155,11 @@ def job_id_of(argument: str, job: object) -> str:
 
 
 class JobHandle(NamesJob, Generic[_Result]):
-    """Refers to a job, wherever it runs. Returned by :meth:`Task.astart`, :func:`start`, :func:`last_job` and :meth:`Silo.job`.
+    """Refers to a job, wherever it runs. Returned by :meth:`Task.astart`, :func:`start`, :func:`last_job` and
+    :meth:`Silo.job`.
 
-    With a blocking silo or client, its methods are called without ``await``. They raise :class:`InvalidArgumentError` if the job is
-    not known: it is remembered for the ``keep_jobs`` of its class after its end.
+    With a blocking silo or client, its methods are called without ``await``. They raise :class:`InvalidArgumentError`
+    if the job is not known: it is remembered for the ``keep_jobs`` of its class after its end.
     """
 
     def __init__(self, id: str, find: Callable[[], _quark.JobHandle], annotation: Any, is_awaited: bool) -> None:
@@ -155,23 +174,28 @@ class JobHandle(NamesJob, Generic[_Result]):
     def result(self, timeout: Optional[Seconds] = None) -> Awaitable[_Result]:
         """Waits until the job has ended, and returns its result.
 
-        Raises the job's refusal, :class:`JobFailed`, :class:`JobCancelled`, or :class:`QuarkTimeoutError`, after which the job goes on.
+        Raises the job's refusal, :class:`JobFailed`, :class:`JobCancelled`, or :class:`QuarkTimeoutError`, after which
+        the job goes on.
         """
         self._check_may_wait()
-        answer: Awaitable[_Result] = asked(self._is_awaited, lambda bridge: self._find().result(bridge, timeout), self._decoded)
+        answer: Awaitable[_Result] = asked(
+            self._is_awaited, lambda bridge: self._find().result(bridge, timeout), self._decoded
+        )
         return answer
 
     def _check_may_wait(self) -> None:
         """Raises an error where the wait could keep the job from running."""
 
-    def _decoded(self, answer: Tuple[str, bytes]) -> Any:
+    def _decoded(self, answer: tuple[str, bytes]) -> Any:
         encoding, data = answer
         if self._annotation in (None, type(None)) or not (data or encoding == "raw"):
             return None
         return checked(f"the job {self.id}", result_converter(self._annotation, encoding or "json"))(data)
 
     def status(self) -> Awaitable[JobStatus]:
-        """Returns ``queued``, ``running`` or ``waiting``; after its end ``done``, ``refused``, ``failed`` or ``cancelled``."""
+        """Returns ``queued``, ``running`` or ``waiting``; after its end ``done``, ``refused``, ``failed`` or
+        ``cancelled``.
+        """
         answer: Awaitable[JobStatus] = asked(self._is_awaited, self._find().info, lambda row: job_info(row).status)
         return answer
 
@@ -180,14 +204,14 @@ class JobHandle(NamesJob, Generic[_Result]):
         answer: Awaitable[JobInfo] = asked(self._is_awaited, self._find().info, job_info)
         return answer
 
-    def steps(self) -> Awaitable[List[StepInfo]]:
+    def steps(self) -> Awaitable[list[StepInfo]]:
         """Returns the steps and waits that the job has stored, in the order of their first entries."""
-        answer: Awaitable[List[StepInfo]] = asked(self._is_awaited, self._find().steps, step_infos)
+        answer: Awaitable[list[StepInfo]] = asked(self._is_awaited, self._find().steps, step_infos)
         return answer
 
     def signal(self, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> Awaitable[None]:
-        """Stores a value with the job, for its :func:`until`, now or later. The job takes one signal of this name for each
-        ``idempotency_key``.
+        """Stores a value with the job, for its :func:`until`, now or later. The job takes one signal of this name for
+        each ``idempotency_key``.
 
         Raises :class:`InvalidArgumentError` if the job has ended.
         """
@@ -196,8 +220,8 @@ class JobHandle(NamesJob, Generic[_Result]):
         return answer
 
     def cancel(self) -> Awaitable[None]:
-        """Cancels the job, unless it has ended. From the return on, no step with an undo and no child begins. The job ends when those
-        that have begun have, and sends its undos.
+        """Cancels the job, unless it has ended. From the return on, no step with an undo and no child begins. The job
+        ends when those that have begun have, and sends its undos.
         """
         answer: Awaitable[None] = asked(self._is_awaited, self._find().cancel)
         return answer
@@ -207,16 +231,21 @@ class JobHandle(NamesJob, Generic[_Result]):
 
 
 class Jobs:
-    """The jobs of a type, in no order. Returned by :meth:`Silo.jobs`. It is no snapshot: a job that ends meanwhile may come twice, or
-    not at all.
+    """The jobs of a type, in no order. Returned by :meth:`Silo.jobs`. It is no snapshot: a job that ends meanwhile may
+    come twice, or not at all.
     """
 
     def __init__(self, caller: Any, actor: Any, status: Optional[str], timeout: Optional[Seconds]) -> None:
         if isinstance(actor, Startable):
             actor = actor._quark_target().actor_type
         if not (isinstance(actor, str) or isinstance(actor, type) and issubclass(actor, Actor)):
-            raise TypeError(f"actor={shortened(actor)}: must be a subclass of quark.Actor or the name of a type, or a task")
-        self._caller, self._pages = caller, caller._native.jobs(timeout).list(getattr(actor, "type_name", actor), status)
+            raise TypeError(
+                f"actor={shortened(actor)}: must be a subclass of quark.Actor or the name of a type, or a task"
+            )
+        self._caller, self._pages = (
+            caller,
+            caller._native.jobs(timeout).list(getattr(actor, "type_name", actor), status),
+        )
 
     def __iter__(self) -> Iterator[JobInfo]:
         if is_async(self._caller):
@@ -245,7 +274,9 @@ def check_is_job(target: Target) -> None:
 
 
 def _handle(target: Target, native: Optional[_quark.JobHandle]) -> Optional[JobHandle[Any]]:
-    return native and handle_of(target.caller, native, EMPTY if target.method is None else target.method.signature.return_annotation)
+    return native and handle_of(
+        target.caller, native, EMPTY if target.method is None else target.method.signature.return_annotation
+    )
 
 
 def handle_of(caller: Any, native: _quark.JobHandle, annotation: Any) -> JobHandle[Any]:
@@ -258,12 +289,15 @@ def start(
     method: "Callable[_Parameters, Awaitable[_Other]]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs"
 ) -> Awaitable[JobHandle[_Other]]: ...
 @overload
-def start(method: "Callable[_Parameters, _Other]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> Awaitable[JobHandle[_Other]]: ...
+def start(
+    method: "Callable[_Parameters, _Other]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs"
+) -> Awaitable[JobHandle[_Other]]: ...
 
 
 def start(method: Callable[..., Any], /, *values: Any, **names: Any) -> Any:
-    """Starts a job from outside of turns, and returns its handle once it is stored: ``job = await quark.start(order.fulfil, "tea")``,
-    or without ``await`` if the proxy is that of a blocking silo or client.
+    """Starts a job from outside of turns, and returns its handle once it is stored:
+    ``job = await quark.start(order.fulfil, "tea")``, or without ``await`` if the proxy is that of a blocking silo or
+    client.
 
     If the proxy has an ``idempotency_key`` that the job has had before, the handle is that of the first job.
     """
@@ -287,10 +321,15 @@ def last_job(method: Callable[..., _Other], /) -> Awaitable[Optional[JobHandle[_
 
 
 def last_job(method: Callable[..., Any], /) -> Any:
-    """Returns the handle of the newest job of a method that its actor has or remembers, or None: ``await quark.last_job(order.fulfil)``."""
+    """Returns the handle of the newest job of a method that its actor has or remembers, or None:
+    ``await quark.last_job(order.fulfil)``.
+    """
     target = _job_of(method, "last_job(order.fulfil)")
     if target.is_task:
-        raise TypeError(f"method={target.actor_type!r}: is a task; keep the id of its handle, and give that to {target.actor_type}.job")
+        raise TypeError(
+            f"method={target.actor_type!r}: is a task; "
+            f"keep the id of its handle, and give that to {target.actor_type}.job"
+        )
 
     def ask(bridge: Any) -> Any:
         return target.caller._native.jobs(target.timeout).last(bridge, target.actor_type, target.actor_id, target.name)

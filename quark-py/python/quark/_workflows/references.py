@@ -3,12 +3,12 @@
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any, Optional, TypeVar, Union, overload
 
+from .._actors.base import Actor
+from .._actors.proxies import IfExists, Startable, Target, Terms, Unconnected, proxy, target_of
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import is_async
 from .._runtime.types import ActorId, Seconds
-from .._actors.base import Actor
 from .jobs import start
-from .._actors.proxies import IfExists, Startable, Target, Terms, Unconnected, proxy, target_of
 
 if TYPE_CHECKING:
     from .._actors.base import _Encoding

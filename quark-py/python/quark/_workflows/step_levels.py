@@ -5,13 +5,13 @@ import contextvars
 import functools
 import sys
 import time
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Dict, List, NamedTuple, Optional, Set, Tuple, TypeVar
+from collections.abc import Awaitable, Iterator
+from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional, TypeVar
 
 from .. import _quark
-from .._runtime.owner import running, running_step
 from .._actors.interleaving import View
 from .._actors.retries import final
+from .._runtime.owner import running, running_step
 
 if TYPE_CHECKING:
     import asyncio
@@ -23,8 +23,11 @@ if TYPE_CHECKING:
 _Result = TypeVar("_Result")
 #: Their frames are left out when a line of the program is named.
 _LIBRARIES = ("quark", "django", "sqlalchemy", "contextlib", "asgiref", "functools")
-#: In a branch: the identity of its level, and the name of the last step that it has passed, which tells it from the others.
-last_in_branch: "contextvars.ContextVar[Tuple[int, str]]" = contextvars.ContextVar("quark_last_in_branch", default=(0, ""))
+#: In a branch: the identity of its level, and the name of the last step that it has passed, which tells it from the
+#: others.
+last_in_branch: "contextvars.ContextVar[tuple[int, str]]" = contextvars.ContextVar(
+    "quark_last_in_branch", default=(0, "")
+)
 
 
 class CurrentStep(NamedTuple):
@@ -44,18 +47,24 @@ class Level:
     #: Only for a job: its event loop answers whether it is idle.
     has_witness: bool = False
     #: That loop and the source of the questions, until a step may have to wait. Only one thread can take them.
-    unused_witness: "Iterator[Tuple[asyncio.AbstractEventLoop, _quark.Witness]]" = iter(())
+    unused_witness: "Iterator[tuple[asyncio.AbstractEventLoop, _quark.Witness]]" = iter(())
 
     def __init__(
-        self, job: "Job", actor: Any, steps: _quark.Steps, step: Optional[CurrentStep] = None, outer: "Optional[Level]" = None
+        self,
+        job: "Job",
+        actor: Any,
+        steps: _quark.Steps,
+        step: Optional[CurrentStep] = None,
+        outer: "Optional[Level]" = None,
     ) -> None:
-        # Not the view, which has the level: such a cycle would keep the job's arguments and results until the next garbage collection.
-        self.job: "Job" = job
+        # Not the view, which has the level: such a cycle would keep the job's arguments and results until the next
+        # garbage collection.
+        self.job: Job = job
         self.actor: Any = actor
         self.steps: _quark.Steps = steps
         self.step: Optional[CurrentStep] = step
         #: The levels around it.
-        self._chain: List[Level] = [] if outer is None else [outer, *outer._chain]
+        self._chain: list[Level] = [] if outer is None else [outer, *outer._chain]
         #: False within a step whose options allow no inner one.
         self.takes_steps = True
         #: When the attempt has begun; None while it waits for a thread.
@@ -70,21 +79,21 @@ class Level:
         #: Its code has ended with an error, or was interrupted.
         self.has_failed: bool = False
         #: The tasks that are in one of its steps or waits, in their order.
-        self._tasks: "Dict[asyncio.Task[Any], _quark.OpenStep]" = {}
+        self._tasks: dict[asyncio.Task[Any], _quark.OpenStep] = {}
         #: Its own task, while that is one of them.
-        self._own_task: "Optional[asyncio.Task[Any]]" = None
+        self._own_task: Optional[asyncio.Task[Any]] = None
         #: The tasks that have been in one, and have not ended.
-        self._branches: "Set[asyncio.Task[Any]]" = set()
+        self._branches: set[asyncio.Task[Any]] = set()
         #: Exists once its end has waited for those.
-        self._all_left: "Optional[asyncio.Event]" = None
+        self._all_left: Optional[asyncio.Event] = None
         #: Exists once a branch has begun a step.
-        self._races: "Optional[Races]" = None
+        self._races: Optional[Races] = None
         #: The names of the steps that were made and have not begun, by identity.
-        self.unawaited: Dict[int, str] = {}
+        self.unawaited: dict[int, str] = {}
         #: The name of one that never will.
         self.dropped: Optional[str] = None
         #: The names of those that have begun.
-        self.begun: Set[str] = set()
+        self.begun: set[str] = set()
         #: Gets the name of each that is about to begin, and may raise to prevent that.
         self.before_step: Optional[Callable[[str], None]] = None
 
@@ -93,8 +102,9 @@ class Level:
         return self._chain[-1] if self._chain else self
 
     def misuse(self, problem: str) -> TypeError:
-        """Returns the error for a step or a wait that is written wrongly. It ends a new job of a task, whose further attempts would only
-        repeat its side effects. A job that is under way keeps its attempts, so that the rollback of a bad deploy can save it.
+        """Returns the error for a step or a wait that is written wrongly. It ends a new job of a task, whose further
+        attempts would only repeat its side effects. A job that is under way keeps its attempts, so that the rollback of
+        a bad deploy can save it.
         """
         request = self.job.request
         is_new = request is not None and request.attempt == 1 and not self.steps.has_any
@@ -103,7 +113,9 @@ class Level:
     def check_awaited(self, is_over: bool) -> None:
         name = next(iter(self.unawaited.values())) if is_over and self.unawaited else self.dropped
         if name is not None:
-            raise self.misuse(f"the step {name!r} was never awaited, so it has not run; in a `def` function, end it with .blocking()")
+            raise self.misuse(
+                f"the step {name!r} was never awaited, so it has not run; in a `def` function, end it with .blocking()"
+            )
 
     def time_left(self) -> Optional[float]:
         """Returns the seconds until the timeout of the attempt, if it has one."""
@@ -124,7 +136,9 @@ class Level:
         return has_others and any(other is not task and not other.done() for other in self._branches)
 
     def has_cancelled_branch(self, task: "asyncio.Task[Any]") -> bool:
-        """Returns whether this task is its own, and another one is in a step only because it has not run since its cancellation."""
+        """Returns whether this task is its own, and another one is in a step only because it has not run since its
+        cancellation.
+        """
         return bool(self._tasks) and id(task) == self.task and any(map(_is_about_to_be_cancelled, self._tasks))
 
     @property
@@ -185,8 +199,8 @@ class Level:
                 self._all_left.set()
 
     async def finish(self, has_succeeded: bool) -> None:
-        """Ends the steps that other tasks are in, and lets them begin no more. After a success, only what waits is ended, so that no
-        work is lost.
+        """Ends the steps that other tasks are in, and lets them begin no more. After a success, only what waits is
+        ended, so that no work is lost.
         """
         self.has_failed = not has_succeeded
         if not self.unawaited and (not self._branches or [*map(id, self._branches)] == [self.task]):
@@ -227,7 +241,9 @@ def _job_view() -> Optional[View]:
 
 
 def level_in(context: contextvars.Context) -> Optional[Level]:
-    """Returns the level to which the code of a context belongs, also within turns; None before the first step of a job."""
+    """Returns the level to which the code of a context belongs, also within turns; None before the first step of a
+    job.
+    """
     owner: Any = context.get(running)
     level: Optional[Level] = context.get(running_step)
     view = owner.ticket._view if getattr(owner, "ticket", None) is not None else owner
@@ -237,16 +253,16 @@ def level_in(context: contextvars.Context) -> Optional[Level]:
 
 
 def in_job() -> bool:
-    """Returns whether the running code can begin steps: it belongs to a job that runs, and is within no turn, and within no step that
-    can contain none.
+    """Returns whether the running code can begin steps: it belongs to a job that runs, and is within no turn, and
+    within no step that can contain none.
     """
     view, level = _job_view(), running_step.get()
     return view is not None and view.job.actor_id is not None and (level is None or level.takes_steps)
 
 
 def needs_steps() -> bool:
-    """Same as `in_job`, but also true in a branch that outlives an interrupted run. Its steps fail, so it has no effect that the next
-    run would have again.
+    """Same as `in_job`, but also true in a branch that outlives an interrupted run. Its steps fail, so it has no effect
+    that the next run would have again.
     """
     view, level = _job_view(), running_step.get()
     is_left_over = view is not None and view.level is not None and view.level.has_failed
@@ -260,7 +276,9 @@ def current_step() -> Optional[CurrentStep]:
 
 
 def is_replaying() -> bool:
-    """Returns whether the running code of a job only repeats what an earlier run has done, on its way to a stored step."""
+    """Returns whether the running code of a job only repeats what an earlier run has done, on its way to a stored
+    step.
+    """
     view, level = _job_view(), running_step.get()
     if view is None or view.job.actor_id is None:
         return False
@@ -268,7 +286,9 @@ def is_replaying() -> bool:
 
 
 def skip_replayed(record: "logging.LogRecord") -> bool:
-    """A filter of ``logging`` that drops what a job logs again when it resumes: ``handler.addFilter(quark.skip_replayed)``."""
+    """A filter of ``logging`` that drops what a job logs again when it resumes:
+    ``handler.addFilter(quark.skip_replayed)``.
+    """
     return record.name.startswith("quark.") or not is_replaying()
 
 
@@ -321,7 +341,7 @@ def check_unchanged() -> None:
         view.check_unchanged()
 
 
-def effect_so_far() -> Optional[Tuple[str, str]]:
+def effect_so_far() -> Optional[tuple[str, str]]:
     view = _job_view()
     return None if view is None else view.effect
 
@@ -331,7 +351,10 @@ def current_level(what: str) -> Level:
     if view is None:
         ticket = getattr(running.get(), "ticket", None)
         if ticket is None:
-            advice = "and this code is none; give the method @quark.job, and enqueue it, or give the function @quark.task, and start it"
+            advice = (
+                "and this code is none; give the method @quark.job, and enqueue it, or give the function "
+                "@quark.task, and start it"
+            )
         elif ticket.is_atomic:
             advice = "not within an atomic function; make that function a step of a task that is not atomic"
         else:
@@ -350,7 +373,7 @@ def order_asyncio() -> None:
         _order_asyncio_once()
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _order_asyncio_once() -> None:
     from .._fence import ordered_asyncio
 

@@ -1,15 +1,16 @@
 """The options of steps that reach beyond their job: limits, and undos."""
 
 import copy
-from typing import Any, Mapping, Optional, Sequence, Tuple
+from collections.abc import Mapping, Sequence
+from typing import Any, Optional
 from uuid import UUID
 
 from .. import _quark
+from .._actors.messages import Letter, check_takes_messages, letter_for, target_in
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.requests import current
 from .._runtime.types import ActorId, Seconds
 from .._values.messages import shortened
-from .._actors.messages import Letter, check_takes_messages, letter_for, target_in
 
 
 class Limit:
@@ -21,13 +22,15 @@ class Limit:
     Steps wait in order. Each key in brackets has the whole numbers for itself. A step may have several limits.
     """
 
-    def __init__(self, name: str, *, at_once: Optional[int] = None, rate: Optional[int] = None, per: Optional[Seconds] = None) -> None:
+    def __init__(
+        self, name: str, *, at_once: Optional[int] = None, rate: Optional[int] = None, per: Optional[Seconds] = None
+    ) -> None:
         _check_numbers(at_once, rate)
         if (rate is None) != (per is None):
             raise InvalidArgumentError(f"rate={rate!r}, per={per!r}: give both or neither")
         self._name, self._key, self._at_once, self._rate, self._per = name, "", at_once, rate, per
         #: The `at_once` and the `rate` that its key has in place of those.
-        self._own: Tuple[Optional[int], Optional[int]] = (None, None)
+        self._own: tuple[Optional[int], Optional[int]] = (None, None)
         self._cost = 1
         _quark.check_limit(self)
 
@@ -40,7 +43,9 @@ class Limit:
         """Gives a key other numbers: ``MODELS[customer].using(rate=600)``. The newest that a step has brought count."""
         _check_numbers(at_once, rate)
         if not self._key:
-            raise InvalidArgumentError(f"{self!r}.using(…): only a key can have other numbers, as in LIMIT[key].using(…)")
+            raise InvalidArgumentError(
+                f"{self!r}.using(…): only a key can have other numbers, as in LIMIT[key].using(…)"
+            )
         if rate is not None and self._per is None:
             raise InvalidArgumentError(f"rate={rate}: {self!r} has no `per`")
         return self._with(_own=(at_once or self._own[0], rate or self._own[1]))
@@ -60,9 +65,17 @@ class Limit:
         return changed
 
     def __repr__(self) -> str:
-        numbers = [f", {name}={value!r}" for name, value in (("at_once", self._at_once), ("rate", self._rate), ("per", self._per)) if value]
+        numbers = [
+            f", {name}={value!r}"
+            for name, value in (("at_once", self._at_once), ("rate", self._rate), ("per", self._per))
+            if value
+        ]
         own = ", ".join(f"{name}={value}" for name, value in zip(("at_once", "rate"), self._own) if value)
-        options = [self._key and f"[{self._key!r}]", own and f".using({own})", f".cost({self._cost})" * (self._cost != 1)]
+        options = [
+            self._key and f"[{self._key!r}]",
+            own and f".using({own})",
+            f".cost({self._cost})" * (self._cost != 1),
+        ]
         return f"quark.Limit({self._name!r}{''.join(numbers)}){''.join(options)}"
 
 
@@ -86,7 +99,9 @@ RESULT: Any = _Result()
 class Undo:
     """The message that undoes a step. As much as possible is checked before the step runs."""
 
-    def __init__(self, steps: _quark.Steps, actor: Any, method: Any, values: Sequence[Any], names: Mapping[str, Any]) -> None:
+    def __init__(
+        self, steps: _quark.Steps, actor: Any, method: Any, values: Sequence[Any], names: Mapping[str, Any]
+    ) -> None:
         target = self._target = target_in(actor, method)
         self._values, self._names = values, names
         self._letter: Optional[Letter] = None

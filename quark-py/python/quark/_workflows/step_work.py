@@ -1,4 +1,6 @@
-"""What a step does in each attempt: runs a function, takes a turn, calls an actor, or starts a job. And how its result is stored."""
+"""What a step does in each attempt: runs a function, takes a turn, calls an actor, or starts a job. And how its result
+is stored.
+"""
 
 import collections.abc as abc
 import contextlib
@@ -12,11 +14,17 @@ import time
 import types
 import typing
 import weakref
-from typing import Any, Awaitable, Callable, ContextManager, Dict, Mapping, Optional, Sequence, Tuple
+from collections.abc import Awaitable, Mapping, Sequence
+from typing import Any, Callable, Optional
 
 import msgspec
 
 from .. import _quark
+from .._actors.encoding import EMPTY, checked, is_hashable, own_method, result_converter
+from .._actors.functions import functions_of
+from .._actors.interleaving import Turn
+from .._actors.messages import Letter, letter_for
+from .._actors.proxies import Startable, Target, target_of
 from .._runtime import requests
 from .._runtime.around import Run, Surroundings
 from .._runtime.errors import InvalidArgumentError, ReentrantError
@@ -30,11 +38,6 @@ from .._values.codecs import CODECS
 from .._values.converter import Converter, Role
 from .._values.messages import name_of, problem, shortened
 from .called_jobs import after_check
-from .._actors.encoding import EMPTY, checked, is_hashable, own_method, result_converter
-from .._actors.functions import functions_of
-from .._actors.interleaving import Turn
-from .._actors.messages import Letter, letter_for
-from .._actors.proxies import Startable, Target, target_of
 from .step_levels import Level
 from .step_options import Undo
 
@@ -79,7 +82,10 @@ class Results:
             return data
         with contextlib.suppress(Exception):  # Not all values can be compared.
             if stored != result:
-                text = "the result of the step %r, a %s, comes back as plain data; annotate its function, or name the type with .returns(…)"
+                text = (
+                    "the result of the step %r, a %s, comes back as plain data; "
+                    "annotate its function, or name the type with .returns(…)"
+                )
                 warn_once(f"{type(result)} {re.sub('[0-9]', '', name)}", text, name, type(result).__name__)
         return data
 
@@ -143,7 +149,9 @@ class Work:
     undo: Optional[Undo] = None
     child: Optional[Letter] = None
 
-    def __init__(self, level: Level, function: Callable[..., Any], values: Sequence[Any], names: Mapping[str, Any]) -> None:
+    def __init__(
+        self, level: Level, function: Callable[..., Any], values: Sequence[Any], names: Mapping[str, Any]
+    ) -> None:
         self._level, self._function, self._values, self._names = level, function, values, names
 
     def annotation(self) -> Any:
@@ -201,7 +209,9 @@ class Work:
         except RuntimeError as error:
             if not re.search("no (running|current) event loop", str(error)):
                 raise
-            raise RuntimeError(f"{shortened(self._function)} runs on a thread, which has no event loop; make it `async def`") from error
+            raise RuntimeError(
+                f"{shortened(self._function)} runs on a thread, which has no event loop; make it `async def`"
+            ) from error
 
     def _call_surrounded(self, step: _quark.OpenStep) -> Any:
         if not step.may_begin():
@@ -215,7 +225,7 @@ class Work:
             result = self._awaited(called, timeout)
         return self.encoded(step, result, results)
 
-    def _around(self, step: _quark.OpenStep) -> ContextManager[None]:
+    def _around(self, step: _quark.OpenStep) -> contextlib.AbstractContextManager[None]:
         """Returns the silo's ``around`` for an attempt. A call has it in the actor that is called."""
         actor = self._level.actor
         around: Optional[Surroundings] = actor._quark_runner.around
@@ -243,7 +253,9 @@ class Work:
         loop = getattr(self._level.actor.silo, "_loop", None)
         if loop is None:
             getattr(result, "close", lambda: None)()
-            raise Unstorable(f"{shortened(self._function)} returns an awaitable, which needs an event loop: use quark.Silo")
+            raise Unstorable(
+                f"{shortened(self._function)} returns an awaitable, which needs an event loop: use quark.Silo"
+            )
         import asyncio
 
         level = running_step.get()
@@ -260,7 +272,14 @@ class TurnWork(Work):
 
     kind = "turn"
 
-    def __init__(self, level: Level, function: Callable[..., Any], values: Sequence[Any], names: Mapping[str, Any], method: Optional[str]) -> None:
+    def __init__(
+        self,
+        level: Level,
+        function: Callable[..., Any],
+        values: Sequence[Any],
+        names: Mapping[str, Any],
+        method: Optional[str],
+    ) -> None:
         super().__init__(level, function, values, names)
         self._method = method
 
@@ -294,9 +313,13 @@ class CallWork(Work):
         super().__init__(level, target.caller.call, values, names)
         self._target, self._payload = target, target.encode(values, names)
         if target.key is not None:
-            raise InvalidArgumentError(f"idempotency_key={shortened(target.key)}: the call of a step has the step's id as its key")
+            raise InvalidArgumentError(
+                f"idempotency_key={shortened(target.key)}: the call of a step has the step's id as its key"
+            )
         if target.method is not None and target.method.has_parts:
-            raise InvalidArgumentError(f"function={target.method.full_name!r}: answers in parts; read them in a function of your own")
+            raise InvalidArgumentError(
+                f"function={target.method.full_name!r}: answers in parts; read them in a function of your own"
+            )
 
     def annotation(self) -> Any:
         annotation = EMPTY if self._target.method is None else self._target.method.signature.return_annotation
@@ -309,12 +332,16 @@ class CallWork(Work):
         step.begins()
         target = self._target
         options = {"timeout": target.timeout, "encoding": target.encoding, "idempotency_key": step.attempt[1]}
-        call = functools.partial(target.caller.call, target.actor_type, target.actor_id, target.name, self._payload, **options)
+        call = functools.partial(
+            target.caller.call, target.actor_type, target.actor_id, target.name, self._payload, **options
+        )
         return after_check(target, step.name, call)
 
     async def run(self, step: _quark.OpenStep, results: Results) -> bytes:
         call = functools.partial(self._call, step)
-        return self.encoded(step, await (call() if is_async(self._target.caller) else _on_thread(self._level, call)), results)
+        return self.encoded(
+            step, await (call() if is_async(self._target.caller) else _on_thread(self._level, call)), results
+        )
 
     def encoded(self, step: _quark.OpenStep, result: Any, results: Results) -> bytes:
         target, annotation = self._target, results.annotation
@@ -344,7 +371,9 @@ class ChildWork(CallWork):
 
 
 class StartWork(Work):
-    """The `start` or `astart` of a task, with the step's id as its key. The id of its job is stored, and no step waits for its end."""
+    """The `start` or `astart` of a task, with the step's id as its key. The id of its job is stored, and no step waits
+    for its end.
+    """
 
     def __init__(self, level: Level, start: Any, values: Sequence[Any], names: Mapping[str, Any]) -> None:
         task = self._task = start.__self__
@@ -368,7 +397,7 @@ class StartWork(Work):
         return self._task.ajob(stored) if self._is_awaited else self._task.job(stored)
 
 
-def work_of(level: Level, function: Any, values: Tuple[Any, ...], names: Dict[str, Any]) -> Work:
+def work_of(level: Level, function: Any, values: tuple[Any, ...], names: dict[str, Any]) -> Work:
     """Finds out what kind of step a function is."""
     if type(function) is types.FunctionType and not function.__code__.co_flags & _YIELDS:
         if "_quark_is_atomic" in vars(function):
@@ -386,7 +415,10 @@ def work_of(level: Level, function: Any, values: Tuple[Any, ...], names: Dict[st
             function.close()
         raise level.misuse(f"function={shortened(function)}: must be a function or a method; do not call it")
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise level.misuse(f"function={shortened(function)}: yields, but a step has one result; collect the items in a function of your own")
+        raise level.misuse(
+            f"function={shortened(function)}: yields, but a step has one result; "
+            "collect the items in a function of your own"
+        )
     actor, kind = level.actor, type(level.actor)
     if getattr(function, "__self__", None) is actor:
         name = getattr(function, "__name__", "")
@@ -394,7 +426,9 @@ def work_of(level: Level, function: Any, values: Tuple[Any, ...], names: Dict[st
             name = next((name for name in functions_of(kind) if getattr(actor, name) == function), "")
         method = own_method(kind, name)
         if method.is_job:
-            raise ReentrantError(f"function={method.full_name!r}: is a job of this actor, which runs one at a time; enqueue it in a turn")
+            raise ReentrantError(
+                f"function={method.full_name!r}: is a job of this actor, which runs one at a time; enqueue it in a turn"
+            )
         if not method.is_interleaved:
             return TurnWork(level, function, values, names, name)
     if inspect.isfunction(function) and hasattr(function, "_quark_is_atomic"):
@@ -409,7 +443,9 @@ def _is_async(function: Any) -> bool:
 
 
 def _begins_tasks(function: Any) -> bool:
-    """Returns true for a lambda such as ``lambda: asyncio.gather(…)``, which cannot be declared `async`, and would fail on a thread."""
+    """Returns true for a lambda such as ``lambda: asyncio.gather(…)``, which cannot be declared `async`, and would fail
+    on a thread.
+    """
     if type(function) is not types.FunctionType or function.__name__ != "<lambda>":
         return False
     names = {*function.__code__.co_names, *function.__code__.co_freevars}
@@ -423,11 +459,13 @@ def _begins_tasks(function: Any) -> bool:
 
 
 async def _on_thread(outer: Level, call: Callable[[], Any]) -> Any:
-    """Runs a function on a thread of the job's class. It cannot be interrupted, so once it has begun, a cancellation only waits for it."""
+    """Runs a function on a thread of the job's class. It cannot be interrupted, so once it has begun, a cancellation
+    only waits for it.
+    """
     import asyncio
     from concurrent.futures import Future
 
-    result: "Future[Any]" = Future()
+    result: Future[Any] = Future()
     context, level = contextvars.copy_context(), running_step.get()
     level.began = None
 
@@ -445,7 +483,9 @@ async def _on_thread(outer: Level, call: Callable[[], Any]) -> Any:
                 result.set_exception(failure)
             except BaseException as error:
                 result.set_exception(error)
-        del result  # An exception's traceback has this frame. The cycle would keep the function's variables until a garbage collection.
+        # An exception's traceback has this frame. The cycle would keep the function's variables until a garbage
+        # collection.
+        del result
 
     outer.job.on_thread(functools.partial(run, result))
     waited: Awaitable[Any] = asyncio.wrap_future(result)

@@ -1,4 +1,6 @@
-"""Steps and waits of jobs. The native module has their rules, and says what to do next; this does it, and reports back."""
+"""Steps and waits of jobs. The native module has their rules, and says what to do next; this does it, and reports
+back.
+"""
 
 import contextlib
 import contextvars
@@ -7,10 +9,25 @@ import functools
 import inspect
 import sys
 import threading
+from collections.abc import Awaitable, Coroutine, Generator
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Coroutine, Generator, Literal, NoReturn, Optional, Tuple, Type, TypeVar, overload
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Callable,
+    Literal,
+    NoReturn,
+    Optional,
+    TypeVar,
+    cast,
+    overload,
+)
 
 from .. import _quark
+from .._actors.encoding import EMPTY, checked, result_converter
+from .._actors.interleaving import View
+from .._actors.refusals import failure, first_verdict, is_own
+from .._actors.retries import Retry, RetryLater, final, is_final, sole_member
 from .._runtime import around, contexts, logging, requests
 from .._runtime.errors import CallCancelledError, ConflictError, HandlerFailedError, InvalidArgumentError
 from .._runtime.logging import warn_once
@@ -18,11 +35,16 @@ from .._runtime.owner import running, running_step
 from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
 from .._values.messages import shortened
-from .._actors.encoding import EMPTY, checked, result_converter
-from .._actors.interleaving import View
-from .._actors.refusals import failure, first_verdict, is_own
-from .._actors.retries import Retry, RetryLater, final, is_final, sole_member
-from .step_levels import CurrentStep, Level, check_unchanged, current_level, effect_so_far, last_in_branch, line_of_program, running_task
+from .step_levels import (
+    CurrentStep,
+    Level,
+    check_unchanged,
+    current_level,
+    effect_so_far,
+    last_in_branch,
+    line_of_program,
+    running_task,
+)
 from .step_options import Limit, Undo
 from .step_work import Misfit, Unstorable, Withdrawn, Work, results_of, returned_by, work_of
 
@@ -40,7 +62,7 @@ _Other = TypeVar("_Other")
 
 #: A value; an error with its data, whether it is a refusal, and its advice; True after a timeout; or False for nothing.
 _Report = Any
-_RUN: Tuple[str, Any] = ("run", None)
+_RUN: tuple[str, Any] = ("run", None)
 
 
 @dataclasses.dataclass
@@ -52,7 +74,7 @@ class _Plan:
     timeout: Optional[float] = None
     place: str = ""
     has_undo: bool = False
-    limits: Tuple[Limit, ...] = ()
+    limits: tuple[Limit, ...] = ()
     child: Any = None
     origin: Any = None
     signal: Optional[str] = None
@@ -60,8 +82,10 @@ class _Plan:
     is_in_branch: bool = False
 
 
-def _import_for_loops() -> "Tuple[Any, Callable[[], _quark.Bridge]]":
-    """Imports what only programs with an event loop need. An ``import`` in each step would take a twentieth of its time."""
+def _import_for_loops() -> "tuple[Any, Callable[[], _quark.Bridge]]":
+    """Imports what only programs with an event loop need. An ``import`` in each step would take a twentieth of its
+    time.
+    """
     import asyncio
 
     from .._runtime.event_loop import bridge
@@ -69,7 +93,9 @@ def _import_for_loops() -> "Tuple[Any, Callable[[], _quark.Bridge]]":
     return asyncio, bridge
 
 
-_asynchronous: "Callable[[], Tuple[Any, Callable[[], _quark.Bridge]]]" = functools.lru_cache(maxsize=None)(_import_for_loops)
+_asynchronous: "Callable[[], tuple[Any, Callable[[], _quark.Bridge]]]" = functools.lru_cache(maxsize=None)(
+    _import_for_loops
+)
 
 
 def _cancellation(error: CallCancelledError) -> BaseException:
@@ -134,8 +160,9 @@ class _Entry(Coroutine[Any, Any, _Result]):
         return True
 
     def if_past(self, choice: Literal["skip", "run"]) -> "Self":
-        """Says what it does if it is new, and the job has not yet come to the newest step that it has stored, as in the old rounds
-        of a loop. ``"skip"`` stores None as its result, and holds the job in a branch. ``"run"`` runs it, also in a strict job.
+        """Says what it does if it is new, and the job has not yet come to the newest step that it has stored, as in the
+        old rounds of a loop. ``"skip"`` stores None as its result, and holds the job in a branch. ``"run"`` runs it,
+        also in a strict job.
         """
         self._check_is_new()
         if choice not in ("skip", "run"):
@@ -213,10 +240,13 @@ class _Entry(Coroutine[Any, Any, _Result]):
     def _enter_race(self, task: "asyncio.Task[Any]") -> None:
         plan, races = self._plan, self._level.enter_race(task, _new_races)
         if plan.signal is not None and (loser := races.forgotten_wait(task, plan.name, plan.signal)):
-            text = "the wait %r has lost its race but is still open, so it takes the next signal %r instead of %r at %s; cancel it, or await it again"
+            text = (
+                "the wait %r has lost its race but is still open, so it takes the next signal %r instead of %r at "
+                "%s; cancel it, or await it again"
+            )
             warn_once(f"loser {plan.place}", text, loser, plan.signal, plan.name, plan.place)
 
-    async def _next_in_turn(self, step: _quark.OpenStep, task: "asyncio.Task[Any]", waiting: Any) -> Tuple[str, Any]:
+    async def _next_in_turn(self, step: _quark.OpenStep, task: "asyncio.Task[Any]", waiting: Any) -> tuple[str, Any]:
         """Returns what a step does next. In a race, its result or error waits for the earlier ones."""
         try:
             what, given = await waiting
@@ -246,7 +276,10 @@ class _Entry(Coroutine[Any, Any, _Result]):
             level.before_step(self._plan.name)
         level.begun.add(self._plan.name)
         if (self._is_wait or self._plan.child) and (effect := effect_so_far()) is not None:
-            text = "%s %s outside of steps at %s, and then waits in %r; after the wait it does so again, so make that a step"
+            text = (
+                "%s %s outside of steps at %s, and then waits in %r; "
+                "after the wait it does so again, so make that a step"
+            )
             warn_once(effect[1], text, level.actor.type_name, *effect, self._plan.name)
         if self._is_wait or self._plan.child:
             check_unchanged()
@@ -318,7 +351,9 @@ class Step(_Entry[_Result]):
         self._work = work
 
     def retry(self, policy: Retry) -> "Self":
-        """Replaces the policy of the task, or of the actor's class, for this step. A child has it in place of its own."""
+        """Replaces the policy of the task, or of the actor's class, for this step. A child has it in place of its
+        own.
+        """
         self._check_is_new()
         if not isinstance(policy, Retry):
             raise TypeError(f"policy={shortened(policy)}: must be a quark.Retry")
@@ -326,8 +361,8 @@ class Step(_Entry[_Result]):
         return self
 
     def timeout(self, seconds: Seconds) -> "Self":
-        """Limits each attempt. A function on a thread cannot be interrupted, so it delays the next attempt until it returns.
-        A child has it as its own timeout.
+        """Limits each attempt. A function on a thread cannot be interrupted, so it delays the next attempt until it
+        returns. A child has it as its own timeout.
         """
         self._check_is_new()
         self._plan.timeout = _quark.waiting_time("timeout", seconds)
@@ -344,9 +379,11 @@ class Step(_Entry[_Result]):
         self._plan.limits += (limit, *further)
         return self
 
-    def undo(self, method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> "Self":
-        """Stores a message with the result, which the job sends if it ends without success. The method is a task, or one of this actor or of a
-        proxy, and :data:`RESULT` stands for the step's result among its arguments.
+    def undo(
+        self, method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs"
+    ) -> "Self":
+        """Stores a message with the result, which the job sends if it ends without success. The method is a task, or
+        one of this actor or of a proxy, and :data:`RESULT` stands for the step's result among its arguments.
         """
         self._check_is_new()
         if self._plan.has_undo:
@@ -356,7 +393,7 @@ class Step(_Entry[_Result]):
         return self
 
     @overload
-    def returns(self, annotation: Type[_Other]) -> "Step[_Other]": ...
+    def returns(self, annotation: type[_Other]) -> "Step[_Other]": ...
     @overload
     def returns(self, annotation: Any) -> "Step[Any]": ...
 
@@ -393,7 +430,10 @@ class Step(_Entry[_Result]):
             running_step.reset(token)
             # The function of an `async def` job's step has a context of its own. This one has the job's.
             for name in contexts.set_since(before):
-                text = "the step %r of %s has set the context variable %r, which a replay will not do: return the value, and set it in the job"
+                text = (
+                    "the step %r of %s has set the context variable %r, which a replay will not do: "
+                    "return the value, and set it in the job"
+                )
                 warn_once(f"context variable {name}", text, self._plan.name, level.actor.type_name, name)
 
     async def _do(self, step: _quark.OpenStep, given: Any, loop: "asyncio.AbstractEventLoop") -> _Report:
@@ -437,7 +477,9 @@ class Step(_Entry[_Result]):
                     next_attempt.cancel()
             raise
         if attempt.cancelled() and not (level.job.is_cancelled or self._level.is_within_finished):
-            return self._failed(level, RuntimeError("the function has raised CancelledError, although its step was not cancelled"))
+            return self._failed(
+                level, RuntimeError("the function has raised CancelledError, although its step was not cancelled")
+            )
         return attempt.result()
 
     async def _ends_in_time(self, attempt: "asyncio.Future[_Report]", level: Level) -> bool:
@@ -475,15 +517,19 @@ class Step(_Entry[_Result]):
         error, runner = sole_member(first_verdict(raised)), level.actor._quark_runner
         message, data, is_refusal = failure(error)
         if is_refusal or isinstance(error, RetryLater):
-            return message, data, is_refusal, None if is_refusal else getattr(error, "after"), None
+            return message, data, is_refusal, None if is_refusal else cast(RetryLater, error).after, None
         if isinstance(error, ConflictError) and is_own(error):  # Its turn has met a move, or another silo.
             return message, data, False, None, error.code
         if isinstance(error, Unstorable):
             message = requests.describe(TypeError(str(error)))
         if not level.job.is_cancelled:
             name = level.step and level.step.name
-            logging.log_failure("quark.handler", runner.actor_type, raised, "the step %r of %r failed", name, level.job.request)
-        is_over = isinstance(error, Unstorable) or is_final(self._plan.retry or runner.retry_policy, error, runner.actor_type)
+            logging.log_failure(
+                "quark.handler", runner.actor_type, raised, "the step %r of %r failed", name, level.job.request
+            )
+        is_over = isinstance(error, Unstorable) or is_final(
+            self._plan.retry or runner.retry_policy, error, runner.actor_type
+        )
         return message, data, False, "never" if is_over else None, None
 
 
@@ -499,7 +545,7 @@ class Wait(_Entry[_Result]):
         self._condition = condition
 
     @overload
-    def returns(self, annotation: Type[_Other]) -> "Wait[Optional[_Other]]": ...
+    def returns(self, annotation: type[_Other]) -> "Wait[Optional[_Other]]": ...
     @overload
     def returns(self, annotation: Any) -> "Wait[Any]": ...
 
@@ -521,7 +567,9 @@ class Wait(_Entry[_Result]):
         value = contexts.separate().run(self._look, given)
         if inspect.isawaitable(value):
             getattr(value, "close", lambda: None)()
-            raise TypeError(f"the condition of {self._plan.name!r} returns an awaitable, but must be a plain function of self.state")
+            raise TypeError(
+                f"the condition of {self._plan.name!r} returns an awaitable, but must be a plain function of self.state"
+            )
         try:
             return self._results.write(self._plan.name, value) if value else False
         except Unstorable as error:
@@ -529,17 +577,22 @@ class Wait(_Entry[_Result]):
 
     def _converted(self, signal: bytes) -> _Report:
         try:
-            value = checked(f"the signal {self._plan.signal or self._plan.name!r}", result_converter(self._annotation, "json"))(signal)
+            value = checked(
+                f"the signal {self._plan.signal or self._plan.name!r}", result_converter(self._annotation, "json")
+            )(signal)
             return self._results.write(self._plan.name, value)
         except Exception as error:
             return requests.describe(TypeError(str(error))), None, False, "never", None
 
-    def _look(self, state: Optional[Tuple[int, bytes]]) -> Any:
+    def _look(self, state: Optional[tuple[int, bytes]]) -> Any:
         seen: Any = _Seen(self._level.job, state)
         running.set(View(seen, self._level.actor))
         value = self._condition and self._condition()
         if not value and not seen.was_read:
-            text = "the condition of %r at %s does not read self.state, so no change of that ends its wait; a copy from before stays as it was"
+            text = (
+                "the condition of %r at %s does not read self.state, so no change of that ends its wait; "
+                "a copy from before stays as it was"
+            )
             warn_once(self._plan.place, text, self._plan.name, self._plan.place)
         return value
 
@@ -549,12 +602,12 @@ class _Seen:
 
     is_job = False
 
-    def __init__(self, job: Any, state: Optional[Tuple[int, bytes]]) -> None:
+    def __init__(self, job: Any, state: Optional[tuple[int, bytes]]) -> None:
         self._state, self.actor_id, self.store_time, self.request = state, job.actor_id, job.store_time, job.request
         self.was_read = False
 
     @property
-    def state(self) -> Optional[Tuple[int, bytes]]:
+    def state(self) -> Optional[tuple[int, bytes]]:
         self.was_read = True
         return self._state
 
@@ -564,10 +617,16 @@ class _Seen:
 
 @overload
 def step(
-    name: str, function: "Callable[_Parameters, Awaitable[_Other]]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs"
+    name: str,
+    function: "Callable[_Parameters, Awaitable[_Other]]",
+    /,
+    *values: "_Parameters.args",
+    **names: "_Parameters.kwargs",
 ) -> Step[_Other]: ...
 @overload
-def step(name: str, function: "Callable[_Parameters, _Other]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> Step[_Other]: ...
+def step(
+    name: str, function: "Callable[_Parameters, _Other]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs"
+) -> Step[_Other]: ...
 
 
 def step(name: str, function: Callable[..., Any], /, *values: Any, **names: Any) -> Step[Any]:
@@ -575,16 +634,18 @@ def step(name: str, function: Callable[..., Any], /, *values: Any, **names: Any)
 
         receipt = await quark.step("charge", charge, price).retry(quark.Retry(attempts=5)).timeout(30)
 
-    A method of a proxy is called with a key, and a method of the job's own actor runs as a turn; both take effect once. A task, or a job of a
-    proxy, is started once, as a child. Any other function runs again only after a failure, a crash, or a suspension within it. A failure is repeated by the ``retry_policy``, and
-    raises :class:`StepFailed` when that ends. In a ``def`` job, end the chain with :meth:`Step.blocking`.
+    A method of a proxy is called with a key, and a method of the job's own actor runs as a turn; both take effect once.
+    A task, or a job of a proxy, is started once, as a child. Any other function runs again only after a failure, a
+    crash, or a suspension within it. A failure is repeated by the ``retry_policy``, and raises :class:`StepFailed` when
+    that ends. In a ``def`` job, end the chain with :meth:`Step.blocking`.
     """
     level = current_level("quark.step")
     return Step(level, _checked(level, name), work_of(level, function, values, names))
 
 
 def sleep(name: str, seconds: Optional[Seconds] = None, *, until: Optional[datetime] = None) -> Wait[None]:
-    """In a job: waits for some time, or ``until`` a ``datetime`` with a zone. The first run that comes here stores the end.
+    """In a job: waits for some time, or ``until`` a ``datetime`` with a zone. The first run that comes here stores the
+    end.
 
     A job that only waits is suspended, and needs no memory. It then begins again, and passes its stored steps.
     """
@@ -602,21 +663,30 @@ def sleep(name: str, seconds: Optional[Seconds] = None, *, until: Optional[datet
 
 
 @overload
-def until(name: str, condition: None = None, timeout: Optional[Seconds] = None, *, signal: Optional[str] = None) -> Wait[Any]: ...
+def until(
+    name: str, condition: None = None, timeout: Optional[Seconds] = None, *, signal: Optional[str] = None
+) -> Wait[Any]: ...
 @overload
 def until(name: str, condition: Callable[[], _Other], timeout: Optional[Seconds] = None) -> Wait[Optional[_Other]]: ...
 def until(
-    name: str, condition: Optional[Callable[[], Any]] = None, timeout: Optional[Seconds] = None, *, signal: Optional[str] = None
+    name: str,
+    condition: Optional[Callable[[], Any]] = None,
+    timeout: Optional[Seconds] = None,
+    *,
+    signal: Optional[str] = None,
 ) -> Wait[Any]:
-    """In a job: waits for the :meth:`signal <JobHandle.signal>` of this name, and returns its value; None after the timeout.
+    """In a job: waits for the :meth:`signal <JobHandle.signal>` of this name, and returns its value; None after the
+    timeout.
 
         is_approved = await quark.until("approved", timeout=timedelta(days=3))
 
-    That is always the first of its name. With ``signal``, it takes the oldest one of that name which no such wait has taken.
+    That is always the first of its name. With ``signal``, it takes the oldest one of that name which no such wait has
+    taken.
 
         review = await quark.until(f"round {number}", signal="review")
 
-    In the job of an actor, it can instead wait until a plain function of ``self.state`` returns a true value, and stores that.
+    In the job of an actor, it can instead wait until a plain function of ``self.state`` returns a true value, and
+    stores that.
 
         is_approved = await quark.until("approved", lambda: self.state.is_approved, timeout=timedelta(days=3))
 
@@ -630,14 +700,21 @@ def until(
     if condition is None:
         return Wait(level, _Plan(name, "signal", seconds, signal=signal))
     if hasattr(level.actor, "_quark_task"):
-        problem = "a task has no state whose change would end the wait; wait for a signal, as in quark.until(name, timeout=60)"
+        problem = (
+            "a task has no state whose change would end the wait; "
+            "wait for a signal, as in quark.until(name, timeout=60)"
+        )
         raise final(TypeError(f"condition={shortened(condition)}: {problem}"))
     if not callable(condition) or inspect.iscoroutinefunction(condition):
-        raise level.misuse(f"condition={shortened(condition)}: must be a plain function, as in lambda: self.state.is_approved")
+        raise level.misuse(
+            f"condition={shortened(condition)}: must be a plain function, as in lambda: self.state.is_approved"
+        )
     return Wait(level, _Plan(name, "until", seconds), condition)
 
 
 def _checked(level: Level, name: Any) -> str:
     if not isinstance(name, str):
-        raise level.misuse(f"name={shortened(name)}: must be str, not {type(name).__name__}; a step or a wait begins with its name")
+        raise level.misuse(
+            f"name={shortened(name)}: must be str, not {type(name).__name__}; a step or a wait begins with its name"
+        )
     return name

@@ -11,11 +11,11 @@ from typing import Any, Optional, Union
 
 from .. import _quark
 from .._actors.base import Actor
-from .._workflows.jobs import JobInfo, NamesJob, job_id_of, job_info
 from .._actors.proxies import Startable, id_text
 from .._runtime.errors import InvalidArgumentError
 from .._silo import stores
 from .._values.messages import shortened
+from .._workflows.jobs import JobInfo, NamesJob, job_id_of, job_info
 from ._filter import Filter, Time, times_of
 from ._records import Cause, Forgotten, LimitUsage, Paused, Progress, Schedule, Skipped, time_of
 from ._selection import JobSelection

@@ -10,10 +10,10 @@ from typing import Any, Callable, NamedTuple, Optional, Union
 import msgspec
 
 from .. import _quark
-from .._workflows.jobs import JobInfo, JobStatus, job_info
 from .._runtime.errors import InvalidArgumentError
 from .._values.codecs import CODECS
 from .._values.messages import shortened
+from .._workflows.jobs import JobInfo, JobStatus, job_info
 
 Time = Union[datetime, timedelta]
 

@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 from typing import Callable, Optional
 
 from .. import _quark
-from .._workflows.jobs import JobInfo
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._values.messages import shortened
+from .._workflows.jobs import JobInfo
 from ._filter import Filter, Found
 from ._records import Cause, Progress, Skipped
 

@@ -22,7 +22,6 @@ from django.utils.json import normalize_json
 from django.utils.module_loading import import_string
 
 from .. import _quark
-from .._workflows.jobs import job_info
 from .._actors.refusals import ActorError, JobCancelled, JobFailed
 from .._actors.retries import Retry, RetryLater
 from .._runtime.errors import InvalidArgumentError
@@ -30,6 +29,7 @@ from .._runtime.requests import current_request
 from .._silo import stores
 from .._sql import stand_in
 from .._tasks.task import Task, task
+from .._workflows.jobs import job_info
 from . import _settings
 
 #: Follows the text of a task's exception, before the path of its class and its traceback.

@@ -14,8 +14,8 @@ from typing import Any, Callable
 
 from django.db import OperationalError, connections
 
-from .._workflows.step_levels import running_job
 from .._runtime import logging
+from .._workflows.step_levels import running_job
 
 #: The seconds after which a turn fails, and a job says that it waits.
 _PATIENCE = 30.0

@@ -15,8 +15,8 @@ from uuid import UUID
 from pydantic import BaseModel, TypeAdapter, ValidationError
 from pydantic_ai import ToolCallPart, ToolFailed
 
-from .._workflows.step_levels import Level, current_level
 from .._runtime.logging import warn_once
+from .._workflows.step_levels import Level, current_level
 from ._stops import plain
 
 #: The types whose JSON holds all of a value.

@@ -30,8 +30,8 @@ from .._actors.collections import Log, Map
 from .._actors.interleaving import job
 from .._actors.refusals import ActorError
 from .._actors.retries import Retry
-from .._workflows.steps import step
 from .._runtime.types import Seconds
+from .._workflows.steps import step
 from ._arguments import Asked, asked_of
 from ._chunks import ChatTurn, Stopped, chat_turn
 from ._durability import QuarkDurability

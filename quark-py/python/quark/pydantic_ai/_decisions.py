@@ -36,9 +36,9 @@ from pydantic_ai.durable_exec import JSON_CODEC, BaseDurabilityCapability, CallT
 from pydantic_ai.exceptions import ToolRetriesExceeded, ToolRetryError
 from pydantic_ai.tool_manager import ToolManager, ValidatedToolCall
 
+from .._values.messages import shortened
 from .._workflows.step_levels import needs_steps
 from .._workflows.steps import step
-from .._values.messages import shortened
 from . import _stops as stops
 from ._arguments import Asked, asked_of, restore_approved
 from ._changes import arguments_of, changes_of, is_taken

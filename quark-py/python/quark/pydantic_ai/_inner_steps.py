@@ -12,8 +12,8 @@ from pydantic_ai import UserError
 
 from .. import _quark
 from .._actors.retries import final
-from .._workflows.step_levels import Level, current_level
 from .._runtime.logging import warn_once
+from .._workflows.step_levels import Level, current_level
 from ._chunks import chat_turn
 from ._gates import admit_step
 

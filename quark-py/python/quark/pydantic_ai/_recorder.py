@@ -25,10 +25,10 @@ from pydantic_ai.durable_exec import JSON_CODEC, CallToolResult, is_non_retryabl
 
 from .._actors.refusals import ActorError, StepFailed, first_verdict
 from .._actors.retries import RetryLater, final, sole_member
+from .._runtime.errors import QuarkError
 from .._workflows.step_levels import current_level
 from .._workflows.steps import step
 from .._workflows.stored_steps import StoredSteps
-from .._runtime.errors import QuarkError
 from ._chunks import Stopped
 from ._exchanges import Digests, Exchange
 from ._names import current_names, purpose

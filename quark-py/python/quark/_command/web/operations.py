@@ -6,8 +6,8 @@ import time
 from datetime import datetime
 from typing import Any, Callable, Optional
 
-from ..._workflows.jobs import JobInfo
 from ..._runtime.errors import QuarkError
+from ..._workflows.jobs import JobInfo
 from ...admin import Admin, JobSelection, Progress
 from ...admin._filter import Filter, Found
 from ...admin._selection import ACTIONS, carry_out, causes_among, check_rate
