@@ -20,10 +20,11 @@ LAYERS = [
     {"_tasks"},
     {"_silo", "blocking"},
     {"_host", "_sql", "storage"},
+    {"_workflows"},
     {"_actors"},
     {"_values"},
     {"_runtime"},
-    {"_package_conflict", "_quark"},
+    {"_fence", "_package_conflict", "_quark"},
 ]
 PACKAGE = Path(quark.__file__).parent
 FILES = {

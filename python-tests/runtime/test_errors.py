@@ -52,3 +52,10 @@ def test_pickles_use_the_names_that_every_version_knows(value: object, names: "s
 def test_type_and_text_of_a_handlers_exception_are_available(message, kind, text):
     error = pickle.loads(pickle.dumps(quark.HandlerFailedError(message)))
     assert (error.exception_type, error.exception_text) == (kind, text)
+
+
+@pytest.mark.parametrize("module, name", [("jobs", "JobInfo"), ("jobs", "StepInfo"), ("step_levels", "CurrentStep")])
+def test_pickles_of_jobs_pass_between_versions(module: str, name: str):
+    released = f"cquark._actors.{module}\n{name}\n.".encode()
+    ends_well(f"import pickle; loaded = pickle.loads({released!r}); import quark; assert loaded is quark.{name}")
+    ends_well(f"import pickle; from quark._workflows.{module} import {name}; assert pickle.dumps({name}, 0).startswith(b'cquark\\n')")

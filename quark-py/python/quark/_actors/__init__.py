@@ -1,1 +1,1 @@
-"""What programs write actors with: the base class, proxies, refusals, messages, jobs, logs and maps."""
+"""What programs write actors with: the base class, proxies, refusals, messages, logs and maps."""

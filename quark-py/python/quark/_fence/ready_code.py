@@ -9,10 +9,12 @@ import sys
 import weakref
 from collections import deque
 from collections.abc import Callable, Sized
-from typing import Any, Optional
+from typing import TYPE_CHECKING, Any, Optional
 
-from .._workflows.step_levels import Level, level_in
 from .callbacks import group_of, only_keeps_books, waiters_of
+
+if TYPE_CHECKING:
+    from .._workflows.step_levels import Level, LevelFinder
 
 # The kinds of ready code. Any other number is the identity of a group that learns of a member's success.
 #: It has just been created, or a future has ended for which it waits.
@@ -28,9 +30,9 @@ _SHORT_WAIT = 16
 class ReadyCode:
     """That of one level."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, level: Level) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, level: "Level", level_in: "LevelFinder") -> None:
         self._queue = _queue_of(loop)
-        self._reader = _readers.get(loop) or _readers.setdefault(loop, _Reader())
+        self._reader = _readers.get(loop) or _readers.setdefault(loop, _Reader(level_in))
         self._queued = self._reader.queued_of(level)
         #: The number of looks in a row that have found busy code.
         self._busy_looks = 0
@@ -64,7 +66,7 @@ class _Queued:
         #: The latest tasks that only go on within their steps, unless they are cancelled first.
         self._in_steps: deque[tuple[int, weakref.ref[asyncio.Task[Any]]]] = deque(maxlen=128)
 
-    def add(self, number: int, callback: Any, arguments: Optional[tuple[Any, ...]], level: Level) -> None:
+    def add(self, number: int, callback: Any, arguments: Optional[tuple[Any, ...]], level: "Level") -> None:
         task = callback.__self__ if hasattr(getattr(callback, "__self__", None), "get_coro") else None
         if task is not None and level.stays_in_step(task):
             self._in_steps.append((number, weakref.ref(task)))
@@ -84,12 +86,13 @@ class _Queued:
 class _Reader:
     """Numbers the callbacks of one loop. All levels share it, so that each callback is read once."""
 
-    def __init__(self) -> None:
+    def __init__(self, level_in: "LevelFinder") -> None:
+        self._level_in = level_in
         self._count = 0
         self._last: Callable[[], object] = lambda: None
         self._levels: weakref.WeakKeyDictionary[Level, _Queued] = weakref.WeakKeyDictionary()
 
-    def queued_of(self, level: Level) -> _Queued:
+    def queued_of(self, level: "Level") -> _Queued:
         return self._levels.get(level) or self._levels.setdefault(level, _Queued())
 
     def read(self, queue: "deque[Any]") -> int:
@@ -103,7 +106,7 @@ class _Reader:
             self._count += 1
             with contextlib.suppress(Exception):  # A callback may be a proxy, whose attributes raise anything.
                 context, callback, arguments = _parts_of(queue[index])
-                if context and (level := level_in(context)):
+                if context and (level := self._level_in(context)):
                     self.queued_of(level).add(self._count, callback, arguments, level)
         if begin < end:
             # The callback of a socket comes again and again, so it cannot mark a place.

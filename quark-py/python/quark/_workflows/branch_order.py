@@ -12,7 +12,7 @@ from .. import _quark
 from .._fence.callbacks import joiner_of, waiters_of
 from .._fence.ready_code import ReadyCode
 from .._runtime.event_loop import bridge
-from .step_levels import Level
+from .step_levels import Level, level_in
 
 
 class _Waiter(NamedTuple):
@@ -33,7 +33,7 @@ class Races:
         self._own_task = level.task
         self._loop = asyncio.get_running_loop()
         self._lock = asyncio.Lock()
-        self._ready_code = ReadyCode(self._loop, level)
+        self._ready_code = ReadyCode(self._loop, level, level_in)
         #: The tasks that are in a step.
         self._tasks: set[asyncio.Task[Any]] = set()
         #: Those that were cancelled, and are about to leave it.

@@ -1,27 +1,14 @@
-"""Tells the native module whether the run of an ``async`` job is *idle*, so that only its journal can wake it.
-
-1. **Each task of the job must plainly wait for the job itself**: in a step, for its other tasks, or for a semaphore
-   that one of them holds.
-2. **The job must have no timer**, such as that of ``asyncio.timeout``.
-3. **What an ended step has left behind does not count**, because no replay would have it.
-
-Anything else counts as live code. That costs memory and replays, but loses nothing.
-"""
+"""Tells the native module whether the run of an ``async`` job is *idle*, so that only its journal can wake it."""
 
 import asyncio
 import contextlib
 import contextvars
-import gc
-import sys
 import time
-import types
 import weakref
-from collections import defaultdict, deque
-from collections.abc import Iterator
-from typing import Any, Optional
+from typing import Optional
 
 from .. import _quark
-from .._fence.ordered_asyncio import Completions
+from .._fence.waiting_tasks import RunOnLoop, runs_on
 from .._runtime.errors import QuarkError
 from .._runtime.event_loop import bridge
 from .._runtime.requests import encodable
@@ -29,19 +16,6 @@ from .step_levels import Level, level_in
 
 #: A look at all tasks of a loop is followed by a pause that is this many times as long.
 _PAUSE_FACTOR = 10
-_PLUMBING = ("asyncio.", "anyio.", "contextlib.", f"{Completions.__module__}.")
-#: What stands between two coroutines of a task, and has no attribute for the inner one.
-_WRAPPERS = ("coroutine_wrapper", "async_generator_asend", "async_generator_athrow", "anext_awaitable")
-#: A block keeps its object beside the function that ends it, and not within a bound method.
-_HAS_BARE_EXITS = sys.version_info >= (3, 14)
-
-#: The packages whose tasks wait only for each other when they use events, queues and groups.
-_owners: list[str] = []
-
-
-def owns_its_branches(*packages: str) -> None:
-    """Lets an integration say that of itself, and of its library."""
-    _owners.extend(f"{package}." for package in packages)
 
 
 def watch(job: Level, loop: asyncio.AbstractEventLoop, witness: _quark.Witness) -> None:
@@ -72,149 +46,16 @@ class _Inquiry:
 
     def _answer(self, loop: asyncio.AbstractEventLoop) -> None:
         questions, self._open, began = self._open, [], time.monotonic()
-        runs = _runs_on(loop)
+        runs = runs_on(loop, level_in)
         self._next_look = time.monotonic() + _PAUSE_FACTOR * (time.monotonic() - began)
         for job, witness in questions:
             level = job()
-            self.listen(job, witness, "" if level is None else runs[level].live_code())
+            self.listen(job, witness, "" if level is None else _live_code(runs[level]))
 
 
 _inquiries: "weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Inquiry]" = weakref.WeakKeyDictionary()
 
 
-class _Run:
-    """What one run of a job has on its event loop."""
-
-    def __init__(self) -> None:
-        self.tasks: dict[asyncio.Task[Any], Level] = {}
-        self.has_timer = False
-        self._held: Optional[set[int]] = None
-
-    def live_code(self) -> Optional[str]:
-        """Returns None if it is idle, and otherwise the line of the program that may go on."""
-        tasks = [task for task, level in self.tasks.items() if not level.is_within_finished]
-        live = [task for task in tasks if not self._is_idle(task)]
-        if not (live or self.has_timer):
-            return None
-        return next(filter(None, map(_line_of, live or tasks)), "")
-
-    def _is_idle(self, task: "asyncio.Task[Any]") -> bool:
-        level, awaited = self.tasks[task], getattr(task, "_fut_waiter", None)
-        if awaited is None or awaited.done():
-            return False
-        if level.is_in_step(task) or level.thread is not None or self._is_own(awaited):
-            return True
-        frames = _frames_of(task)
-        if not frames:
-            return False
-        waits_in = _module_of(frames[-1]), frames[-1].f_code.co_name
-        if waits_in == ("asyncio.tasks.", "_wait"):
-            given = frames[-1].f_locals
-            return given["timeout"] is None and (all(map(self._is_own, given["fs"])) or _is_owned(frames))
-        if len(frames) > 1 and frames[-2].f_code is Completions.next_done.__code__:
-            return all(map(self._is_own, frames[-2].f_locals["self"].pending))
-        if waits_in[0] == "asyncio.taskgroups.":
-            return True
-        if waits_in == ("asyncio.locks.", "acquire") and self._holds(frames[-1].f_locals["self"]):
-            return True
-        is_group = waits_in[0].startswith("anyio.") and waits_in[1] == "__aexit__"
-        is_coordination = is_group or waits_in[0] in ("asyncio.locks.", "asyncio.queues.")
-        return is_coordination and (_is_owned(frames) or len(frames) == 1 and self._is_awaited_by_owner(task))
-
-    def _is_awaited_by_owner(self, task: "asyncio.Task[Any]") -> bool:
-        """A task such as ``create_task(event.wait())`` has no frame of the code that has made it."""
-        waits = (frames for frames in map(_frames_of, self.tasks) if frames and frames[-1].f_code.co_name == "_wait")
-        return any(task in frames[-1].f_locals.get("fs", ()) and _is_owned(frames) for frames in waits)
-
-    def _is_own(self, future: Any) -> bool:
-        """Returns whether only tasks of this run can end a future."""
-        if future.done() or future in self.tasks:
-            return True
-        return type(future).__name__ == "_GatheringFuture" and all(map(self._is_own, future._children))
-
-    def _holds(self, lock: object) -> bool:
-        """Returns whether a task is within ``async with lock``. If that task is idle, the journal will end its wait."""
-        if self._held is None:
-            holders = [task for task in self.tasks if not _is_acquiring(task)]
-            values = [value for task in holders for one in _coroutines_of(task) for value in _values_of(one)]
-            exits = (value for value in values if type(value) is types.MethodType)
-            self._held = {id(value.__self__) for value in exits} | set(map(id, values if _HAS_BARE_EXITS else ()))
-        return id(lock) in self._held
-
-
-def _runs_on(loop: asyncio.AbstractEventLoop) -> "dict[Level, _Run]":
-    runs: dict[Level, _Run] = defaultdict(_Run)
-    for task in asyncio.all_tasks(loop):
-        if (level := level_in(_context_of(task))) is not None:
-            runs[level.outermost].tasks[task] = level
-    timers = _timers_of(loop)
-    for run in runs.values():
-        run.has_timer = timers is None
-    for timer in timers or ():
-        level = None if timer.cancelled() else level_in(_context_of(timer))
-        if level is not None and not level.is_within_finished:
-            runs[level.outermost].has_timer = True
-    return runs
-
-
-def _timers_of(loop: Any) -> Optional[list[Any]]:
-    """Returns its timers and its ready callbacks; None for an unknown kind of loop."""
-    if isinstance(loop, asyncio.BaseEventLoop):
-        return [*vars(loop)["_scheduled"], *vars(loop)["_ready"]]
-    if not isinstance(loop, getattr(sys.modules.get("uvloop"), "Loop", ())):
-        return None
-    collections = (list(one) for one in gc.get_referents(loop) if type(one) in (set, deque))
-    return [one for many in collections for one in many if type(one).__name__ in ("Handle", "TimerHandle")]
-
-
-def _context_of(task: Any) -> contextvars.Context:
-    """Also takes a timer. Before Python 3.12, only the garbage collector shows it."""
-    candidates = [task.get_context()] if hasattr(task, "get_context") else gc.get_referents(task)
-    found = next((one for one in candidates if type(one) is contextvars.Context), None)
-    return getattr(task, "_context", contextvars.Context()) if found is None else found
-
-
-def _coroutines_of(task: "asyncio.Task[Any]") -> Iterator[Any]:
-    """Yields those that a task is in, the innermost last."""
-    one: Any = task.get_coro()
-    while one is not None:
-        if type(one).__name__ in _WRAPPERS:
-            one = next(iter(gc.get_referents(one)), None)
-            continue
-        yield one
-        one = getattr(one, "cr_await", None) or getattr(one, "ag_await", None) or getattr(one, "gi_yieldfrom", None)
-
-
-def _frames_of(task: "asyncio.Task[Any]") -> list[types.FrameType]:
-    names = ("cr_frame", "ag_frame", "gi_frame")
-    return [frame for one in _coroutines_of(task) for name in names if (frame := getattr(one, name, None))]
-
-
-def _values_of(coroutine: Any) -> list[Any]:
-    """Returns its variables, and the exits of the blocks that it is in."""
-    values = gc.get_referents(coroutine)
-    return values + gc.get_referents(*(value for value in values if type(value) is types.FrameType))
-
-
-def _is_acquiring(task: "asyncio.Task[Any]") -> bool:
-    return any(frame.f_code.co_name == "acquire" for frame in _frames_of(task)[-1:])
-
-
-def _module_of(frame: types.FrameType) -> str:
-    return f"{frame.f_globals.get('__name__')}."
-
-
-def _is_owned(frames: list[types.FrameType]) -> bool:
-    """Returns whether it is an owner that waits, and not for a limit that other jobs may share."""
-    for frame in reversed(frames):
-        if frame.f_code.co_name == "acquire_on_behalf_of":
-            return False
-        if not _module_of(frame).startswith(_PLUMBING):
-            return _module_of(frame).startswith(tuple(_owners))
-    return False
-
-
-def _line_of(task: "asyncio.Task[Any]") -> str:
-    libraries = (*_PLUMBING, *_owners, "quark.")
-    own = [frame for frame in _frames_of(task) if not _module_of(frame).startswith(libraries)]
-    return encodable(f"{own[-1].f_code.co_filename}:{own[-1].f_lineno}") if own else ""
+def _live_code(run: RunOnLoop) -> Optional[str]:
+    line = run.live_code()
+    return line and encodable(line)

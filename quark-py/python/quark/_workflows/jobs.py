@@ -335,3 +335,6 @@ def last_job(method: Callable[..., Any], /) -> Any:
         return target.caller._native.jobs(target.timeout).last(bridge, target.actor_type, target.actor_id, target.name)
 
     return asked(is_async(target.caller), ask, lambda native: _handle(target, native))
+
+
+JobInfo.__module__ = StepInfo.__module__ = "quark"  # For pickles, under names that every version knows.

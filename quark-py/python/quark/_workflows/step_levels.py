@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional, TypeVar
 from .. import _quark
 from .._actors.interleaving import View
 from .._actors.retries import final
+from .._fence.cancellation import is_about_to_be_cancelled
 from .._runtime.owner import running, running_step
 
 if TYPE_CHECKING:
@@ -39,6 +40,9 @@ class CurrentStep(NamedTuple):
     id: str
     #: 1, plus its attempts that have failed or asked to run later.
     attempt: int
+
+
+CurrentStep.__module__ = "quark"  # For pickles, under a name that every version knows.
 
 
 class Level:
@@ -139,7 +143,7 @@ class Level:
         """Returns whether this task is its own, and another one is in a step only because it has not run since its
         cancellation.
         """
-        return bool(self._tasks) and id(task) == self.task and any(map(_is_about_to_be_cancelled, self._tasks))
+        return bool(self._tasks) and id(task) == self.task and any(map(is_about_to_be_cancelled, self._tasks))
 
     @property
     def live_branches(self) -> int:
@@ -150,7 +154,7 @@ class Level:
         return task in self._tasks
 
     def stays_in_step(self, task: "asyncio.Task[Any]") -> bool:
-        return task in self._tasks and not _is_about_to_be_cancelled(task)
+        return task in self._tasks and not is_about_to_be_cancelled(task)
 
     def enter(self, task: "asyncio.Task[Any]", step: _quark.OpenStep, is_wait: bool) -> None:
         """Notes that a task is in a step or a wait, until it leaves."""
@@ -226,10 +230,8 @@ class Level:
             raise
 
 
-def _is_about_to_be_cancelled(task: "asyncio.Task[Any]") -> bool:
-    """`Task.cancelling` needs Python 3.11."""
-    awaited = getattr(task, "_fut_waiter", None)
-    return bool(getattr(task, "_must_cancel", False) or awaited is not None and awaited.cancelled())
+#: The type of `level_in`.
+LevelFinder = Callable[[contextvars.Context], Optional[Level]]
 
 
 def _job_view() -> Optional[View]:

@@ -22,7 +22,7 @@ from pydantic_ai.output import OutputContext
 from pydantic_ai.tool_manager import ToolManager
 from pydantic_ai.tools import AgentDepsT
 
-from .._workflows.idleness import owns_its_branches
+from .._fence.waiting_tasks import owns_its_branches
 from .._actors.retries import Retry, final
 from .._workflows.step_levels import current_level, last_in_branch, needs_steps
 from .._workflows.steps import sleep, step
