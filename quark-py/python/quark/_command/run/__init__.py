@@ -44,7 +44,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("--workers", metavar="N", type=count, default=1, help="run N silos, each in a process (default: 1)")
     sub.add_argument("--queue", metavar="NAME", dest="queues", action="append", default=[], help="run only the tasks of this queue; may be repeated")
     sub.add_argument("--max-tasks", metavar="N", type=count, help="the tasks that each process runs at once (default: 8)")
-    sub.add_argument("--pool", choices=["thread", "process"], default="thread", help="where `def` tasks run; a process contains a hang, a crash or a leak (default: thread)")
+    sub.add_argument("--pool", choices=["thread", "process", "fork", "spawn"], default="thread", help="where `def` tasks run; a process contains a hang, a crash or a leak, and is a fork if that is safe; fork and spawn choose by hand (default: thread)")
     sub.add_argument("--max-memory", metavar="SIZE", type=_size, help="replace a process of the pool that has more after a task, as in 500MB or 2GB")
     sub.add_argument("--drain", metavar="S", type=seconds, help="the time for a stop, in seconds (default: the silo's `drain`, or 10)")
     for option, name, value, text in (
@@ -71,13 +71,16 @@ def run(options: Options) -> int:
     """Runs the silos until they are told to leave."""
     from . import logs, processes
     from .life import Manager
+    from .pool import hazards
     from .service import Service, tell_systemd
     from .settings import NAMES, Launch
     from .supervisor import Supervisor
 
-    if options.max_memory is not None and options.pool != "process":
+    if options.max_memory is not None and options.pool == "thread":
         raise options.refused("--max-memory needs --pool process, because threads share their memory")
-    origin = processes.Origin()
+    if options.pool != "thread" and not hasattr(os, "fork"):
+        raise options.refused(f"--pool {options.pool}: this system cannot fork; use --pool thread")
+    origin, foreign = processes.Origin(), hazards.descriptors()
     shared = {name: value for name in _SETTINGS if (value := getattr(options, name)) is not None and not isinstance(value, _Default)}
     if options.allow_plaintext:
         shared["allow_plaintext"] = "true"
@@ -92,13 +95,13 @@ def run(options: Options) -> int:
         if is_supervised:  # A worker that restarts keeps its id.
             shared.setdefault("silo_id", launch.other_id)
         queues = [name for given in options.queues for name in given.split(",")]
-        service = Service(options.words, options.drain, options.start_timeout, options.verbose, queues, options.max_tasks, options.pool == "process", options.max_memory, launch)
+        service = Service(options.words, options.drain, options.start_timeout, options.verbose, queues, options.max_tasks, options.pool, options.max_memory, launch)
         silos = [_variables(options, dict(shared), index) for index in range(options.workers)]
         if is_supervised:
             logs.set_up(options.verbose)
             return Supervisor(service, silos, options.reload).run()
         os.environ.update(silos[0])
-        return service.run(Manager(tell_systemd, origin.begin_again))
+        return service.run(Manager(tell_systemd, origin.begin_again), foreign)
 
 
 def _variables(options: Options, settings: Dict[str, str], index: int) -> Dict[str, str]:

@@ -9,12 +9,11 @@ import sys
 import traceback
 from typing import Any, List, NamedTuple, Optional
 
-from ..._silo import stores
 from .. import output
 from ..options import UsageError
 from . import discovery, logs, processes
 from .life import Life, Manager
-from .pool import Pool, child_main, keeper
+from .pool import Pool, child_main, hazards, keeper, start_method
 from .settings import Launch, Settings
 
 #: As the silo has it.
@@ -30,37 +29,32 @@ class Service(NamedTuple):
     verbose: int
     queues: List[str]
     max_tasks: Optional[int]
-    has_pool: bool
+    #: The value of ``--pool``.
+    pool: str
     #: In bytes.
     max_memory: Optional[int]
     launch: Launch
 
-    def run(self, manager: Manager) -> int:
-        """Runs the silo until it is told to stop. Returns the exit code."""
-        settings, sockets = Settings(self.launch, warns=manager.greets), keeper.open_sockets()
+    def run(self, manager: Manager, foreign: "set[hazards.Descriptor]") -> int:
+        """Runs the silo until it is told to stop. Returns the exit code.
+
+        `foreign` are the descriptors that were open before the command began, such as those of a Django project.
+        """
+        settings = Settings(self.launch, warns=manager.greets)
+        own = hazards.descriptors() - foreign
         try:
             with logs.unless_program_configures(self.verbose, manager.name), settings.loading():
                 program = discovery.Program(self.targets)
             with contextlib.ExitStack() as after_loop:
-                of_pool = self._keeper(program, sockets, manager.name) if self.has_pool else None
-                if of_pool is not None:
+                of_pool = None
+                if self.pool != "thread":
+                    recipe = child_main.Recipe(self.targets, self.queues, self.verbose, manager.name)
+                    of_pool = start_method.start_keeper(self.pool, program, recipe, own)
                     after_loop.callback(of_pool.close)
                 return asyncio.run(self._live(program, settings, of_pool, manager, after_loop))
         except discovery.ProgramError as error:
             _print_program_error(error)
             return 1
-
-    def _keeper(self, program: discovery.Program, sockets: "set[str]", name: str) -> keeper.Keeper:
-        if stores.framework is not None:
-            stores.framework.close_connections()
-        reason = keeper.reason_against_fork(sockets)
-        found = None if reason else keeper.Keeper.forked(functools.partial(child_main.main, lambda: program, self.queues))
-        if found is None:
-            logs.log.info("each process of the pool imports the program, because %s", reason or "the import has started a client")
-            found = keeper.Keeper.fresh([self.targets, self.queues, self.verbose, name])
-        if found is None:
-            raise OSError("the keeper of the pool does not start")
-        return found
 
     async def _live(
         self, program: discovery.Program, settings: Settings, of_pool: Optional[keeper.Keeper], manager: Manager, after_loop: contextlib.ExitStack
@@ -92,17 +86,17 @@ class Service(NamedTuple):
 
     async def _start_pool(self, life: Life, options: "dict[str, Any]", of_pool: keeper.Keeper, stack: contextlib.ExitStack) -> None:
         if not life.has_lasting_store:
-            raise UsageError("--pool process needs a store that outlasts a process, not one in memory", "quark run")
+            raise UsageError(f"--pool {self.pool} needs a store that outlasts a process, not one in memory", "quark run")
         outside = [task.name for task in options["tasks"] if task._definition.method.is_async]
         if len(outside) == len(options["tasks"]):
-            return output.warn("--pool process has no effect, because it runs only `def` tasks")
+            return output.warn(f"--pool {self.pool} has no effect, because it runs only `def` tasks")
         if outside:
             logs.log.warning("the pool does not contain `async` tasks, nor their steps: %s", ", ".join(outside))
         on_broken = functools.partial(life.give_up, "the keeper of the pool has ended")
         pool = Pool(of_pool, life.silo, options.get("max_tasks") or _DEFAULT_MAX_TASKS, self.max_memory, on_broken)
         stack.callback(pool.close)
         if (problem := await asyncio.to_thread(pool.problem_of_start)) is not None:
-            raise OSError(problem)
+            raise OSError(f"{problem} (hint: each process enters the lifespans and, unless it is a fork, repeats the import; see --pool fork)")
         life.silo._context.pool = pool.run
 
 

@@ -3,9 +3,10 @@
 import contextlib
 import linecache
 import sys
-import threading
 import traceback
+from _thread import LockType, allocate_lock, get_ident, start_new_thread
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Optional
 
 from .logs import log
@@ -19,20 +20,30 @@ _LOOKS = 3
 @contextlib.contextmanager
 def watched(module: str) -> Iterator[None]:
     """Surrounds the import. It only warns, because the line may wait for something that does come."""
-    has_ended = threading.Event()
-    arguments = module, threading.get_ident(), has_ended
-    watcher = threading.Thread(target=_watch, args=arguments, name="quark-import", daemon=True)
-    watcher.start()
+    # The import may patch `threading`, as gevent does, which breaks the threads and events that exist by then.
+    importing, watching, importer = allocate_lock(), allocate_lock(), get_ident()
+
+    def watch() -> None:
+        try:
+            with contextlib.suppress(OSError):  # The pool knows Quark's own threads by their names.
+                Path("/proc/thread-self/comm").write_text("quark-import")
+            _watch(module, importer, importing)
+        finally:
+            watching.release()
+
+    importing.acquire()
+    watching.acquire()
+    start_new_thread(watch, ())
     try:
         yield
     finally:
-        has_ended.set()
-        watcher.join()  # A pool forks only if no thread is left.
+        importing.release()
+        watching.acquire()
 
 
-def _watch(module: str, thread: int, has_ended: threading.Event) -> None:
+def _watch(module: str, thread: int, importing: LockType) -> None:
     last, looks = None, 0
-    while not has_ended.wait(_LOOK):
+    while not importing.acquire(timeout=_LOOK):
         line = _top_level_line(thread)
         last, looks = line, looks + 1 if line == last else 1
         if line is not None and looks == _LOOKS:

@@ -129,6 +129,7 @@ class Supervisor:
                 self._attend(index, worker)
             self._update()
             self._report()
+            self._reap_orphans()
             if not is_up and all(worker.has_started() for worker in self._workers):
                 is_up = True
                 tell_systemd(STARTED)
@@ -171,6 +172,14 @@ class Supervisor:
         for worker in filter(_Worker.serves, self._workers):
             worker.report(problem)
             problem = ""
+
+    def _reap_orphans(self) -> None:
+        """As process 1, the supervisor adopts what its workers leave behind."""
+        if sys.platform == "linux":
+            workers = {worker.process.pid for worker in self._workers}
+            with contextlib.suppress(ChildProcessError):
+                while (ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)) and ended.si_pid not in workers:
+                    os.waitpid(ended.si_pid, 0)
 
     def _start(self, index: int, greets: bool) -> _Worker:
         service = self._service._replace(launch=self._service.launch._replace(position=index))

@@ -10,6 +10,7 @@ from .. import exit_codes, suggestions
 from ..options import Options
 from . import processes
 from .life import Manager
+from .pool import hazards
 from .service import Service
 from .settings import Launch
 
@@ -29,4 +30,5 @@ def _run(options: Options) -> int:
             with contextlib.suppress(OSError):
                 supervisor.send(state.encode())
 
-        return Service._make([*service[:-1], Launch(*service[-1])]).run(Manager(tell, lambda: processes.end(1), supervisor, greets, name))
+        foreign = {one for one in hazards.descriptors() if one.number != descriptor}
+        return Service._make([*service[:-1], Launch(*service[-1])]).run(Manager(tell, lambda: processes.end(1), supervisor, greets, name), foreign)

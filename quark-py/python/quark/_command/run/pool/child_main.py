@@ -1,18 +1,17 @@
 """What a child does: it enters the program's lifespans, and runs the tasks that its worker sends."""
 
 import asyncio
-import atexit
 import contextlib
+import errno
 import functools
 import json
-import logging
 import os
 import resource
 import signal
 import socket
 import sys
 import threading
-from typing import Any, Optional
+from typing import IO, Any, Callable, NamedTuple, NoReturn, Optional
 
 from ...._host.lifecycle import Runner
 from ...._host.registration import runners_of_tasks
@@ -20,25 +19,70 @@ from ...._runtime import process, requests
 from ...._runtime.around import Surroundings
 from ...._silo import environment, stores
 from .. import discovery, logs, processes
-from . import keeper
+from . import endings, keeper
 from .attempt import Ending
 from .channel import Broken, Welcome
 from .remote import Link, RemoteJob
 
+#: The exit code of `try_import`.
+PORT_IS_TAKEN = errno.EADDRINUSE
 
-def keep() -> None:
+
+class Recipe(NamedTuple):
+    """What a new interpreter needs to load the worker's program."""
+
+    targets: list[str]
+    queues: list[str]
+    verbose: int
+    #: Begins the worker's lines in the log.
+    name: str
+
+    def command(self, function: Callable[..., object], *numbers: int) -> list[str]:
+        """Returns the command that calls a function of this module with the recipe and the numbers."""
+        # With `-c`, a file in the folder could replace a module of Python before Quark is imported.
+        code = f"import sys; sys.path[:] = filter(None, sys.path); import {__name__} as main; "
+        code += f"main.{function.__name__}(main.Recipe.of_command(), *{numbers})"
+        return [sys.executable, "-c", code, json.dumps([sys.argv, list(map(str, sys.path)), self])]
+
+    @classmethod
+    def of_command(cls) -> "Recipe":
+        """Also gives this interpreter the arguments and the search path of the worker."""
+        sys.argv[:], sys.path[:], fields = json.loads(sys.argv[-1])
+        return cls(*fields)
+
+    def load(self) -> discovery.Program:
+        with logs.unless_program_configures(self.verbose, self.name):
+            return discovery.Program(self.targets)
+
+
+def keep(recipe: Recipe, descriptor: int, worker: int) -> NoReturn:
     """Is a keeper in a new interpreter, whose children import the program."""
-    descriptor, worker, sys.argv[:], sys.path[:], (targets, queues, verbose, name) = json.loads(sys.argv[-1])
-
-    def load() -> discovery.Program:
-        with logs.unless_program_configures(verbose, name):
-            return discovery.Program(targets)
-
-    keeper.keep(socket.socket(fileno=descriptor), worker, functools.partial(main, load, queues))
+    keeper.keep(socket.socket(fileno=descriptor), worker, functools.partial(_run, recipe.load, recipe.queues))
 
 
-def main(load: Any, queues: list[str], sockets: list[socket.socket]) -> None:
-    """`load` returns the program."""
+def try_import(recipe: Recipe) -> NoReturn:
+    """Tells by its exit code whether the import fails at a port that the worker has."""
+    code = 0
+    try:
+        recipe.load()
+    except discovery.ProgramError as error:
+        if isinstance(error.__cause__, OSError) and error.__cause__.errno == errno.EADDRINUSE:
+            code = PORT_IS_TAKEN
+    finally:
+        os._exit(code)
+
+
+def run_forked(
+    program: discovery.Program, queues: list[str], files: list[IO[Any]], sockets: list[socket.socket]
+) -> NoReturn:
+    """Is a child that has the program and the open `files` of its worker."""
+    endings.skip_inherited_exit_functions(files)
+    if "numpy.random" in sys.modules:  # Unlike `random`, it would give all children the same numbers.
+        sys.modules["numpy.random"].seed()
+    _run(lambda: program, queues, sockets)
+
+
+def _run(load: Callable[[], discovery.Program], queues: list[str], sockets: list[socket.socket]) -> NoReturn:
     link = Link(*sockets)
     os.register_at_fork(after_in_child=_after_fork)
     with contextlib.suppress(Broken):
@@ -47,8 +91,6 @@ def main(load: Any, queues: list[str], sockets: list[socket.socket]) -> None:
         environment.defaults.update(welcome.defaults)
         if welcome.store is not None:
             process.stores[welcome.silo] = welcome.store
-        if "numpy.random" in sys.modules:  # Unlike `random`, it would give all children the same numbers.
-            sys.modules["numpy.random"].seed()
         program = load()
         if stores.framework is not None:
             stores.framework.end_queries_with_process()
@@ -56,10 +98,9 @@ def main(load: Any, queues: list[str], sockets: list[socket.socket]) -> None:
             signal.signal(keeper.INTERRUPTION, link.interrupt)
             ending = None
             while True:
-                keeper.flush()
+                endings.flush()
                 ending = silo.run(*link.next_task(ending, _memory()))
-    atexit._run_exitfuncs()
-    logging.shutdown()
+    endings.exit_interpreter()
 
 
 class _Silo:

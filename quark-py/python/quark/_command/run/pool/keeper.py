@@ -1,18 +1,15 @@
 """The process that starts the children of a worker, and kills them with their subprocesses when the worker ends.
 
-It runs no tasks and has no threads, so it can always fork. If the program's import has left nothing that a fork would
-break, the keeper is a fork of the worker, and the children share its memory. Otherwise it is a new interpreter, and
-each child imports the program again.
+It runs no tasks and has no threads, so it can always fork. It is either a fork of the worker, whose memory the
+children then share, or a new interpreter. It adopts and reaps the orphans of tasks, which would otherwise stay zombies
+under a worker that is process 1.
 
 The worker has a socket for each child, its `Leash`. The keeper sends the process id and later the exit code through
 it. A byte from the worker interrupts the child, and the socket's end kills it.
 """
 
-import atexit
 import contextlib
 import gc
-import glob
-import json
 import os
 import selectors
 import signal
@@ -20,13 +17,14 @@ import socket
 import struct
 import subprocess
 import sys
-import threading
 import traceback
 import warnings
+from collections.abc import Iterator
 from typing import Callable, NoReturn, Optional
 
 from .... import _quark
 from ... import output
+from .endings import flush
 
 #: Runs in a new child, with the sockets that the worker has sent for it.
 Main = Callable[[list[socket.socket]], object]
@@ -35,8 +33,7 @@ INTERRUPTION = signal.SIGUSR1
 _NUMBER = struct.Struct("i")
 #: The seconds after which the keeper looks whether the worker lives. A fork of that may keep its sockets open.
 _CHECK = 1.0
-#: With `-c`, a file in the folder could replace a module of Python before Quark is imported.
-_FRESH = f"import sys; sys.path[:] = filter(None, sys.path); from {__package__}.child_main import keep; keep()"
+_PR_SET_CHILD_SUBREAPER = 36
 
 
 class Leash:
@@ -72,22 +69,22 @@ class Leash:
         with self._socket:
             if (code := self._number()) is None:
                 _kill_group(self._pid)
+                _reap_group(self._pid)
             return code
 
 
 class Keeper:
     """The worker's side. It must be created outside of the event loop, and before the silo."""
 
-    def __init__(self, end: socket.socket, wait: Callable[[], object]) -> None:
+    def __init__(self, end: socket.socket, pid: int, wait: Callable[[], object]) -> None:
         end.setblocking(True)
-        self._socket, self._wait = end, wait
+        self._socket, self._pid, self._wait = end, pid, wait
 
     @classmethod
-    def forked(cls, main: Main) -> "Optional[Keeper]":
-        """Returns None if Quark runs in this process, which would make it unusable in the children."""
+    def forked(cls, main: Main) -> "Keeper":
+        """It does not start if Quark runs in this process, which would make Quark unusable in the children."""
         ours, theirs = socket.socketpair()
         worker = os.getpid()
-        flush()
         with warnings.catch_warnings():
             warnings.simplefilter("ignore", DeprecationWarning)  # It counts the idle threads of native libraries.
             pid = os.fork()
@@ -95,25 +92,29 @@ class Keeper:
             ours.close()
             if _quark.is_forked():
                 os._exit(0)
-            atexit._clear()  # What the import has set up belongs to the worker.
             keep(theirs, worker, main)
         theirs.close()
-        return cls(ours, lambda: os.waitpid(pid, 0))._if_started()
+        return cls(ours, pid, lambda: os.waitpid(pid, 0))
 
     @classmethod
-    def fresh(cls, arguments: object) -> "Optional[Keeper]":
-        """Passes `arguments` to ``child_main.keep``. Returns None if the interpreter does not start."""
+    def spawned(cls, command: Callable[[int, int], list[str]]) -> "Keeper":
+        """`command` takes the descriptor of the keeper's socket and the worker's process id."""
         ours, theirs = socket.socketpair()
         with theirs:
-            words = json.dumps([theirs.fileno(), os.getpid(), sys.argv, sys.path, arguments])
-            process = subprocess.Popen([sys.executable, "-c", _FRESH, words], pass_fds=[theirs.fileno()])
-        return cls(ours, process.wait)._if_started()
+            process = subprocess.Popen(command(theirs.fileno(), os.getpid()), pass_fds=[theirs.fileno()])
+        return cls(ours, process.pid, process.wait)
 
-    def _if_started(self) -> "Optional[Keeper]":
+    def has_started(self) -> bool:
+        """Waits for its start. Call it once."""
         if self._socket.recv(1):
-            return self
+            return True
         self.close()
-        return None
+        return False
+
+    def discard(self) -> None:
+        """Kills a keeper that has no children yet. After an unsafe fork, it may be unable to end by itself."""
+        os.kill(self._pid, signal.SIGKILL)
+        self.close()
 
     def fileno(self) -> int:
         """It is readable once the keeper has ended."""
@@ -131,30 +132,6 @@ class Keeper:
         with self._socket, contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_WR)
             self._wait()
-
-
-def open_sockets() -> set[str]:
-    """Returns those of this process, as far as the system shows them."""
-    found = set()
-    for path in glob.glob("/proc/self/fd/*"):
-        with contextlib.suppress(OSError):
-            found.add(os.readlink(path))
-    return {target for target in found if target.startswith("socket:")}
-
-
-def reason_against_fork(sockets_before_import: set[str]) -> Optional[str]:
-    """A fork would lack the import's threads, and would share its connections with all other children."""
-    if sys.platform != "linux":
-        return "this system cannot fork safely"
-    if others := [thread.name for thread in threading.enumerate() if thread is not threading.current_thread()]:
-        return f"the import has started the thread {others[0]}"
-    return "the import has opened a connection" if open_sockets() - sockets_before_import else None
-
-
-def flush() -> None:
-    for stream in (sys.stdout, sys.stderr):
-        with contextlib.suppress(Exception):
-            stream.flush()
 
 
 def keep(orders: socket.socket, worker: int, main: Main) -> NoReturn:
@@ -178,6 +155,7 @@ class _Keeping:
 
     def run(self, worker: int) -> None:
         os.setsid()  # What kills the worker's process group must leave the keeper to clean up.
+        _adopt_orphans()
         with open(os.devnull) as nothing:
             os.dup2(nothing.fileno(), 0)
         # A process manager may signal all processes, but the worker decides when tasks end. With `SIG_IGN`, their
@@ -198,6 +176,7 @@ class _Keeping:
                 _kill_group(pid)
             for pid in self._leashes:
                 os.waitpid(pid, 0)
+                _reap_group(pid)
 
     def _attend(self, event: tuple[selectors.SelectorKey, int]) -> bool:
         """Returns False once the worker has closed its socket."""
@@ -247,15 +226,37 @@ class _Keeping:
             os._exit(code)
 
     def _reap(self) -> None:
-        for pid in list(self._leashes):
-            found, status = os.waitpid(pid, os.WNOHANG)
-            if found:
+        for pid, status in _ended_children():
+            if pid in self._leashes:
                 _kill_group(pid)
                 with self._leashes.pop(pid) as leash:
                     with contextlib.suppress(KeyError):
                         self._selector.unregister(leash)
                     with contextlib.suppress(OSError):
                         leash.send(_NUMBER.pack(os.waitstatus_to_exitcode(status)))
+
+
+def _adopt_orphans() -> None:
+    if sys.platform == "linux":
+        with contextlib.suppress(ImportError):  # Python can be built without ctypes.
+            import ctypes
+
+            ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, *map(ctypes.c_ulong, (1, 0, 0, 0)))
+
+
+def _ended_children() -> Iterator[tuple[int, int]]:
+    """Reaps them, and yields the process id and the status of each."""
+    with contextlib.suppress(ChildProcessError):
+        while (ended := os.waitpid(-1, os.WNOHANG))[0]:
+            yield ended
+
+
+def _reap_group(group: int) -> None:
+    """Waits for the members of a killed group that this process has adopted."""
+    with contextlib.suppress(OSError):
+        while True:
+            os.killpg(group, signal.SIGKILL)  # Fails if only processes of other users are left.
+            os.waitpid(-group, 0)
 
 
 def _is_open(leash: socket.socket) -> bool:
