@@ -119,6 +119,15 @@ def starts() -> list:
     return asyncio.run(on_own_loop())
 
 
+@quark.task(retry=ONCE)
+def nests() -> int:
+    async def outer() -> int:
+        await quark.sleep("pause", 0.01)
+        return await quark.step("inner", lambda: 7)
+
+    return quark.step("outer", outer).blocking()
+
+
 @quark.task
 def logs() -> None:
     logging.getLogger("chores").info("a line of the program")

@@ -58,6 +58,10 @@ def test_tasks_are_started_and_steps_are_taken_from_threads_and_event_loops():
     wait_until(lambda: sorted(chores.noted()) == ["from a loop", "from a thread", "from the task"], "the three tasks")
 
 
+def test_an_async_step_has_steps_of_its_own():
+    assert chores.nests.start().result(LIMIT) == 7
+
+
 def test_the_log_of_a_task_is_that_of_its_worker(running):
     chores.logs.start()
     running.wait_for("INFO chores: a line of the program")

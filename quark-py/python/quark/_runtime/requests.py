@@ -24,8 +24,9 @@ def current_request() -> Optional[Request]:
 
     Calls inherit its correlation id, trace and deadline. The deadline no longer applies once the request is answered.
     """
-    found = current.get()
-    return found.request if isinstance(found, Scope) else found
+    found: Any = current.get()
+    request: Optional[Request] = getattr(found, "request", found)  # A scope has one, also as a stand-in of the pool.
+    return request
 
 
 def operation_id() -> str:

@@ -6,7 +6,8 @@
 3. The end of a child fails only its attempt. One that was interrupted, or has grown too much, is replaced.
 4. A keeper starts the children, and ends them with the worker, however that ends.
 
-`child` and `attempt` are the worker's side, `child_main` and `remote` that of a child, and `channel` lies between them.
+`start_method` chooses between forks and imports. `child` and `attempt` are the worker's side; `child_main`, `link` and
+`stand_ins` are that of a child; `messages` lie between them.
 """
 
 import asyncio
@@ -18,9 +19,9 @@ from typing import Any, Callable, Optional
 from ...._host.lifecycle import Job, Runner
 from ...._runtime.logging import warn_once
 from ...._silo import environment
-from .channel import Welcome
 from .child import Child
 from .keeper import Keeper
+from .messages import Welcome
 
 #: The seconds for which a task waits after no process could be started for it.
 _PAUSE = 5.0
@@ -42,6 +43,8 @@ class Pool:
         #: The one that has run last is at the end, and runs next.
         self._idle = [self._new_child() for _ in range(size)]
         self._busy: set[Child] = set()
+        #: Those that were replaced, and may still be flushing.
+        self._retired: list[Child] = []
         self._is_closed = False
         self._loop.add_reader(keeper, self._keeper_has_ended)
 
@@ -97,6 +100,7 @@ class Pool:
             if has_room and not is_too_large and child.is_ready():
                 return self._idle.append(child)
             child.retire()
+            self._retired = [one for one in (*self._retired, child) if not one.has_ended]
             if has_room:
                 try:
                     self._idle.insert(0, self._new_child())
@@ -108,7 +112,7 @@ class Pool:
         self._loop.remove_reader(self._keeper)
         with self._lock:
             self._is_closed = True
-            idle, busy, self._idle = self._idle, list(self._busy), []
+            idle, busy, self._idle = self._idle + self._retired, list(self._busy), []
         for child in busy:
             child.end(0)
         for child in idle:

@@ -1,24 +1,19 @@
 """One run of a task, as its worker sees it: the calls that its child makes, and what follows when that ends."""
 
-import asyncio
 import contextlib
 import dataclasses
 import logging
 import time
-from collections.abc import Sequence
 from typing import Any, Callable, Optional
 
 from ...._host.lifecycle import Job, Runner
 from ...._runtime.errors import CallCancelledError, QuarkError
-from ...._runtime.event_loop import bridge
+from .messages import Call, Ending
 
 #: The seconds between the interruption of a child and its kill.
 GRACE = 2.0
 
 log = logging.getLogger("quark.task")
-
-#: The method of `Job` that ends the run, and its arguments.
-Ending = tuple[str, Sequence[Any]]
 
 
 @dataclasses.dataclass
@@ -28,22 +23,6 @@ class _Step:
     has_undo: bool
     #: When its function has begun, if that still runs.
     began: Optional[float] = None
-
-
-class Pending:
-    """An operation that a child has begun for its event loop. It runs on the loop of the worker."""
-
-    def __init__(self, future: "asyncio.Future[Any]", handle: Any) -> None:
-        self._future, self._handle = future, handle
-
-    def result(self) -> Any:
-        async def awaited() -> Any:
-            return await self._future
-
-        return asyncio.run_coroutine_threadsafe(awaited(), self._future.get_loop()).result()
-
-    def cancel(self) -> None:
-        self._future.get_loop().call_soon_threadsafe(self._handle.cancel)
 
 
 class _Ticket:
@@ -63,8 +42,8 @@ class _Ticket:
 class Attempt:
     """The threads that serve a child call its first four methods, and the thread that watches the child the others."""
 
-    def __init__(self, runner: Runner, job: Job, loop: asyncio.AbstractEventLoop) -> None:
-        self._runner, self._job, self._loop = runner, job, loop
+    def __init__(self, runner: Runner, job: Job) -> None:
+        self._runner, self._job = runner, job
         self._steps: dict[Any, _Step] = {}
         self._turn: Optional[Job] = None
         self._transaction: Any = None
@@ -76,8 +55,9 @@ class Attempt:
         #: The child has learned from a step that its run is over, as at each suspension.
         self.knows_of_cancellation = False
 
-    def call(self, native: Any, name: str, values: Sequence[Any]) -> Any:
+    def call(self, call: Call, *first: object) -> Any:
         """Calls a method of a native object."""
+        native, name, values = call.native, call.method, call.values
         if self._lost is not None and name != "fail":
             if name in ("end", "cancel", "abandon", "interrupt", "advise", "name_cause"):
                 return None
@@ -87,7 +67,7 @@ class Attempt:
         if (step := self._steps.get(native)) is not None and name in ("begins", "next", "next_blocking", "end"):
             step.began = time.monotonic() if name == "begins" else None
         try:
-            result = getattr(native, name)(*values)
+            result = call.make(*first)
         except CallCancelledError:
             self.knows_of_cancellation = True
             raise
@@ -98,22 +78,15 @@ class Attempt:
             self._steps[result] = _Step(timeout, plan.has_undo)
         elif name == "end":
             self._steps.pop(native, None)
-        elif name == "join_transaction":
-            self._transaction = result
         return result
 
-    def begin(self, native: Any, name: str, values: Sequence[Any]) -> Optional[Pending]:
-        """Calls a method that takes the bridge of an event loop, and does not wait for its result."""
-
-        async def begun() -> Optional[Pending]:
-            result = self.call(native, name, [bridge(), *values])
-            return result and Pending(*result if isinstance(result, tuple) else (result, result))
-
-        return asyncio.run_coroutine_threadsafe(begun(), self._loop).result()
+    def join_transaction(self, turn: Any) -> Any:
+        self._transaction = self.call(Call(turn, "join_transaction", (), {}))
+        return self._transaction
 
     def take_turn(self, job: Job) -> Job:
         ticket = _Ticket()
-        self.call(job, "await_turn", [ticket, ticket.prepare])
+        self.call(Call(job, "await_turn", [ticket, ticket.prepare], {}))
         self._turn = ticket.job
         return ticket.job
 
@@ -154,8 +127,7 @@ class Attempt:
             job.advise(0)
             return job.fail("its process was lost in a step")
         if ending is not None:
-            following: Optional[Job] = getattr(job, ending[0])(*ending[1])
-            return following
+            return ending.apply(job)
         if any(step.has_undo and step.began is not None for step in self._steps.values()):
             job.advise("crash")  # Nobody knows whether that step has taken effect.
         return job.fail(f"its process {death}")

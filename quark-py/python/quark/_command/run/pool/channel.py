@@ -1,35 +1,22 @@
-"""The messages between a worker and a child."""
+"""Carries the messages between a worker and a child."""
 
 import contextlib
 import io
 import pickle
 import socket
 import struct
-from typing import Any, Callable, NamedTuple, Optional
+from typing import Any, Callable, NamedTuple, Optional, TypeVar, Union
 
 from ...._actors.refusals import received
 from ...._actors.retries import Retry
+from .messages import FromChild, ToChild
 
+_Message = TypeVar("_Message", bound=Union[FromChild, ToChild])
 _LENGTH = struct.Struct("Q")
 
 
 class Broken(Exception):
     """The other side has ended, or has sent what is no message."""
-
-
-class Welcome(NamedTuple):
-    """The first message to a child."""
-
-    #: The native half of the worker's silo, the URL of its store, and the name of its cluster.
-    silo: Any
-    store: Optional[tuple[str, str]]
-    #: The settings that the worker has chosen after its import.
-    variables: dict[str, str]
-    defaults: dict[str, str]
-
-
-class Method:
-    """Stands for the value of an attribute that is a method."""
 
 
 class _Policy(NamedTuple):
@@ -76,7 +63,7 @@ class Channel:
         end.setblocking(True)  # The program may have set a default timeout.
         self._socket, self._reference_of, self._object_of = end, reference_of, object_of
 
-    def send(self, message: object) -> None:
+    def send(self, message: Union[FromChild, ToChild]) -> None:
         """Raises the error of pickle if it cannot be encoded. The channel then stays usable."""
         data = io.BytesIO(bytes(_LENGTH.size))
         data.seek(_LENGTH.size)
@@ -87,12 +74,15 @@ class Channel:
         except OSError as error:
             raise Broken from error
 
-    def receive(self) -> Any:
+    def receive(self, expected: type[_Message]) -> _Message:
         try:
             [length] = _LENGTH.unpack(self._read(_LENGTH.size).read())
-            return _Unpickler(self._read(length), self._object_of).load()
+            message = _Unpickler(self._read(length), self._object_of).load()
         except Exception as error:
             raise Broken from error
+        if not isinstance(message, expected):
+            raise Broken
+        return message
 
     def _read(self, length: int) -> io.BytesIO:
         data = io.BytesIO()

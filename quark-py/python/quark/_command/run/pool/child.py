@@ -12,14 +12,27 @@ import time
 from typing import Any, Optional
 
 from ...._host.lifecycle import Job, Runner
-from .attempt import GRACE, Attempt, Ending
-from .channel import Broken, Channel, Method, Welcome
+from ...._runtime.event_loop import bridge
+from . import shared
+from .attempt import GRACE, Attempt
+from .channel import Broken, Channel
 from .keeper import Keeper
-
-#: The classes whose objects stay in the worker.
-_SHARED = frozenset(
-    "Job JobHandle Jobs OpenStep Pending Receipt Request Savepoint Scope SiloOrClient Steps Transaction".split()
+from .messages import (
+    Answer,
+    Begin,
+    Begun,
+    Call,
+    Ending,
+    FromChild,
+    Get,
+    JoinTransaction,
+    Question,
+    Ready,
+    RunTask,
+    TakeTurn,
+    Welcome,
 )
+
 #: The seconds between two looks at a child that has a task, and at one that has none.
 _BUSY_LOOK, _IDLE_LOOK = 0.05, 0.5
 #: The seconds that a child without a task has to leave its lifespans.
@@ -58,18 +71,23 @@ class Child:
         """Waits for its start. Returns whether it can run a task."""
         if not self._has_started:
             with contextlib.suppress(Broken):
-                _, self.first_memory = self._serve(self._channel)
+                self.first_memory = self._serve(self._channel).memory
                 self._has_started = True
         return self._has_started and not self._is_interrupted and not self._ended.is_set()
 
+    @property
+    def has_ended(self) -> bool:
+        return self._ended.is_set()
+
     def run(self, runner: Runner, job: Job) -> Optional[Job]:
         """Runs a task. If that was interrupted, it ends only after the child and its subprocesses."""
-        attempt = self._attempt = Attempt(runner, job, self._loop)
+        attempt = self._attempt = Attempt(runner, job)
         ending: Optional[Ending] = None
         self._is_running = True
         with contextlib.suppress(Broken):
-            self._channel.send((runner.actor_type, job))
-            ending, self.memory = self._serve(self._channel)
+            self._channel.send(_order_for(runner.actor_type, job))
+            ready = self._serve(self._channel)
+            ending, self.memory = ready.ending, ready.memory
         self._is_running = False
         if ending is None or self._is_interrupted:
             self.retire(GRACE)
@@ -97,7 +115,7 @@ class Child:
         objects, numbers = self._objects, self._numbers
 
         def reference_of(value: Any) -> Optional[tuple[int, str]]:
-            if type(value).__name__ not in _SHARED:
+            if type(value) not in shared.CLASSES:
                 return None
             number = next(numbers)
             objects[number] = value
@@ -105,27 +123,44 @@ class Child:
 
         return Channel(end, reference_of, objects.__getitem__)
 
-    def _serve(self, channel: Channel) -> Any:
-        """Answers the requests of one thread of the child, until that is ready for the next task."""
+    def _serve(self, channel: Channel) -> Ready:
+        """Answers the questions of one thread of the child, until that is ready for the next task."""
         while True:
-            request, values, dropped = channel.receive()
-            for number in dropped:
+            message = channel.receive(FromChild)
+            for number in message.dropped:
                 self._objects.pop(number, None)
-            if request == "ready":
-                return values
+            if isinstance(message.content, Ready):
+                return message.content
             try:
-                answer = True, self._answer(request, values)
+                channel.send(Answer(self._answer(message.content)))
+            except Broken:
+                raise
             except Exception as error:
-                answer = False, error
-            channel.send(answer)
-            del answer, values  # A native object may hold its job.
+                channel.send(Answer(error=error))
+            del message  # A native object may hold its job.
 
-    def _answer(self, request: str, values: Any) -> Any:
-        if request == "get":
-            return Method if callable(value := getattr(*values)) else value
-        if self._attempt is None:  # A lifespan starts a task.
-            return getattr(values[0], values[1])(*values[2])
-        return getattr(self._attempt, request)(*values)
+    def _answer(self, question: Question) -> Any:
+        if isinstance(question, Get):
+            return getattr(question.native, question.attribute)
+        if isinstance(question, Call):
+            return self._call(question)
+        if isinstance(question, Begin):
+            return asyncio.run_coroutine_threadsafe(self._begin(question.call), self._loop).result()
+        assert self._attempt is not None, "only a task takes turns"
+        if isinstance(question, TakeTurn):
+            return self._attempt.take_turn(question.job)
+        if isinstance(question, JoinTransaction):
+            return self._attempt.join_transaction(question.turn)
+        return self._attempt.proceed(question.job)
+
+    def _call(self, call: Call, *first: object) -> Any:
+        return call.make(*first) if self._attempt is None else self._attempt.call(call, *first)
+
+    async def _begin(self, call: Call) -> Optional[Begun]:
+        result = self._call(call, bridge())
+        if isinstance(result, tuple):
+            return Begun(shared.Pending(*result), has_handle=True)
+        return None if result is None else Begun(shared.Pending(result, result), has_handle=False)
 
     def _serve_thread(self, end: socket.socket) -> None:
         with end, contextlib.suppress(Broken):
@@ -174,6 +209,12 @@ class Child:
             if not attempt.knows_of_cancellation:
                 self._leash.interrupt()
         return attempt
+
+
+def _order_for(task: str, job: Job) -> RunTask:
+    of_job = {name: getattr(job, name) for name in shared.CONSTANTS_OF_JOB}
+    of_request = {name: getattr(job.request, name) for name in shared.CONSTANTS_OF_REQUEST}
+    return RunTask(task, job, of_job, of_request)
 
 
 def _described(code: Optional[int]) -> str:

@@ -20,9 +20,9 @@ from ...._runtime.around import Surroundings
 from ...._silo import environment, stores
 from .. import discovery, logs, processes
 from . import endings, keeper
-from .attempt import Ending
-from .channel import Broken, Welcome
-from .remote import Link, RemoteJob
+from .channel import Broken
+from .link import Link
+from .messages import Ending, Ready, RunTask, Welcome
 
 #: The exit code of `try_import`.
 PORT_IS_TAKEN = errno.EADDRINUSE
@@ -86,7 +86,7 @@ def _run(load: Callable[[], discovery.Program], queues: list[str], sockets: list
     link = Link(*sockets)
     os.register_at_fork(after_in_child=_after_fork)
     with contextlib.suppress(Broken):
-        welcome: Welcome = link.welcome()
+        welcome = link.welcome()
         os.environ.update(welcome.variables)
         environment.defaults.update(welcome.defaults)
         if welcome.store is not None:
@@ -99,7 +99,7 @@ def _run(load: Callable[[], discovery.Program], queues: list[str], sockets: list
             ending = None
             while True:
                 endings.flush()
-                ending = silo.run(*link.next_task(ending, _memory()))
+                ending = silo.run(link.next_task(Ready(ending, _memory())))
     endings.exit_interpreter()
 
 
@@ -133,11 +133,12 @@ class _Silo:
         self._thread.start()
         return self
 
-    def run(self, task: str, job: RemoteJob) -> Optional[Ending]:
+    def run(self, task: RunTask) -> Optional[Ending]:
         """Returns None if an interruption has come while the task was ending."""
         with contextlib.suppress(asyncio.CancelledError):
-            self._runners.result()[task].run_here(job)  # type: ignore[arg-type]
-        return job.ending
+            self._runners.result()[task.name].run_here(task.job)
+        ending: Optional[Ending] = task.job.ending
+        return ending
 
     def __exit__(self, *error: object) -> None:
         self._loop.call_soon_threadsafe(self._leave.set_result, None)

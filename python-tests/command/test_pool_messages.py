@@ -1,0 +1,20 @@
+"""A process of the pool can use each native object that the code of a task can reach."""
+
+import ast
+from pathlib import Path
+
+from quark import _quark
+from quark._command.run.pool import shared
+
+#: Only actors and clients have logs, maps and lists of jobs.
+NOT_FOR_TASKS = {"Collections", "JobPages"}
+
+
+def test_what_a_shared_class_returns_is_shared_too():
+    stub = ast.parse(Path(shared.__file__).parents[3].joinpath("_quark.pyi").read_text())
+    classes = {one.name: one for one in stub.body if isinstance(one, ast.ClassDef) and hasattr(_quark, one.name)}
+    names = {kind.__name__ for kind in shared.CLASSES} & classes.keys()
+    members = [member for name in names for member in classes[name].body]
+    results = filter(None, (getattr(one, "returns", None) or getattr(one, "annotation", None) for one in members))
+    returned = {part.id for result in results for part in ast.walk(result) if isinstance(part, ast.Name)}
+    assert (returned & classes.keys()) - names == NOT_FOR_TASKS, "add the new class to CLASSES of pool/shared.py"
