@@ -90,6 +90,8 @@ class Service(NamedTuple):
         outside = [task.name for task in options["tasks"] if task._definition.method.is_async]
         if len(outside) == len(options["tasks"]):
             return output.warn(f"--pool {self.pool} has no effect, because it runs only `def` tasks")
+        if (monkey := sys.modules.get("gevent.monkey")) is not None and any(map(monkey.is_module_patched, ("socket", "threading"))):
+            raise UsageError(f"--pool {self.pool} needs Python's own threads and sockets, which gevent has patched; use --pool thread", "quark run")
         if outside:
             logs.log.warning("the pool does not contain `async` tasks, nor their steps: %s", ", ".join(outside))
         on_broken = functools.partial(life.give_up, "the keeper of the pool has ended")
