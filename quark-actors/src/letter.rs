@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use prost::Message;
-use quark_core::host::{self, CallKey, RequestScope};
+use quark_core::host::{self, CallKey, Reason, RequestScope};
 use quark_core::{Actor, Call, Caller, Delivered, Error, ErrorKind, Result, Text, View};
 use serde::Serialize;
 
@@ -428,6 +428,9 @@ pub(crate) struct StoredError {
     data: Bytes,
     #[prost(int32, tag = "4")]
     delivered: i32,
+    /// A [`Reason`], or zero.
+    #[prost(int32, tag = "5")]
+    reason: i32,
 }
 
 impl StoredError {
@@ -445,7 +448,8 @@ impl StoredError {
 impl From<&Error> for StoredError {
     fn from(error: &Error) -> Self {
         let (code, delivered) = (error.kind().number(), error.delivered() as i32);
-        Self { code, message: error.message().to_owned(), data: error.data().clone(), delivered }
+        let reason = error.reason().map_or(0, |reason| reason as i32);
+        Self { code, message: error.message().to_owned(), data: error.data().clone(), delivered, reason }
     }
 }
 
@@ -453,7 +457,9 @@ impl From<StoredError> for Error {
     fn from(stored: StoredError) -> Self {
         let error =
             Self::new(ErrorKind::from_number(stored.code).unwrap_or(ErrorKind::Protocol), stored.message);
+        let reason = Reason::from_number(stored.reason).or_else(|| Reason::of_earlier_release(&error));
         error
+            .with_reason(reason)
             .with_data(stored.data)
             .with_delivered(Delivered::from_number(stored.delivered).unwrap_or(Delivered::Unknown))
     }

@@ -4,15 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quark_core::host::RetryAdvice;
+use quark_core::host::{Reason, RetryAdvice};
 use quark_core::{Error, ErrorKind, MAX_TIMEOUT, Result};
-
-pub(crate) const TOOK_LONGER: &str = "took longer than ";
 
 /// Returns true for the error with which the silo ends a turn that has outlasted its time.
 pub(crate) fn is_turn_timeout(error: &Error) -> bool {
-    error.kind() == ErrorKind::HandlerFailed
-        && error.message().contains(&format!("{TOOK_LONGER}turn_timeout="))
+    error.reason() == Some(Reason::TurnTimeout)
 }
 
 /// Longer times are cut to this, so that dates do not overflow.

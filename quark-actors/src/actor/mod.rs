@@ -31,7 +31,7 @@ mod view;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quark_core::host::{self, RequestScope, Turn};
+use quark_core::host::{self, Reason, RequestScope, Turn};
 use quark_core::{Delivered, Error, ErrorKind, Request, Result, SiloId, Text};
 
 pub use self::events::Failure;
@@ -51,7 +51,6 @@ use crate::operation::{OperationKind, Purpose};
 use crate::options::OnFailure;
 use crate::persist::{self, Change, Finding, NewState, Pipeline, RecordWriter, StoredState, WriterTask};
 use crate::reminder::RunningReminder;
-use crate::retry::TOOK_LONGER;
 use crate::rows::Rows;
 use crate::storage::Reminder;
 use crate::storage::commit::{Found, Outcome};
@@ -1022,7 +1021,8 @@ impl<O: Clone, T> Actor<O, T> {
 
     fn timeout_error(&self, cx: &Context<'_, O, T>) -> Error {
         let (name, limit) = self.task_limit(cx);
-        cx.error(ErrorKind::HandlerFailed, &format!("{TOOK_LONGER}{name}={}", limit.as_secs_f64()))
+        cx.error(ErrorKind::HandlerFailed, &format!("took longer than {name}={}", limit.as_secs_f64()))
+            .with_reason(matches!(self.lifecycle.phase(), Phase::Turn).then_some(Reason::TurnTimeout))
     }
 
     /// Enforces the timeout of the running task, if there is one. `begun` is the last task that a host has begun to run.

@@ -159,14 +159,10 @@ impl<'a> Batch<'a> {
     }
 
     async fn obstacle_to_retry(&self, job: &StoredJob) -> Result<Option<Skipped>> {
-        match retries::check(self.link, job, self.is_forced).await {
-            Ok(()) => Ok(None),
+        match retries::obstacle(self.link, job, self.is_forced).await {
+            Ok(problem) => Ok(problem.map(|problem| cause_of(&problem, ""))),
             Err(error) if error.kind() == ErrorKind::Overloaded => {
                 Ok(Some("has a child that is still ending".into()))
-            }
-            Err(error) if error.kind() == ErrorKind::InvalidArgument => {
-                let problem = error.message().split_once("\": ").map_or(error.message(), |(_, rest)| rest);
-                Ok(Some(cause_of(problem, "")))
             }
             Err(error) => Err(error),
         }

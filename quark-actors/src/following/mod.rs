@@ -11,7 +11,7 @@ mod window;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::host::CallKey;
+use quark_core::host::{CallKey, Reason};
 use quark_core::{Caller, Error, ErrorKind, Request, Result};
 
 pub(crate) use self::feeds::Feeds;
@@ -46,8 +46,8 @@ async fn ask(
                 ));
             }
             let answer = if waits { call.long_poll().await } else { call.await };
-            answer.map_err(|error| match error.kind() {
-                ErrorKind::InvalidArgument if error.message().starts_with("method=") => Error::new(
+            answer.map_err(|error| match Reason::of_earlier_release(&error) {
+                Some(Reason::UnknownMethod) => Error::new(
                     ErrorKind::Incompatible,
                     format!("a silo of {of} runs a version of Quark without this read; update it"),
                 ),

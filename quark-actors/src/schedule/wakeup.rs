@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use prost::Message;
-use quark_core::{Call, Caller, Error, ErrorKind};
+use quark_core::{Call, Caller};
 
 use crate::clock::WorkGuard;
 use crate::letter::Body;
@@ -168,11 +168,6 @@ impl Wakeup {
             call.with(move |_| drop(work));
         }
     }
-}
-
-/// Returns true for the answer of a silo of an earlier version to one of the methods for messages.
-pub(super) fn is_unknown(method: &str, error: &Error) -> bool {
-    error.kind() == ErrorKind::InvalidArgument && error.message().contains(method)
 }
 
 /// Sends a wake-up, if there is a way to.

@@ -15,6 +15,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use quark_core::hints::Hints;
+use quark_core::host::Reason;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
 use super::items::{Generation, ItemStore, ItemWrite};
@@ -482,9 +483,12 @@ const EXPIRED: &str = "storage: a write reached the store after its time limit, 
 /// Returns the error of a commit that came after its expiry.
 #[must_use]
 pub fn expired() -> Error {
-    Error::new(ErrorKind::StorageUnavailable, EXPIRED).with_delivered(Delivered::No).with_retryable(true)
+    Error::new(ErrorKind::StorageUnavailable, EXPIRED)
+        .with_delivered(Delivered::No)
+        .with_retryable(true)
+        .with_reason(Reason::ExpiredWrite)
 }
 
 pub(super) fn is_expired(error: &Error) -> bool {
-    error.message() == EXPIRED
+    error.reason() == Some(Reason::ExpiredWrite)
 }

@@ -31,10 +31,11 @@ pub use log_queue::{
     LogReceiver, LogRecord, LogSink, LogValue, set_log_level, set_log_receiver, set_log_sink,
 };
 pub use request_operations::{
-    are_calls_stopped, begin_step_span, call_counter, call_stopper, can_forward, end_turn, forward,
-    interrupt_parts, key_watch, local_request, mark_as_task, note_stored_key, parts_of, parts_progress,
-    queued, redirect, refuse, refuse_in_place, report_failure, report_job_end, report_recovery,
-    report_unawaited, set_turn, share_answer, stand_in, start_in_place, unless_abandoned, waited, withdraw,
+    are_calls_stopped, begin_step_span, call_counter, call_stopper, can_forward, count_failure, end_turn,
+    forward, interrupt_parts, key_watch, local_request, mark_as_task, note_stored_key, parts_of,
+    parts_progress, queued, redirect, refuse, refuse_in_place, report_failure, report_job_end,
+    report_recovery, report_unawaited, set_turn, share_answer, stand_in, start_in_place, unless_abandoned,
+    waited, withdraw,
 };
 pub use request_scope::{RequestScope, inheriting};
 pub use runtime::{
@@ -51,7 +52,7 @@ pub use crate::telemetry::LogThrottle;
 pub use crate::telemetry::failures::{Activity, ActorWork};
 pub use crate::types::call_key::CallKey;
 #[doc(hidden)]
-pub use crate::types::error::{RetryAdvice, one_line};
+pub use crate::types::error::{Reason, RetryAdvice, one_line};
 pub use crate::types::names::{check_cluster, name_from_utf8};
 #[doc(hidden)]
 pub use crate::types::secrets::holds_secret;

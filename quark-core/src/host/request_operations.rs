@@ -108,6 +108,20 @@ pub fn report_failure(
     }
 }
 
+/// Same as [`report_failure`] for a failure that the caller logs itself.
+#[doc(hidden)]
+pub fn count_failure(
+    caller: &crate::Caller,
+    work: &super::ActorWork<'_>,
+    error: &crate::Error,
+    attempt: Option<u32>,
+    pause: Option<std::time::Duration>,
+) {
+    let metrics = caller.0.engine().metrics();
+    metrics.failures.work_failed(work, error, attempt, pause);
+    metrics.unawaited.count(work.actor_type, work.method, error);
+}
+
 /// Ends what [`report_failure`] has recorded.
 #[doc(hidden)]
 pub fn report_recovery(caller: &crate::Caller, work: &super::ActorWork<'_>) {

@@ -31,6 +31,12 @@ pub trait Handler: Send + Sync + 'static {
         Box::pin(std::future::ready(()))
     }
 
+    /// Returns the time by which [`hand_over`](Self::hand_over) may outlast its deadline. Not a stable interface.
+    #[doc(hidden)]
+    fn grace(&self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     /// Adds the handler's actor metrics to a snapshot of the silo's metrics.
     fn collect_metrics(&self, _metrics: &mut MetricSet) {}
 

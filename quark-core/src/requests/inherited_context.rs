@@ -9,7 +9,7 @@ use crate::requests::call_chain::{MethodRun, Turn};
 use crate::requests::request::Request;
 use crate::types::call_key::CallKey;
 use crate::types::envelope::{Envelope, Text};
-use crate::types::error::{Delivered, Error, ErrorKind, Result};
+use crate::types::error::{Delivered, Error, ErrorKind, Reason, Result};
 
 /// The inheritable values of the request being handled.
 #[derive(Clone, Debug, Default)]
@@ -193,7 +193,9 @@ pub(crate) fn earlier_deadline(own: Instant, inherited: Option<Instant>, now: In
     match inherited {
         Some(inherited) if inherited <= now => {
             let message = "the request that is being handled has no time left, its caller has given up";
-            Err(Error::new(ErrorKind::Timeout, message).with_delivered(Delivered::No))
+            Err(Error::new(ErrorKind::Timeout, message)
+                .with_delivered(Delivered::No)
+                .with_reason(Reason::NoTimeLeft))
         }
         Some(inherited) => Ok(own.min(inherited)),
         None => Ok(own),

@@ -14,7 +14,7 @@ use crate::types::argument_checks::MAX_TIMEOUT;
 use crate::types::backoff::Backoff;
 use crate::types::call_key::CallKey;
 use crate::types::envelope::Envelope;
-use crate::types::error::{Delivered, Error, ErrorKind, Result, not_running};
+use crate::types::error::{Delivered, Error, ErrorKind, Reason, Result, not_running};
 
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
@@ -146,10 +146,7 @@ pub(crate) fn key_for_handler(actor_type: &str) -> Error {
 
 /// Rewords the error with which a silo that knows no keys refuses the encoding.
 fn explain_old_silo(error: Error) -> Error {
-    let named = error.message().strip_prefix("encoding=").and_then(|rest| rest.split(": ").next());
-    if error.kind() == ErrorKind::InvalidArgument
-        && named.is_some_and(|encoding| encoding.contains([';', '…']))
-    {
+    if Reason::of_earlier_release(&error) == Some(Reason::KeysUnsupported) {
         let message = "the actor's silo runs a version of Quark that takes no calls with a key; update it";
         return Error::new(ErrorKind::Incompatible, message);
     }

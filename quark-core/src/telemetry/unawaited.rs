@@ -46,21 +46,25 @@ impl UnawaitedFailures {
         if actor_type.starts_with(INTERNAL_PREFIX) || method.starts_with(INTERNAL_PREFIX) {
             return;
         }
-        let code = Ending::of(Some(error)).code().unwrap_or_default();
-        let (actor_type, method) = (one_line(actor_type), one_line(method));
-        let named = (Some((actor_type.clone(), method.clone())), code);
-        let mut kinds = self.lock();
-        let kind = if kinds.len() < MAX_NAMED || kinds.contains_key(&named) { named } else { (None, code) };
-        let (count, throttle) = kinds.entry(kind).or_default();
-        *count += 1;
-        let allowed = throttle.allow();
-        drop(kinds);
+        let kind = self.count(actor_type, method, error);
+        let allowed = self.lock().entry(kind).or_default().1.allow();
         if let Some(others) = allowed {
+            let (actor_type, method) = (one_line(actor_type), one_line(method));
             let (actor_id, error) = (one_line(actor_id), one_line(&error.to_string()));
             let next_attempt_in = pause.map(tracing::field::debug);
             let what = if is_job { "an attempt of a job" } else { "a call that nobody waits for" };
             tracing::warn!(target: HANDLER, %actor_type, %actor_id, %method, %error, attempt, next_attempt_in, others, "{what} failed");
         }
+    }
+
+    /// Counts a failure without a line in the log. Returns its kind.
+    pub(crate) fn count(&self, actor_type: &str, method: &str, error: &Error) -> FailureKind {
+        let code = Ending::of(Some(error)).code().unwrap_or_default();
+        let named = (Some((one_line(actor_type), one_line(method))), code);
+        let mut kinds = self.lock();
+        let kind = if kinds.len() < MAX_NAMED || kinds.contains_key(&named) { named } else { (None, code) };
+        kinds.entry(kind.clone()).or_default().0 += 1;
+        kind
     }
 
     /// Returns the number of failures of each kind.

@@ -2,6 +2,7 @@
 //!
 //! The wire and both bindings use these numbers; tests compare the lists in C and Python with [`ErrorKind::ALL`].
 
+mod reason;
 mod truncation;
 
 use std::fmt;
@@ -9,6 +10,7 @@ use std::num::NonZero;
 
 use bytes::Bytes;
 
+pub use self::reason::Reason;
 pub use self::truncation::one_line;
 pub(crate) use self::truncation::{shortened, truncated};
 
@@ -174,6 +176,7 @@ struct ErrorInner {
     is_refusal: bool,
     is_explicit_refusal: bool,
     retry_advice: Option<RetryAdvice>,
+    reason: Option<Reason>,
 }
 
 /// What the error of a message, a job or a reminder says about its next attempt. It does not leave its silo.
@@ -211,6 +214,7 @@ impl Error {
             is_refusal: false,
             is_explicit_refusal: false,
             retry_advice: None,
+            reason: None,
         }))
     }
 
@@ -295,6 +299,21 @@ impl Error {
     #[must_use]
     pub fn retry_advice(&self) -> Option<RetryAdvice> {
         self.0.retry_advice
+    }
+
+    /// Sets the [`reason`](Self::reason). Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_reason(mut self, reason: impl Into<Option<Reason>>) -> Self {
+        self.0.reason = reason.into();
+        self
+    }
+
+    /// Returns what tells this error from others of its kind. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reason(&self) -> Option<Reason> {
+        self.0.reason
     }
 
     /// Returns the error for the caller of a method that did not catch this one. Any code but `HANDLER_FAILED` would mislead

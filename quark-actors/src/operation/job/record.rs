@@ -123,6 +123,12 @@ impl JobRecord {
     /// # Errors
     /// `INVALID_ARGUMENT` with the reason why the job cannot go on.
     pub(crate) fn check_retry(&self, is_by_parent: bool) -> Result<()> {
+        self.obstacle_to_retry(is_by_parent)
+            .map_or(Ok(()), |problem| Err(Error::invalid("id", &self.id, &problem)))
+    }
+
+    /// Returns why the job cannot go on, in words that follow its id.
+    pub(crate) fn obstacle_to_retry(&self, is_by_parent: bool) -> Option<String> {
         let (status, parent) = (self.status(), self.body.parent.as_ref());
         let problem = match parent {
             _ if status != JobStatus::Failed
@@ -136,9 +142,9 @@ impl JobRecord {
                 "has sent undos, so it cannot go on; start a new job with `quark jobs run-again`".to_owned()
             }
             Some(parent) if !is_by_parent => format!("is a child; retry its parent {}", parent.job),
-            _ => return Ok(()),
+            _ => return None,
         };
-        Err(Error::invalid("id", &self.id, &problem))
+        Some(problem)
     }
 
     pub(crate) fn has_timed_out(&self) -> bool {

@@ -1,6 +1,7 @@
 //! The changes with which others end a job, retry it or erase it.
 
 use bytes::Bytes;
+use quark_core::host::Reason;
 use quark_core::{Error, ErrorKind};
 
 use super::progress::new_version;
@@ -55,14 +56,12 @@ pub(crate) fn erased(job: &JobId, entries: &Entries) -> Vec<RowChange> {
     own.into_iter().chain(children.flat_map(|child| dismissed(&child, Dismissal::Erased))).collect()
 }
 
-/// It is stored as the reason of a verdict, so it is frozen.
-const TIMED_OUT: &str = "was cancelled, because it has not ended within timeout=";
-
-/// Returns the verdict of a job that has outlasted its timeout.
+/// Returns the verdict of a job that has outlasted its timeout. Silos of 0.4.0 recognize it by its words.
 pub(crate) fn timed_out(timeout: std::time::Duration) -> Error {
-    cancellation(&format!("{TIMED_OUT}{}", timeout.as_secs_f64()))
+    let how = format!("was cancelled, because it has not ended within timeout={}", timeout.as_secs_f64());
+    cancellation(&how).with_reason(Reason::JobTimeout)
 }
 
 pub(crate) fn is_timed_out(error: &Error) -> bool {
-    error.kind() == ErrorKind::Cancelled && error.message().starts_with(TIMED_OUT)
+    error.reason() == Some(Reason::JobTimeout)
 }

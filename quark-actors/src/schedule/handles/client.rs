@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use quark_core::hints::Listener;
-use quark_core::host::CallKey;
+use quark_core::host::{CallKey, Reason};
 use quark_core::{Actor, Caller, Error, ErrorKind, MAX_TIMEOUT, Result};
 use tokio::time::Instant;
 
@@ -14,7 +14,6 @@ use super::store_client::StoreClient;
 use crate::operation::job::{JobId, JobRecord};
 use crate::operation::journal::Signal;
 use crate::schedule::messages::intake;
-use crate::schedule::wakeup::is_unknown;
 use crate::storage::{ActorKey, hints};
 
 /// The time for which a silo holds back the answer about an outcome.
@@ -60,12 +59,14 @@ impl JobClient {
                 }
                 let answer =
                     if question.topic() == Topic::Outcome { call.long_poll().await } else { call.await };
-                answer.map_err(|error| match is_unknown(ASK, &error) {
-                    true if has_stand_in => {
-                        Error::new(ErrorKind::NoSilo, format!("no silo runs the type {of}"))
+                answer.map_err(|error| {
+                    match Reason::of_earlier_release(&error) == Some(Reason::UnknownMethod) {
+                        true if has_stand_in => {
+                            Error::new(ErrorKind::NoSilo, format!("no silo runs the type {of}"))
+                        }
+                        true => too_old(of),
+                        false => error,
                     }
-                    true => too_old(of),
-                    false => error,
                 })
             }
         };
@@ -177,11 +178,8 @@ impl JobClient {
     fn may_pass(&self, error: &Error) -> bool {
         use ErrorKind::{Cancelled, InvalidArgument, PayloadTooLarge, Protocol, Unauthenticated};
         let is_running = !matches!(self, Self::Silos(caller) if !caller.is_running());
-        let is_out_of_time = error.kind() == ErrorKind::Timeout
-            && error.delivered() == quark_core::Delivered::No
-            && error.message().contains("has no time left");
         is_running
-            && !is_out_of_time
+            && error.reason() != Some(Reason::NoTimeLeft)
             && !matches!(
                 error.kind(),
                 Cancelled | InvalidArgument | PayloadTooLarge | Protocol | Unauthenticated

@@ -28,24 +28,36 @@ struct Child {
 /// # Errors
 /// `INVALID_ARGUMENT` if a retry cannot help, or needs force; `OVERLOADED` while a child is still ending.
 pub(crate) async fn check(link: &StoreLink, job: &StoredJob, is_forced: bool) -> Result<()> {
-    job.record().check_retry(false)?;
+    let obstacle = obstacle(link, job, is_forced).await?;
+    obstacle.map_or(Ok(()), |problem| Err(Error::invalid("id", job.id().to_string(), &problem)))
+}
+
+/// Returns why a retry cannot help or needs force, in words that follow the job's id.
+///
+/// # Errors
+/// `OVERLOADED` while a child is still ending.
+pub(crate) async fn obstacle(link: &StoreLink, job: &StoredJob, is_forced: bool) -> Result<Option<String>> {
+    if let Some(problem) = job.record().obstacle_to_retry(false) {
+        return Ok(Some(problem));
+    }
     let (id, now, mut to_retry) = (job.id(), link.now().await?.shown, vec![job.clone()]);
-    let unless_forced = |problem: &str| match is_forced {
-        true => Ok(()),
-        false => Err(Error::invalid("id", id.to_string(), &format!("{problem}; --force retries it anyway"))),
-    };
+    let needs_force = |problem: &str| Ok(Some(format!("{problem}; --force retries it anyway")));
     while let Some(job) = to_retry.pop() {
         let (Some(cause), entries) = (job.record().cause(), reads::entries(link, job.id()).await?) else {
             continue;
         };
         let retrial = Retrial::new(&entries, &cause);
-        if job.history().has_outlived_keys(now) || retrial.old_calls(now).next().is_some() {
-            unless_forced("is older than its keys, so the calls that it repeats could take effect again")?;
+        if !is_forced && (job.history().has_outlived_keys(now) || retrial.old_calls(now).next().is_some()) {
+            return needs_force(
+                "is older than its keys, so the calls that it repeats could take effect again",
+            );
         }
         for Child { id: child, row, .. } in children(link, &retrial).await? {
             let Some(row) = row else {
-                unless_forced(&format!("would fail again for its child {child}: {FORGOTTEN}"))?;
-                continue;
+                if is_forced {
+                    continue;
+                }
+                return needs_force(&format!("would fail again for its child {child}: {FORGOTTEN}"));
             };
             // It would miss the retry of its parent, and then fail that with its cancellation.
             if !row.status().has_ended() {
@@ -53,14 +65,15 @@ pub(crate) async fn check(link: &StoreLink, job: &StoredJob, is_forced: bool) ->
                     format!("the job {id} cannot be retried yet, because its child {child} is still ending");
                 return Err(Error::new(ErrorKind::Overloaded, message));
             }
-            if row.record().has_sent_undos {
-                unless_forced(&format!("would fail again, because its child {child} has sent undos"))?;
-            } else if row.record().check_retry(true).is_ok() {
+            if row.record().has_sent_undos && !is_forced {
+                return needs_force(&format!("would fail again, because its child {child} has sent undos"));
+            }
+            if row.record().check_retry(true).is_ok() {
                 to_retry.push(row);
             }
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 /// What a retry would find among the children that it concerns, and beside them.

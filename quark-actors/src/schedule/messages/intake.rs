@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use prost::Message;
-use quark_core::host::{self, CallKey};
+use quark_core::host::{self, CallKey, Reason};
 use quark_core::{Actor, Caller, Delivered, Error, ErrorKind, Request, Result};
 use tokio::time::Instant;
 
@@ -18,7 +18,7 @@ use crate::persist::{Decision, StoreLink};
 use crate::rows::Rows;
 use crate::schedule::jobs::lines;
 use crate::schedule::jobs::new_job::NewJob;
-use crate::schedule::wakeup::{Wake, Wakeup, is_unknown};
+use crate::schedule::wakeup::{Wake, Wakeup};
 use crate::settings::OperationOptions;
 use crate::storage::ActorKey;
 use crate::storage::commit::{Outcome, RowChange};
@@ -97,8 +97,7 @@ async fn hand(
             for receiver in [receiver, stand_in] {
                 if caller.view().has_actors(&receiver.actor_type) {
                     match caller.call(receiver, method, handed.clone()).timeout(left).await {
-                        // The silo is of an earlier version.
-                        Err(error) if is_unknown(method, &error) => {}
+                        Err(error) if Reason::of_earlier_release(&error) == Some(Reason::UnknownMethod) => {}
                         result => return result,
                     }
                 }

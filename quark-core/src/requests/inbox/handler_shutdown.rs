@@ -13,7 +13,11 @@ impl Inbox {
 
     /// Lets all handlers hand over to other silos.
     pub(crate) async fn hand_over(&self, deadline: Instant) {
-        self.end_handlers(deadline, |handler| handler.hand_over(deadline)).await;
+        let grace = match &*self.handlers.load() {
+            Some(handlers) => handlers.all().map(|entry| entry.handler.grace()).max().unwrap_or_default(),
+            None => Duration::ZERO,
+        };
+        self.end_handlers(deadline + grace, |handler| handler.hand_over(deadline)).await;
     }
 
     /// Stops all handlers.
