@@ -42,11 +42,11 @@ impl Shared {
     /// A wait that is the first of several branches may not know of the others.
     pub(super) async fn keep_order_of_waits(&self) {
         let is_in_branch = self.is_in_branch.load(Ordering::Relaxed);
-        let precedents =
-            self.journal().entries(|all| all.precedents_of(&self.path, self.plan.is_sleep(), is_in_branch));
         let may_have_branches =
             is_in_branch || matches!(self.plan.kind, StepKind::Until(_) | StepKind::Signal(_));
-        self.journal().keep_order_of_waits(self.number, precedents, may_have_branches).await;
+        self.journal()
+            .keep_order_of_waits(self.number, self.plan.is_sleep(), is_in_branch, may_have_branches)
+            .await;
     }
 
     pub(super) async fn sleep(&self, end: SystemTime) -> Result<Option<Next>> {

@@ -8,12 +8,10 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, Result};
 
-use super::branch_order::BranchOrder;
+use super::order::Finish;
 use super::past::{Aside, Past, Trail};
 use super::path::StepPath;
-use super::races::Finish;
 use super::signals::{Signal, Signals, name_in};
-use super::wait_order::{Milestone, Milestones, Precedent};
 use crate::letter::{OutgoingMessage, StoredError};
 use crate::limit::Limit;
 use crate::operation::history::History;
@@ -385,6 +383,15 @@ impl Entry {
         Self { is_of_signal, ..self }
     }
 
+    pub(super) fn is_of_signal(&self) -> bool {
+        self.is_of_signal
+    }
+
+    /// Returns when its child, or its wait, has ended.
+    pub(super) fn end(&self) -> Option<SystemTime> {
+        self.ended.map(from_millis)
+    }
+
     pub(crate) fn is_sleep(&self) -> bool {
         self.is_sleep
     }
@@ -453,44 +460,14 @@ pub(crate) struct Entries {
     /// The steps that have ended with an error, each with its position among them.
     errors: BTreeMap<StepPath, usize>,
     last_undo: u32,
-    last_finish: i64,
     /// The step of each first entry and of each outcome, in their order.
     order: Vec<StepPath>,
     /// So many of those precede the last cancellation of a step, or the last failure of the job.
     before_cancellation: usize,
     trail: Trail,
-    milestones: Milestones,
-    branch_order: BranchOrder,
 }
 
 impl Entries {
-    /// Adds an entry that an earlier run, or somebody else, has stored at this time.
-    pub(crate) fn add_stored(&mut self, entry: Entry, time: SystemTime) {
-        let path = entry.path();
-        if !entry.kind().is_news() && !path.is_job() {
-            self.end_sleeps(time);
-            if entry.kind() == EntryKind::Outcome {
-                let is_child = self.get(&path, EntryKind::Begun).is_some_and(|begun| !begun.other.is_empty());
-                self.branch_order.end(&path, is_child || entry.ended.is_some() || entry.is_of_signal);
-            } else if !self.has(&path) {
-                self.branch_order.begin(&path);
-            }
-            if let Some(end) = entry.due().filter(|_| entry.is_sleep) {
-                self.branch_order.add_sleep(&path, end);
-            }
-        }
-        self.add(entry);
-    }
-
-    /// Counts the stored sleeps as ended whose times are over, unless their code has given them up.
-    pub(crate) fn end_sleeps(&mut self, now: SystemTime) {
-        while let Some(path) = self.branch_order.take_sleep(now) {
-            if self.mark(&path).is_none() && !path.outer_paths().any(|outer| self.has_ended(&outer)) {
-                self.branch_order.end(&path, true);
-            }
-        }
-    }
-
     pub(crate) fn add(&mut self, entry: Entry) {
         match entry.kind() {
             EntryKind::Signal => {
@@ -503,9 +480,7 @@ impl Entries {
             _ => {}
         }
         let path = entry.path();
-        let is_outdated =
-            entry.kind() == EntryKind::Outcome && entry.number < self.number(&path, EntryKind::Wait);
-        if is_outdated || entry.kind() == EntryKind::Head {
+        if self.ignores(&entry) {
             return;
         }
         let outcome = self.get(&path, EntryKind::Outcome).filter(|old| old.number < entry.number);
@@ -520,13 +495,11 @@ impl Entries {
         }
         if !entry.path.is_empty() && (entry.kind() == EntryKind::Outcome || !self.has(&path)) {
             self.order.push(path.clone());
-            self.milestones.add(&path, entry.kind() == EntryKind::Outcome, entry.ended.map(from_millis));
         }
         if Mark::of(&entry).is_some_and(Mark::is_cancellation) {
             self.before_cancellation = self.order.len();
         }
         self.extend_trail(&path, &entry);
-        self.last_finish = self.last_finish.max(entry.finished.unwrap_or_default());
         if entry.undo.is_some() {
             self.last_undo = self.last_undo.max(entry.count);
         }
@@ -554,6 +527,13 @@ impl Entries {
         }
     }
 
+    /// Returns true for an entry of a later release, and for the outcome of a wait that has begun again since.
+    pub(super) fn ignores(&self, entry: &Entry) -> bool {
+        entry.kind() == EntryKind::Head
+            || entry.kind() == EntryKind::Outcome
+                && entry.number < self.number(&entry.path(), EntryKind::Wait)
+    }
+
     fn extend_trail(&mut self, path: &StepPath, entry: &Entry) {
         use EntryKind::{Asked, Attempt, Begun, Call, Outcome, Wait};
         let aside = Aside::of(entry.aside);
@@ -572,35 +552,6 @@ impl Entries {
         self.trail.past_of(outer, |path| self.mark(path).is_some())
     }
 
-    /// Returns how far a replay must get before a step or a wait goes on.
-    pub(crate) fn precedents_of(
-        &self,
-        path: &StepPath,
-        is_sleep: bool,
-        is_in_branch: bool,
-    ) -> Vec<Precedent> {
-        let of_waits = match self.wait(path).and_then(Entry::due) {
-            _ if self.has_ended(path) => self.milestones.of_step(path),
-            Some(end) if is_sleep => self.milestones.waits_before(path, Some(end)),
-            _ => Vec::new(),
-        };
-        let mut all = match self.delivered(path) {
-            _ if !is_in_branch => Vec::new(),
-            Some(_) if !self.has_ended(path) => self.branch_order.of_ending(path),
-            _ => self.branch_order.of_ended(path),
-        };
-        all.extend(of_waits.into_iter().map(|milestone| Precedent { milestone, is_expected: true }));
-        all.retain_mut(|Precedent { milestone: Milestone { step, has_ended }, .. }| {
-            // A step that was cancelled may end only because this one does. So may one whose error waits for steps with an undo.
-            let may_follow =
-                self.mark(step).is_some() || !self.is_settled() && self.errors.contains_key(step);
-            *has_ended &=
-                !may_follow && (self.has_ended(step) || self.wait(step).is_some_and(Entry::is_sleep));
-            self.mark(step) != Some(Mark::Skipped)
-        });
-        all
-    }
-
     /// Returns true if an attempt of a step has failed, and nothing was stored within it since.
     pub(crate) fn has_failed_last(&self, path: &StepPath) -> bool {
         self.get(path, EntryKind::Attempt).is_some()
@@ -610,18 +561,6 @@ impl Entries {
     /// See [`Trail::was_present`].
     pub(crate) fn was_present(&self, path: &StepPath) -> bool {
         self.trail.was_present(path)
-    }
-
-    /// A step that was cancelled has none, because it may end only after the winner of its race.
-    pub(super) fn finish_of(&self, path: &StepPath) -> Option<Finish> {
-        let entry = self.get(path, EntryKind::Outcome).or_else(|| self.wait(path))?;
-        entry.finish().filter(|_| self.mark(path).is_none())
-    }
-
-    /// Returns the finish of a new outcome.
-    pub(super) fn next_finish(&mut self, now: i64) -> Finish {
-        self.last_finish = now.max(self.last_finish).saturating_add(1);
-        Finish::Outcome(self.last_finish)
     }
 
     /// Returns the place of the next undo in their order.

@@ -12,22 +12,20 @@
 //! 7. **Only the host knows that a run is [idle](idleness).** Any other run rests for longer, and is due again after its suspension.
 //! 8. **A run that cannot follow its journal is *held*.** It leaves, and is tried again until a rollback or a fix lets it go on.
 
-mod branch_order;
 mod departure;
 mod entries;
 mod idleness;
 mod live;
 mod open_steps;
+mod order;
 mod pace;
 mod past;
 mod path;
 mod pending_entries;
 mod places;
-mod races;
 mod retry;
 mod rows;
 mod signals;
-mod wait_order;
 mod way;
 
 pub(crate) use self::departure::Departure;

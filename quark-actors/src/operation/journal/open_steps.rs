@@ -12,8 +12,6 @@ use tokio::sync::Notify;
 use super::entries::{Entries, Entry};
 use super::past::{Aside, Past};
 use super::path::StepPath;
-use super::races::{Finish, Races};
-use super::wait_order::{EarlySteps, Milestone};
 use crate::persist::StoredState;
 
 /// The number of the job itself.
@@ -124,8 +122,6 @@ struct Step {
     /// It has begun in a branch, or in the past.
     is_aside: bool,
     need: Need,
-    /// What it has sent to the store outside of a race, which it may still enter.
-    finish: Option<Finish>,
 }
 
 impl Step {
@@ -148,7 +144,6 @@ impl Step {
             skips: Vec::new(),
             is_aside: false,
             need: Need::Wanted,
-            finish: None,
         }
     }
 }
@@ -160,21 +155,12 @@ pub(super) struct OpenSteps {
     working: BTreeSet<u64>,
     last_number: u64,
     numbers: HashMap<StepPath, u64>,
-    early_steps: EarlySteps,
-    races: Races,
 }
 
 impl Default for OpenSteps {
     fn default() -> Self {
         let steps = [(JOB, Step::new(JOB, StepPath::default(), None).into())].into();
-        Self {
-            steps,
-            working: BTreeSet::new(),
-            last_number: JOB,
-            numbers: HashMap::new(),
-            early_steps: EarlySteps::default(),
-            races: Races::default(),
-        }
+        Self { steps, working: BTreeSet::new(), last_number: JOB, numbers: HashMap::new() }
     }
 }
 
@@ -213,7 +199,6 @@ impl OpenSteps {
         self.numbers.insert(path.clone(), self.last_number);
         self.working.remove(&level.step);
         self.working.insert(self.last_number);
-        self.reach(&Milestone { step: path.clone(), has_ended: false });
         Ok((self.last_number, path))
     }
 
@@ -222,14 +207,12 @@ impl OpenSteps {
         Level { step: number, attempt: self.steps.get(&number).map_or(0, |step| step.attempt) }
     }
 
-    /// Forgets the inner steps of an attempt that has ended.
-    pub(super) fn end_attempt(&mut self, number: u64) {
-        let Some(step) = self.steps.get_mut(&number) else { return };
+    /// Forgets the inner steps of an attempt that has ended, and returns them.
+    pub(super) fn end_attempt(&mut self, number: u64) -> Vec<(u64, StepPath)> {
+        let Some(step) = self.steps.get_mut(&number) else { return Vec::new() };
         (step.attempt, step.names, step.is_finishing) = (step.attempt + 1, HashSet::new(), false);
         (step.past, step.skips) = (None, Vec::new());
-        for inner in std::mem::take(&mut step.inner) {
-            self.end(inner);
-        }
+        std::mem::take(&mut step.inner).into_iter().flat_map(|inner| self.end(inner)).collect()
     }
 
     /// Records that the code of a level has ended, and wakes the steps within it. Returns its path.
@@ -242,17 +225,18 @@ impl OpenSteps {
         Some(outer)
     }
 
-    pub(super) fn end(&mut self, number: u64) {
-        self.end_attempt(number);
-        let Some(step) = self.steps.remove(&number) else { return };
+    /// Forgets a step and those within it, and returns them.
+    pub(super) fn end(&mut self, number: u64) -> Vec<(u64, StepPath)> {
+        let mut ended = self.end_attempt(number);
+        let Some(step) = self.steps.remove(&number) else { return ended };
         self.numbers.remove(&step.path);
         self.working.remove(&number);
         if let Some(outer) = self.steps.get_mut(&step.outer) {
             outer.inner.remove(&number);
         }
         self.update(step.outer);
-        self.leave_race(number);
-        self.reach(&Milestone { step: step.path, has_ended: true });
+        ended.push((number, step.path));
+        ended
     }
 
     pub(super) fn set_activity(&mut self, number: u64, activity: Activity) {
@@ -304,75 +288,8 @@ impl OpenSteps {
         }
     }
 
-    // ---- The order of stored waits -------------------------------------------------------------------------------
-
-    /// Has a step woken when the run reaches a milestone; see [`EarlySteps::add`]. Only another branch could still begin its step.
-    pub(super) fn put_off(&mut self, number: u64, milestone: &Milestone, may_have_branches: bool) -> bool {
-        let Some(step) = self.steps.get(&number) else { return false };
-        let may_begin = may_have_branches && step.path.depth() == milestone.step.depth();
-        let is_early = may_begin && !self.has_come_to(step.outer, &milestone.step)
-            || milestone.has_ended && self.has(&milestone.step);
-        is_early && self.early_steps.add(number, milestone)
-    }
-
-    fn reach(&mut self, milestone: &Milestone) {
-        let steps = self.early_steps.reach(milestone);
-        self.notify(&steps);
-    }
-
-    /// Returns a step that was waited for, if possible one that has not begun.
-    pub(super) fn give_up_order(&mut self) -> Option<StepPath> {
-        let awaited = self.early_steps.awaited().min_by_key(|path| self.has(path)).cloned();
-        let steps = self.early_steps.give_up();
-        self.notify(&steps);
-        awaited
-    }
-
-    /// While a step waits for a milestone, returns the number of such waits that have ended.
-    pub(super) fn held_up_at(&self) -> Option<usize> {
-        self.early_steps.all().any(|step| self.is_open(step)).then(|| self.early_steps.reached())
-    }
-
-    fn notify(&self, steps: &[u64]) {
+    pub(super) fn notify(&self, steps: &[u64]) {
         steps.iter().filter_map(|step| self.steps.get(step)).for_each(|step| step.signal.notify_one());
-    }
-
-    // ---- Races ---------------------------------------------------------------------------------------------------
-
-    pub(super) fn races(&self) -> &Races {
-        &self.races
-    }
-
-    /// Returns the number of a step that races.
-    pub(super) fn racer(&self, path: &StepPath) -> Option<u64> {
-        self.numbers.get(path).copied().filter(|number| self.races.has(*number))
-    }
-
-    pub(super) fn enter_race(&mut self, number: u64, entries: &Entries) {
-        let Some(step) = self.steps.get(&number) else { return };
-        self.race(number, step.finish.or_else(|| entries.finish_of(&step.path)));
-    }
-
-    /// Gives a step the finish of an entry that is on its way to the store.
-    pub(super) fn set_finish(&mut self, path: &StepPath, finish: Option<Finish>) {
-        if let Some(number) = self.racer(path) {
-            self.race(number, finish);
-        } else if let Some(step) = self.numbers.get(path).and_then(|number| self.steps.get_mut(number)) {
-            step.finish = finish;
-        }
-    }
-
-    /// Has a step race, or changes its finish.
-    fn race(&mut self, number: u64, finish: Option<Finish>) {
-        self.leave_race(number);
-        if let Some(step) = self.steps.get(&number) {
-            self.races.enter(number, step.outer, &step.path, finish);
-        }
-    }
-
-    fn leave_race(&mut self, number: u64) {
-        let next = self.races.leave(number);
-        self.notify(&next);
     }
 
     // ---- The past ------------------------------------------------------------------------------------------------
@@ -467,6 +384,15 @@ impl OpenSteps {
 
     pub(super) fn is_open(&self, number: u64) -> bool {
         self.steps.contains_key(&number)
+    }
+
+    pub(super) fn number_of(&self, path: &StepPath) -> Option<u64> {
+        self.numbers.get(path).copied()
+    }
+
+    /// Returns the number of the step around a step, and its own path.
+    pub(super) fn position(&self, number: u64) -> Option<(u64, &StepPath)> {
+        self.steps.get(&number).map(|step| (step.outer, &step.path))
     }
 
     pub(super) fn has(&self, path: &StepPath) -> bool {

@@ -42,6 +42,8 @@ pub(super) struct Way {
     failures: Vec<StepPath>,
     /// For new steps, those that have preceded them. They are yet to be stored as handled.
     handled: BTreeMap<StepPath, Vec<StepPath>>,
+    /// The names of the steps whose failures the job's code has named as the causes of its own.
+    causes: Vec<String>,
     /// The run has come to a step.
     has_begun: bool,
     /// It has come to one that no earlier run has stored.
@@ -105,6 +107,14 @@ impl Way {
 
     pub(super) fn take_handled(&mut self, step: &StepPath) -> Vec<StepPath> {
         self.handled.remove(step).unwrap_or_default()
+    }
+
+    pub(super) fn name_cause(&mut self, step: String) {
+        self.causes.push(step);
+    }
+
+    pub(super) fn is_cause(&self, step: &StepPath) -> bool {
+        self.causes.contains(&step.to_string())
     }
 
     /// Expects none of the steps within this one any more.

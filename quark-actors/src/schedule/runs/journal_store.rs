@@ -79,16 +79,15 @@ impl JournalStore {
 
     /// Returns the steps whose places no earlier run has known of, in their order.
     async fn load(&self) -> Result<Vec<StepPath>> {
-        let (link, mut entries, mut unused) = (self.job.context().link()?, Entries::default(), Vec::new());
+        let (link, mut entries, mut unused) = (self.job.context().link()?, Vec::new(), Vec::new());
         let take = |position, time, entry: Entry| {
             if entry.kind() == EntryKind::Granted && self.row().is_unread(position) {
                 unused.push(entry.path());
             }
-            entries.add_stored(entry, time);
+            entries.push((entry, time));
         };
         let position = Some(reads::each_entry(link, self.row().id(), 0, take).await?);
-        entries.end_sleeps(self.job.context().now());
-        self.journal.load(entries, News { count: self.row().row().news, position });
+        self.journal.load(entries, News { count: self.row().row().news, position }, self.job.context().now());
         unused.sort_unstable();
         Ok(unused)
     }

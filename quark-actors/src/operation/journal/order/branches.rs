@@ -1,4 +1,4 @@
-//! What a step in a branch follows in a replay, beside the [stored waits](super::wait_order). No I/O, clocks or locks.
+//! What a step in a branch follows in a replay, beside the [stored waits](super::waits). No I/O, clocks or locks.
 //!
 //! Sleeps and children outlast runs, as waits do. If they ended at once in a replay, a deadline would win a race that it had lost.
 //!
@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use super::path::StepPath;
-use super::wait_order::{Milestone, Precedent};
+use super::waits::{Milestone, Precedent};
+use crate::operation::journal::path::StepPath;
 
 /// An event with its number.
 type Event = (usize, Milestone);

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use super::path::StepPath;
+use crate::operation::journal::path::StepPath;
 
 /// How far a level has got.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,11 +9,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::path::StepPath;
+use crate::operation::journal::path::StepPath;
 
 /// When a step has finished, in Unix microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Finish {
+pub(crate) enum Finish {
     Outcome(i64),
     Sleep(i64),
 }
@@ -22,7 +22,7 @@ impl Finish {
     /// That of an outcome that went to the store before its race began.
     pub(super) const EARLIEST: Self = Self::Outcome(0);
 
-    pub(super) fn time(self) -> i64 {
+    pub(crate) fn time(self) -> i64 {
         let (Self::Outcome(time) | Self::Sleep(time)) = self;
         time
     }
@@ -34,14 +34,14 @@ type Queue = BTreeSet<Place>;
 
 /// The open steps of a run that race, by their numbers.
 #[derive(Default)]
-pub(super) struct Races {
+pub(super) struct Finishes {
     /// Each with its level.
     steps: BTreeMap<u64, (u64, StepPath, Option<Finish>)>,
     outcomes: Queue,
     sleeps: Queue,
 }
 
-impl Races {
+impl Finishes {
     pub(super) fn enter(&mut self, step: u64, level: u64, path: &StepPath, finish: Option<Finish>) {
         self.steps.insert(step, (level, path.clone(), finish));
         if let Some(finish) = finish {
@@ -97,34 +97,34 @@ fn head(queue: &Queue, level: u64) -> Option<&Place> {
 #[cfg(test)]
 mod tests {
     use super::Finish::{Outcome, Sleep};
-    use super::Races;
+    use super::Finishes;
 
     #[test]
     fn steps_end_by_their_finish_and_equal_sleeps_by_their_names() {
-        let mut races = Races::default();
+        let mut finishes = Finishes::default();
         for (step, (name, finish)) in
             (1..).zip([("a", Outcome(9)), ("c", Sleep(5)), ("b", Sleep(5)), ("d", Outcome(2))])
         {
-            races.enter(step, 0, &name.into(), Some(finish));
+            finishes.enter(step, 0, &name.into(), Some(finish));
         }
-        races.enter(5, 1, &"a\nb".into(), Some(Outcome(1)));
-        assert_eq!([4, 3, 2, 1].map(|step| races.follower_of(step)), [Some(3), Some(2), Some(1), None]);
+        finishes.enter(5, 1, &"a\nb".into(), Some(Outcome(1)));
+        assert_eq!([4, 3, 2, 1].map(|step| finishes.follower_of(step)), [Some(3), Some(2), Some(1), None]);
         let mut woken = vec![4];
         for next in [4, 3, 2, 1] {
             let first: Vec<_> =
-                (1..=4).filter(|step| races.has(*step) && races.is_first(*step, 10)).collect();
+                (1..=4).filter(|step| finishes.has(*step) && finishes.is_first(*step, 10)).collect();
             assert!(first == [next] && woken.contains(&next), "{first:?} {woken:?}");
-            woken = races.leave(next);
+            woken = finishes.leave(next);
         }
     }
 
     #[test]
     fn none_waits_for_another_level_a_step_that_works_or_a_time_that_has_not_come() {
-        let mut races = Races::default();
-        races.enter(1, 0, &"a".into(), Some(Outcome(9)));
-        races.enter(2, 0, &"b".into(), None);
-        races.enter(3, 2, &"b\nc".into(), Some(Outcome(1)));
-        races.enter(4, 0, &"d".into(), Some(Sleep(5)));
-        assert!(races.is_first(1, 4) && !races.is_first(1, 5));
+        let mut finishes = Finishes::default();
+        finishes.enter(1, 0, &"a".into(), Some(Outcome(9)));
+        finishes.enter(2, 0, &"b".into(), None);
+        finishes.enter(3, 2, &"b\nc".into(), Some(Outcome(1)));
+        finishes.enter(4, 0, &"d".into(), Some(Sleep(5)));
+        assert!(finishes.is_first(1, 4) && !finishes.is_first(1, 5));
     }
 }
