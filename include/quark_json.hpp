@@ -7,6 +7,7 @@
 /// | C++ | JSON |
 /// |---|---|
 /// | bool, numbers, std::string | the same; a number must be finite and fit its type, a string must be UTF-8 |
+/// | std::string_view | a string. Only parameters can receive one, which is valid until their call ends |
 /// | quark::Blob | a string of Base64, as Python's bytes |
 /// | an enum | its number, or its name if it has NLOHMANN_JSON_SERIALIZE_ENUM |
 /// | std::optional | the value or null |
@@ -67,6 +68,33 @@ struct Problem {
     }
     Error error() const { return Error(QUARK_INVALID_ARGUMENT, where.empty() ? why : where + ": " + why); }
 };
+
+/// The `Reader` of values that may contain views. That of all other values is a plain Problem.
+class ViewReader : public Problem {
+public:
+    explicit ViewReader(ArgumentMemory &memory) : memory_(memory) {}
+
+    template <class T>
+    const T &keep(T value) { return memory_.keep(std::move(value)); }
+
+private:
+    ArgumentMemory &memory_;
+};
+
+/// String views and spans are recognized by their members, so that those of other libraries count too.
+template <class T, class = void>
+struct IsStringView : std::false_type {};
+template <class T>
+struct IsStringView<T, std::void_t<typename T::traits_type, decltype(std::declval<T &>().remove_prefix(0))>> : std::is_trivially_destructible<T> {};
+
+template <class T, class = void>
+struct IsSpan : std::false_type {};
+template <class T>
+struct IsSpan<T, std::void_t<decltype(std::declval<T &>().subspan(0))>> : std::is_trivially_destructible<T> {};
+
+template <class T>
+inline constexpr bool is_view =
+    IsStringView<T>::value || IsSpan<T>::value || std::is_same_v<T, BytesView> || std::is_same_v<T, const char *> || std::is_same_v<T, char *>;
 
 template <class T, class = void>
 struct HasFields : std::false_type {};
@@ -233,8 +261,8 @@ void each_member(std::string_view object, F visit) {
     }
 }
 
-template <class T>
-bool read(const Value &from, T &to, Problem &problem);
+template <class T, class Reader>
+bool read(const Value &from, T &to, Reader &reader);
 template <class T>
 bool write(const T &from, Value &to, Problem &problem);
 
@@ -277,59 +305,71 @@ inline bool read_blob(const Value &from, Blob &to, Problem &problem) {
     return bytes ? (to = *std::move(bytes), true) : problem.wants("bytes in Base64", from);
 }
 
-template <class T>
-bool read_key(const std::string &from, T &to, Problem &problem) {
+template <class T, class Reader>
+bool read_view([[maybe_unused]] const std::string &from, [[maybe_unused]] T &to, [[maybe_unused]] Reader &reader) {
+    constexpr bool has_memory = std::is_same_v<Reader, ViewReader>;
+    constexpr bool views_string = std::is_assignable_v<T &, const std::string &> && !std::is_same_v<T, BytesView>;
+    static_assert(has_memory, "a view or a pointer in a result, a signal or a state would point to freed memory; use std::string, std::vector or quark::Blob");
+    static_assert(!has_memory || views_string, "a parameter cannot be this view or pointer; use std::string_view, std::vector or quark::Blob");
+    if constexpr (has_memory && views_string) to = reader.keep(from);
+    return true;
+}
+
+template <class T, class Reader>
+bool read_key(const std::string &from, T &to, Reader &reader) {
     if constexpr (std::is_enum_v<T>) {
-        return read_enum(has_names<T>() ? Value(from) : Value::parse(from, nullptr, false), to, problem);
+        return read_enum(has_names<T>() ? Value(from) : Value::parse(from, nullptr, false), to, reader);
     } else if constexpr (std::is_integral_v<T>) {
         const Value number = Value::parse(from, nullptr, false);
-        return number.is_number_integer() ? read_integer(number, to, problem) : problem.is("the key must be an integer");
+        return number.is_number_integer() ? read_integer(number, to, reader) : reader.is("the key must be an integer");
+    } else if constexpr (is_view<T>) {
+        return read_view(from, to, reader);
     } else {
         to = from;
         return true;
     }
 }
 
-template <class T>
-bool read_map(const Value &from, T &to, Problem &problem) {
-    if (!from.is_object()) return problem.wants("an object", from);
+template <class T, class Reader>
+bool read_map(const Value &from, T &to, Reader &reader) {
+    if (!from.is_object()) return reader.wants("an object", from);
     to.clear();
     for (const auto &[name, value] : from.items()) {
         std::remove_const_t<typename T::key_type> key{};
         typename T::mapped_type held{};
-        if (!read_key(name, key, problem) || !read(value, held, problem)) return problem.at("[\"" + name + "\"]");
+        if (!read_key(name, key, reader) || !read(value, held, reader)) return reader.at("[\"" + name + "\"]");
         to.insert_or_assign(std::move(key), std::move(held));
     }
     return true;
 }
 
-template <class T>
-bool read_list(const Value &from, T &to, Problem &problem) {
-    if (!from.is_array()) return problem.wants("an array", from);
+template <class T, class Reader>
+bool read_list(const Value &from, T &to, Reader &reader) {
+    if (!from.is_array()) return reader.wants("an array", from);
     to.clear();
     for (std::size_t i = 0; i < from.size(); ++i) {
         typename T::value_type held{};
-        if (!read(from[i], held, problem)) return problem.at("[" + std::to_string(i) + "]");
+        if (!read(from[i], held, reader)) return reader.at("[" + std::to_string(i) + "]");
         to.insert(to.end(), std::move(held));
     }
     return true;
 }
 
-template <class T>
-bool read_tuple(const Value &from, T &to, Problem &problem) {
+template <class T, class Reader>
+bool read_tuple(const Value &from, T &to, Reader &reader) {
     constexpr std::size_t size = std::tuple_size_v<T>;
-    if (!from.is_array() || from.size() != size) return problem.is("must be an array of " + std::to_string(size));
+    if (!from.is_array() || from.size() != size) return reader.is("must be an array of " + std::to_string(size));
     std::size_t at = 0;
-    const auto one = [&](auto &held) { return read(from[at], held, problem) ? ++at != 0 : problem.at("[" + std::to_string(at) + "]"); };
+    const auto one = [&](auto &held) { return read(from[at], held, reader) ? ++at != 0 : reader.at("[" + std::to_string(at) + "]"); };
     return std::apply([&](auto &...held) { return (one(held) && ...); }, to);
 }
 
-template <class T>
-bool read_fields(const Value &from, T &to, Problem &problem) {
-    if (!from.is_object()) return problem.wants("an object", from);
+template <class T, class Reader>
+bool read_fields(const Value &from, T &to, Reader &reader) {
+    if (!from.is_object()) return reader.wants("an object", from);
     const auto one = [&](const auto &field) {
         const auto found = from.find(std::string(field.name));
-        return found == from.end() || read(*found, to.*field.member, problem) || problem.at("." + std::string(field.name));
+        return found == from.end() || read(*found, to.*field.member, reader) || reader.at("." + std::string(field.name));
     };
     return std::apply([&](const auto &...fields) { return (one(fields) && ...); }, T::fields());
 }
@@ -350,54 +390,59 @@ bool read_time(const Value &from, std::chrono::time_point<std::chrono::system_cl
 }
 
 /// Reads the first alternative that would be written in just this way, or else the first that takes the value.
-template <class... T, std::size_t... Place>
-bool read_variant(const Value &from, std::variant<T...> &to, Problem &problem, std::index_sequence<Place...>) {
+template <class... T, class Reader, std::size_t... Place>
+bool read_variant(const Value &from, std::variant<T...> &to, Reader &reader, std::index_sequence<Place...>) {
     const auto fits = [&](auto &held, bool is_exact) {
-        Problem ignored;
+        Reader ignored = reader;
         Value again;
         return read(from, held, ignored) && (!is_exact || (write(held, again, ignored) && nlohmann::json(again).dump() == nlohmann::json(from).dump()));
     };
     return (fits(to.template emplace<Place>(), true) || ...) || (fits(to.template emplace<Place>(), false) || ...) ||
-           problem.wants("an alternative of the variant", from);
+           reader.wants("an alternative of the variant", from);
 }
 
-template <class T>
-bool read(const Value &from, T &to, Problem &problem) {
+template <class T, class Reader>
+bool read(const Value &from, T &to, Reader &reader) {
     if constexpr (is_json<T>) {
         return to = T(from), true;
     } else if constexpr (std::is_same_v<T, std::monostate>) {
-        return from.is_null() || problem.wants("null", from);
+        return from.is_null() || reader.wants("null", from);
     } else if constexpr (std::is_same_v<T, std::filesystem::path>) {
-        return from.is_string() ? (to = from.get<std::string>(), true) : problem.wants("a string", from);
+        return from.is_string() ? (to = from.get<std::string>(), true) : reader.wants("a string", from);
     } else if constexpr (std::is_same_v<T, Blob>) {
-        return read_blob(from, to, problem);
+        return read_blob(from, to, reader);
     } else if constexpr (IsTime<T>::value) {
-        return read_time(from, to, problem);
+        return read_time(from, to, reader);
     } else if constexpr (IsVariant<T>::value) {
-        return read_variant(from, to, problem, std::make_index_sequence<std::variant_size_v<T>>());
+        return read_variant(from, to, reader, std::make_index_sequence<std::variant_size_v<T>>());
     } else if constexpr (std::is_same_v<T, bool>) {
-        return from.is_boolean() ? (to = from.get<bool>(), true) : problem.wants("true or false", from);
+        return from.is_boolean() ? (to = from.get<bool>(), true) : reader.wants("true or false", from);
     } else if constexpr (std::is_integral_v<T>) {
-        return read_integer(from, to, problem);
+        return read_integer(from, to, reader);
     } else if constexpr (std::is_enum_v<T>) {
-        return read_enum(from, to, problem);
+        return read_enum(from, to, reader);
     } else if constexpr (std::is_floating_point_v<T>) {
-        return read_float(from, to, problem);
+        return read_float(from, to, reader);
     } else if constexpr (std::is_same_v<T, std::string>) {
-        return from.is_string() ? (to = from.get_ref<const std::string &>(), true) : problem.wants("a string", from);
+        return from.is_string() ? (to = from.get_ref<const std::string &>(), true) : reader.wants("a string", from);
     } else if constexpr (IsOptional<T>::value) {
         if (from.is_null()) return to.reset(), true;
-        return read(from, to.emplace(), problem);
+        return read(from, to.emplace(), reader);
     } else if constexpr (HasFields<T>::value) {
-        return read_fields(from, to, problem);
+        return read_fields(from, to, reader);
     } else if constexpr (IsMap<T>::value) {
-        return read_map(from, to, problem);
+        return read_map(from, to, reader);
     } else if constexpr (IsTuple<T>::value) {
-        return read_tuple(from, to, problem);
+        return read_tuple(from, to, reader);
     } else if constexpr (IsList<T>::value) {
-        return read_list(from, to, problem);
+        return read_list(from, to, reader);
+    } else if constexpr (is_view<T>) {
+        return from.is_string() ? read_view(from.get_ref<const std::string &>(), to, reader) : reader.wants("a string", from);
+    } else if constexpr (std::is_same_v<Reader, ViewReader>) {
+        // The program's from_json() may leave views of its source in the value.
+        return through_library<T>([&](auto json) { reader.keep(decltype(json)(from)).get_to(to); }, reader);
     } else {
-        return through_library<T>([&](auto json) { decltype(json)(from).get_to(to); }, problem);
+        return through_library<T>([&](auto json) { decltype(json)(from).get_to(to); }, reader);
     }
 }
 
@@ -443,7 +488,9 @@ bool write(const T &from, Value &to, Problem &problem) {
         if (from.valueless_by_exception()) return problem.is("must hold a value");
         if (!std::visit([&](const auto &held) { return write(held, to, problem); }, from)) return false;
         T again{};
-        return read(to, again, problem) && (again.index() == from.index() || problem.is("would be read as an earlier alternative of its variant"));
+        ArgumentMemory memory;
+        if (ViewReader reader(memory); !read(to, again, reader)) return problem = reader, false;
+        return again.index() == from.index() || problem.is("would be read as an earlier alternative of its variant");
     } else if constexpr (std::is_integral_v<T>) {
         return to = from, true;
     } else if constexpr (std::is_enum_v<T>) {
@@ -452,8 +499,8 @@ bool write(const T &from, Value &to, Problem &problem) {
     } else if constexpr (std::is_floating_point_v<T>) {
         if (!std::isfinite(from)) return problem.is("must be a finite number, not NaN or infinity");
         return static_cast<T>(static_cast<double>(from)) == from ? (to = from, true) : problem.is("must fit a double");
-    } else if constexpr (std::is_same_v<T, std::string>) {
-        return is_utf8(from) ? (to = from, true) : problem.is("must be UTF-8");
+    } else if constexpr (std::is_same_v<T, std::string> || std::is_same_v<T, std::string_view>) {
+        return is_utf8(from) ? (to = std::string(from), true) : problem.is("must be UTF-8");
     } else if constexpr (IsOptional<T>::value) {
         if constexpr (IsOptional<typename T::value_type>::value) {
             if (from && !*from) return problem.is("must not be an optional that holds an empty one");
@@ -672,6 +719,18 @@ struct Json {
 
     template <class... T>
     static Result<void> decode_arguments(BytesView bytes, std::tuple<T...> &arguments, const std::string_view *names, std::size_t known) {
+        return read_arguments(bytes, arguments, names, known, detail::json::Problem());
+    }
+    /// Also decodes views, which then point into `memory`.
+    template <class... T>
+    static Result<void> decode_arguments(BytesView bytes, std::tuple<T...> &arguments, const std::string_view *names, std::size_t known,
+                                         detail::ArgumentMemory &memory) {
+        return read_arguments(bytes, arguments, names, known, detail::json::ViewReader(memory));
+    }
+
+private:
+    template <class... T, class Reader>
+    static Result<void> read_arguments(BytesView bytes, std::tuple<T...> &arguments, const std::string_view *names, std::size_t known, Reader reader) {
         Value json, named;
         if (Result<void> parsed = parse(bytes, json); !parsed) return parsed;
         if (json.is_object()) {
@@ -685,7 +744,6 @@ struct Json {
         if (json.size() > count) {
             return Error(QUARK_INVALID_ARGUMENT, "takes " + std::to_string(count) + " arguments, not " + std::to_string(json.size()));
         }
-        detail::json::Problem problem;
         std::size_t at = 0;
         const auto take = [&](auto &argument) {
             const std::size_t i = at++;
@@ -693,25 +751,24 @@ struct Json {
             const std::string shown = own.empty() ? "argument " + std::to_string(i + 1) : own;
             const auto by_name = own.empty() ? named.end() : named.find(own);
             if (i < json.size()) {
-                if (by_name != named.end()) return problem.is("is given twice"), problem.at(shown);
-                return detail::json::read(json[i], argument, problem) || problem.at(shown);
+                if (by_name != named.end()) return reader.is("is given twice"), reader.at(shown);
+                return detail::json::read(json[i], argument, reader) || reader.at(shown);
             }
             if (by_name != named.end()) {
-                const bool is_read = detail::json::read(*by_name, argument, problem);
+                const bool is_read = detail::json::read(*by_name, argument, reader);
                 named.erase(own);
-                return is_read || problem.at(shown);
+                return is_read || reader.at(shown);
             }
-            return detail::json::IsOptional<std::decay_t<decltype(argument)>>::value || (problem.is("is missing"), problem.at(shown));
+            return detail::json::IsOptional<std::decay_t<decltype(argument)>>::value || (reader.is("is missing"), reader.at(shown));
         };
         const bool is_taken = std::apply([&](auto &...each) { return (take(each) && ...); }, arguments);
-        if (!is_taken) return problem.error();
+        if (!is_taken) return reader.error();
         if (named.is_object() && !named.empty()) {
             return Error(QUARK_INVALID_ARGUMENT, "has no parameter " + named.begin().key() + (known == 0 ? "; it takes positions only" : ""));
         }
         return {};
     }
 
-private:
     static Result<void> parse(BytesView bytes, Value &json) {
         if (bytes.empty()) return {};
         detail::json::Builder builder(json);

@@ -4,6 +4,7 @@
 #define QUARK_ACTORS_REPLY_HPP
 
 #include "actor.hpp"
+#include "argument_memory.hpp"
 
 namespace quark {
 
@@ -20,9 +21,12 @@ public:
     /// Returns the turn to the first caller, and nullptr to later ones.
     quark_turn_t *take() noexcept { return turn_.exchange(nullptr); }
     bool is_taken() const noexcept { return turn_ == nullptr; }
+    /// Keeps the views among the arguments valid for a method that answers later.
+    void keep(ArgumentMemory memory) noexcept { memory_ = std::move(memory); }
 
 private:
     std::atomic<quark_turn_t *> turn_;
+    ArgumentMemory memory_;
 };
 
 template <class T, class F>

@@ -215,8 +215,9 @@ struct ActorFunctions {
     /// Runs the function of a task, and ends its turn.
     template <class Signature, class F>
     static void run_task(const std::string &name, const ActorKind &kind, quark_turn_t *turn, const F &function) noexcept {
+        ArgumentMemory memory;
         typename Signature::Parameters arguments{};
-        if (Result<void> taken = Encoding::decode_arguments(quark_turn_arguments(turn), arguments, nullptr, 0); !taken) {
+        if (Result<void> taken = memory.decode<Encoding>(quark_turn_arguments(turn), arguments, nullptr, 0); !taken) {
             return static_cast<void>(quark_turn_reject(turn, (name + ": " + taken.error().message()).c_str()));
         }
         A object;
@@ -291,29 +292,31 @@ private:
                                         (std::is_void_v<Value> || std::is_convertible_v<Value, std::string>);
         static_assert(has_only_bytes || !std::is_same_v<Encoding, Raw>,
                       "this method needs an encoding: include quark_json.hpp, and derive from quark::Actor<State, quark::Json>");
+        ArgumentMemory memory;
         Parameters arguments{};
         const BytesView given = quark_turn_arguments(turn);
-        Result<void> taken = Encoding::decode_arguments(given, arguments, method.parameters.data(), method.parameters.size());
+        Result<void> taken = memory.decode<Encoding>(given, arguments, method.parameters.data(), method.parameters.size());
         if (!taken) {
             const std::string where = std::string(A::type_name) + "." + std::string(method.name) + ": ";
             quark_turn_reject(turn, (where + taken.error().message()).c_str());
             return;
         }
         if constexpr (std::is_member_function_pointer_v<decltype(method.function)>) {
-            run_turn<Signature>(actor, turn, method.function, std::move(arguments));
+            run_turn<Signature>(actor, turn, method.function, std::move(arguments), memory);
         } else {
             run_beside<Signature, TakesBeside<decltype(method.function)>::value>(actor, turn, method.function, std::move(arguments));
         }
     }
 
     template <class Signature, class F>
-    static void run_turn(A &actor, quark_turn_t *turn, F function, typename Signature::Parameters arguments) noexcept {
+    static void run_turn(A &actor, quark_turn_t *turn, F function, typename Signature::Parameters arguments, const ArgumentMemory &memory) noexcept {
         using Value = typename Signature::Value;
         constexpr bool stores = !Signature::is_const;
         Actor<State, Encoding> &base = actor;
         base.turn_ = turn;
         base.span_ = span_of(turn);
         Reply<Value> reply(turn, &base, encoder<Value>(), stores);
+        reply.turn_->keep(memory);
         Reply<Value> of_method(reply);
         const auto call = [&](auto &&...first) {
             return std::apply([&](auto &&...given) { return (actor.*function)(std::move(first)..., std::move(given)...); }, std::move(arguments));

@@ -135,6 +135,7 @@ joined_programs! {
     sagas_in_cpp: "sagas" in "of_jobs";
     steps_side_by_side_in_cpp: "branches" in "of_jobs";
     values_in_cpp: "values" in "of_actors";
+    views_as_parameters_in_cpp: "views" in "of_actors";
     spans_in_cpp: "spans" in "of_actors";
 }
 

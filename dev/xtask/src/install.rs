@@ -19,7 +19,7 @@ const TEMPLATES: [(&str, &str); 5] = [
 ];
 
 /// Files that are installed unchanged, except for links in Markdown pages.
-const FILES: [(&str, &str); 82] = [
+const FILES: [(&str, &str); 83] = [
     ("include/quark.h", "include/quark.h"),
     ("include/quark.hpp", "include/quark.hpp"),
     ("include/quark/bytes.hpp", "include/quark/bytes.hpp"),
@@ -37,6 +37,7 @@ const FILES: [(&str, &str); 82] = [
     ("include/quark_actors.hpp", "include/quark_actors.hpp"),
     ("include/quark_actors/actor.hpp", "include/quark_actors/actor.hpp"),
     ("include/quark_actors/actor_ref.hpp", "include/quark_actors/actor_ref.hpp"),
+    ("include/quark_actors/argument_memory.hpp", "include/quark_actors/argument_memory.hpp"),
     ("include/quark_actors/blob.hpp", "include/quark_actors/blob.hpp"),
     ("include/quark_actors/collections.hpp", "include/quark_actors/collections.hpp"),
     ("include/quark_actors/following.hpp", "include/quark_actors/following.hpp"),

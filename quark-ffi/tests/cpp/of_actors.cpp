@@ -19,6 +19,9 @@ namespace spans_cpp {
 namespace values_cpp {
 #include "values.cpp"
 }
+namespace views_cpp {
+#include "views.cpp"
+}
 
 int main(int argc, char **argv) {
     CHECK(argc == 2);
@@ -29,5 +32,6 @@ int main(int argc, char **argv) {
     if (name == "results") return results_cpp::main();
     if (name == "spans") return spans_cpp::main();
     if (name == "values") return values_cpp::main();
+    if (name == "views") return views_cpp::main();
     return 2;
 }

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use super::build::{check_syntax, object};
 use super::{is_deep, link, root, sanitizers, scratch_folder, skip};
+use crate::support::include_folder;
 
 /// Returns whether a compiler is to be used; reports a skip if it is missing.
 fn is_there(compiler: &str, test: &str) -> bool {
@@ -80,5 +81,21 @@ fn the_cpp_header_works_without_exceptions() {
                 check_syntax(&actors, compiler, "c++17", &flags);
             }
         }
+    }
+}
+
+#[test]
+fn a_view_that_would_dangle_is_one_clear_compile_error() {
+    let source = root().join("quark-ffi/tests/cpp/refused_views.cpp");
+    let mut compiler = Command::new("c++");
+    compiler.env("LC_ALL", "C").args(["-std=c++20", "-fsyntax-only", "-I"]).arg(include_folder());
+    let output = compiler.arg(&source).output().expect("a compiler");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    let marked = std::fs::read_to_string(&source).expect("a file");
+    for reason in ["", "would point to freed memory", "a parameter cannot be"] {
+        let count = |text: &str| {
+            text.lines().filter(|line| line.contains(" error: ") && line.contains(reason)).count()
+        };
+        assert_eq!(count(&printed), count(&marked), "{printed}");
     }
 }
