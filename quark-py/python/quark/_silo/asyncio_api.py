@@ -23,6 +23,8 @@ class _AsyncMethods(Base):
         logging.install()
         self._context.capture()
         self._loop = bridge().loop()  # For the steps of `def` jobs.
+        if self._async_work is not None:
+            self._async_work.start_on(bridge())
         try:
             await wait_for(self._native.start(bridge()))
         except asyncio.CancelledError:

@@ -13,6 +13,7 @@ from .._host.placement import Placement
 from .._quark import Request
 from .._runtime import process, requests
 from .._runtime.around import Around, Surroundings
+from .._runtime.blocked_loop import AsyncWork
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.types import _health, ActorId, Credentials, Explanation, Health, Seconds, SiloInfo, Tls
 from .._sql import stand_in
@@ -71,6 +72,7 @@ class Base:
     _context: requests.HandlerContext
     #: The silo or client whose ``blocking`` this is.
     _lender: "Optional[Base]" = None
+    _async_work: Optional[AsyncWork] = None
 
     def _lent_as(self, kind: Type[Self]) -> Self:
         """Returns this silo or client with the methods of another class."""
@@ -457,6 +459,9 @@ class SiloBase(Base):
             self._context.store = process.stores[self._native] = storage, cluster
             process.types[self._native] = {name for name, *_ in native_actors}
             stand_in.set_store(self._native.network, (storage, cluster))
+        on_loop = {name for name, _, needs_loop, _ in native_actors if needs_loop}
+        task_names = {name for name, *_, settings in native_actors if "task" in settings}
+        self._async_work = AsyncWork(self._native, tasks=on_loop & task_names, actors=on_loop - task_names)
         process.silos_and_clients.add(self._native)
 
     @classmethod

@@ -1,5 +1,6 @@
 """Handles of jobs: start one, wait for its result in any process, look at its steps, or cancel it."""
 
+import functools
 from collections.abc import AsyncIterator, Awaitable, Iterator
 from datetime import datetime, timezone
 from typing import (
@@ -20,6 +21,7 @@ from .._actors.base import Actor
 from .._actors.encoding import EMPTY, checked, result_converter
 from .._actors.parameters import untyped
 from .._actors.proxies import Startable, Target, target_of
+from .._runtime.blocked_loop import wait_for_job
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import is_async
 from .._runtime.requests import current
@@ -178,9 +180,12 @@ class JobHandle(NamesJob, Generic[_Result]):
         the job goes on.
         """
         self._check_may_wait()
-        answer: Awaitable[_Result] = asked(
-            self._is_awaited, lambda bridge: self._find().result(bridge, timeout), self._decoded
-        )
+
+        def ask(bridge: Optional[_quark.Bridge]) -> Any:
+            wait = functools.partial(self._find().result, bridge)
+            return wait(timeout) if self._is_awaited else wait_for_job(self._id, wait, timeout)
+
+        answer: Awaitable[_Result] = asked(self._is_awaited, ask, self._decoded)
         return answer
 
     def _check_may_wait(self) -> None:

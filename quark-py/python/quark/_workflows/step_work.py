@@ -25,7 +25,7 @@ from .._actors.functions import functions_of
 from .._actors.interleaving import Turn
 from .._actors.messages import Letter, letter_for
 from .._actors.proxies import Startable, Target, target_of
-from .._runtime import requests
+from .._runtime import blocked_loop, requests
 from .._runtime.around import Run, Surroundings
 from .._runtime.errors import InvalidArgumentError, ReentrantError
 from .._runtime.logging import warn_once
@@ -264,7 +264,8 @@ class Work:
             level.task, level.thread = id(asyncio.current_task()), None
             return await asyncio.wait_for(self._without_exit(result), timeout)
 
-        return asyncio.run_coroutine_threadsafe(awaited(), loop).result()
+        with blocked_loop.async_step(loop, self._level.actor.type_name, self._level.actor.id):
+            return asyncio.run_coroutine_threadsafe(awaited(), loop).result()
 
 
 class TurnWork(Work):
