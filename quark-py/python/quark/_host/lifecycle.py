@@ -527,6 +527,7 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
     """Returns the function that runs the jobs of a class on the event loop of its silo, each in a task of its own."""
     import asyncio
 
+    from .._workflows import stray_branches
     from .async_handlers import _mark_exception_retrieved, has_standard_tasks, is_cancelled_from_outside, schedule, start_eagerly
 
     tasks: "Set[asyncio.Task[Any]]" = set()  # Waiting tasks, to which the loop has only weak references.
@@ -551,6 +552,8 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
         except ArgumentsError as error:
             return runner.reject(job, error)
         except Exception as error:
+            if job.drops_result:
+                stray_branches.watch(error)
             return runner.fail(job, actor, method, error)
         except BaseException as error:
             if runner.is_exit_of_task(error):

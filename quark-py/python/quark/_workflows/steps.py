@@ -511,6 +511,9 @@ class Step(_Entry[_Result]):
         except Withdrawn:
             return False
         except Exception as error:
+            from . import stray_branches
+
+            stray_branches.watch(error)
             return self._failed(level, error)
 
     def _failed(self, level: Level, raised: BaseException) -> _Report:
