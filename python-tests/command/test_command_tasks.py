@@ -235,6 +235,25 @@ def test_a_worker_runs_the_tasks_in_classes_and_names_those_of_a_submodule(folde
         assert "send is only imported, and does not run here; add shop.mail:send" in started.text
 
 
+def test_a_worker_runs_the_failure_handlers_of_other_modules_and_names_their_other_tasks(folder):
+    (folder / "billing.py").write_text("import quark\n@quark.task\ndef refund(): ...\n")
+    (folder / "alerts.py").write_text(
+        "import quark\n@quark.task(queue='phone')\ndef ring(id, error): ...\n"
+        "@quark.task(on_failure=ring)\ndef report(id, error): print('reported', error, flush=True)\n"
+        "@quark.external_task\ndef archive(id: str, error: str) -> None: ...\n"
+    )
+    (folder / "hello.py").write_text(
+        "import quark, alerts, billing\n@quark.task(on_failure=alerts.archive)\ndef ship(): ...\n"
+        "@quark.task(on_failure=alerts.report, retry=quark.Retry(attempts=1))\ndef buy(): raise OSError('sold out')\n"
+    )
+    with worker() as started:
+        started.wait_for("^running ship, buy, report; ")
+        python("buy.start()")
+        started.wait_for("^reported .*sold out")
+        started.wait_for("ring is only imported, and does not run here; add alerts:ring")
+        started.wait_for("the tasks of billing are only imported, .* add billing to the command")
+
+
 @pytest.mark.slow
 def test_a_worker_names_the_line_at_which_its_import_waits(folder):
     (folder / "hello.py").write_text(HELLO.replace('if __name__ == "__main__":', "if True:"))

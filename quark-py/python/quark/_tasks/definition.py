@@ -48,7 +48,8 @@ class Definition:
             raise TypeError(f"retry={shortened(retry)}: must be a quark.Retry, as in quark.Retry(attempts=20)")
         self._retry, self._mark = retry or _default_retry(), job(timeout=timeout, strict=strict)
         self._settings = {} if keep_jobs is None else {"keep_jobs": _checked_keep(keep_jobs)}
-        self._on_failure = None if on_failure is None else _checked_handler(on_failure)
+        #: The :class:`Task` that handles its failures.
+        self.on_failure: Any = None if on_failure is None else _checked_handler(on_failure)
         #: The text and the zone of a ``@quark.cron`` above ``@quark.task``.
         self.cron: Optional[tuple[str, Optional[str]]] = None
         #: Its :class:`Task` without options.
@@ -82,7 +83,7 @@ class Definition:
             "retry_policy": self._retry,
             "_quark_task": self.place,
             "_quark_definition": (_module_name(self.function), self.queue),
-            "_quark_on_failure": self._on_failure,
+            "_quark_on_failure": self.on_failure and self.on_failure.name,
             **self._settings,
             "__module__": self.function.__module__,
             **({"turn_timeout": _NO_LIMIT} if is_atomic else {}),
@@ -155,15 +156,14 @@ def _checked_keep(keep_jobs: Seconds) -> float:
     return seconds
 
 
-def _checked_handler(task: Any) -> str:
-    """Returns its name."""
+def _checked_handler(task: Any) -> Any:
     if not hasattr(task, "_quark_plain") or task._quark_plain is not task:
         raise TypeError(f"on_failure={shortened(task)}: must be a function with @quark.task, without using()")
     try:
         inspect.signature(task._definition.function).bind("id", "error")
     except TypeError:
         raise TypeError(f"on_failure={task.name!r}: must take two arguments, the job's id and its error") from None
-    return str(task.name)
+    return task
 
 
 def _checked_name(argument: str, name: object) -> str:

@@ -55,7 +55,8 @@ class Program:
             options.update(given)
         if not actors:
             raise _refused(f"{' and '.join(self._lifespans)} yields no actors")
-        _warn_of_imported(actors, self._modules if warns else [])
+        if warns:
+            _warn_of_imported(actors, self._modules)
         tasks = [task for task in actors if isinstance(task, Task)]
         for queue in sorted(set(queues) - {task.queue for task in tasks}):
             there = ", ".join(sorted({task.queue for task in tasks})) or "none"
@@ -81,10 +82,32 @@ async def _entered(target: str, lifespan: Callable[[], Any], stack: contextlib.A
 def _warn_of_imported(found: List[Any], modules: List[ModuleType]) -> None:
     kinds = list(map(_class_of, found))
     inner = [task for task in all_tasks() for module in modules if task.__module__.startswith(f"{module.__name__}.")]
-    for kind in {*inner, *(kind for module in modules for kind in _classes(module))}:
+    named = {*inner, *(kind for module in modules for kind in _classes(module)), *filter(None, map(_handler_of, found))}
+    for kind in named:
         if kind not in kinds and not any(isinstance(run, type) and isinstance(kind, type) and issubclass(run, kind) for run in kinds):
             text = "%s is only imported, and does not run here; add %s:%s to the command if it should"
             logging.getLogger("quark.run").warning(text, kind.__name__, kind.__module__, kind.__name__)
+    # After `import billing`, a job may use `billing.refund` as a child or a compensation.
+    others = sorted({task.__module__ for task in all_tasks() if task not in named and task not in kinds})
+    if modules and others:
+        text = "the tasks of %s are only imported, and do not run here, not even as children or compensations; add %s to the command if they should"
+        logging.getLogger("quark.run").warning(text, ", ".join(others), " ".join(others))
+
+
+def _handler_of(kind: Any) -> Any:
+    """Returns the ``on_failure`` of a task, unless that is external."""
+    handler = kind._definition.on_failure if isinstance(kind, Task) else None
+    return handler if type(handler) is Task else None
+
+
+def _with_handlers(kinds: List[Any]) -> List[Any]:
+    """Adds the ``on_failure`` tasks of other modules. One with a queue of its own is left to the workers of that queue."""
+    found = list(kinds)
+    for kind in found:
+        handler = _handler_of(kind)
+        if handler is not None and handler not in found and handler.queue in ("default", kind.queue):
+            found.append(handler)
+    return found
 
 
 def _refused(problem: str) -> UsageError:
@@ -166,7 +189,7 @@ def _own(module: ModuleType) -> List[Any]:
         imported = [f"{kind.__module__}:{kind.__name__}" for kind in _classes(module)]
         hint = f"; to run those that it imports: quark run {' '.join(imported)}" if imported else ""
         raise _refused(f"{module.__name__} defines no task, and no subclass of quark.Actor with a public method{hint}")
-    return own
+    return _with_handlers(own)
 
 
 def _named(module: ModuleType, name: str) -> List[Any]:
