@@ -69,7 +69,7 @@ impl Shared {
     async fn check_branch(&self, is_new: bool) -> Result<()> {
         if self.plan.if_past == Some(IfPast::Skip) && is_new && self.journal().verdict().is_none() {
             let reason = format!(
-                "\"{}\" has if_past(skip), but runs beside other branches, where nobody knows the past; make its branch a step",
+                "\"{}\" has if_past(skip), but runs beside other branches, where nobody knows the past; take it only in new jobs, by a parameter whose default leaves it out",
                 self.path
             );
             return self.hold(reason).await;
@@ -77,7 +77,7 @@ impl Shared {
         let (actor_type, method) = (self.job().context().name(), self.job().work().method());
         if self.job().is_strict() && self.job().context().is_first_warning(&format!("branches of {method}")) {
             tracing::warn!(target: quark_core::HANDLER, %actor_type, method, step = %self.path,
-                "a strict job has branches, in which a new step runs also for the past; make each branch a step, within which its code is sequential");
+                "a strict job has branches, in which a new or renamed step runs also for the past; change them only for new jobs, and run `quark jobs check` before each deploy");
         }
         Ok(())
     }
