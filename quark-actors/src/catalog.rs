@@ -5,6 +5,7 @@
 
 mod actions;
 mod admin;
+mod check;
 mod job_search;
 mod least;
 mod schedules;
@@ -23,6 +24,7 @@ use tokio::time::Instant;
 
 pub use self::actions::Action;
 pub use self::admin::Admin;
+pub use self::check::{Check, CheckBatch, CheckedJob};
 pub use self::job_search::{FoundJobs, JobSearch};
 use self::least::Least;
 pub use self::schedules::Schedule;

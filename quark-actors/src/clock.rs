@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::dry_run::DryRun;
 use crate::rehearsal::Rehearsal;
 
 /// The time source for idle timeouts, timers, reminders, deferred saves and backoff. Call and turn timeouts do not use it.
@@ -26,6 +27,7 @@ struct TestClock {
     /// Notified when scheduled work completes.
     progress: Notify,
     rehearsal: Option<Rehearsal>,
+    dry_run: Option<Arc<DryRun>>,
     /// It has stood still for a job with a journal.
     has_run_job: AtomicBool,
     /// The jobs for which it has stood still in vain, because they were not known to be idle.
@@ -51,6 +53,15 @@ impl Clock {
 
     pub(crate) fn rehearsal(&self) -> Option<&Rehearsal> {
         self.0.as_ref()?.rehearsal.as_ref()
+    }
+
+    /// Returns the clock of a silo that replays jobs, and runs no step.
+    pub(crate) fn for_dry_run(dry_run: Arc<DryRun>) -> Self {
+        Self(Some(Arc::new(TestClock { dry_run: Some(dry_run), ..TestClock::default() })))
+    }
+
+    pub(crate) fn dry_run(&self) -> Option<&DryRun> {
+        self.0.as_ref()?.dry_run.as_deref()
     }
 
     pub(crate) fn note_waited_for(&self, job: u128) {

@@ -42,6 +42,7 @@ mod collection_rows;
 pub mod collections;
 mod cron;
 mod directory;
+mod dry_run;
 mod following;
 mod handover;
 mod haste;

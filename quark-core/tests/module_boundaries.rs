@@ -100,7 +100,7 @@ const ACTOR_LAYERS: &[&[&str]] = &[
     &["reminder", "terms", "task_slots", "job_policy"],
     &["storage", "typed_calls", "refusal", "retry", "step_failed"],
     &["clock", "codec", "cron", "long_poll", "blob"],
-    &["rehearsal", "haste"],
+    &["rehearsal", "dry_run", "haste"],
 ];
 
 /// The same for `quark-ffi`.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quark_core::{Result, Text, host};
 
 use super::actions::{Action, Batch};
+use super::check::Check;
 use super::schedules::{self, Schedule};
 use super::selection::{Filter, Selection};
 use crate::clock::Clock;
@@ -49,6 +50,11 @@ impl Admin {
             .into_iter()
             .map(|count| count.actor_type.into())
             .collect())
+    }
+
+    /// Begins to check the suspended jobs against a program that has these types and tasks.
+    pub async fn check(&self, types: BTreeSet<String>) -> Result<Check> {
+        Ok(Check::new(self.store.clone(), self.link().await?.clone(), types))
     }
 
     /// Finds jobs.

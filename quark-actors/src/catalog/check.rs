@@ -48,7 +48,14 @@ impl CheckedJob {
     fn new(row: &JobRow, outcome: &'static str, detail: String) -> Self {
         let (actor, method) = (row.id.actor(), row.start.method.to_string());
         let cause = cause_of(&detail, &actor.actor_id);
-        Self { id: row.id.to_string(), actor_type: actor.actor_type.to_string(), method, outcome, detail, cause }
+        Self {
+            id: row.id.to_string(),
+            actor_type: actor.actor_type.to_string(),
+            method,
+            outcome,
+            detail,
+            cause,
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //! [reports](Report) how it went. All rules are here, and in the [journal](crate::operation::journal).
 
 mod attempts;
+mod dry_run;
 mod lateness;
 mod others;
 mod past;
@@ -449,6 +450,7 @@ impl Shared {
                 if self.meet_past().await? {
                     return self.give(Ok(Bytes::new())).await;
                 }
+                self.stop_dry_run_if_new().await?;
                 // A group of steps finds the winner of its race by their times.
                 if !self.plan.frees_thread && self.journal().entries(|all| all.has(&self.path)) {
                     Box::pin(self.keep_order_of_waits()).await;

@@ -42,6 +42,7 @@ pub mod items;
 pub mod jobs;
 pub(crate) mod measured;
 mod memory;
+mod mount;
 mod names;
 mod options;
 #[cfg(feature = "postgres")]
@@ -74,6 +75,7 @@ pub(crate) use self::committer::{Committer, no_items, no_queues, no_transactions
 pub use self::forwarding::forward;
 use self::identity::{KnownId, check_format, new_store_id};
 pub use self::memory::MemoryStore;
+pub(crate) use self::mount::Mount;
 pub use self::names::PARTITIONS;
 pub(crate) use self::names::{escape as escape_name, unescape as unescape_name};
 use self::options::MAX_LIST_BYTES;
@@ -162,7 +164,9 @@ pub fn open_with(url: &StorageUrl, cluster: &str, options: StoreOptions) -> Resu
         StorageUrl::Redis { server, replicas } => {
             Ok(Arc::new(redis::RedisStore::new(server, *replicas, cluster, options)?))
         }
-        StorageUrl::Memory(name) => Ok(Arc::new(MemoryStore::named(name, cluster, &options))),
+        StorageUrl::Memory(name) => {
+            Ok(Mount::find(name).unwrap_or_else(|| Arc::new(MemoryStore::named(name, cluster, &options))))
+        }
         #[cfg(not(all(feature = "sqlite", feature = "redis", feature = "postgres")))]
         _ => Err(Error::invalid("storage", url.to_string(), "this build of Quark lacks the feature for it")),
     }

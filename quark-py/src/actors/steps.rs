@@ -1,4 +1,4 @@
-//! The classes with which `quark._actors.steps` drives the steps and waits of a job.
+//! The classes with which `quark._workflows.steps` drives the steps and waits of a job.
 
 use std::task::{Context, Poll, Waker};
 use std::time::SystemTime;

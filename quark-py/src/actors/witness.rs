@@ -1,4 +1,4 @@
-//! Brings the question whether a run is idle to the event loop of its job, where `quark._actors.idleness` answers it.
+//! Brings the question whether a run is idle to the event loop of its job, where `quark._workflows.idleness` answers it.
 
 use std::sync::{Arc, Mutex};
 

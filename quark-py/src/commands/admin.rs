@@ -12,6 +12,7 @@ use quark_core::Result;
 
 use crate::actors::jobs::{job_row, open_for_program};
 use crate::base::errors::OrRaise as _;
+use crate::commands::check::Check;
 use crate::commands::state_command::Store;
 
 /// The job, its retries, its cause, whether it has sent undos, its number, the encoding, and the arguments.
@@ -62,6 +63,10 @@ impl Admin {
 
     fn types(&self, py: Python<'_>) -> PyResult<BTreeSet<String>> {
         self.run(py, |admin| async move { admin.types().await })
+    }
+
+    fn check(&self, py: Python<'_>, types: BTreeSet<String>) -> PyResult<Check> {
+        self.run(py, |admin| async move { admin.check(types).await }).map(Check::new)
     }
 
     fn select(&self, py: Python<'_>, conditions: Conditions) -> PyResult<Selection> {

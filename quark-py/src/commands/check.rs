@@ -51,7 +51,7 @@ impl Check {
                 Some(batch) => batch.results(Duration::from_secs(patience)).await,
                 None => Vec::new(),
             };
-            Ok(ReturnValue::Text(serde_json::to_string(&results).unwrap_or_default()))
+            Ok(ReturnValue::Bytes(serde_json::to_vec(&results).unwrap_or_default().into()))
         })
     }
 }

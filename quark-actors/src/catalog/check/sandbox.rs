@@ -18,13 +18,15 @@ use crate::storage::commit::{
 };
 use crate::storage::items::{ItemPage, ItemStore, ItemWrite, Span};
 use crate::storage::jobs::{
-    JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobState, JobStatus, JobStore, ReadyCount, StoredEntry,
-    WholeJob,
+    JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobState, JobStatus, JobStore, ReadyCount,
+    StoredEntry, WholeJob,
 };
 use crate::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
 };
-use crate::storage::{ActorKey, MemoryStore, NEVER, Record, ReminderStore, Store, Tag, forward, no_items, no_queues};
+use crate::storage::{
+    ActorKey, MemoryStore, NEVER, Record, ReminderStore, Store, Tag, forward, no_items, no_queues,
+};
 use crate::type_context::SYSTEM;
 
 #[derive(Clone)]
@@ -61,14 +63,20 @@ impl Sandbox {
         let Record { tag, encoding, schema, written, silo, data } = record;
         let state = StateChange::Set { encoding, schema, data };
         let record = Some(RecordChange { expects: None, tag, silo, written, state });
-        let index = generation.map(|generation| ItemWrite { generation, items: BTreeMap::new(), discards: Vec::new() });
+        let index = generation.map(|generation| ItemWrite {
+            generation,
+            items: BTreeMap::new(),
+            discards: Vec::new(),
+        });
         let rows = index.into_iter().map(RowChange::Items).collect();
         self.write(Commit { actor, record, conditions: Vec::new(), rows }).await
     }
 
     /// Returns whether a change is to be stored.
     fn admit(&self, row: &mut RowChange) -> bool {
-        let RowChange::Job(id, change) = row else { return matches!(row, RowChange::Key(_) | RowChange::Items(_)) };
+        let RowChange::Job(id, change) = row else {
+            return matches!(row, RowChange::Key(_) | RowChange::Items(_));
+        };
         let id = id.to_string();
         match &mut **change {
             JobChange::Update { state, .. } => {
@@ -128,14 +136,20 @@ impl CommitStore for Sandbox {
         let this = self.clone();
         Box::pin(async move {
             // Quark's own records have the pauses of types, which would keep their jobs from the replay.
-            if !actor.actor_type.starts_with(SYSTEM) && this.memory.read(actor.clone()).await? == Found::Nothing {
+            if !actor.actor_type.starts_with(SYSTEM)
+                && this.memory.read(actor.clone()).await? == Found::Nothing
+            {
                 this.copy_record(actor.clone()).await?;
             }
             this.memory.read(actor).await
         })
     }
 
-    fn commit(&self, mut batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {
+    fn commit(
+        &self,
+        mut batch: Vec<Commit>,
+        expires: SystemTime,
+    ) -> BoxFuture<'static, Vec<Result<Outcome>>> {
         for commit in &mut batch {
             commit.rows.retain_mut(|row| self.admit(row));
             if commit.rows.iter().all(|row| row.as_job().is_none()) {
@@ -172,7 +186,8 @@ impl ItemStore for Sandbox {
             let own = this.memory.read_items(actor.clone(), span.clone()).await?;
             let real = this.real.items().ok_or_else(no_items)?.read_items(actor, span.clone()).await?;
             // Beyond the length of a page that has more, the merged one could have gaps.
-            let cut = [&own, &real].into_iter().filter(|page| page.has_more).map(|page| page.items.len()).min();
+            let cut =
+                [&own, &real].into_iter().filter(|page| page.has_more).map(|page| page.items.len()).min();
             let merged: BTreeMap<_, _> = real.items.into_iter().chain(own.items).collect();
             let mut items = Vec::from_iter(merged);
             if span.is_reversed {
@@ -186,7 +201,11 @@ impl ItemStore for Sandbox {
 }
 
 impl JobStore for Sandbox {
-    fn load_job(&self, actor: ActorKey, id: Option<MessageId>) -> BoxFuture<'static, Result<Option<WholeJob>>> {
+    fn load_job(
+        &self,
+        actor: ActorKey,
+        id: Option<MessageId>,
+    ) -> BoxFuture<'static, Result<Option<WholeJob>>> {
         let is_other = id.is_some_and(|id| !self.dry_run.has(&JobId::new(actor.clone(), id).to_string()));
         match self.real.jobs().filter(|_| is_other) {
             Some(real) => real.load_job(actor, id),

@@ -22,17 +22,20 @@ const SOON: Duration = Duration::from_secs(600);
 pub(super) async fn copy(link: &StoreLink, listed: &JobRow, sandbox: &Sandbox) -> Result<Option<usize>> {
     let (id, mut entries) = (&listed.id, Vec::new());
     reads::each_entry(link, id, 0, |position, sent, entry| entries.push((position, sent, entry))).await?;
-    let state = if listed.start.is_task { None } else { sandbox.read(id.actor().clone()).await?.into_record() };
+    let state =
+        if listed.start.is_task { None } else { sandbox.read(id.actor().clone()).await?.into_record() };
     // The row is read last, because it shows whether the journal and the state still belong to this suspension.
     let job = reads::load(link, id).await?;
-    let Some(job) = job.filter(|job| job.row().state.version == listed.state.version && is_suspended(job)) else {
+    let Some(job) = job.filter(|job| job.row().state.version == listed.state.version && is_suspended(job))
+    else {
         return Ok(None);
     };
     entries.retain(|(position, _, entry)| {
         entry.kind() != EntryKind::Pause && !(entry.kind().is_news() && job.is_unread(*position))
     });
     let now = link.now().await?.shown;
-    let last_entry = entries.iter().filter(|(.., entry)| !entry.kind().is_news()).map(|(_, sent, _)| *sent).max();
+    let last_entry =
+        entries.iter().filter(|(.., entry)| !entry.kind().is_news()).map(|(_, sent, _)| *sent).max();
     // No wait that was open at the suspension ends before this time.
     let first_deadline = match job.wakes() {
         Some(SystemTime::UNIX_EPOCH) => last_entry.unwrap_or(now) + Duration::from_millis(1),

@@ -32,6 +32,7 @@ impl Shared {
         }
         self.go_on().await?;
         self.check_may_run().await?;
+        self.stop_dry_run_before_attempt().await?;
         if self.plan.kind == StepKind::Call && self.entry(EntryKind::Call).is_none() {
             let key_ends = self.now() + self.job().context().operations().keep_keys;
             self.store(Entry::new(&self.path, EntryKind::Call, Some(key_ends)), Vec::new()).await?;

@@ -62,6 +62,15 @@ impl PortableJob {
         }
     }
 
+    pub(crate) fn lift_pause(&mut self) {
+        self.progress.is_paused = false;
+    }
+
+    /// Lets the job's timeout count from its next run.
+    pub(crate) fn restart_timeout(&mut self) {
+        self.progress.history.began = None;
+    }
+
     pub(crate) fn has_method(&self) -> bool {
         !self.body.method.is_empty()
     }

@@ -166,6 +166,10 @@ impl JobProgress {
         }
     }
 
+    pub(crate) fn is_held(&self) -> bool {
+        self.history.is_held
+    }
+
     /// Returns it without the alarm. A job that was kept for that gets its time from now on.
     pub(super) fn dismissed(&self, now: SystemTime) -> Self {
         let keep = self.keep_ms.map_or_else(|| OperationOptions::default().keep_jobs, Duration::from_millis);

@@ -217,6 +217,11 @@ impl StoredJob {
         self.body.method.is_empty() || self.progress.may_lack_arguments
     }
 
+    /// Returns when the job is due without news, or would be without its pause.
+    pub(crate) fn wakes(&self) -> Option<SystemTime> {
+        self.progress.wakes.map(from_millis)
+    }
+
     pub(crate) fn is_paused(&self) -> bool {
         self.progress.is_paused
     }

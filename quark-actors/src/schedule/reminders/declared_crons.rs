@@ -92,7 +92,7 @@ pub(crate) fn is_withdrawn(context: &TypeContext, name: &str) -> bool {
 
 /// Keeps the declared reminders of a type stored, until its silo stops.
 pub(crate) fn keep(context: &Arc<TypeContext>, caller: &Caller) {
-    if context.operations().crons.is_empty() {
+    if context.operations().crons.is_empty() || context.options().clock.dry_run().is_some() {
         return;
     }
     context.operations().crons.values().for_each(|cron| context.check_meaning(cron));

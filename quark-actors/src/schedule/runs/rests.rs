@@ -141,6 +141,7 @@ impl<'a> Rests<'a> {
             drop(self.link.commit_rows(job.work().actor().clone(), job.held_after(Event::Rested)).await);
         }
         let is_at_once = match waits.thread {
+            _ if self.clock().dry_run().is_some() => true,
             Thread::None => can_wait,
             Thread::Kept => waits.until.is_none_or(|until| until > job.context().now() + patience),
             Thread::Freed => true,

@@ -203,6 +203,10 @@ impl MemoryStore {
         }
     }
 
+    pub(crate) fn without_size_limit(self) -> Self {
+        Self { max_state: usize::MAX, ..self }
+    }
+
     /// Returns the store of this name, which exists until the process ends.
     pub(super) fn named(name: &str, cluster: &str, options: &StoreOptions) -> Self {
         let mut named = NAMED.lock().expect("no panic while locked");

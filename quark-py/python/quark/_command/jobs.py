@@ -1,6 +1,7 @@
 """The command ``quark jobs``."""
 
 import argparse
+import sys
 from collections.abc import Iterable
 from datetime import datetime, timezone
 from typing import Any
@@ -26,6 +27,7 @@ Reads and changes the jobs that silos with storage= keep, also while they run.
   quark jobs list [TYPE]      those that have not ended, and those that are retained
   quark jobs causes [TYPE]    the failures by their causes, with counts
   quark jobs show JOB         one job, with its steps and waits
+  quark jobs check MODULES    before a deploy: what the suspended jobs would do with this code; changes nothing
 
   quark jobs retry JOBS       resumes them at the steps that have failed; one JOB that waits looks again
   quark jobs run-again JOBS   starts a new job with the arguments of each that has sent its compensations
@@ -42,7 +44,7 @@ Reads and changes the jobs that silos with storage= keep, also while they run.
 JOB is an id from the list. TYPE is a task or an actor type. JOBS are ids, or a TYPE and filters; the command then
 counts them, and asks first."""
 
-ACTIONS = ("list", "causes", "show", *BULK, "pause", "resume", "paused", "wake", "signal")
+ACTIONS = ("list", "causes", "show", *BULK, "pause", "resume", "paused", "wake", "signal", "check")
 #: The actions that each flag is for.
 _FLAGS = {
     **dict.fromkeys(job_filters.FILTERS, ("list", "causes", *BULK)),
@@ -53,6 +55,7 @@ _FLAGS = {
 #: The least and the most words after an action that needs a subject, and their names.
 _WORDS = {
     "show": (1, 1, "the id of a job; `quark jobs list` has them"),
+    "check": (1, sys.maxsize, "the modules of the new code, as `quark run` does"),
     "pause": (1, 1, "a type, a task or the id of a job"),
     "resume": (1, 1, "a type, a task or the id of a job"),
     "paused": (0, 0, "nothing"),
@@ -66,7 +69,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("action", metavar="ACTION", choices=ACTIONS, help=", ".join(ACTIONS))
     subject = "a task, an actor type, or the id of a job"
     sub.add_argument("subject", metavar="TYPE | JOB", nargs="?", type=job_filters.trimmed, help=subject)
-    sub.add_argument("words", metavar="WORD", nargs="*", default=[], help="further ids, a step, or a signal")
+    sub.add_argument("words", metavar="WORD", nargs="*", default=[], help="further ids or modules, a step, or a signal")
     stores.add_option(sub)
     job_filters.add_options(sub)
     sub.add_argument("--json", action="store_true", help="print lines of JSON; show has the results of steps too")
@@ -79,6 +82,10 @@ def run(options: Options) -> int:
     words = [word for word in (options.subject, *options.words) if word is not None]
     words = list(map(job_filters.trimmed, words)) if options.action in BULK else words
     _check(options, words)
+    if options.action == "check":
+        from . import job_check  # The other actions need no silo.
+
+        return job_check.run(options, words)
     store, admin = stores.opened(options), stores.admin(options)
     if options.action in BULK:
         return _act(options, store, admin, words)

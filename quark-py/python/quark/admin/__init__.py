@@ -7,20 +7,34 @@ It works on the store itself, also while no silo runs. Its methods block, so a c
 import json
 import os
 import time
+from collections.abc import Iterable
 from typing import Any, Optional, Union
 
 from .. import _quark
 from .._actors.base import Actor
 from .._actors.proxies import Startable, id_text
 from .._runtime.errors import InvalidArgumentError
+from .._runtime.process import has_running_loop
 from .._silo import stores
 from .._values.messages import shortened
 from .._workflows.jobs import JobInfo, NamesJob, job_id_of, job_info
 from ._filter import Filter, Time, times_of
-from ._records import Cause, Forgotten, LimitUsage, Paused, Progress, Schedule, Skipped, time_of
+from ._records import Cause, CheckReport, Forgotten, JobGroup, LimitUsage, Paused, Progress, Schedule, Skipped, time_of
 from ._selection import JobSelection
 
-__all__ = ["Admin", "Cause", "Forgotten", "JobSelection", "LimitUsage", "Paused", "Progress", "Schedule", "Skipped"]
+__all__ = [
+    "Admin",
+    "Cause",
+    "CheckReport",
+    "Forgotten",
+    "JobGroup",
+    "JobSelection",
+    "LimitUsage",
+    "Paused",
+    "Progress",
+    "Schedule",
+    "Skipped",
+]
 
 #: The most schedules or limits in an answer.
 _MOST = 10_000
@@ -86,6 +100,28 @@ class Admin:
             argument="" if argument is None else str(argument),
         )
         return JobSelection(self._native, conditions, everything or conditions != Filter())
+
+    def check_jobs(self, *, tasks: Iterable[Any] = (), actors: Iterable[Any] = ()) -> CheckReport:
+        """Replays the suspended jobs against these tasks and actor classes, as ``quark jobs check`` does:
+        ``assert not admin.check_jobs(tasks=[subscription]).findings``.
+
+        It runs no step, and writes nothing to the store. Code outside of steps runs as in any replay. Meanwhile, the
+        starts and signals of this whole process are dropped, so it is for tests and scripts.
+        """
+        import asyncio
+
+        from ._check import check
+
+        code = {}
+        for name, given in {"tasks": tasks, "actors": actors}.items():
+            if isinstance(given, str) or not isinstance(given, Iterable):
+                raise TypeError(f"{name}={shortened(given)}: must be a list")
+            code[name] = list(given)
+        if not any(code.values()):
+            raise InvalidArgumentError("check_jobs needs the new code, as tasks=[…] or actors=[…]")
+        if has_running_loop():
+            raise RuntimeError("check_jobs() would block the event loop; call it with asyncio.to_thread")
+        return asyncio.run(check(self._native, self._cluster, code, lambda done, total: None))
 
     def types(self) -> list[str]:
         """Returns the names of the types and tasks that have jobs in the store."""

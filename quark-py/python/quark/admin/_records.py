@@ -105,3 +105,30 @@ class Forgotten(NamedTuple):
 
 def time_of(seconds: float) -> datetime:
     return datetime.fromtimestamp(seconds, timezone.utc)
+
+
+class JobGroup(NamedTuple):
+    """Jobs of one task or method for which a check has the same outcome."""
+
+    #: The task or the actor type.
+    actor_type: str
+    method: str
+    #: In a finding: ``new step``, ``held``, ``fails`` or ``ends``. Otherwise ``unknown type``, ``not suspended``, or
+    #: ``undecided`` for a replay that has neither ended nor become idle.
+    outcome: str
+    jobs: int
+    #: The id of one of these jobs.
+    example: str
+    #: The new step of that job, or its error.
+    detail: str
+
+
+class CheckReport(NamedTuple):
+    """What :meth:`Admin.check_jobs` has found. The largest groups come first."""
+
+    #: The number of jobs that would wait as before.
+    unchanged: int
+    #: The jobs that would do something else.
+    findings: list[JobGroup]
+    #: The waiting jobs with steps about which the check can say nothing.
+    unchecked: list[JobGroup]

@@ -52,4 +52,6 @@ class Command(BaseCommand):
                 output.warn("work is stored after Django's commit, so a crash between the two can lose or repeat it; PostgreSQL has both in one transaction")
             os.environ["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, sys.path))  # For workers.
             others.insert(0, "quark.django._service:lifespan")
+        elif [command, *others[:1]] == ["jobs", "check"]:
+            others.insert(1, "quark.django._service:lifespan")
         return main([command, *others])

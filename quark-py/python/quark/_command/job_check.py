@@ -1,0 +1,98 @@
+"""The command ``quark jobs check``."""
+
+import asyncio
+import contextlib
+import logging
+import sys
+from collections.abc import Iterator
+from typing import Any, Callable
+
+from .. import _quark
+from .._silo import stores as task_stores
+from ..admin import CheckReport, JobGroup
+from ..admin._check import check, starts_in_memory
+from . import output, stores
+from .options import Options
+from .run import discovery
+from .run.service import print_program_error
+
+_BAR_COLUMNS = 30
+_FINDINGS = {
+    "new step": "would begin a new step or wait",
+    "held": "would be held",
+    "fails": "would fail, and be retried",
+    "ends": "would end",
+}
+_UNCHECKED = {
+    "unknown type": "these modules have no such task or actor",
+    "not suspended": "held, cancelled, between two attempts, or about to resume",
+    "undecided": "the replay neither ends nor becomes idle",
+}
+
+
+def run(options: Options, modules: list[str]) -> int:
+    """Returns 1 if a job would do anything but wait as before."""
+    defaults = {"storage": _quark.variable("QUARK_STORAGE"), "cluster": _quark.variable("QUARK_CLUSTER") or "quark"}
+    left_to_program = [name for name, default in defaults.items() if getattr(options, name) == default]
+    try:
+        with starts_in_memory("import"):
+            report = asyncio.run(_check(options, discovery.Program(modules), left_to_program))
+    except discovery.ProgramError as error:
+        print_program_error(error)
+        return 1
+    _print(report)
+    return int(bool(report.findings))
+
+
+async def _check(options: Options, program: discovery.Program, left_to_program: list[str]) -> CheckReport:
+    async with contextlib.AsyncExitStack() as lifespans:
+        of_silo = await program.options(lifespans, queues=())
+        for name in left_to_program:
+            setattr(options, name, _setting(name, of_silo) or getattr(options, name))
+        if not isinstance(options.storage, (str, type(None))):
+            raise options.refused("the program has a store of its own, which keeps no jobs")
+        admin = stores.admin(options)
+        if not admin.types():
+            output.warn(f"the cluster {options.cluster!r} has no jobs in {_quark.storage_text(options.storage)}")
+        if not options.verbose:  # The silo would log the forecasts as if they had happened.
+            logging.getLogger("quark").setLevel(logging.CRITICAL)
+        with _progress_bar() as progress:
+            return await check(admin._native, options.cluster, of_silo, progress)
+    raise OSError("a lifespan has caught the error that has ended the check")
+
+
+def _setting(name: str, of_silo: dict[str, Any]) -> Any:
+    """Returns what the program names in a lifespan, a variable or its framework, as for a worker."""
+    framework = task_stores.framework
+    named = of_silo.get(name) or _quark.variable(f"QUARK_{name.upper()}")
+    return named or (framework and framework.variables().get(name))
+
+
+@contextlib.contextmanager
+def _progress_bar() -> Iterator[Callable[[int, int], None]]:
+    def replace_line(line: str) -> None:
+        if sys.stderr.isatty():
+            print(f"\r\x1b[K{output.fitting(line)}", end="", file=sys.stderr, flush=True)
+
+    def show(done: int, total: int) -> None:
+        bar = output.bar(done / max(total, 1), _BAR_COLUMNS, output.has_blocks(sys.stderr))
+        replace_line(f"[{bar:{_BAR_COLUMNS}}] {done:,} of {output.some(total, 'job')}")
+
+    try:
+        yield show
+    finally:
+        replace_line("")
+
+
+def _print(report: CheckReport) -> None:
+    for group in report.findings:
+        print(output.printable(f"{_subject(group)} {_FINDINGS[group.outcome]}"))
+        print(output.printable(f"    such as {group.example}" + (group.detail and f": {group.detail}")))
+    print(f"{output.some(report.unchanged, 'job')} would wait as before")
+    for group in report.unchecked:
+        output.warn(f"{_subject(group)} not checked, such as {group.example}: {_UNCHECKED[group.outcome]}")
+
+
+def _subject(group: JobGroup) -> str:
+    """The one method of a task is ``run``."""
+    return f"{output.some(group.jobs, 'job')} of {group.actor_type}.{group.method}".removesuffix(".run")

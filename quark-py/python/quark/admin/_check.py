@@ -1,0 +1,86 @@
+"""Replays the suspended jobs of a store against the code of this process. The native module has the rules."""
+
+import contextlib
+import functools
+import json
+from collections.abc import Iterator, Mapping
+from typing import Any, Callable
+from uuid import uuid4
+
+from .. import _quark
+from .._runtime import process
+from .._runtime.event_loop import bridge, wait_for
+from .._silo import stores
+from .._silo.asyncio_api import Silo
+from .._sql import stand_in
+from ._records import CheckReport, JobGroup
+
+#: The options of a silo that concern its code. The others would connect it to the real cluster.
+_OF_CODE = ("actors", "tasks", "around", "max_state", "max_payload", "default_timeout")
+_TASKS_AT_ONCE = 32
+#: The seconds without any result after which the remaining replays of a batch are undecided.
+_PATIENCE = 30
+#: From this number of groups on, the cause of an outcome makes no further one.
+_MOST_GROUPS = 1_000
+_FINDINGS = ("new step", "held", "fails", "ends")
+
+
+async def check(
+    admin: _quark.Admin, cluster: str, options: Mapping[str, Any], progress: Callable[[int, int], object]
+) -> CheckReport:
+    """Takes the options of a worker's silo. Each batch gets a silo of its own, so that nothing piles up."""
+    of_code = {name: options[name] for name in _OF_CODE if name in options}
+    name, groups, done = f"check-{uuid4().hex}", _Groups(), 0
+    url = f"memory://{name}"
+    new_silo = functools.partial(
+        Silo, "check", membership=url, storage=url, cluster=cluster, max_tasks=_TASKS_AT_ONCE, **of_code
+    )
+    batches = admin.check(process.types[new_silo()._native])
+    total = batches.total()
+    progress(done, total)
+    while size := batches.next(name):
+        with starts_in_memory(name):
+            silo = new_silo()
+            await silo.start()
+            try:
+                results = await wait_for(batches.results(bridge(), _PATIENCE))
+            finally:
+                await silo.stop(0)
+        for job in json.loads(results):
+            groups.add(**job)
+        done += size
+        progress(done, max(done, total))
+    return groups.report()
+
+
+@contextlib.contextmanager
+def starts_in_memory(name: str) -> Iterator[None]:
+    """Diverts the starts and signals of all threads to ``memory://name``, also those within transactions."""
+    stand_in.add(name)
+    try:
+        with stand_in.for_all_threads(name):
+            yield
+    finally:
+        stores.close(f"memory://{name}")
+        stand_in.remove(name)
+
+
+class _Groups:
+    def __init__(self) -> None:
+        self._groups: dict[tuple[str, ...], JobGroup] = {}
+        self._unchanged = 0
+
+    def add(self, *, id: str, actor_type: str, method: str, outcome: str, detail: str, cause: str) -> None:
+        if outcome == "waits":
+            self._unchanged += 1
+            return
+        key: tuple[str, ...] = (actor_type, method, outcome, cause)
+        if key not in self._groups and len(self._groups) >= _MOST_GROUPS:
+            key = (actor_type, method, outcome)
+        group = self._groups.get(key) or JobGroup(actor_type, method, outcome, jobs=0, example=id, detail=detail)
+        self._groups[key] = group._replace(jobs=group.jobs + 1)
+
+    def report(self) -> CheckReport:
+        groups = sorted(self._groups.values(), key=lambda group: (-group.jobs, group))
+        findings = [group for group in groups if group.outcome in _FINDINGS]
+        return CheckReport(self._unchanged, findings, [group for group in groups if group.outcome not in _FINDINGS])
