@@ -8,7 +8,7 @@ import functools
 from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterator, Optional, overload
 
 from ._runtime.errors import InvalidArgumentError
-from ._sql import savepoints, turns
+from ._sql import driver_internals, turns
 from ._sql.outbox import Message, without_transaction
 from ._sql.statements import Statement
 from ._sql.turns import Function
@@ -128,7 +128,7 @@ async def _execute_async(connection: Any, statement: Statement) -> Any:
 def _begin(pool: Any) -> Iterator[turns.Open]:
     if _kind(pool) not in ("psycopg_pool.ConnectionPool", "psycopg_pool.NullConnectionPool"):
         raise InvalidArgumentError(f"pool: a `def` method needs a ConnectionPool of psycopg, not {_kind(pool)}")
-    with pool.connection() as taken, taken.transaction(), savepoints.watching_psycopg(taken, turns.begin_savepoint):
+    with pool.connection() as taken, taken.transaction(), driver_internals.watching_psycopg(taken, turns.begin_savepoint):
         execute = functools.partial(_execute, taken)
         yield turns.Open(taken, execute, functools.partial(execute, _PROBE), taken.transaction, raw=taken)
 
@@ -139,7 +139,7 @@ async def _begin_async(pool: Any) -> AsyncIterator[turns.Open]:
     if kind not in ("asyncpg.Pool", "psycopg_pool.AsyncConnectionPool", "psycopg_pool.AsyncNullConnectionPool"):
         raise InvalidArgumentError(f"pool: an `async def` method needs a pool of asyncpg or an AsyncConnectionPool of psycopg, not {kind}")
     async with pool.acquire() if kind == "asyncpg.Pool" else pool.connection() as taken, taken.transaction():
-        watching = savepoints.watching_asyncpg if kind == "asyncpg.Pool" else savepoints.watching_psycopg
+        watching = driver_internals.watching_asyncpg if kind == "asyncpg.Pool" else driver_internals.watching_psycopg
         with watching(taken, turns.begin_savepoint):
             execute = functools.partial(_execute_async, taken)
             yield turns.Open(taken, execute, functools.partial(execute, _PROBE), taken.transaction, is_async=True)

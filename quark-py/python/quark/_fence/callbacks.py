@@ -1,9 +1,10 @@
-"""Tells from the callbacks of asyncio who waits for a future."""
+"""Tells from the callbacks of asyncio who waits for a future, so that parallel steps end in their stored order."""
 
 import asyncio
 from collections.abc import Callable
 from typing import Any
 
+from . import fallback
 from .ordered_asyncio import Completions
 
 _OF_GATHER = "gather.<locals>._done_callback"
@@ -11,7 +12,11 @@ _OF_GROUP = "TaskGroup._on_task_done"
 
 
 def waiters_of(future: Any) -> list[Callable[..., Any]]:
-    return [one for one, _ in getattr(future, "_callbacks", None) or () if not only_keeps_books(one)]
+    try:
+        return [one for one, _ in future._callbacks or () if not only_keeps_books(one)]
+    except (AttributeError, TypeError, ValueError):
+        fallback.warn("asyncio's futures", "parallel steps are slower, and forgotten waits are not reported")
+        return []
 
 
 def only_keeps_books(callback: Any) -> bool:

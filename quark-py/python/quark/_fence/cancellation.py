@@ -2,11 +2,17 @@
 
 from typing import TYPE_CHECKING, Any
 
+from . import fallback
+
 if TYPE_CHECKING:
     import asyncio
 
 
 def is_about_to_be_cancelled(task: "asyncio.Task[Any]") -> bool:
     """`Task.cancelling` needs Python 3.11."""
-    awaited = getattr(task, "_fut_waiter", None)
-    return bool(getattr(task, "_must_cancel", False) or awaited is not None and awaited.cancelled())
+    inner: Any = task
+    try:
+        return bool(inner._must_cancel or inner._fut_waiter is not None and inner._fut_waiter.cancelled())
+    except AttributeError:
+        fallback.warn("asyncio's tasks", "a step right after a cancellation counts as a parallel one")
+        return False

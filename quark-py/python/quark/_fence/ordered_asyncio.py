@@ -14,6 +14,8 @@ import weakref
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import Any, Optional
 
+from . import fallback
+
 _installing = threading.Lock()
 
 
@@ -29,8 +31,12 @@ def install(in_job: Callable[[], bool]) -> None:
 
     def divert(entry: Any, ordered: Callable[..., Any]) -> None:
         function = inspect.unwrap(getattr(asyncio.tasks, entry.__name__))
-        # Another thread may have been first, or a library may have put its own function there.
-        if getattr(function, "__globals__", None) is not vars(asyncio.tasks) or "_choose" in function.__kwdefaults__:
+        # A library may have put its own function there.
+        is_own = getattr(function, "__globals__", None) is vars(asyncio.tasks)
+        if not (is_own and function.__kwdefaults__ and not function.__closure__):
+            fallback.warn(f"asyncio.{entry.__name__}", "a replay may get its tasks in another order")
+            return
+        if "_choose" in function.__kwdefaults__:  # Another thread was first.
             return
         original = types.FunctionType(function.__code__, function.__globals__)
         original.__kwdefaults__ = function.__kwdefaults__

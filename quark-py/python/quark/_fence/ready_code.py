@@ -1,4 +1,7 @@
-"""Reads the queue of an event loop, to tell whether the code of a level is about to run."""
+"""Reads the queue of an event loop, to tell whether the code of a level is about to run.
+
+A replay ends parallel steps in their stored order only if all code that one ending wakes runs before the next.
+"""
 
 import asyncio
 import contextlib
@@ -11,6 +14,7 @@ from collections import deque
 from collections.abc import Callable, Sized
 from typing import TYPE_CHECKING, Any, Optional
 
+from . import fallback
 from .callbacks import group_of, only_keeps_books, waiters_of
 
 if TYPE_CHECKING:
@@ -137,9 +141,15 @@ def _is_new(coroutine: Any) -> bool:
 def _queue_of(loop: Any) -> "Optional[deque[Any]]":
     if isinstance(loop, getattr(sys.modules.get("uvloop"), "Loop", ())):
         queues = [one for one in gc.get_referents(loop) if type(one) is deque]
-        return queues[0] if len(queues) == 1 else None
-    is_plain = type(loop).call_soon is asyncio.BaseEventLoop.call_soon
-    return vars(loop)["_ready"] if is_plain else None
+    elif type(loop).call_soon is asyncio.BaseEventLoop.call_soon:
+        has_parts = all(hasattr(asyncio.Handle, name) for name in ("_context", "_callback", "_args"))
+        queues = [loop._ready] if has_parts and isinstance(getattr(loop, "_ready", None), deque) else []
+    else:
+        return None
+    if len(queues) == 1:
+        return queues[0]
+    fallback.warn("the event loop's queue", "parallel steps may end in another order in a replay")
+    return None
 
 
 def _parts_of(handle: Any) -> tuple[Optional[contextvars.Context], Any, Optional[tuple[Any, ...]]]:

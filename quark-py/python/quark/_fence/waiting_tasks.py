@@ -17,11 +17,13 @@ from collections import defaultdict, deque
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Optional
 
+from . import fallback
 from .ordered_asyncio import Completions
 
 if TYPE_CHECKING:
     from .._workflows.step_levels import Level, LevelFinder
 
+_NEVER_IDLE = "jobs that wait stay in memory for longer, and are replayed from time to time"
 _PLUMBING = ("asyncio.", "anyio.", "contextlib.", f"{Completions.__module__}.")
 #: What stands between two coroutines of a task, and has no attribute for the inner one.
 _WRAPPERS = ("coroutine_wrapper", "async_generator_asend", "async_generator_athrow", "anext_awaitable")
@@ -48,13 +50,17 @@ class RunOnLoop:
     def live_code(self) -> Optional[str]:
         """Returns None if it is idle, and otherwise the line of the program that may go on."""
         tasks = [task for task, level in self.tasks.items() if not level.is_within_finished]
-        live = [task for task in tasks if not self._is_idle(task)]
+        try:
+            live = [task for task in tasks if not self._is_idle(task)]
+        except (AttributeError, KeyError):
+            fallback.warn("asyncio's waits", _NEVER_IDLE)
+            live = tasks
         if not (live or self.has_timer):
             return None
         return next(filter(None, map(_line_of, live or tasks)), "")
 
-    def _is_idle(self, task: "asyncio.Task[Any]") -> bool:
-        level, awaited = self.tasks[task], getattr(task, "_fut_waiter", None)
+    def _is_idle(self, task: Any) -> bool:
+        level, awaited = self.tasks[task], task._fut_waiter
         if awaited is None or awaited.done():
             return False
         if level.is_in_step(task) or level.thread is not None or self._is_own(awaited):
@@ -115,6 +121,9 @@ def runs_on(loop: asyncio.AbstractEventLoop, level_in: "LevelFinder") -> "dict[L
 def _timers_of(loop: Any) -> Optional[list[Any]]:
     """Returns its timers and its ready callbacks; None for an unknown kind of loop."""
     if isinstance(loop, asyncio.BaseEventLoop):
+        if not {"_scheduled", "_ready"} <= vars(loop).keys():
+            fallback.warn("the event loop's timers", _NEVER_IDLE)
+            return None
         return [*vars(loop)["_scheduled"], *vars(loop)["_ready"]]
     if not isinstance(loop, getattr(sys.modules.get("uvloop"), "Loop", ())):
         return None

@@ -2,10 +2,10 @@
 
 import inspect
 import sys
-import threading
 from typing import Any, Callable, List, Mapping, Optional, Tuple
 
 from .. import _quark
+from .._fence import interpreter
 from .._quark import Request
 from .._runtime.contexts import separate
 from .._runtime.parts import sending_parts
@@ -34,7 +34,7 @@ def begin_thread() -> None:
     """Installs trace and profile functions as ``threading`` does in its threads, for debuggers, profilers and
     coverage tools.
     """
-    trace, profile = getattr(threading, "_trace_hook", None), getattr(threading, "_profile_hook", None)
+    trace, profile = interpreter.thread_hooks()
     if trace is not None:
         sys.settrace(trace)
     if profile is not None:

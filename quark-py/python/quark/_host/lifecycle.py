@@ -528,7 +528,8 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
     import asyncio
 
     from .._workflows import stray_branches
-    from .async_handlers import _mark_exception_retrieved, has_standard_tasks, is_cancelled_from_outside, schedule, start_eagerly
+    from .._fence.old_asyncio import is_cancelled_from_outside, start_eagerly
+    from .async_handlers import _mark_exception_retrieved, has_standard_tasks, schedule
 
     tasks: "Set[asyncio.Task[Any]]" = set()  # Waiting tasks, to which the loop has only weak references.
     cancelled = "its silo stops, or it took too long"

@@ -2,11 +2,11 @@
 
 import asyncio
 import os
-import selectors
 import weakref
 from typing import Any, Callable, List, Optional, Tuple
 
 from .. import _quark
+from .._fence import selector
 from .process import bridges, close_dead_bridges, lock
 from .requests import fail
 
@@ -45,7 +45,7 @@ def bridge() -> _quark.Bridge:
         with lock:
             found = bridges[loop] = _quark.Bridge(loop, _process_events)
         loop.add_reader(found.fileno(), found.process_pending)
-        _install_selector(loop, found)
+        selector.install(loop, found)
     _latest = (weakref.ref(loop), weakref.ref(found))
     return found
 
@@ -58,48 +58,6 @@ async def wait_for(operation: "Tuple[asyncio.Future[Any], _quark.CancelHandle]")
     except asyncio.CancelledError:
         handle.cancel()
         raise
-
-
-if hasattr(selectors, "EpollSelector"):
-    _Epoll = selectors.EpollSelector  # Saved, because gevent and eventlet may remove it from `selectors` later.
-
-    class _Selector(_Epoll):
-        """Selector with which an asyncio loop drives the runtime while it waits, as long as messages keep arriving.
-
-        This avoids passing each message between threads, and raises the throughput by 20 %, on one core by 65 %.
-        """
-
-        bridge: _quark.Bridge
-
-        def select(self, timeout: Optional[float] = None) -> List[Tuple[selectors.SelectorKey, int]]:
-            should_poll: Optional[bool] = True
-            try:
-                should_poll = self.bridge.wait(timeout)
-            except (SystemExit, KeyboardInterrupt):
-                raise
-            except BaseException as error:  # Handled as the loop does for callbacks.
-                context = {"message": f"Exception in {self.bridge!r}", "exception": error}
-                self.bridge.loop().call_exception_handler(context)
-            if should_poll is None:
-                return _Epoll.select(self, timeout)
-            return _Epoll.select(self, 0) if should_poll else []
-
-    def _install_selector(loop: asyncio.AbstractEventLoop, bridge: _quark.Bridge) -> None:
-        """Installs the selector in a standard asyncio loop. Does nothing if the loop has a custom selector."""
-        selector = getattr(loop, "_selector", None)
-        if type(selector) is not _Epoll or "select" in vars(selector):
-            return
-        vars(selector)["bridge"] = bridge
-        selector.__class__ = _Selector
-        try:
-            bridge.attach_epoll(selector.fileno())
-        except OSError:
-            pass  # No file descriptors left: the loop waits as usual.
-
-else:
-
-    def _install_selector(loop: asyncio.AbstractEventLoop, bridge: _quark.Bridge) -> None:
-        """Without epoll, the loop only watches the bridge's descriptor."""
 
 
 def _process_events(

@@ -9,6 +9,7 @@ from types import TracebackType
 from typing import Any, Dict, List, Optional, Tuple, Type
 
 from .. import _quark
+from .._fence import log_levels
 
 _LEVELS = {1: logging.ERROR, 2: logging.WARNING, 3: logging.INFO, 4: logging.DEBUG, 5: logging.DEBUG}
 _TARGETS = ("quark.silo", "quark.membership", "quark.link", "quark.handler", "quark.storage", "quark.task")
@@ -40,16 +41,6 @@ def _emit(level: int, target: str, message: str, fields: Dict[str, Any]) -> None
     logger(target.replace("::", ".")).log(_LEVELS[level], message, extra=extra)
 
 
-class _LevelCache(Dict[int, bool]):
-    """Replaces Python's cache of enabled levels. Python clears it when any level changes, and offers no other
-    notification.
-    """
-
-    def clear(self) -> None:
-        super().clear()
-        _set_level()
-
-
 def _set_level() -> None:
     """Sets the core's log level to the most detailed one that a logger has enabled."""
     loggers = [logger(name) for name in _TARGETS]
@@ -66,9 +57,7 @@ def install() -> None:
     if not _installed:
         _quark.set_log(_emit)
         _installed = True
-        root = vars(logging.root)
-        if type(root.get("_cache")) is dict:
-            root["_cache"] = _LevelCache()
+        log_levels.watch(_set_level)
     _set_level()
 
 

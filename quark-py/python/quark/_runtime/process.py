@@ -41,15 +41,21 @@ def close_dead_bridges() -> None:
 
 def current_bridge() -> "Optional[_quark.Bridge]":
     """Returns the bridge of the event loop running on this thread, if any."""
-    asyncio = sys.modules.get("asyncio")
-    loop = None if asyncio is None else asyncio._get_running_loop()
+    loop = _running_loop()
     return None if loop is None else bridges.get(loop)
 
 
 def has_running_loop() -> bool:
     """Returns whether an event loop is running on this thread. If so, the thread must not block."""
+    return _running_loop() is not None
+
+
+def _running_loop() -> "Optional[asyncio.AbstractEventLoop]":
     asyncio = sys.modules.get("asyncio")
-    return asyncio is not None and asyncio._get_running_loop() is not None
+    try:
+        return None if asyncio is None else asyncio.get_running_loop()
+    except RuntimeError:
+        return None
 
 
 def is_async(caller: Any) -> bool:

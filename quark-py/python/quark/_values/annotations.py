@@ -48,3 +48,13 @@ def resolved(annotation: Any, module: Optional[str]) -> Any:
     names = getattr(sys.modules.get(module or ""), "__dict__", {})
     # `typing` shares `List["Item"]` between modules, and reuses its first meaning unless the namespaces differ.
     return typing.get_type_hints(holder, names, {}, include_extras=True)["it"]
+
+
+def special_form(origin: Any) -> str:
+    """Returns a name such as ``Literal``, whether it comes from ``typing`` or ``typing_extensions``; otherwise an empty one."""
+    is_special = not isinstance(origin, type) and type(origin).__module__ in ("typing", "typing_extensions")
+    return repr(origin).partition(".")[2] if is_special else ""
+
+
+def is_protocol(cls: type) -> bool:
+    return any(base.__name__ == "Protocol" and base.__module__ in ("typing", "typing_extensions") for base in cls.__bases__)

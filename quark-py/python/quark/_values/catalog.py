@@ -16,7 +16,7 @@ from typing import Any, Callable, Dict, List, Optional, Tuple
 import msgspec
 
 from . import containers, forms, models, records
-from .annotations import field_hints, resolved, substituted, type_arguments
+from .annotations import field_hints, is_protocol, resolved, special_form, substituted, type_arguments
 from .codecs import Codec
 from .comparison import field_names
 from .forms import Converted, Form
@@ -70,7 +70,7 @@ class Catalog:
             return forms.Constrained(self, annotation, lambda: inner) if has_constraints else inner
         if origin is typing.Union or (getattr(origin, "__name__", "") == "UnionType" and arguments):
             return Union(self, annotation, [self.form(member, default) for member in arguments])
-        mark = getattr(origin, "_name", None) if not isinstance(origin, type) else None
+        mark = special_form(origin)
         if mark == "Literal":
             return forms.Choice(self, annotation, arguments)
         if mark in ("Final", "Required", "NotRequired", "ReadOnly"):
@@ -112,7 +112,7 @@ class Catalog:
             return self._enum(cls)
         found = self._record(annotation, cls) or self._collection(annotation, cls, arguments)
         found = found or self._converted(annotation, cls)
-        if found is None and not getattr(cls, "_is_protocol", False) and cls.__module__ not in ("builtins", "collections.abc"):
+        if found is None and not is_protocol(cls) and cls.__module__ not in ("builtins", "collections.abc"):
             if inspect.isabstract(cls) or any(field_names(one) is not None for one in records.family_of(cls)):
                 return records.Base(self, annotation, cls)
         return found or forms.Unsupported(self, annotation, cls)

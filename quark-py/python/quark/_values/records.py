@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, NamedTupl
 import msgspec
 
 from .._runtime.properties import cached_property
-from .annotations import field_hints
+from .annotations import field_hints, special_form
 from .comparison import differences, other_slots
 from .forms import NOTE, Choice, Code, Form, Place, Writing, Zones, indented, require, unsupported, unwrapped
 from .messages import Unfit, within
@@ -379,7 +379,7 @@ class TypedDict(Record):
     def declared(self) -> Iterable[Field]:
         for name, hint in self.hints.items():
             # With annotations in quotes, `__required_keys__` overlooks these marks.
-            mark = getattr(typing.get_origin(hint), "_name", None)
+            mark = special_form(typing.get_origin(hint))
             is_required = mark == "Required" or (mark != "NotRequired" and name in self._required)
             yield Field(name, name, self.catalog.form(hint), None if is_required else constant(_ABSENT))
 

@@ -30,7 +30,7 @@ from .._silo import stores
 from .._sql import stand_in
 from .._tasks.task import Task, task
 from .._workflows.jobs import job_info
-from . import _settings
+from . import _internals, _settings
 
 #: Follows the text of a task's exception, before the path of its class and its traceback.
 _DETAILS = "\n\nRaised as "
@@ -101,7 +101,7 @@ class TaskBackend(BaseTaskBackend):
             info, (arguments, priority) = job_info(job.info(None)), job.start_values(None)
             given = import_string(info.id.partition(":")[0])
         except (InvalidArgumentError, ImportError):
-            for _, hook, *_ in connections[_settings.database()].run_on_commit:
+            for hook in _internals.hooks(connections[_settings.database()]):
                 if isinstance(hook, _Uncommitted) and hook.result.id == result_id:
                     return dataclasses.replace(hook.result)
             raise TaskResultDoesNotExist(result_id) from None
@@ -127,7 +127,7 @@ class TaskBackend(BaseTaskBackend):
         )
         try:
             if info.ended is not None:
-                object.__setattr__(result, "_return_value", json.loads(job.result(None, None)[1] or b"null"))
+                _internals.set_return_value(result, json.loads(job.result(None, None)[1] or b"null"))
         except (JobFailed, JobCancelled, ActorError) as error:
             result.errors.append(_error_of(error))
         return result
@@ -214,8 +214,9 @@ class _Uncommitted:
 
 
 def _returning(result: Any, value: object) -> object:
-    object.__setattr__(result, "_return_value", normalize_json(value))
-    return result._return_value
+    plain = normalize_json(value)
+    _internals.set_return_value(result, plain)
+    return plain
 
 
 def _as_django_has_it(time: Optional[datetime]) -> Optional[datetime]:

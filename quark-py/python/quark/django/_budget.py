@@ -6,16 +6,16 @@
 4. So may jobs that have a connection to another database. They wait as turns do.
 """
 
-import functools
 import threading
 import time
 import weakref
-from typing import Any, Callable
+from typing import Any
 
 from django.db import OperationalError, connections
 
 from .._runtime import logging
 from .._workflows.step_levels import running_job
+from . import _internals
 
 #: The seconds after which a turn fails, and a job says that it waits.
 _PATIENCE = 30.0
@@ -155,23 +155,16 @@ class _Bounded:
         if this.connection is None:
             self._quark_budget.rest(self)
 
-    def _prepare_cursor(self, cursor: Any) -> Any:
+    def before_cursor(self, cursor: Any) -> None:
         self._quark_cursors.add(cursor)
-        return self._take()._prepare_cursor(cursor)
-
-
-def _new_bounded_class(kind: type) -> type:
-    return type(kind.__name__, (_Bounded, kind), {"__module__": kind.__module__})
-
-
-_bounded_class: Callable[[type], type] = functools.cache(_new_bounded_class)
+        self._take()
 
 
 def bind(connection: Any, budget: Budget, is_for_job: bool) -> None:
     """Has a connection of this thread take its shares from the budget."""
     if not isinstance(connection, _Bounded):
         connection._quark_budget, connection._quark_cursors = budget, weakref.WeakSet()
-        connection.__class__ = _bounded_class(connection.__class__)
+        _internals.add_mixin(connection, _Bounded)
     connection._quark_is_for_job = is_for_job
 
 

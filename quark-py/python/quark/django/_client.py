@@ -9,7 +9,7 @@ from asgiref.sync import sync_to_async
 
 from .. import blocking
 from .._silo.asyncio_api import Client
-from . import _settings, _test_cases
+from . import _internals, _settings, _test_cases
 
 _lock = threading.Lock()
 _started: Optional[Client] = None
@@ -29,7 +29,7 @@ def client() -> blocking.Client:
 async def aclient() -> Client:
     """Returns the same client for ``async`` views."""
     _users.add(threading.current_thread())
-    return _started or await sync_to_async(_running, thread_sensitive=_test_cases.is_testing())()
+    return _started or await sync_to_async(_running, thread_sensitive=_internals.is_testing())()
 
 
 def _running() -> Client:

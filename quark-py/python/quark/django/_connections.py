@@ -17,7 +17,7 @@ from .._runtime.logging import logger
 from .._runtime.process import has_running_loop
 from .._runtime.requests import current_request
 from .._sql import writes
-from . import _budget, _settings
+from . import _budget, _internals, _settings
 
 _thread = threading.local()
 _lock = threading.Lock()
@@ -51,12 +51,12 @@ def closing_blocks(own: Iterable[Any]) -> Iterator[None]:
     """Rolls back the atomic blocks that the code within leaves open, and lets that code fail. Django would refuse all
     further use of their connection, or take the next commit for the end of a savepoint.
     """
-    depths, error = [(connection, len(connection.atomic_blocks)) for connection in own], None
+    depths, error = [(connection, len(_internals.open_blocks(connection))) for connection in own], None
     try:
         yield
     finally:
         for connection, depth in depths:
-            if left := connection.atomic_blocks[depth:]:
+            if left := _internals.open_blocks(connection)[depth:]:
                 text = f"a transaction.atomic() on {connection.alias!r} was left open, so it is rolled back"
                 logger("quark.handler").warning("%s: %s", running_task() or current_request() or "a function", text)
                 error = TransactionManagementError(text)

@@ -2,7 +2,6 @@
 
 import contextlib
 import functools
-import sys
 import threading
 from collections.abc import Iterator
 from typing import Any, Callable, Optional
@@ -20,10 +19,9 @@ from .._runtime.types import Seconds
 from .._silo.asyncio_api import Client
 from .._sql import stand_in
 from ..testing import Cluster
-from . import _connections, _pending, _project, _settings
+from . import _connections, _internals, _project, _settings
 
 _running: "Optional[_Test]" = None
-_patched: set[type] = set()
 #: What `setUpTestData` has started counts for each test of its class.
 _held: "list[tuple[Callable[[str], stand_in.Held], _Fate]]" = []
 
@@ -34,26 +32,21 @@ class _Fate:
     def __init__(self, connection: Any) -> None:
         self._connection, self._is_committed = connection, not connection.in_atomic_block
         if connection.in_atomic_block:  # A `SimpleTestCase` may not connect.
-            _pending.on_commit(connection, self)
+            _internals.on_commit(connection, self)
 
     def __call__(self) -> None:
         self._is_committed = True
 
     def is_open(self) -> bool:
-        return any(hook is self for _, hook, *_ in self._connection.run_on_commit)
+        return any(hook is self for hook in _internals.hooks(self._connection))
 
     def holds(self) -> bool:
         return self._is_committed or self.is_open()
 
 
-def is_testing() -> bool:
-    """Returns whether Django's runner or pytest-django runs tests in this process."""
-    return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
-
-
 def is_in_test_case(connection: Any) -> bool:
     """Returns whether the connection is in a transaction that a ``TestCase`` will roll back."""
-    return any(getattr(block, "_from_testcase", False) for block in connection.atomic_blocks)
+    return _internals.blocks_of_test_case(connection) > 0
 
 
 def is_in_charge() -> bool:
@@ -61,7 +54,7 @@ def is_in_charge() -> bool:
     if _running is not None:
         return stand_in.test_cluster() == _running.name
     has_silo = any(native.is_running for native in list(process.stores))
-    return is_testing() and stand_in.test_cluster() is None and not has_silo
+    return _internals.is_testing() and stand_in.test_cluster() is None and not has_silo
 
 
 def hold(request: Callable[[str], stand_in.Held]) -> None:
@@ -121,7 +114,7 @@ def _checked(function: str) -> "_Test":
 def _test() -> "_Test":
     global _running
     if _running is None:
-        _end_with_each_test()
+        _internals.after_each_test(_end_test)
         _running = _Test()
         _held[:] = [(request, fate) for request, fate in _held if fate.is_open()]
         for request, fate in _held:
@@ -129,21 +122,11 @@ def _test() -> "_Test":
     return _running
 
 
-def _end_with_each_test() -> None:
-    """Django has no hook for the end of a test. pytest-django calls this method, too."""
-    from django import test
-
-    def ended(case: object, plain: Callable[..., None]) -> None:
-        global _running
-        if _running is not None:
-            _running.close()
-            _running = None
-        plain(case)
-
-    for kind in {test.SimpleTestCase, test.TransactionTestCase} - _patched:
-        patched: Any = kind
-        patched._post_teardown = functools.partialmethod(ended, vars(kind)["_post_teardown"])
-        _patched.add(kind)
+def _end_test() -> None:
+    global _running
+    if _running is not None:
+        _running.close()
+        _running = None
 
 
 class _Test:

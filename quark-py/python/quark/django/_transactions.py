@@ -21,7 +21,7 @@ from .._sql.signals import Signal
 from .._sql.statements import Statement
 from .._sql.turns import Function
 from .._tasks import signalling
-from . import _client, _connections, _pending, _settings, _test_cases
+from . import _client, _connections, _internals, _pending, _settings, _test_cases
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -169,8 +169,7 @@ def _message(method: Any, values: Sequence[Any], names: Mapping[str, Any], has_h
 
 def _has_transaction(connection: Any) -> bool:
     """That of a ``TestCase`` does not count."""
-    blocks = [block for block in connection.atomic_blocks if not getattr(block, "_from_testcase", False)]
-    return bool(blocks) or connection.connection is not None and not connection.in_atomic_block and not connection.autocommit
+    return _internals.is_in_own_block(connection) or connection.connection is not None and not connection.in_atomic_block and not connection.autocommit
 
 
 def _send(message: Message) -> Optional[str]:

@@ -39,6 +39,7 @@ from pydantic_ai.tool_manager import ToolManager, ValidatedToolCall
 from .._values.messages import shortened
 from .._workflows.step_levels import needs_steps
 from .._workflows.steps import step
+from . import _internals
 from . import _stops as stops
 from ._arguments import Asked, asked_of, restore_approved
 from ._changes import arguments_of, changes_of, is_taken
@@ -49,10 +50,10 @@ from ._rounds import Round, ToolStep, current_rounds
 
 def keep_decisions(manager: ToolManager[Any]) -> None:
     """The hooks of a capability are within those of others, and none surrounds the handlers of approvals. Only the
-    manager sees what all of them have decided. It makes its successors of its own class.
+    manager sees what all of them have decided.
     """
     if not isinstance(manager, _DecidingManager):
-        manager.__class__ = _DecidingManager
+        _internals.replace_class(manager, _DecidingManager)
 
 
 def is_models_call(call: ToolCallPart, context: RunContext[Any]) -> bool:
@@ -118,7 +119,7 @@ class _DecidingManager(ToolManager[Any]):
         except ToolFailed as error:
             if not options.get("wrap_validation_errors", True):
                 raise
-            raise self._wrap_error_as_failed(validated.call.tool_name, validated.call, error) from None
+            raise _internals.as_failure(self, validated.call, error) from None
 
     async def _decisions(self, options: dict[str, Any]) -> "Optional[_Decisions]":
         """Returns None for calls that a tool makes itself. They are not the model's, and their ids may differ."""
@@ -266,14 +267,12 @@ class _Decisions:
         current_names().take(begun.name)
         payload = JSON_CODEC.load(CallToolResult, await step(begun.name, _stored))
         try:
-            result = await self._durability._recorded_tool_result(payload, validated.ctx, run_here=set())
+            result = await _internals.recorded_result(self._durability, payload, validated.ctx)
         except (ModelRetry, ValidationError) as error:
             self._manager.failed_tools.add(validated.call.tool_name)
-            return self._manager._wrap_error_as_retry(
-                validated.call.tool_name, validated.call, error, attempt=None, max_retries=None
-            )
+            return _internals.as_retry(self._manager, validated.call, error)
         except ToolFailed as error:
-            return self._manager._wrap_error_as_failed(validated.call.tool_name, validated.call, error)
+            return _internals.as_failure(self._manager, validated.call, error)
         self._context.usage.incr(RunUsage(tool_calls=1))
         return await self._manager.after_tool_execute(validated, result)
 
@@ -349,7 +348,9 @@ class _Decisions:
 
     def _is_step(self, call: ToolCallPart) -> bool:
         tool = self._manager.get_tool_def(call.tool_name)
-        return tool is not None and tool.durable is not False and tool.toolset_id in self._durability._toolsets_by_id
+        return (
+            tool is not None and tool.durable is not False and _internals.has_toolset(self._durability, tool.toolset_id)
+        )
 
     def _was_put_forward(self, call: ToolCallPart, is_approved: bool) -> bool:
         """Whether the handlers have got a call that its tool's definition defers."""
@@ -379,9 +380,7 @@ class _Decisions:
     ) -> ValidatedToolCall[Any]:
         """Returns the call as if its validation had ended with this stop, or with none."""
         tool = (self._manager.tools or {})[call.tool_name]
-        context = self._manager._build_tool_context(
-            call, tool, allow_partial=False, approved=is_approved, metadata=metadata
-        )
+        context = _internals.tool_context(self._manager, call, tool, approved=is_approved, metadata=metadata)
         if stop is not None and not isinstance(stop, stops.DEFERRALS):
             return ValidatedToolCall(call, tool, context, args_valid=False, validation_error=stop)
         repaired = live.validated_args if live else None

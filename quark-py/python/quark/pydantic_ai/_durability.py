@@ -2,7 +2,6 @@
 
 import asyncio
 import uuid
-import weakref
 from datetime import datetime
 from typing import Any, Awaitable, Callable, ClassVar, Mapping, Optional
 
@@ -11,7 +10,6 @@ from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.capabilities import RawToolArgs, WrapOutputProcessHandler, WrapOutputValidateHandler, WrapRunHandler
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
-    BaseDurabilityCapability,
     DurabilityEngineSpec,
     DurableOperationBackend,
     conversation_id_from_run_id,
@@ -34,6 +32,7 @@ from ._changes import changes_of
 from ._chunks import writing_chunks
 from ._decisions import decide_output, is_models_call, keep_decisions
 from ._gates import current_gate
+from ._internals import DurabilityWithAnyModel
 from ._names import current_names
 from ._rounds import current_rounds
 from ._steps import TOOL_KEY, Backend, LimitOf, Options
@@ -42,7 +41,7 @@ from ._stored_runs import number_of_run
 owns_its_branches("pydantic_ai", "pydantic_graph", __package__)
 
 
-class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
+class QuarkDurability(DurabilityWithAnyModel[AgentDepsT]):
     """In a job, makes a step of each call of an agent's model and tools. Tools may contain steps and waits of their own."""
 
     engine_spec: ClassVar[DurabilityEngineSpec] = DurabilityEngineSpec(
@@ -91,7 +90,6 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
         self._of_models = Options(model_retry, model_timeout, model_limit).checked("model_")
         self._of_others = Options(tool_retry).checked("tool_")
         self._has_handler, self._log = event_stream_handler is not None, log
-        self._unregistered: "weakref.WeakValueDictionary[str, Model]" = weakref.WeakValueDictionary()
         handler = event_stream_handler if log is None else writing_chunks(event_stream_handler)
         super().__init__(models=models, event_stream_handler=handler, name=name)
 
@@ -101,18 +99,6 @@ class QuarkDurability(BaseDurabilityCapability[AgentDepsT]):
 
     def get_durable_operation_backend(self, **_: Any) -> DurableOperationBackend[Any]:
         return Backend(self.name, self._of_models, self._of_others, self._has_handler, self._log)
-
-    def _find_model_id(self, model: Model, *others: Any, **options: Any) -> Optional[str]:
-        """A step runs in its job's process, so it can use any model, such as that of ``agent.override``."""
-        try:
-            return super()._find_model_id(model, *others, **options)
-        except UserError:
-            key = f"unregistered {id(model)}"
-            self._unregistered[key] = model
-            return key
-
-    async def _resolve_model_for_request(self, model_id: Optional[str], *others: Any, **options: Any) -> Model:
-        return self._unregistered.get(model_id or "") or await super()._resolve_model_for_request(model_id, *others, **options)
 
     async def wrap_run(self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler, **options: Any) -> AgentRunResult[Any]:
         if not needs_steps():

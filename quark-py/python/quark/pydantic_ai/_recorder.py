@@ -31,6 +31,7 @@ from .._workflows.steps import step
 from .._workflows.stored_steps import StoredSteps
 from ._chunks import Stopped
 from ._exchanges import Digests, Exchange
+from ._internals import has_output_validators
 from ._names import current_names, purpose
 
 #: Enters stored messages in their exchange.
@@ -50,7 +51,7 @@ class Recorder(AbstractCapability[Any]):
 
     async def run(self, agent: Agent[Any, Any], arguments: dict[str, Any]) -> AgentRunResult[Any]:
         """The output of the result is the agent's, or the calls that need an approval."""
-        if not agent._output_validators:  # Otherwise the library takes no other type than the agent's.
+        if not has_output_validators(agent):  # Otherwise the library takes no other type than the agent's.
             arguments["output_type"] = [arguments.get("output_type", agent.output_type), DeferredToolRequests]
         # The system prompt is in the first turn, which the chat may have forgotten, or moved behind others.
         arguments["capabilities"] = [

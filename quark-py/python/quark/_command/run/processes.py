@@ -1,15 +1,14 @@
 """How the process of a worker ends, replaces itself, and treats its forks."""
 
-import atexit
 import contextlib
 import os
 import signal
 import socket
-import subprocess
 import sys
 from collections.abc import Collection
 from typing import NoReturn, Optional
 
+from ..._fence import interpreter
 from .. import output
 
 
@@ -18,11 +17,7 @@ class Origin:
 
     def __init__(self) -> None:
         self._folder, self._variables = os.getcwd(), dict(os.environ)
-        module = getattr(getattr(sys.modules["__main__"], "__spec__", None), "name", None)
-        program = sys.argv[:1] if module is None else ["-m", module.removesuffix(".__main__")]
-        flags: list[str] = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]
-        # Python 3.9 does not keep its command line.
-        self._words = [sys.executable, *getattr(sys, "orig_argv", ["", *flags, *program, *sys.argv[1:]])[1:]]
+        self._words = [sys.executable, *interpreter.arguments()]
 
     def begin_again(self) -> NoReturn:
         """Keeps the process id, so that a container or a process manager notices nothing."""
@@ -38,7 +33,7 @@ def end(code: int) -> NoReturn:
 
 
 def _clean_up() -> None:
-    atexit._run_exitfuncs()
+    interpreter.run_exit_functions()
     output.finish()
 
 

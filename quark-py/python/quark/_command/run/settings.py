@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple, Optional
 
 from ... import _quark
+from ..._fence import environ
 from ..._runtime.errors import QuarkError
 from ..._silo import environment, local_cluster, stores
 from ..._silo.environment import is_server
@@ -66,7 +67,7 @@ class Settings:
     @contextlib.contextmanager
     def loading(self) -> Iterator[None]:
         """Surrounds the import and the start of the lifespans."""
-        with _lookups(self._sought) if self._keeps_file else contextlib.nullcontext():
+        with environ.lookups(self._sought) if self._keeps_file else contextlib.nullcontext():
             yield
 
     def resolve(self, options: dict[str, Any], stack: contextlib.AsyncExitStack) -> dict[str, Any]:
@@ -228,27 +229,6 @@ def _holds_work(cluster: str) -> bool:
         )
     except QuarkError:  # Only a silo can update its format, or say what is wrong with it.
         return True
-
-
-@contextlib.contextmanager
-def _lookups(sought: set[str]) -> Iterator[None]:
-    """Notes the variables that the program asks for. Nothing else shows that it has defaults for them."""
-    plain: Any = type(os.environ)
-
-    def noting(method: str) -> Any:
-        def noted(self: Any, key: str, *others: Any, **names: Any) -> Any:
-            sought.add(key)
-            return getattr(plain, method)(self, key, *others, **names)
-
-        return noted
-
-    os.environ.__class__ = type(
-        plain.__name__, (plain,), {method: noting(method) for method in ("__contains__", "get", "setdefault")}
-    )
-    try:
-        yield
-    finally:
-        os.environ.__class__ = plain
 
 
 def _described(url: object) -> str:
