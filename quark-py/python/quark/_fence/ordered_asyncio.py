@@ -12,14 +12,17 @@ import threading
 import types
 import weakref
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from typing import Any, Optional
+from typing import TYPE_CHECKING, Any, Optional
 
 from . import fallback
+
+if TYPE_CHECKING:
+    from .._workflows.plain_races import PlainRaces
 
 _installing = threading.Lock()
 
 
-def install(in_job: Callable[[], bool]) -> None:
+def install(in_job: Callable[[], bool], observer: "PlainRaces") -> None:
     """Changes the functions in place, because programs and libraries have already imported them by name."""
 
     # These run with the globals of asyncio, and can have no closure.
@@ -44,7 +47,7 @@ def install(in_job: Callable[[], bool]) -> None:
         def choose(fs: Any, options: dict[str, Any]) -> Any:
             # The original also has the errors for wrong arguments.
             if in_job() and asyncio._get_running_loop() and isinstance(fs, Iterable) and not inspect.isawaitable(fs):
-                return ordered(original, fs, options)
+                return ordered(original, fs, options, observer)
             return original(fs, **options)
 
         function.__signature__ = inspect.signature(original)
@@ -60,27 +63,41 @@ def _in_order(awaitables: Iterable[Any]) -> list[Any]:
     """Returns each once. The tasks of a plain `set` go by their names, which asyncio numbers as it creates them."""
     if type(awaitables) not in (set, frozenset):
         return list(dict.fromkeys(awaitables))
-
-    def place(one: Any) -> tuple[str, int, str]:
-        name = one.get_name() if isinstance(one, asyncio.Task) else ""
-        return name.rstrip(string.digits), len(name), name
-
-    return sorted(awaitables, key=place)
+    return sorted(awaitables, key=_place)
 
 
-def _as_completed(original: Callable[..., Any], awaitables: Iterable[Any], options: dict[str, Any]) -> Iterator[Any]:
+def _place(one: Any) -> tuple[str, int, str]:
+    name = one.get_name() if isinstance(one, asyncio.Task) else ""
+    return name.rstrip(string.digits), len(name), name
+
+
+def _has_ties(awaitables: Any) -> bool:
+    return type(awaitables) in (set, frozenset) and len(set(map(_place, awaitables))) < len(awaitables)
+
+
+def _as_completed(
+    original: Callable[..., Any], awaitables: Iterable[Any], options: dict[str, Any], observer: "PlainRaces"
+) -> Iterator[Any]:
     def lazily() -> Iterator[Any]:
         yield from Completions(awaitables, options.get("timeout"))
 
+    if _has_ties(awaitables):
+        observer.has_no_order()
     is_lazy = inspect.isgenerator(original((), **options))
     return lazily() if is_lazy else Completions(awaitables, options.get("timeout"))
 
 
-async def _wait(original: Callable[..., Any], awaitables: Iterable[Any], options: dict[str, Any]) -> tuple[Any, Any]:
+async def _wait(
+    original: Callable[..., Any], awaitables: Iterable[Any], options: dict[str, Any], observer: "PlainRaces"
+) -> tuple[Any, Any]:
     futures = _in_order(awaitables)
     if sys.version_info < (3, 11):  # Later versions refuse coroutines.
         futures = [asyncio.ensure_future(one) for one in futures]
+    observer.wait_begins(futures)
     done, pending = await original(futures, **options)
+    if len(done) > 1 and _has_ties(awaitables):
+        observer.has_no_order()
+    observer.wait_ends(done, pending)
     return _OrderedSet(filter(done.__contains__, futures)), _OrderedSet(filter(pending.__contains__, futures))
 
 

@@ -39,6 +39,10 @@ def owns_its_branches(*packages: str) -> None:
     _owners.extend(f"{package}." for package in packages)
 
 
+def is_owner(module: str) -> bool:
+    return f"{module}.".startswith(tuple(_owners))
+
+
 class RunOnLoop:
     """What one run of a job has on its event loop."""
 

@@ -96,7 +96,9 @@ class Level:
         self.unawaited: dict[int, str] = {}
         #: The name of one that never will.
         self.dropped: Optional[str] = None
-        #: The names of those that have begun.
+        #: For each signal, the task of a wait that `asyncio.wait` has left pending.
+        self.open_losers: dict[str, asyncio.Task[Any]] = {}
+        #: The names of the steps that have begun.
         self.begun: set[str] = set()
         #: Gets the name of each that is about to begin, and may raise to prevent that.
         self.before_step: Optional[Callable[[str], None]] = None
@@ -378,8 +380,9 @@ def order_asyncio() -> None:
 @functools.cache
 def _order_asyncio_once() -> None:
     from .._fence import ordered_asyncio
+    from .plain_races import PlainRaces
 
-    ordered_asyncio.install(in_job)
+    ordered_asyncio.install(in_job, PlainRaces(level_in))
 
 
 async def with_all_steps(view: View, job: Awaitable[_Result]) -> _Result:

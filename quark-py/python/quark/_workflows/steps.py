@@ -242,7 +242,7 @@ class _Entry(Coroutine[Any, Any, _Result]):
         if plan.signal is not None and (loser := races.forgotten_wait(task, plan.name, plan.signal)):
             text = (
                 "the wait %r has lost its race but is still open, so it takes the next signal %r instead of %r at "
-                "%s; cancel it, or await it again"
+                "%s; await it again, or use quark.race in new jobs"
             )
             warn_once(f"loser {plan.place}", text, loser, plan.signal, plan.name, plan.place)
 

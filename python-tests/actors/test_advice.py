@@ -1,0 +1,113 @@
+"""Plain asyncio that can go wrong gets a warning, and what warnings and the manual advise is safe for running jobs."""
+
+import asyncio
+from asyncio import FIRST_COMPLETED, create_task
+
+import pytest
+
+import quark
+from quark._runtime import logging
+from support import LIMIT, until
+
+effects = []
+
+
+@pytest.fixture(autouse=True)
+def afresh(monkeypatch):
+    effects.clear()
+    monkeypatch.setattr(logging, "_warned", set())
+
+
+async def effect(what: str) -> None:
+    effects.append(what)
+
+
+async def run(cluster, function, *signals):
+    """Each signal is sent when the job waits."""
+    task = quark.task(function)
+    async with cluster.silo("a", tasks=[task]):
+        job = await task.astart()
+        for signal in signals:
+            await cluster.settle()
+            await job.signal(signal, signal)
+        await job.result(LIMIT)
+
+
+def advice(caplog):
+    return [line for line in caplog.messages if "quark.race in new jobs" in line and line.startswith(__file__)]
+
+
+@pytest.mark.parametrize("function", ["wait", "as_completed"])
+@pytest.mark.parametrize("collection, name, warnings", [(set, "same", 1), (set, None, 0), (list, "same", 0)])
+async def test_a_set_without_an_order_is_reported(quark_cluster, caplog, function, collection, name, warnings):
+    async def fetch_all() -> None:
+        tasks = collection(create_task(quark.step(item, effect, item), name=name) for item in "abc")
+        await (asyncio.wait(tasks) if function == "wait" else asyncio.gather(*asyncio.as_completed(tasks)))
+
+    await run(quark_cluster, fetch_all)
+    assert ["pass a list" in line for line in advice(caplog)] == [True] * warnings
+
+
+@pytest.mark.parametrize("losers", ["cancelled late", "awaited again"])
+async def test_a_signal_that_comes_while_the_winner_is_handled_arrives_or_is_reported(quark_cluster, caplog, losers):
+    async def account() -> None:
+        waits = {}
+        for number in range(9):
+            for name in ("deposit", "withdraw", "close"):
+                waits[name] = waits.get(name) or create_task(quark.until(f"{name} {number}", signal=name))
+            done, pending = await asyncio.wait(waits.values(), return_when=FIRST_COMPLETED)
+            for name in (wait.result() for wait in done):
+                if name == "close":
+                    return
+                del waits[name]
+                await quark.step(f"handle {name}", effect, name)
+                await quark.until(f"handled {name}")
+            if losers == "cancelled late":
+                waits.clear()
+                for wait in pending:
+                    wait.cancel()
+
+    await run(quark_cluster, account, "deposit", "withdraw", "handled deposit", "handled withdraw", "close")
+    if losers == "awaited again":
+        assert (effects, advice(caplog)) == (["deposit", "withdraw"], [])
+    else:
+        assert ["the signal 'withdraw'" in line for line in advice(caplog)] == [True]
+
+
+async def test_a_stop_that_races_a_coroutine_with_steps_is_reported(quark_cluster, caplog):
+    async def refund():
+        await quark.until("approved")
+        await quark.step("pay", effect, "pay")
+
+    async def support() -> None:
+        work = create_task(refund())
+        await asyncio.wait([work, create_task(quark.until("stop"))], return_when=FIRST_COMPLETED)
+        work.cancel()
+
+    await run(quark_cluster, support, "stop")
+    assert ["'stop' has won against a coroutine" in line for line in advice(caplog)] == [True]
+
+
+async def test_branches_that_change_only_for_new_jobs_charge_no_month_again(quark_cluster, caplog):
+    async def bill(customer: str, month: int) -> None:
+        await quark.step(f"charge {month}", effect, f"{customer} {month}")
+
+    @quark.task(name="subscription", strict=True)
+    async def old(customer: str) -> None:
+        await new(customer)
+
+    @quark.task(name="subscription", strict=True)
+    async def new(customer: str, version: int = 1) -> None:
+        for month in range(3):
+            billing = bill(customer, month) if version == 1 else quark.step(f"bill {month}", bill, customer, month)
+            await asyncio.gather(billing, quark.step(f"report {month}", abs, month))
+            await quark.sleep(f"month {month}", 3600)
+
+    async with quark_cluster.silo("old", tasks=[old]):
+        await old.astart("ann")
+        await quark_cluster.advance(minutes=90)
+    await until("it is advised", lambda: "change them only for new jobs" in caplog.text)
+    async with quark_cluster.silo("new", tasks=[new]):
+        await new.astart("bob", version=2)
+        await quark_cluster.advance(hours=4)
+    assert sorted(effects) == [f"{customer} {month}" for customer in ("ann", "bob") for month in range(3)]
