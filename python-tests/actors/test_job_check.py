@@ -1,0 +1,282 @@
+"""`Admin.check_jobs` says what suspended jobs would do after a deploy, and does none of it."""
+
+import asyncio
+import contextlib
+import subprocess
+import sys
+
+import pytest
+
+import quark
+from quark.admin import Admin, _check
+
+DAY = 86_400
+effects = []
+
+
+async def effect(what: str) -> str:
+    effects.append(what)
+    return what
+
+
+async def mail(what: str) -> None:
+    effects.append(what)
+
+
+async def broken() -> None:
+    effects.append("attempt")
+    raise OSError("away")
+
+
+class Declined(quark.ActorError):
+    pass
+
+
+async def decline() -> None:
+    raise Declined()
+
+
+@quark.task
+async def checked_errand() -> None:
+    effects.append("errand")
+
+
+async def check(admin=None, **code):
+    effects.clear()
+    report = await asyncio.to_thread((admin or Admin()).check_jobs, **code)
+    assert effects == []
+    return report
+
+
+def found(report):
+    assert report.unchecked == []
+    return [(group.outcome, group.jobs, group.detail) for group in report.findings]
+
+
+def subscription(edit=None, strict=False):
+    def step(name, month):
+        return quark.step(f"{'other' if edit == f'rename {name}' else name} {month}", effect, name)
+
+    async def bill(month: int) -> None:
+        await step("branch", month)
+        if edit == "add in branch":
+            await step("new", month)
+
+    async def run(customer: str) -> None:
+        for month in range(12):
+            with contextlib.suppress(*() if edit == "uncaught" else (Declined,)):
+                await quark.step(f"card {month}", decline)
+            if edit == "reorder":
+                await step("receipt", month)
+            await step("charge", month).undo(checked_errand).returns(int if edit == "type" else str)
+            if edit not in ("remove", "reorder"):
+                await step("receipt", month)
+            if edit == "add":
+                await step("new", month)
+            elif edit == "add child":
+                await quark.step(f"new {month}", checked_errand)
+            elif edit == "add wait":
+                await quark.until(f"new {month}")
+            elif edit in ("skip", "run"):
+                await quark.step(f"new {month}", mail, "new").if_past(edit)
+            elif edit == "return":
+                return
+            elif edit in ("refuse", "raise"):
+                raise Declined() if edit == "refuse" else KeyError("price")
+            billing = quark.step(f"bill {month}", bill, month) if edit == "wrap" else bill(month)
+            await asyncio.gather(billing, step("report", month))
+            if edit == "until":
+                await quark.until(f"month {month}", timeout=30 * DAY)
+            elif edit != "remove newest":
+                name = "other" if edit == "rename wait" else "month"
+                await quark.sleep(f"{name} {month}", 0 if edit == "time" else 30 * DAY)
+
+    async def with_plan(customer: str, plan: str) -> None:
+        await run(customer)
+
+    return quark.task(name="subscription", strict=strict)(with_plan if edit == "parameters" else run)
+
+
+#: For each edit of the table in VERSIONING.md: the outcome without and with `strict`, and a part of its detail.
+EDITS = {
+    "add": ("new step", "held", "new 0"),
+    "add child": ("new step", "held", "new 0"),
+    "add wait": ("new step", "held", "new 0"),
+    "run": ("new step", "new step", "new 0"),
+    "rename charge": ("new step", "held", "other 0"),
+    "rename wait": ("new step", "held", "other 0"),
+    "add in branch": ("new step", "new step", "new 0"),
+    "rename branch": ("new step", "new step", "other 0"),
+    "wrap": ("new step", "new step", "bill 0"),
+    "remove newest": ("new step", "held", "card 3"),
+    "type": ("held", "held", "charge 0"),
+    "parameters": ("held", "held", "plan"),
+    "uncaught": ("held", "held", "card 0"),
+    "return": ("ends", "held", ""),
+    "refuse": ("ends", "held", "Declined"),
+    "raise": ("fails", "held", "price"),
+}
+HARMLESS = [None, "skip", "remove", "reorder", "time", "until"]
+
+
+@pytest.mark.parametrize("strict", [False, True])
+async def test_each_harmful_edit_is_reported_and_no_other(quark_cluster, strict):
+    old = subscription(strict=strict)
+    async with quark_cluster.silo("old", tasks=[old, checked_errand]):
+        jobs = [(await old.astart(customer)).id for customer in ("ann", "bob")]
+        await quark_cluster.advance(days=70)
+    for edit, (*outcomes, detail) in EDITS.items():
+        report = await check(tasks=[subscription(edit, strict), checked_errand])
+        groups = [(one.outcome, one.jobs, detail in one.detail, one.example in jobs) for one in report.findings]
+        assert groups == [(outcomes[strict], 2, True, True)], (edit, report)
+    for edit in HARMLESS:
+        assert await check(tasks=[subscription(edit, strict)]) == (2, [], []), edit
+
+
+async def approval() -> None:
+    await quark.step("ask", effect, "ask")
+    await quark.until("go", timeout=DAY)
+
+
+async def after_a_plain_race() -> None:
+    waits = [asyncio.create_task(wait) for wait in (quark.sleep("short", 1), quark.sleep("long", 3600))]
+    await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+    waits[1].cancel()
+    await quark.until("go")
+
+
+WAITS = {
+    "sleep": lambda: quark.sleep("night", DAY),
+    "signal": lambda: quark.until("round 1", signal="go"),
+    "inner": lambda: quark.step("outer", approval),
+    "backoff": lambda: quark.step("call", broken).retry(quark.Retry(pauses=(3600, 3600))),
+    "child": lambda: quark.step("child", checked_errand).limit(quark.Limit("errands", at_once=1)),
+    "branches": lambda: asyncio.gather(quark.sleep("over", 1), approval()),
+    "plain race": after_a_plain_race,
+}
+
+
+async def test_unchanged_code_is_not_reported_also_if_its_jobs_are_overdue_signalled_or_paused(quark_cluster):
+    @quark.task(timeout=2 * DAY)
+    async def waiter(kind: str) -> None:
+        await WAITS[kind]()
+        await quark.step("next", effect, "next")
+
+    @quark.task
+    def on_thread() -> None:
+        quark.until("go").blocking()
+
+    tasks = [waiter, on_thread]
+    async with quark_cluster.silo("old", tasks=tasks):
+        jobs = [await on_thread.astart(), *[await waiter.astart(kind) for kind in (*WAITS, "child")]]
+        await quark_cluster.advance(minutes=1)
+    assert await check(tasks=tasks) == (len(jobs), [], [])
+    for job in jobs:
+        await job.signal("go")
+    await quark_cluster.advance(days=3)
+    await asyncio.to_thread(lambda: (Admin().pause(jobs[1]), Admin().pause(on_thread)))
+    assert await check(tasks=tasks) == (len(jobs), [], [])
+
+
+def order(step="charge"):
+    class Order(quark.Actor[int]):
+        lines = quark.Log[str]()
+
+        async def prepare(self) -> None:
+            self.state = 1
+            self.lines.append("tea")
+
+        async def note(self) -> None:
+            effects.append("note")
+
+        @quark.job
+        async def ship(self) -> None:
+            effects.append("ship")
+
+        @quark.job
+        async def fulfil(self, watcher: str) -> None:
+            await self.silo.actor(Order, "other", idempotency_key="once").note()
+            await quark.enqueue(self.silo.actor(Order, "other").note)
+            await quark.start(self.silo.actor(Order, "other").ship)
+            await checked_errand.astart()
+            await self.silo.job(watcher).signal("seen")
+            await quark.step(f"{step} {self.state} {await self.lines.last(5)}", effect, step)
+            await quark.until("paid", lambda: self.state > 1)
+
+    return Order
+
+
+@pytest.mark.parametrize("store", ["sqlite", "redis", "postgres"])
+async def test_the_job_of_an_actor_reads_the_store_and_changes_nothing(
+    quark_cluster, store, request, tmp_path, cluster_name
+):
+    url = f"sqlite:{tmp_path}/quark.db" if store == "sqlite" else request.getfixturevalue(f"{store}_url")
+    old = order()
+    async with quark_cluster.silo("old", actors=[old], storage=url, cluster=cluster_name) as silo:
+        watcher = await checked_errand.astart()
+        await silo.actor(old, "7").prepare()
+        await quark.start(silo.actor(old, "7").fulfil, watcher.id)
+        await quark_cluster.advance(minutes=1)
+
+    def export():
+        return subprocess.check_output(
+            [sys.executable, "-m", "quark", "state", "export", "--storage", url, "--cluster", cluster_name], text=True
+        )
+
+    admin, before = Admin(url, cluster_name), export()
+    assert await check(admin, actors=[old], tasks=[checked_errand]) == (1, [], [])
+    [(outcome, _, step)] = found(await check(admin, actors=[order("debit")]))
+    assert outcome == "new step" and step.startswith("debit 1") and "tea" in step
+    assert export() == before and "Order" in before
+
+
+async def test_more_jobs_than_a_batch_are_each_replayed_once_and_grouped(quark_cluster):
+    runs, name = [], "wait"
+
+    @quark.task
+    async def numbered(number: int) -> None:
+        runs.append(number)
+        await quark.until(f"{name if number % 2 else 'wait'} {number}")
+
+    async with quark_cluster.silo("old", tasks=[numbered]):
+        for number in range(260):
+            await numbered.astart(number)
+        await quark_cluster.advance(minutes=1)
+    runs, name = [], "renamed"
+    report = await check(tasks=[numbered])
+    assert (report.unchanged, [group.jobs for group in report.findings], sorted(runs)) == (130, [130], [*range(260)])
+
+
+async def test_what_cannot_be_checked_is_named_and_jobs_without_steps_do_not_run(quark_cluster, monkeypatch):
+    is_deployed, hourly = False, quark.Retry(pauses=(3600, 3600))
+
+    @quark.task(retry=hourly)
+    async def troubled(kind: str) -> None:
+        if is_deployed:
+            await asyncio.Event().wait()
+        if kind != "no steps":
+            await quark.sleep("night", 0 if kind == "fails" else DAY)
+        await broken()
+
+    other = subscription()
+    async with quark_cluster.silo("old", tasks=[troubled, other]):
+        _, failing, hanging = [await troubled.astart(kind) for kind in ("no steps", "fails", "hangs")]
+        unknown = await other.astart("ann")
+        await quark_cluster.advance(minutes=1)
+    is_deployed = True
+    monkeypatch.setattr(_check, "_PATIENCE", 1)
+    report = await check(tasks=[troubled])
+    expected = {("not suspended", 1, failing.id), ("undecided", 1, hanging.id), ("unknown type", 1, unknown.id)}
+    assert {(group.outcome, group.jobs, group.example) for group in report.unchecked} == expected
+    assert report[:2] == (0, [])
+
+
+async def test_bad_input_is_named(quark_cluster):
+    with pytest.raises(quark.InvalidArgumentError, match="needs the new code"):
+        await check()
+    with pytest.raises(TypeError, match="tasks='shop': must be a list"):
+        await check(tasks="shop")
+    with pytest.raises(TypeError, match="tasks.*effect"):
+        await check(tasks=[effect])
+    with pytest.raises(RuntimeError, match="would block the event loop"):
+        Admin().check_jobs(tasks=[checked_errand])

@@ -1,0 +1,62 @@
+"""The command `quark jobs check`."""
+
+import os
+import pty
+import subprocess
+import sys
+
+import pytest
+
+import quark
+from quark.admin import Admin
+from support import LIMIT
+
+PROGRAM = """
+import os, quark
+
+os.environ.setdefault("QUARK_STORAGE", "sqlite:shop.db")
+
+@quark.task(name="subscription")
+async def subscription() -> None:
+    await quark.step({step!r}, print, "charged")
+    await quark.until("next")
+
+subscription.start()
+"""
+
+
+def check(folder, *words, stderr=subprocess.PIPE):
+    command = [sys.executable, "-m", "quark", "jobs", "check", *words]
+    return subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, stderr=stderr, text=True, timeout=LIMIT)
+
+
+async def test_it_finds_the_store_of_the_program_and_exits_with_1_for_a_finding(quark_cluster, tmp_path):
+    @quark.task(name="subscription")
+    async def subscription() -> None:
+        await quark.step("charge", print)
+        await quark.until("next")
+
+    url = f"sqlite:{tmp_path}/shop.db"
+    async with quark_cluster.silo("old", tasks=[subscription], storage=url):
+        job = await subscription.astart()
+        await quark_cluster.advance(minutes=1)
+    (tmp_path / "same.py").write_text(PROGRAM.format(step="charge"))
+    (tmp_path / "renamed.py").write_text(PROGRAM.format(step="debit"))
+
+    renamed = check(tmp_path, "renamed")
+    lines = ["1 job of subscription would begin a new step or wait", f"    such as {job.id}: debit"]
+    assert (renamed.returncode, renamed.stderr, renamed.stdout.splitlines()[:2]) == (1, "", lines)
+
+    screen, terminal = (open(end, "r+b", buffering=0) for end in pty.openpty())
+    with screen, terminal:
+        same = check(tmp_path, "same", stderr=terminal)
+        assert (same.returncode, same.stdout) == (0, "1 job would wait as before\n")
+        os.set_blocking(screen.fileno(), False)
+        assert b"] 1 of 1 job" in screen.read(4096)
+    assert [one.id for one in Admin(url).jobs()] == [job.id]
+
+
+@pytest.mark.parametrize("words, error", [((), "check takes the modules"), (("shpo",), "there is no module shpo")])
+def test_bad_input_is_named(tmp_path, words, error):
+    ended = check(tmp_path, *words)
+    assert ended.returncode == 2 and error in ended.stderr
