@@ -9,6 +9,7 @@ import pytest
 
 import quark
 from quark.admin import Admin, _check
+from support import until
 
 DAY = 86_400
 effects = []
@@ -82,7 +83,7 @@ def subscription(edit=None, strict=False):
             elif edit == "return":
                 return
             elif edit in ("refuse", "raise"):
-                raise Declined() if edit == "refuse" else KeyError("price")
+                raise quark.ActorError("closed") if edit == "refuse" else KeyError("price")
             billing = quark.step(f"bill {month}", bill, month) if edit == "wrap" else bill(month)
             await asyncio.gather(billing, step("report", month))
             if edit == "until":
@@ -113,7 +114,7 @@ EDITS = {
     "parameters": ("held", "held", "plan"),
     "uncaught": ("held", "held", "card 0"),
     "return": ("ends", "held", ""),
-    "refuse": ("ends", "held", "Declined"),
+    "refuse": ("ends", "held", "closed"),
     "raise": ("fails", "held", "price"),
 }
 HARMLESS = [None, "skip", "remove", "reorder", "time", "until"]
@@ -176,6 +177,46 @@ async def test_unchanged_code_is_not_reported_also_if_its_jobs_are_overdue_signa
     await quark_cluster.advance(days=3)
     await asyncio.to_thread(lambda: (Admin().pause(jobs[1]), Admin().pause(on_thread)))
     assert await check(tasks=tasks) == (len(jobs), [], [])
+
+
+async def test_a_job_of_a_killed_worker_is_checked_unless_a_step_may_have_been_running(quark_cluster):
+    name = "charge"
+
+    async def slow() -> None:
+        effects.append("slow")
+        await asyncio.Event().wait()
+
+    @quark.task
+    async def killed(is_parallel: bool) -> None:
+        await quark.step(name, effect, name)
+        if is_parallel:
+            await asyncio.gather(quark.sleep("over", 0), quark.step("slow", slow))
+        await quark.sleep("over", 0)
+        await quark.step("slow", slow)
+
+    effects.clear()
+    async with quark_cluster.silo("old", tasks=[killed]):
+        parallel = await killed.astart(is_parallel=True)
+        await until("the first job works", lambda: effects.count("slow") == 1)
+        await killed.astart(is_parallel=False)
+        await until("both work", lambda: effects.count("slow") == 2)
+        quark_cluster.kill("old")
+    report = await check(tasks=[killed])
+    assert (report[:2], [(one.jobs, one.example) for one in report.unchecked]) == ((1, []), [(1, parallel.id)])
+    name = "debit"
+    assert [group.detail for group in (await check(tasks=[killed])).findings] == ["debit"]
+
+
+async def test_a_held_job_shows_whether_a_fix_would_release_it(quark_cluster):
+    old, wrong = subscription(strict=True), subscription("add", strict=True)
+    async with quark_cluster.silo("old", tasks=[old]):
+        job = await old.astart("ann")
+        await quark_cluster.advance(minutes=1)
+    async with quark_cluster.silo("wrong", tasks=[wrong]):
+        await quark_cluster.advance(days=30)
+        assert (await job.info()).waits_for == "a rollback or a fix"
+    assert found(await check(tasks=[wrong]))[0][:2] == ("held", 1)
+    assert await check(tasks=[subscription("skip", strict=True)]) == (1, [], [])
 
 
 def order(step="charge"):
@@ -255,7 +296,7 @@ async def test_what_cannot_be_checked_is_named_and_jobs_without_steps_do_not_run
         if is_deployed:
             await asyncio.Event().wait()
         if kind != "no steps":
-            await quark.sleep("night", 0 if kind == "fails" else DAY)
+            await (quark.step("first", effect, "first") if kind == "fails" else quark.sleep("night", DAY))
         await broken()
 
     other = subscription()

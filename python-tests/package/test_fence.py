@@ -145,6 +145,7 @@ def test_with_unknown_hooks_django_still_sends_at_the_commit_and_not_after_a_rol
 
         database = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
         django.conf.settings.configure(DATABASES={"default": database})
+        django.setup()
         from quark.django import _pending
 
         for ending in ("rollback", "commit"):

@@ -1,8 +1,8 @@
 //! Replays the suspended jobs of a store against new code, a batch at a time.
 //!
-//! 1. **The store is only read.** Each batch is copied into a [sandbox], in which the host starts a silo with the new code.
-//! 2. **A job is replayed as of its suspension** ([snapshot]). So unchanged code comes to the same waits, also if they are over by now.
-//! 3. **No step runs.** The silo's clock tells it that this is a [dry run](crate::dry_run).
+//! 1. **The store is only read.** Each batch is copied into a sandbox, in which the host starts a silo with the new code.
+//! 2. **A job is replayed as of its suspension.** So unchanged code comes to the same waits, also if they are over by now.
+//! 3. **No step runs.** The silo's clock tells it that this is a dry run.
 
 mod sandbox;
 mod snapshot;
@@ -20,11 +20,17 @@ use crate::clock::Clock;
 use crate::dry_run::{DryRun, Forecast};
 use crate::operation::job::{StoredJob, cause_of};
 use crate::persist::StoreLink;
+use crate::schedule::jobs::reads;
 use crate::simulated_network::SimulatedNetwork;
 use crate::storage::jobs::{JobClass, JobCursor, JobQuery, JobRow, JobStatus};
 use crate::storage::{Mount, Store};
 
-const WAITING: JobClass = JobClass::Status(JobStatus::Waiting);
+/// In the order in which a job passes them on its way to a wait.
+const OPEN: &[JobClass] = &[
+    JobClass::Status(JobStatus::Queued),
+    JobClass::Status(JobStatus::Running),
+    JobClass::Status(JobStatus::Waiting),
+];
 const JOBS_PER_BATCH: usize = 250;
 /// A batch takes no further jobs once its journals and states have this size.
 const BYTES_PER_BATCH: usize = 32 << 20;
@@ -59,33 +65,31 @@ impl CheckedJob {
     }
 }
 
-/// One pass over the jobs that wait.
+/// One pass over the unfinished jobs.
 pub struct Check {
     store: Arc<dyn Store>,
     link: StoreLink,
     /// The types and tasks that the new code has.
     types: BTreeSet<String>,
+    /// The classes that are yet to be read, and the position in the first.
+    classes: &'static [JobClass],
     after: Option<JobCursor>,
 }
 
 impl Check {
     pub(super) fn new(store: Arc<dyn Store>, link: StoreLink, types: BTreeSet<String>) -> Self {
-        Self { store, link, types, after: None }
+        Self { store, link, types, classes: OPEN, after: None }
     }
 
-    /// Returns the number of jobs that wait.
+    /// Returns the number of unfinished jobs.
     pub async fn total(&self) -> Result<u64> {
         let counts = self.link.count_jobs(false).await?;
-        Ok(counts.iter().filter(|count| count.class == WAITING).map(|count| count.count).sum())
+        Ok(counts.iter().filter(|count| OPEN.contains(&count.class)).map(|count| count.count).sum())
     }
 
     /// Prepares the next jobs for a silo that has `memory://name` as its membership and its store. Returns `None` at the end.
     pub async fn next(&mut self, name: &str) -> Result<Option<CheckBatch>> {
-        let query = JobQuery::Newest { class: WAITING, actor_type: None };
-        let rows = self.link.find_jobs(query, self.after.clone(), JOBS_PER_BATCH).await?;
-        if rows.is_empty() {
-            return Ok(None);
-        }
+        let Some(rows) = self.next_rows().await? else { return Ok(None) };
         let dry_run = Arc::<DryRun>::default();
         let sandbox = Sandbox::new(&self.store, self.link.now().await?.shown, dry_run.clone())?;
         let (mut jobs, mut bytes) = (Vec::new(), 0);
@@ -107,8 +111,20 @@ impl Check {
         Ok(Some(CheckBatch { jobs, dry_run, mount: Mount::new(name, Arc::new(sandbox)) }))
     }
 
+    async fn next_rows(&mut self) -> Result<Option<Vec<JobRow>>> {
+        while let [class, others @ ..] = self.classes {
+            let query = JobQuery::Newest { class: *class, actor_type: None };
+            let rows = self.link.find_jobs(query, self.after.clone(), JOBS_PER_BATCH).await?;
+            if !rows.is_empty() {
+                return Ok(Some(rows));
+            }
+            (self.classes, self.after) = (others, None);
+        }
+        Ok(None)
+    }
+
     async fn copy(&self, row: &JobRow, sandbox: &Sandbox) -> Result<Copied> {
-        Ok(if !StoredJob::listed(row.clone()).history().has_steps {
+        Ok(if !reads::has_steps(&self.link, &StoredJob::listed(row.clone())).await? {
             Copied::NoSteps
         } else if !self.types.contains(&*row.id.actor().actor_type) {
             Copied::UnknownType
@@ -135,10 +151,16 @@ pub struct CheckBatch {
 }
 
 impl CheckBatch {
-    /// Returns the number of waiting jobs that it covers, including those without steps.
+    /// Returns the number of jobs that it covers, including those without steps.
     #[must_use]
     pub fn size(&self) -> usize {
         self.jobs.len()
+    }
+
+    /// Returns false if none of its jobs is to be replayed.
+    #[must_use]
+    pub fn needs_silo(&self) -> bool {
+        self.jobs.iter().any(|(_, copy)| matches!(copy, Copied::Bytes(_)))
     }
 
     /// Waits for the silo's replays. It gives up on the remaining ones when none has ended for `patience`.

@@ -32,14 +32,14 @@ impl Check {
         Store::run(py, async move { pass.lock().await.check.total().await })
     }
 
-    /// Replaces the batch by the next one, in `memory://name`. Returns its size, which is 0 at the end.
-    fn next(&self, py: Python<'_>, name: String) -> PyResult<usize> {
+    /// Replaces the batch by the next one, in `memory://name`. Returns its size and whether it needs a silo; None at the end.
+    fn next(&self, py: Python<'_>, name: String) -> PyResult<Option<(usize, bool)>> {
         let pass = self.0.clone();
         Store::run(py, async move {
             let mut pass = pass.lock().await;
             pass.batch = None;
             pass.batch = pass.check.next(&name).await?;
-            Ok(pass.batch.as_ref().map_or(0, CheckBatch::size))
+            Ok(pass.batch.as_ref().map(|batch| (batch.size(), batch.needs_silo())))
         })
     }
 

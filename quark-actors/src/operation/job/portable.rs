@@ -62,8 +62,12 @@ impl PortableJob {
         }
     }
 
-    pub(crate) fn lift_pause(&mut self) {
-        self.progress.is_paused = false;
+    /// Frees a job with steps of its claim, its pause and its failures.
+    pub(crate) fn make_due(&mut self) {
+        let mut history = self.progress.history.clone();
+        history.forget_troubles();
+        (history.claim, history.has_steps, history.keys_until) = (None, true, None);
+        self.progress = JobProgress { is_paused: false, ..self.progress.due(JobStatus::Waiting, &history) };
     }
 
     /// Lets the job's timeout count from its next run.

@@ -435,6 +435,11 @@ impl Entry {
         self.kind() == EntryKind::Wait && self.count == 1
     }
 
+    /// Returns true for a wait that has begun in the present, and beside no other branch.
+    pub(crate) fn is_sequential_wait(&self) -> bool {
+        self.kind() == EntryKind::Wait && self.aside == 0 && !self.is_renewed_wait()
+    }
+
     /// Returns true if the job may have something to undo from now on.
     pub(crate) fn promises_undo(&self) -> bool {
         self.has_undo || self.undo.is_some()

@@ -38,14 +38,15 @@ async def check(
     batches = admin.check(process.types[new_silo()._native])
     total = batches.total()
     progress(done, total)
-    while size := batches.next(name):
-        with starts_in_memory(name):
-            silo = new_silo()
-            await silo.start()
-            try:
-                results = await wait_for(batches.results(bridge(), _PATIENCE))
-            finally:
-                await silo.stop(0)
+    while batch := batches.next(name):
+        size, needs_silo = batch
+        async with contextlib.AsyncExitStack() as stack:
+            if needs_silo:
+                stack.enter_context(starts_in_memory(name))
+                silo = new_silo()
+                await silo.start()
+                stack.push_async_callback(silo.stop, 0)
+            results = await wait_for(batches.results(bridge(), _PATIENCE))
         for job in json.loads(results):
             groups.add(**job)
         done += size

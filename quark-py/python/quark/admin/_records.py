@@ -130,5 +130,5 @@ class CheckReport(NamedTuple):
     unchanged: int
     #: The jobs that would do something else.
     findings: list[JobGroup]
-    #: The waiting jobs with steps about which the check can say nothing.
+    #: The unfinished jobs with steps about which the check can say nothing.
     unchecked: list[JobGroup]

@@ -53,7 +53,7 @@ class Service(NamedTuple):
                     after_loop.callback(of_pool.close)
                 return asyncio.run(self._live(program, settings, of_pool, manager, after_loop))
         except discovery.ProgramError as error:
-            _print_program_error(error)
+            print_program_error(error)
             return 1
 
     async def _live(
@@ -108,7 +108,7 @@ def _check_exit(life: Life, kind: object, error: Optional[BaseException], trace:
         raise SystemExit("the program has called sys.exit() on the event loop, which has ended this worker")
 
 
-def _print_program_error(error: discovery.ProgramError) -> None:
+def print_program_error(error: discovery.ProgramError) -> None:
     """Prints the traceback from the program's first frame on."""
     cause: Any = error.__cause__
     trace = cause.__traceback__
