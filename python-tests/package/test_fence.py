@@ -14,7 +14,6 @@ PACKAGE = Path(quark.__file__).parent
 FENCE = ("_fence/", "_sql/driver_internals.py", "django/_internals.py", "pydantic_ai/_internals.py")
 #: Python's manual has these, despite their underscores.
 DOCUMENTED = {"_asdict", "_current_frames", "_exit", "_field_defaults", "_fields", "_getframe", "_make", "_replace"}
-DOCUMENTED |= {"_thread"}
 #: These are private, or reveal what is, although they have no underscore.
 UNDOCUMENTED = {"atomic_blocks", "get_referents", "get_referrers", "run_on_commit", "savepoint_ids", "savepoint_state"}
 #: Quark sets these on objects of its own.
@@ -57,7 +56,7 @@ def trespasses(tree: ast.AST, own: set[str]) -> Iterator[str]:
                 path = f"{getattr(node, 'module', '')}.{alias.name}".strip(".").split(".")
                 if path[0] != "quark":
                     libraries.add(alias.asname or alias.name.partition(".")[0])
-                    yield from filter(is_private, path)
+                    yield from (part for part in path if is_private(part) and part != "_thread")  # That is documented.
     for node in ast.walk(tree):
         is_of_library = isinstance(node, ast.Attribute) and getattr(node.value, "id", None) in libraries
         is_set = isinstance(getattr(node, "ctx", None), ast.Store)
