@@ -53,7 +53,7 @@ async def _check(options: Options, program: discovery.Program, left_to_program: 
             raise options.refused("the program has a store of its own, which keeps no jobs")
         admin = stores.admin(options)
         if not admin.types():
-            output.warn(f"the cluster {options.cluster!r} has no jobs in {_quark.storage_text(options.storage)}")
+            output.warn(f"the cluster {options.cluster!r} has no jobs in this store")
         if not options.verbose:  # The silo would log the forecasts as if they had happened.
             logging.getLogger("quark").setLevel(logging.CRITICAL)
         with _progress_bar() as progress:

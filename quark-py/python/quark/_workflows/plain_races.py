@@ -14,14 +14,17 @@ from .._fence.waiting_tasks import is_owner
 from .._runtime.logging import warn_once
 
 if TYPE_CHECKING:
-    from .step_levels import LevelFinder
+    from .step_levels import Level, LevelFinder
 
 
 class PlainRaces:
     """Observes those two functions within jobs."""
 
     def __init__(self, level_in: "LevelFinder") -> None:
-        self._level = lambda: level_in(contextvars.copy_context())
+        self._level_in = level_in
+
+    def _level(self) -> "Optional[Level]":
+        return self._level_in(contextvars.copy_context())
 
     def has_no_order(self) -> None:
         level = self._level()
