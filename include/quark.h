@@ -503,6 +503,16 @@ quark_status_t quark_config_set_actor_map(quark_config_t *config, const char *ac
 /* ==== Tasks ======================================================================================================== */
 
 /**
+ * A job whose code was cut off runs again. This is the default.
+ */
+#define QUARK_IF_INTERRUPTED_REPEAT 1
+
+/**
+ * A job whose code was cut off fails, and runs again only if somebody retries it.
+ */
+#define QUARK_IF_INTERRUPTED_FAIL 2
+
+/**
  * Adds a task: a function that runs the jobs which any program starts under this name, as with `quark_jobs_start` and
  * `QUARK_TASK`. The silo claims them while it has a free slot, and does not start without a store.
  *
@@ -543,6 +553,28 @@ quark_status_t quark_config_set_task_retry_policy(quark_config_t *config,
 quark_status_t quark_config_set_task_timeout_ms(quark_config_t *config,
                                                 const char *name,
                                                 uint64_t time_ms);
+
+/**
+ * Limits each run of the task, without its durable waits, in milliseconds above 0. `quark_turn_is_cancelled` is then true, and
+ * the retry policy applies once the function has ended or is given up.
+ */
+quark_status_t quark_config_set_task_attempt_timeout_ms(quark_config_t *config,
+                                                        const char *name,
+                                                        uint64_t time_ms);
+
+/**
+ * Sets the milliseconds from telling the task or one of its steps to stop until its thread is given up, which frees its slot.
+ * Default five minutes. A grace that is set also prolongs `quark_silo_stop` while the task runs.
+ */
+quark_status_t quark_config_set_task_grace_ms(quark_config_t *config,
+                                              const char *name,
+                                              uint64_t time_ms);
+
+/**
+ * Says whether a job runs again after a crash, a stop or the timeout of its attempt has cut its code off: a
+ * `QUARK_IF_INTERRUPTED_...` constant.
+ */
+quark_status_t quark_config_set_task_if_interrupted(quark_config_t *config, const char *name, int32_t choice);
 
 /**
  * Sets how long a job of the task is remembered after its end, in milliseconds above 0. Default 72 hours. One that has
@@ -979,6 +1011,12 @@ const char *quark_turn_operation_id(const quark_turn_t *turn);
  * were counted as crashes; 0 for NULL.
  */
 uint32_t quark_turn_attempt(const quark_turn_t *turn);
+
+/**
+ * Returns true in a job and its steps if a crash, a stop or the timeout of an attempt has cut off an earlier run of the job.
+ * False for other turns and for NULL.
+ */
+bool quark_turn_was_interrupted(const quark_turn_t *turn);
 
 /**
  * In a message that was the `on_error` of another, returns the error of that one, which you own. NULL otherwise.

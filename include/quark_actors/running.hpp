@@ -38,6 +38,8 @@ public:
     bool is_cancelled() const noexcept {
         return steps_->with_turn(turn_, [&](const quark_turn_t *turn) { return quark_turn_is_cancelled(turn != nullptr ? turn : turn_); });
     }
+    /// See quark_turn_was_interrupted.
+    bool was_interrupted() const noexcept { return quark_turn_was_interrupted(turn_); }
 
     /// Waits for a turn, wherever the actor is now, and runs a member function in it, or a callable that takes an `A &`:
     /// `beside.in_turn(&Cart::add, "ribbon", 1)`. Returns its result when the state is stored. It refuses and fails as methods

@@ -15,8 +15,15 @@ struct TaskObject final : Actor<NoState, Encoding> {};
 
 }  // namespace detail
 
-/// The first parameter of a task. The functions of quark::steps take it, and it has is_cancelled(), operation() and own_silo().
+/// The first parameter of a task. The functions of quark::steps take it, and it has is_cancelled(), was_interrupted(), operation()
+/// and own_silo().
 using TaskContext = Beside<detail::TaskObject<Json>>;
+
+/// What happens to a job whose code a crash, a stop or its `attempt_timeout` has cut off.
+enum class IfInterrupted : std::int32_t {
+    repeat = QUARK_IF_INTERRUPTED_REPEAT,
+    fail = QUARK_IF_INTERRUPTED_FAIL,
+};
 
 /// Settings of a task, documented at quark_config_set_task_.... Unset options use their defaults.
 struct TaskOptions {
@@ -27,6 +34,9 @@ struct TaskOptions {
     bool strict = false;
     /// The name of a task.
     std::string on_failure = {};
+    Timeout attempt_timeout = std::nullopt;
+    Timeout grace = std::nullopt;
+    IfInterrupted if_interrupted = IfInterrupted::repeat;
 };
 
 namespace detail {
@@ -64,6 +74,11 @@ inline void set_task_options(Config &config, const char *name, const TaskOptions
     if (options.keep_jobs) quark_config_set_task_keep_jobs_ms(to, name, given.ms("keep_jobs", options.keep_jobs));
     if (options.strict) quark_config_set_task_strict(to, name);
     if (!options.on_failure.empty()) quark_config_set_task_on_failure(to, name, given.text("on_failure", options.on_failure).c_str());
+    if (options.attempt_timeout) quark_config_set_task_attempt_timeout_ms(to, name, given.ms("attempt_timeout", options.attempt_timeout));
+    if (options.grace) quark_config_set_task_grace_ms(to, name, options.grace->count() == 0 ? 0 : given.ms("grace", options.grace));
+    if (options.if_interrupted != IfInterrupted::repeat) {
+        quark_config_set_task_if_interrupted(to, name, static_cast<std::int32_t>(options.if_interrupted));
+    }
     if (given.problem()) config.refuse(*given.problem());
     if (!options.retry_policy) return;
     const auto set = [&](auto... numbers) { quark_config_set_task_retry_policy(to, name, numbers...); };

@@ -473,6 +473,8 @@ static void errand(void *nothing, quark_turn_t *job) {
         } else if (is(word, "fail")) {
             quark_turn_fail(job, "broken");
             return;
+        } else if (is(word, "fresh")) {
+            if (quark_turn_was_interrupted(job)) break;
         } else if (strncmp(word, "reply=", 6) == 0) {
             quark_turn_reply(job, view_of(word + 6));
             return;
@@ -528,6 +530,14 @@ static void add_tasks(quark_config_t *config, size_t max_tasks) {
     quark_config_set_task(config, "swap", swap, strdup("notes"), free);
     quark_config_set_task(config, "hurried", hurried, NULL, NULL);
     quark_config_set_task_timeout_ms(config, "hurried", 100);
+    for (int is_fragile = 0; is_fragile < 2; ++is_fragile) {
+        const char *name = is_fragile ? "fragile" : "limited";
+        quark_config_set_task(config, name, errand, NULL, NULL);
+        quark_config_set_task_retry_policy(config, name, 2, 0, 10, 10);
+        quark_config_set_task_attempt_timeout_ms(config, name, 1000);
+        quark_config_set_task_grace_ms(config, name, 100);
+        quark_config_set_task_if_interrupted(config, name, is_fragile ? QUARK_IF_INTERRUPTED_FAIL : QUARK_IF_INTERRUPTED_REPEAT);
+    }
 }
 
 static void on_log(void *user_data, int32_t level, const char *target, const char *message) {

@@ -261,6 +261,8 @@ static std::uint32_t errand(quark::TaskContext job, const std::string &script) {
     std::istringstream words(script);
     for (std::string word; words >> word;) {
         if (word == "refuse") throw quark::refusal(Declined{1});
+        if (word == "fresh" && job.was_interrupted()) break;
+        if (word == "fresh") continue;
         if (word == "last") return job.in_last_turn([](auto &) {}), 1;
         if (word.rfind("result=", 0) == 0) return quark::jobs::Jobs(job.own_silo()).result<std::uint32_t>(word.substr(7));
         if (word.rfind("edit=", 0) != 0) {
@@ -275,13 +277,17 @@ static std::uint32_t errand(quark::TaskContext job, const std::string &script) {
 
 static void add_tasks(quark::Config &config) {
     using namespace quark::steps;
-    quark::TaskOptions of_errand, of_hurried;
+    quark::TaskOptions of_errand, of_hurried, limits;
     of_errand.retry_policy = quark::Retry().attempts(2).pauses(10ms, 10ms), of_errand.strict = true, of_errand.on_failure = "mourn";
     quark::add_task(config, "errand", errand, of_errand);
     quark::add_task(config, "swap", [](const quark::TaskContext &job, std::string runs, quark::Blob data) {
         step(job, Step("note").limit(Limit("notes").at_once(1)), [&] { std::ofstream(runs, std::ios::app) << 1; });
         return std::tuple(*quark::steps::signal<quark::Blob>(job, "other"), data, data.size());
     });
+    limits.retry_policy = of_errand.retry_policy, limits.attempt_timeout = 1s, limits.grace = 100ms;
+    quark::add_task(config, "limited", errand, limits);
+    limits.if_interrupted = quark::IfInterrupted::fail;
+    quark::add_task(config, "fragile", errand, limits);
     of_hurried.timeout = 100ms;
     quark::add_task(config, "hurried", [](quark::TaskContext job) { sleep(job, "nap", 1h); }, of_hurried);
 }

@@ -460,6 +460,9 @@ def follow_errand(script: str) -> Iterator[Any]:
         if word.startswith("+"):
             with open(word[1:], "a") as file:
                 file.write(str(quark.current_request().attempt))
+        elif word == "fresh":
+            if quark.current_job().was_interrupted:
+                return
         elif word.startswith("result="):
             mourn.job(word[7:]).result()
         elif word.startswith("edit="):
@@ -504,7 +507,10 @@ def tasks(kind: str) -> List[Any]:
         quark.sleep("nap", 3600).blocking()
 
     options = {"retry": quark.Retry(attempts=2, pauses=(0.01, 0.01)), "strict": True, "on_failure": mourn}
+    limits = {"retry": options["retry"], "attempt_timeout": 1, "grace": 0.1}
     return [
+        quark.task(name="limited", **limits)(errand if kind == "async" else def_errand),
+        quark.task(name="fragile", if_interrupted="fail", **limits)(errand if kind == "async" else def_errand),
         quark.task(name="errand", **options)(errand if kind == "async" else def_errand),
         quark.task(name="swap")(swap if kind == "async" else def_swap),
         quark.task(timeout=0.1)(hurried),

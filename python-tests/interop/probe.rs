@@ -15,7 +15,7 @@ use quark_actors::messages::{
     self, Addressee as _, Enqueue as _, InOperation as _, Letter, Operation, Retry, RetryLater,
 };
 use quark_actors::steps::{self, StepFailed};
-use quark_actors::tasks::{Task, WithTasks as _};
+use quark_actors::tasks::{IfInterrupted, Task, WithTasks as _};
 use quark_actors::{
     ActorRef, Beside, Blob, Caller, EndReason, MethodError, OnFailure, Refusal, Result, Schedule, Silo, Turn,
     WithActors as _, actor, in_turn,
@@ -475,6 +475,8 @@ async fn errand(job: Beside<()>, script: String) -> Result<u32> {
     while let Some(word) = words.next() {
         match (word, word.strip_prefix("edit=")) {
             ("refuse", _) => return Err(Declined { count: 1 }.into()),
+            ("fresh", _) if job.operation().is_some_and(|operation| operation.was_interrupted) => break,
+            ("fresh", _) => {}
             ("last", _) => job.in_turn(Turn::finish_job).await??,
             ("fail", _) => return Err("broken".into()),
             _ if word.starts_with("result=") => {
@@ -499,10 +501,18 @@ async fn swap(job: Beside<()>, runs: String, data: Blob) -> Result<(Option<Blob>
     Ok((steps::signal(&job, "other", None).await?, data.clone(), data.len()))
 }
 
-fn tasks() -> [Task; 3] {
+fn tasks() -> [Task; 5] {
     let pause = Duration::from_millis(10);
     let hurried = |job: Beside<()>| async move { steps::sleep(&job, "nap", Duration::from_secs(3600)).await };
+    let limited = |name| {
+        Task::new(name, errand)
+            .retry_policy(Retry::new().attempts(2).pauses(pause, pause))
+            .attempt_timeout(100 * pause)
+            .grace(10 * pause)
+    };
     [
+        limited("limited"),
+        limited("fragile").if_interrupted(IfInterrupted::Fail),
         Task::new("errand", errand)
             .retry_policy(Retry::new().attempts(2).pauses(pause, pause))
             .strict()

@@ -40,6 +40,14 @@ def swap(runs: str, data: bytes) -> tuple[bytes, bytes, int]: ...
 
 
 @quark.external_task
+def limited(script: str) -> int: ...
+
+
+@quark.external_task
+def fragile(script: str) -> int: ...
+
+
+@quark.external_task
 def hurried() -> None: ...
 
 
@@ -156,7 +164,7 @@ async def other_arguments_are_a_failure_that_stays_for_a_retry(stage):
     job = await start(stage, errand_with_a_number, 7)
     with pytest.raises(quark.JobFailed, match="errand.*str"):
         await job.result()
-    await has_logged(stage, "errand", "next_attempt_in")
+    await has_logged(stage, "errand", "attempt")
     assert [listed.id async for listed in stage.client.jobs(errand, status="failed", timeout=LIMIT)] == [job.id]
 
 
@@ -164,6 +172,22 @@ async def other_arguments_are_a_failure_that_stays_for_a_retry(stage):
 async def a_task_is_cancelled_at_its_timeout(stage):
     info = await info_when(await start(stage, hurried), lambda info: info.ended)
     assert (info.status, info.has_timed_out) == ("cancelled", True)
+
+
+@scenario(max_tasks=1)
+async def an_attempt_that_hangs_is_given_up_and_the_next_one_knows_of_it(stage):
+    assert await (await start(stage, limited, f"{stage.runs} fresh {stage.gate}")).result() == 2
+    assert stage.runs.take() == "12"
+
+
+@scenario(max_tasks=1)
+async def a_task_that_must_not_run_twice_fails_when_it_is_cut_off_until_somebody_retries_it(stage):
+    job = await start(stage, fragile, f"{stage.runs} fresh {stage.gate}")
+    with pytest.raises(quark.JobFailed, match="Interrupted: the attempt took longer than attempt_timeout=1;"):
+        await job.result()
+    assert stage.runs.take() == "1"
+    await job.retry()
+    assert await job.result() and len(stage.runs.take()) == 1
 
 
 @scenario(max_tasks=1)

@@ -32,6 +32,11 @@ static void misbehave(quark::TaskContext job, std::string way, std::string cure)
     throw std::runtime_error("out of paint");
 }
 
+static void hang_in_step(quark::TaskContext job, std::string gate, bool has_undo) {
+    const auto plan = quark::steps::Step("work").timeout(300ms).retry(quark::Retry().attempts(2).pauses(10ms, 10ms));
+    quark::steps::step(job, has_undo ? plan.undo(quark::jobs::task("pass_gate", gate)) : plan, [&] { pass(gate); });
+}
+
 int main(int argc, char **argv) {
     if (argc != 4) return 2;
     quark::Config config(argv[1]);
@@ -39,6 +44,11 @@ int main(int argc, char **argv) {
     quark::add_task(config, "mirror", mirror);
     quark::add_task(config, "misbehave", misbehave);
     quark::add_task(config, "pass_gate", [id = std::string(argv[1])](quark::TaskContext, std::string gate) { return pass(gate), id; });
+    quark::TaskOptions limits;
+    limits.retry_policy = quark::Retry().attempts(2).pauses(10ms, 10ms), limits.grace = 200ms;
+    quark::add_task(config, "hang_in_step", hang_in_step, limits);
+    limits.attempt_timeout = 500ms;
+    quark::add_task(config, "hang", [](quark::TaskContext, std::string gate) { pass(gate); }, limits);
     quark::Silo silo(config);
     std::cout << "ready" << std::endl;
     std::cin.get();

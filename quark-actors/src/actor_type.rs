@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::actor::{Description, Entry};
 use crate::directory::{Directory, Mailboxes, Runner as _};
 use crate::host::{Host, Hosted, LateClaims};
-use crate::inspect::{Details, LoopWatch, Reports, TypeMetrics, watchdog};
+use crate::inspect::{Details, HangWatch, LoopWatch, Reports, TypeMetrics, watchdog};
 use crate::interleave::wire;
 use crate::operation::{Operation, Purpose};
 use crate::options::Options;
@@ -36,8 +36,8 @@ const METHODS: &str = "quark.methods";
 const IS_TASK: &str = "quark.is_task";
 /// Asks whether the method that the payload names is a job. The answer is JSON.
 const IS_JOB: &str = "quark.is_job";
-/// The threads of a task are looked at in one of this many rounds of the watchdog.
-const ROUNDS_FOR_THREADS: u64 = 10;
+/// The code of jobs is looked at in one of this many rounds of the watchdog.
+const ROUNDS_FOR_HANGS: u64 = 10;
 const LATE: &str =
     "this worker claims no tasks, because those before could not begin: its threads are all blocked or busy";
 
@@ -274,6 +274,10 @@ impl<H: Host> Handler for ActorType<H> {
         })
     }
 
+    fn grace(&self) -> std::time::Duration {
+        self.0.context().operations().attempt_policy.grace().unwrap_or_default()
+    }
+
     fn hand_over(&self, deadline: Instant) -> BoxFuture<'static, ()> {
         let directory = self.0.clone();
         Box::pin(async move { directory.leave(deadline).await })
@@ -315,7 +319,7 @@ async fn take_in<H: Host>(directory: Arc<Directory<Hosted<H>>>, mut request: Req
 async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
     let loop_watch = LoopWatch::default();
     let watch_tasks = async {
-        let (mut reported, mut lost_threads) = (None, None);
+        let (mut reported, mut hangs) = (None, HangWatch::default());
         for round in 1.. {
             tokio::time::sleep(watchdog::CHECK_INTERVAL).await;
             let Some(this) = directory.upgrade().filter(|this| !this.context().has_reached(Stage::Dropped))
@@ -326,8 +330,12 @@ async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
             if !this.context().operations().jobs.is_empty() {
                 hosted.dispatcher().watch_queue(caller.view().version());
             }
-            if let Some(threads) = hosted.host().task_threads().filter(|_| round % ROUNDS_FOR_THREADS == 0) {
-                lost_threads = threads.check(this.context().name(), hosted.host().insight()).await;
+            if round % ROUNDS_FOR_HANGS == 0 {
+                let lost = hosted.host().task_threads().map(|threads| threads.lost(this.context().name()));
+                let jobs = hosted.dispatcher().claimed_jobs().into_iter().filter(|job| !job.is_given_up());
+                let mut running = lost.unwrap_or_default();
+                running.extend(jobs.map(|job| (job.work().actor().actor_id.clone(), job.code().clone())));
+                hangs.check(this.context(), running, hosted.host().insight()).await;
             }
             let is_late = hosted.host().late_claims().is_some_and(LateClaims::has_any);
             let late = is_late.then(|| LATE.to_owned());
@@ -336,7 +344,7 @@ async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
                 .store_problem()
                 .or(loop_watch.problem())
                 .or(slow_turn)
-                .or(lost_threads.clone())
+                .or(hangs.problem())
                 .or(late);
             let problem = problem.or_else(|| hosted.dispatcher().problem());
             if problem != reported {

@@ -32,7 +32,7 @@ pub(crate) struct JobPolicy {
     pub(crate) news_interval: Duration,
     /// A run whose code has not begun by then is left to other workers.
     pub(crate) longest_beginning: Option<Duration>,
-    /// A cancelled run is given up after `turn_timeout`, or after this time if that is shorter.
+    /// The default grace of a job's own code is `turn_timeout`, or this time if that is shorter.
     pub(crate) longest_ending: Duration,
 }
 

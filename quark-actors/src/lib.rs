@@ -33,6 +33,7 @@ extern crate self as quark_actors;
 
 mod actor;
 mod actor_type;
+mod attempt_policy;
 mod blob;
 #[doc(hidden)]
 pub mod catalog;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quark_core::{Error, MAX_TIMEOUT, Result, Text};
 
+use crate::attempt_policy::AttemptPolicy;
 use crate::cron::Cron;
 use crate::options::Options;
 use crate::retry::Retry;
@@ -164,6 +165,9 @@ pub struct OperationOptions {
     /// The places of the values that the page masks, in the host's own words. With `state`, a silo shows no state.
     #[doc(hidden)]
     pub secrets: Vec<Text>,
+    /// How the attempts of a task end.
+    #[doc(hidden)]
+    pub attempt_policy: AttemptPolicy,
     /// Only the type of a task has them.
     pub(crate) task_slots: Option<TaskSlots>,
 }
@@ -199,6 +203,7 @@ impl Default for OperationOptions {
             has_collections: false,
             logs: None,
             secrets: Vec::new(),
+            attempt_policy: AttemptPolicy::default(),
             task_slots: None,
         }
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quark_core::{Error, Result, TaskDefinition, Text, host};
 
+use crate::attempt_policy::AttemptPolicy;
 use crate::retry::Retry;
 use crate::settings::Settings;
 use crate::terms::TASK_METHOD;
@@ -59,6 +60,11 @@ impl TaskSettings {
             .job_timeouts
             .insert(TASK_METHOD.into(), Self::check_time("timeout", timeout)?);
         Ok(())
+    }
+
+    /// Gives access to `attempt_timeout`, `grace` and `if_interrupted`.
+    pub fn attempt_policy(&mut self) -> &mut AttemptPolicy {
+        &mut self.settings.operations.attempt_policy
     }
 
     /// Sets how long a job is remembered after its end.

@@ -18,5 +18,6 @@
 //! # Ok(()) }
 //! ```
 
+pub use crate::attempt_policy::IfInterrupted;
 pub use crate::rust_actors::task_functions::TaskFunction;
 pub use crate::rust_actors::tasks::{Task, WithTasks};

@@ -97,7 +97,7 @@ const ACTOR_LAYERS: &[&[&str]] = &[
     &["options"],
     &["rows"],
     &["letter", "limit", "sets", "collection_rows"],
-    &["reminder", "terms", "task_slots", "job_policy"],
+    &["reminder", "terms", "task_slots", "job_policy", "attempt_policy"],
     &["storage", "typed_calls", "refusal", "retry", "step_failed"],
     &["clock", "codec", "cron", "long_poll", "blob"],
     &["rehearsal", "dry_run", "haste"],

@@ -35,6 +35,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<silos::silo_or_client::SiloOrClient>()?;
     module.add_class::<values::operations::Receipt>()?;
     module.add_function(wrap_pyfunction!(values::operations::check_task_name, module)?)?;
+    module.add_function(wrap_pyfunction!(values::attempt_policy::check_attempt_policy, module)?)?;
     module.add_function(wrap_pyfunction!(values::operations::task_retries, module)?)?;
     module.add_function(wrap_pyfunction!(actors::jobs::open_files, module)?)?;
     module.add_function(wrap_pyfunction!(values::operations::check_terms, module)?)?;

@@ -161,7 +161,12 @@ impl<R: Runner> Directory<R> {
         self.end_all_within(&HashRanges::all(), EndReason::Stopped);
         let has_left = || self.live_count() == 0 && self.handover.is_done() && !self.runner.has_stored_work();
         // Interleaved methods go on, and the new owners call this silo for their turns.
-        if !until(deadline, || has_left() && !self.runner.has_interleaved()).await {
+        let is_done = || has_left() && !self.runner.has_interleaved();
+        let grace = self.context.operations().attempt_policy.grace();
+        if grace.is_some() && !until(deadline, is_done).await {
+            self.runner.end_drain();
+        }
+        if !until(deadline + grace.unwrap_or_default(), is_done).await {
             self.context.reach(Stage::CutOff);
             self.runner.cut_off();
             self.table.all(|_| true).iter().for_each(|slot| slot.tell(ActorOf::<R>::cut_off));

@@ -48,7 +48,9 @@ pub(crate) trait Runner: Sized + Send + Sync + 'static {
     fn late_claim(&self) -> Option<Box<dyn Send>>;
     /// See [`Mailboxes::ping`](super::Mailboxes::ping).
     fn ping(&self, ping: oneshot::Sender<()>);
-    /// Stops waiting for jobs, because the time for the stop is over.
+    /// Tells the jobs to stop, because the time for the stop is over.
+    fn end_drain(&self);
+    /// Stops waiting for jobs, because their grace is over too.
     fn cut_off(&self);
 }
 

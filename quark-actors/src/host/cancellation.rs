@@ -17,9 +17,6 @@ impl Cancellation {
     /// steps run to its end, but cancels one that asks.
     #[must_use]
     pub fn is_requested(&self) -> bool {
-        self.0.upgrade().is_none_or(|job| {
-            job.hurry_hand_over();
-            job.is_cancelled()
-        })
+        self.0.upgrade().is_none_or(|job| job.should_stop())
     }
 }

@@ -5,6 +5,7 @@ mod cancellation;
 mod child;
 mod collections;
 mod command;
+mod current_job;
 mod door;
 mod job_result;
 mod keyed_turn;
@@ -28,6 +29,8 @@ use quark_core::{MembershipUrl, Result, SiloConfig};
 pub use self::cancellation::Cancellation;
 pub use self::collections::Collections;
 pub use self::command::{Command, Pending, Reply};
+#[doc(hidden)]
+pub use self::current_job::CurrentJob;
 pub use self::door::Door;
 pub use self::job_result::JobResult;
 #[doc(hidden)]
@@ -41,6 +44,8 @@ pub use self::task::{Host, HostTask, Job, Turns, Work};
 #[doc(hidden)]
 pub use self::task_threads::{Occupant, TaskThreads};
 pub use crate::actor::Failure;
+#[doc(hidden)]
+pub use crate::attempt_policy::AttemptPolicy;
 pub use crate::collection_rows::{Item, KeyPart, MapKey, MapRange, check_name as check_collection_name};
 pub use crate::cron::Cron;
 pub use crate::following::{Follower, Start, StateListing};

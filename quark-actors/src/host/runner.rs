@@ -17,6 +17,7 @@ use crate::following::Feeds;
 use crate::inspect::Reports;
 use crate::interleave::{InterleavedRuns, Interleaves, RemoteTurns, TurnRequest, gone_error};
 use crate::key_reader::KeyReader;
+use crate::operation::code::StopReason;
 use crate::operation::{Event, Purpose};
 use crate::persist::Draft;
 use crate::schedule::Dispatcher;
@@ -165,7 +166,7 @@ impl<H: Host> Runner for Hosted<H> {
             }),
             RareAction::GiveBack(entries) => entries.into_iter().for_each(|entry| match entry {
                 Entry::Request(request, purpose) => {
-                    purpose.delivery().inspect(|delivery| delivery.cancel());
+                    purpose.delivery().inspect(|delivery| delivery.cancel(StopReason::Left));
                     request.give_back();
                 }
                 Entry::Ticket(ticket) => this.remote_turns.ask(*ticket),
@@ -228,6 +229,10 @@ impl<H: Host> Runner for Hosted<H> {
 
     fn has_interleaved(&self) -> bool {
         !self.interleaved.is_empty()
+    }
+
+    fn end_drain(&self) {
+        self.dispatcher.claimed_jobs().iter().for_each(|job| job.end_drain());
     }
 
     fn cut_off(&self) {

@@ -25,6 +25,7 @@ use super::steps::Steps;
 use crate::clock::Clock;
 use crate::haste;
 use crate::letter::{Letter, OutgoingMessage};
+use crate::operation::code::{CodeKind, StepCode};
 use crate::operation::journal::{
     Activity, CATCHING_UP, Cancellation, Entries, Entry, EntryKind, Journal, LOOK, Mark, StepPath,
 };
@@ -101,6 +102,8 @@ enum Round {
     Running(SystemTime),
     /// The attempt has waited for a thread, and has not begun.
     Withdrawn,
+    /// Quark has ended the attempt in the host's place, and the run leaves.
+    CutOff,
     Looking(Option<StoredState>),
     /// The condition was true in this state, and is tested again on what the store has.
     Confirming(Option<StoredState>),
@@ -142,6 +145,9 @@ impl Step {
     /// `HANDLER_FAILED` with the stored refusal or [`StepFailed`]; `CANCELLED` once the run was cancelled or suspended.
     pub fn next(&self, report: Report) -> BoxFuture<'static, Result<Next>> {
         let (this, mut is_over) = (self.0.clone(), self.0.is_over.subscribe());
+        if this.job().code().end_step(&this.key()) {
+            this.lateness().reach(Lateness::ReportedLate);
+        }
         Box::pin(async move {
             let next = tokio::select! {
                 biased;
@@ -171,7 +177,12 @@ impl Step {
     /// Returns its id and its attempt.
     #[must_use]
     pub fn operation(&self) -> Operation {
-        Operation::step(self.0.job().stored_job().journal().step_id(&self.0.path), self.0.history().attempts)
+        let (job, attempts) = (self.0.job(), self.0.history().attempts);
+        Operation::step(
+            job.stored_job().journal().step_id(&self.0.path),
+            attempts,
+            job.operation().was_interrupted,
+        )
     }
 
     /// Begins the span of the present attempt, if the silo has a tracer.
@@ -209,7 +220,12 @@ impl Step {
 
     /// Says that the attempt begins at this moment. Until then, or until its end, a limit's rate counts it as one that is just beginning.
     pub fn begins(&self) {
-        *self.0.lateness() = Lateness::Running(Instant::now());
+        let (this, plan) = (&self.0, &self.0.plan);
+        if matches!(*this.round.lock().expect("no panic while locked"), Round::Running(..)) {
+            let kind = if plan.has_undo { CodeKind::StepWithUndo } else { CodeKind::Step };
+            let code = StepCode::new(kind, plan.timeout, plan.holds_thread, Arc::<Shared>::downgrade(this));
+            this.job().code().begin_step(this.key(), code);
+        }
         self.0.is_only_promised.store(false, Ordering::Relaxed);
         self.0.tell_of_beginning();
     }
@@ -279,12 +295,13 @@ impl Step {
 
     /// Says that the host interrupts the attempt at its timeout. It still reports how the attempt has ended.
     pub fn interrupt(&self) {
-        self.0.lateness().interrupt();
+        self.0.lateness().reach(Lateness::Interrupted);
     }
 
     /// Says that the job's code no longer wants its result. The host cancels it as soon as no attempt runs.
     pub fn abandon(&self) {
         self.0.journal().abandon(self.0.number);
+        self.0.job().code().lose_race(&self.0.path);
     }
 
     /// Answers the function of the running attempt whether it should end: its timeout has passed, or nobody wants its result. What it
@@ -294,7 +311,11 @@ impl Step {
     #[must_use]
     pub fn should_stop(&self) -> bool {
         let (this, journal) = (&self.0, self.0.journal());
-        this.lateness().tell(&this.plan, Instant::now())
+        let is_late = *this.lateness() != Lateness::InTime || this.job().code().is_over_time(&this.key());
+        if is_late {
+            this.lateness().reach(Lateness::Told);
+        }
+        is_late
             || match this.plan.has_undo {
                 true => journal.verdict().is_some_and(|verdict| verdict.kind() == ErrorKind::Cancelled),
                 // A turn stores its result itself, so it could not be kept from storing half of its work.
@@ -406,20 +427,29 @@ impl Shared {
         history
     }
 
+    fn key(&self) -> (StepPath, u64) {
+        (self.path.clone(), self.number)
+    }
+
     fn lateness(&self) -> MutexGuard<'_, Lateness> {
         self.lateness.lock().expect("no panic while locked")
     }
 
     fn cancel(&self) {
+        self.note_cancellation();
+        self.end();
+    }
+
+    fn note_cancellation(&self) {
         if !*self.is_over.borrow() {
             self.give_signal_back();
             let (level, path, mark) = (self.steps.level(), self.path.clone(), self.cancellation());
             self.journal().cancel_step(Cancellation { level, path, mark, open_for: self.began.elapsed() });
         }
-        self.end();
     }
 
     fn end(&self) {
+        self.job().code().end_step(&self.key());
         if !self.is_over.send_replace(true) {
             self.take_back_promise();
             self.free_place();
@@ -430,7 +460,10 @@ impl Shared {
     async fn next(&self, report: Report) -> Result<Next> {
         self.steps.store().open().await?;
         self.journal().decided(&self.path).await;
-        let round = std::mem::take(&mut *self.round.lock().expect("no panic while locked"));
+        let round = match &mut *self.round.lock().expect("no panic while locked") {
+            Round::CutOff => Round::CutOff,
+            round => std::mem::take(round),
+        };
         if matches!(round, Round::Running(..)) && self.job().read(Run::has_finished) {
             return self.outcome_after_last_turn(report).map(Next::Done);
         }
@@ -467,6 +500,10 @@ impl Shared {
                 }
             }
             (Round::Running(began), report) => self.attempt_ended(report, began).await?,
+            (Round::CutOff, _) => {
+                self.journal().closed().await;
+                return Err(self.job().cancelled_error());
+            }
             (Round::Withdrawn, _) => {
                 self.journal().stop_stopwatch(self.number, self.job().stored_job().method(), false);
                 self.take_back_promise();

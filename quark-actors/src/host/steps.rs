@@ -109,7 +109,9 @@ impl Steps {
     /// Says that the code of this job or attempt has ended, while other tasks are still in its steps. Their sleeps and conditions end
     /// with `CANCELLED`. Within a step, so do the waits for children, slots and retries, unless an undo depends on them.
     pub fn finish(&self) {
-        self.journal().finish(self.level);
+        // A job that has returned waits for the results of its running steps.
+        let outer = self.journal().finish(self.level).filter(|path| path.depth() > 0);
+        outer.inspect(|outer| self.job().code().outlive(outer));
     }
 
     /// Returns true if the job had failed, and somebody has retried it.

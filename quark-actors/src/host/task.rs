@@ -13,6 +13,7 @@ use quark_core::{Error, ErrorKind, Request, Result, Text};
 
 use super::cancellation::Cancellation;
 use super::collections::Collections;
+use super::current_job::CurrentJob;
 use super::job_result::JobResult;
 use super::keyed_turn::KeyedTurn;
 use super::late_claims::LateClaims;
@@ -311,7 +312,14 @@ impl<H: Host> HostTask<H> {
     #[doc(hidden)]
     #[must_use]
     pub fn is_given_up(&self) -> bool {
-        self.job().is_some_and(|job| job.is_given_up())
+        self.job().is_some_and(|job| job.is_given_up() || job.code().is_given_up())
+    }
+
+    /// Returns the run of the job that this is, or is a turn of. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn current_job(&self) -> Option<CurrentJob> {
+        self.job().map(CurrentJob::of)
     }
 
     /// Returns what needs a thread for it; `None` unless this is the run of a task. Not a stable interface.

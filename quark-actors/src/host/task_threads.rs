@@ -3,16 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
-use std::time::Duration;
 
 use quark_core::Text;
-use tokio::time::{Instant, timeout};
 
-use crate::inspect::Insight;
-use crate::operation::{Delivery, SLOW_END};
-
-/// A host that takes longer to name a line is itself stuck.
-const LINE_LIMIT: Duration = Duration::from_secs(1);
+use crate::operation::Delivery;
+use crate::operation::code::JobCode;
 
 /// The threads that all tasks of a silo share. Not a stable interface.
 #[derive(Clone)]
@@ -32,23 +27,17 @@ pub struct Occupant {
     task: Text,
     id: Text,
     run: Weak<Delivery>,
-    /// When its cancellation was noticed.
-    cancelled: Option<Instant>,
-    /// Where it was found; empty if the host could not tell.
-    line: Option<String>,
+    code: Arc<JobCode>,
 }
 
 impl Occupant {
     pub(super) fn new(task: Text, id: Text, run: &Arc<Delivery>) -> Self {
-        Self { task, id, run: Arc::downgrade(run), cancelled: None, line: None }
+        Self { task, id, run: Arc::downgrade(run), code: run.code().clone() }
     }
 
+    /// Returns true if the thread hangs, and its run has ended without it.
     fn is_lost(&self) -> bool {
-        self.cancelled.is_some_and(|since| since.elapsed() >= SLOW_END)
-    }
-
-    fn is_given_up(&self) -> bool {
-        self.is_lost() && self.run.upgrade().is_none_or(|run| run.is_given_up())
+        self.run.upgrade().is_none_or(|run| run.is_given_up()) && self.code.hang().is_some()
     }
 }
 
@@ -86,38 +75,13 @@ impl TaskThreads {
     #[must_use]
     pub fn are_used_up(&self) -> bool {
         let busy = self.busy();
-        busy.occupants.len() >= self.most && busy.occupants.values().all(Occupant::is_given_up)
+        busy.occupants.len() >= self.most && busy.occupants.values().all(Occupant::is_lost)
     }
 
-    /// Looks at the threads of one task. Returns the problem for the silo's health.
-    pub(crate) async fn check(&self, task: &Text, insight: Option<&dyn Insight>) -> Option<String> {
-        let (mut count, mut first) = (0, None);
-        for (number, one) in self.busy().occupants.iter_mut().filter(|(_, one)| one.task == *task) {
-            if one.run.upgrade().is_none_or(|run| run.is_cancelled()) {
-                one.cancelled.get_or_insert_with(Instant::now);
-            }
-            if one.is_lost() {
-                count += 1;
-                first = first.or_else(|| Some((*number, one.id.clone(), one.line.clone())));
-            }
-        }
-        let (number, id, line) = first?;
-        let line = match line {
-            Some(line) => line,
-            None => line_of(&id, insight).await.unwrap_or_default(),
-        };
-        self.busy().occupants.entry(number).and_modify(|one| one.line = Some(line.clone()));
-        let threads = if count == 1 {
-            "its thread still runs".to_owned()
-        } else {
-            format!("{count} of its threads still run")
-        };
-        let place = if line.is_empty() { line } else { format!(", at {line}") };
-        Some(format!("the task {task} was cancelled or has timed out, but {threads}{place}"))
+    /// Returns the id and the code of each run of a task whose thread is lost.
+    pub(crate) fn lost(&self, task: &Text) -> Vec<(Text, Arc<JobCode>)> {
+        let busy = self.busy();
+        let lost = busy.occupants.values().filter(|one| one.task == *task && one.is_lost());
+        lost.map(|one| (one.id.clone(), one.code.clone())).collect()
     }
-}
-
-async fn line_of(id: &str, insight: Option<&dyn Insight>) -> Option<String> {
-    let stacks = timeout(LINE_LIMIT, insight?.stacks(id)).await.ok()?;
-    stacks.into_iter().next()?.frames.pop()
 }

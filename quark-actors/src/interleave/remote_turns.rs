@@ -17,6 +17,7 @@ use super::wire::{LEND, SAVE, WireChanges, WireLent, WireWish};
 use crate::actor::{Answer, Cancel, Failure, Success, Ticket};
 use crate::collection_rows::Index;
 use crate::directory::Slot;
+use crate::operation::code::StopReason;
 use crate::persist::StoredState;
 use crate::type_context::{Stage, silo_ended};
 
@@ -60,7 +61,7 @@ impl<R: Interleaves> RemoteTurns<R> {
         let (run, owner) = (asked.run().clone(), request.caller().clone());
         if let Some(job) = run.job().filter(|job| job.is_cancelled()) {
             self.lock().remove(&lent.loan);
-            job.cancel();
+            job.cancel(StopReason::Left);
             request.refuse(job.cancelled_error());
             asked.refuse(job.cancelled_error());
             return None;

@@ -9,7 +9,8 @@ use quark_core::host::{self, RetryAdvice};
 use quark_core::{Caller, Delivered, Error, ErrorKind, Request, Result, SiloId};
 use tokio::time::{Instant, timeout};
 
-use super::job::verdicts::{children_cancelled, timed_out};
+use super::code::{Grace, JobCode, StopReason};
+use super::job::verdicts::{children_cancelled, stop_reason, timed_out};
 use super::job::{JobEnd, JobRecord, StoredJob, places_freed};
 use super::journal::{
     Departure, Dismissal, Entries, Entry, EntryKind, JOB, Journal, Rest, StepPath, state_digest,
@@ -18,7 +19,7 @@ use super::message::report_given_up;
 use super::run::{Context, Ending, Event, Run, State, is_crash};
 use super::stored_work::StoredWork;
 use super::watched::Watched;
-use super::{Operation, OperationKind};
+use super::{Interruption, Operation, OperationKind};
 use crate::persist::StoredState;
 use crate::rehearsal::{Course, Rehearsal};
 use crate::reminder::DueCall;
@@ -82,6 +83,8 @@ pub(crate) struct Delivery {
     key_watch: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     /// Only a job has one.
     journal: Option<Arc<Journal>>,
+    /// Only a job has it. A thread that outlives the run keeps it.
+    code: Option<Arc<JobCode>>,
     /// What a job waits for, if it is suspended.
     rest: OnceLock<Box<Rest>>,
     result: OnceLock<Result<Bytes>>,
@@ -108,7 +111,11 @@ impl Delivery {
         reading: Reading,
         journal: Option<Arc<Journal>>,
     ) -> Arc<Self> {
-        let operation = work.operation(run.history().attempts);
+        let operation = work.operation(run.history());
+        let code = journal.as_ref().map(|_| {
+            let default = context.options().turn_timeout.min(context.job_policy().longest_ending);
+            Arc::new(JobCode::new(Grace::new(context.operations().attempt_policy.grace(), default)))
+        });
         let (run, (key_watch, rest, result, stop_calls, is_interrupted, can_be_interrupted, interrupt)) =
             (Watched::new(run), Default::default());
         Arc::new(Self {
@@ -121,6 +128,7 @@ impl Delivery {
             run,
             key_watch,
             journal,
+            code,
             rest,
             result,
             overdue: OnceLock::new(),
@@ -140,6 +148,10 @@ impl Delivery {
 
     pub(crate) fn journal(&self) -> Option<&Arc<Journal>> {
         self.journal.as_ref()
+    }
+
+    pub(crate) fn code(&self) -> &Arc<JobCode> {
+        self.code.as_ref().expect("only the code of jobs asks")
     }
 
     pub(crate) fn work(&self) -> &StoredWork {
@@ -171,6 +183,7 @@ impl Delivery {
 
     pub(crate) fn report(&self, mut event: Event) {
         if matches!(&event, Event::Failed(error) | Event::Rejected(error) if self.may_be_due_to_stop(error)) {
+            self.report(Event::Interrupted(Interruption::Stop));
             self.report(Event::Cancelled);
             event = Event::Abandoned;
         }
@@ -206,8 +219,11 @@ impl Delivery {
         };
         let cx = self.rules(self.has_used_key());
         // Nobody waits for a change of the history.
-        let is_awaited =
-            !matches!(event, Event::StepsBegin | Event::Progressed | Event::HostWaits | Event::CodeBegins);
+        let is_awaited = match event {
+            Event::StepsBegin | Event::Progressed | Event::HostWaits => false,
+            Event::CodeBegins => self.context.operations().attempt_policy.timeout().is_some(),
+            _ => true,
+        };
         self.run.change(|run| {
             // The next message of the queue may be in the mailbox already.
             if *run.state() == (State::Committing { has_succeeded: true })
@@ -438,7 +454,8 @@ impl Delivery {
     }
 
     /// Logs an ending that needs an operator. Returns true if a job's row says so, or no longer does.
-    pub(crate) fn report_ending(&self, ending: &Ending) -> bool {
+    /// `has_task_log` if the log of tasks has a line for its failure.
+    pub(crate) fn report_ending(&self, ending: &Ending, has_task_log: bool) -> bool {
         if let (StoredWork::Message(message), Ending::GivenUp(error)) = (&self.work, ending) {
             report_given_up(&message.job_id(), message.body(), error);
         }
@@ -453,7 +470,7 @@ impl Delivery {
             tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, reason,
                 "a job is held, because its code does not fit what it has stored; it resumes after a rollback or a fix");
         }
-        self.job_end(ending, None, |end| end.report()) == Some(true) || has_changed
+        self.job_end(ending, None, |end| end.report(has_task_log)) == Some(true) || has_changed
     }
 
     /// A deploy may change the way of thousands of jobs alike, so a silo names only the first.
@@ -509,7 +526,7 @@ impl Delivery {
         self.late.lock().expect("no panic while locked").take();
         let may_begin = self.has_begun();
         if !may_begin {
-            self.cancel();
+            self.cancel(StopReason::Left);
         }
         may_begin
     }
@@ -536,6 +553,11 @@ impl Delivery {
         self.read(Run::began)
             .and_then(|began| self.context.now().duration_since(began).ok())
             .unwrap_or_default()
+    }
+
+    pub(crate) fn is_last_attempt(&self) -> bool {
+        let rules = self.rules(false);
+        self.read(|run| run.is_last_attempt(&rules))
     }
 
     pub(crate) fn max_attempts(&self) -> Option<u32> {
@@ -692,7 +714,7 @@ impl Delivery {
     /// Ends a run as soon as its running steps are stored, so at once if there are none.
     pub(crate) fn leave(&self) {
         if self.journal.as_ref().is_none_or(|journal| journal.leave()) {
-            self.cancel();
+            self.cancel(StopReason::Left);
         }
     }
 
@@ -732,7 +754,7 @@ impl Delivery {
     }
 
     /// Ends a [hand-over](Self::hand_over) that waits for the method, because that turns out to be ready to end early.
-    pub(crate) fn hurry_hand_over(&self) {
+    fn hurry_hand_over(&self) {
         if !self.context.job_policy().runs_anywhere()
             && self.journal.as_ref().is_some_and(|journal| journal.leaves_at_next_step())
         {
@@ -753,7 +775,7 @@ impl Delivery {
         };
         let _ = self.rest.set(Box::new(rest));
         self.report(Event::Suspended { due, watched, unsure_since });
-        self.cancel();
+        self.cancel(StopReason::Left);
     }
 
     /// Gives a job the entries of a verdict that this silo has just stored.
@@ -769,8 +791,9 @@ impl Delivery {
     /// Ends a job with its verdict.
     pub(crate) fn revoke(&self) {
         if let Some(verdict) = self.journal.as_ref().and_then(|journal| journal.verdict()) {
+            let reason = stop_reason(&verdict);
             self.report(Event::Revoked(verdict));
-            self.cancel();
+            self.cancel(reason);
         }
     }
 
@@ -868,9 +891,38 @@ impl Delivery {
         }
     }
 
-    /// Ends a run that has not begun, or that of a job.
-    pub(crate) fn cancel(&self) {
+    /// Ends a run that has not begun, or tells the code of a job to stop.
+    pub(crate) fn cancel(&self, reason: StopReason) {
+        if let Some((code, journal)) = self.code.as_ref().zip(self.journal.as_ref()) {
+            if self.read(|run| *run.state() == State::Running) {
+                Interruption::of(reason, journal.is_used())
+                    .inspect(|how| self.report(Event::Interrupted(*how)));
+            }
+            code.tell(reason);
+        }
         self.report(Event::Cancelled);
+        self.tell_host();
+    }
+
+    /// Begins the grace that follows the time for a stop. A thread learns of that only if it [asks](Self::should_stop), so its work
+    /// counts if it ends in time without.
+    pub(crate) fn end_drain(&self) {
+        if self.can_be_interrupted.load(Ordering::SeqCst) || self.code().is_in_process() || !self.has_begun()
+        {
+            self.cancel(StopReason::EndOfDrain);
+        } else {
+            self.code().tell(StopReason::EndOfDrain);
+        }
+    }
+
+    /// Answers the program's own question whether its code is to stop.
+    pub(crate) fn should_stop(&self) -> bool {
+        self.hurry_hand_over();
+        self.code().reason().filter(|_| !self.is_cancelled()).inspect(|reason| self.cancel(*reason));
+        self.is_cancelled()
+    }
+
+    fn tell_host(&self) {
         self.is_interrupted.store(true, Ordering::Release);
         if let Some(journal) = &self.journal {
             // A method without steps may still make calls when its host has interrupted it.
@@ -887,7 +939,7 @@ impl Delivery {
     /// Cancels a job whose claim is gone, unless its own last turn may be the reason.
     pub(crate) fn cancel_unclaimed(&self) {
         if !self.read(Run::is_finishing) {
-            self.cancel();
+            self.cancel(StopReason::LostClaim);
         }
     }
 
@@ -901,7 +953,7 @@ impl Delivery {
     fn on_cancel(&self, interrupt: Box<dyn FnOnce() + Send>) {
         *self.interrupt.lock().expect("no panic while locked") = Some(interrupt);
         if self.is_cancelled() {
-            self.cancel();
+            self.tell_host();
         }
     }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use prost::Message;
 use quark_core::{Delivered, Error, ErrorKind};
 
+use super::interruption::Interruption;
 use crate::storage::{from_millis, to_millis};
 
 /// The longest text of an error that is kept, in characters.
@@ -73,6 +74,12 @@ pub(crate) struct History {
     /// When the rest before the first of those began.
     #[prost(int64, optional, tag = "20")]
     pub(crate) unsure_since: Option<i64>,
+    /// Some run of a job was cut off.
+    #[prost(bool, tag = "21")]
+    pub(crate) was_interrupted: bool,
+    /// How its last run was cut off, until the job may run again.
+    #[prost(enumeration = "Interruption", optional, tag = "22")]
+    pub(crate) interruption: Option<i32>,
 }
 
 impl History {
@@ -117,6 +124,16 @@ impl History {
             self.crashes += 1;
         }
         claim
+    }
+
+    /// The same for a job, whose code may have run under that claim.
+    pub(crate) fn drop_claim_of_job(&mut self, has_crashed: bool) -> Option<Holder> {
+        let how = if has_crashed { Interruption::Crash } else { Interruption::LostClaim };
+        self.drop_claim(has_crashed).inspect(|_| self.interrupt(how))
+    }
+
+    pub(crate) fn interrupt(&mut self, how: Interruption) {
+        (self.was_interrupted, self.interruption) = (true, Some(how as i32));
     }
 
     /// Returns true if its last failure came this long after the first.

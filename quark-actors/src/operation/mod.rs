@@ -1,8 +1,10 @@
 //! Work that takes effect once: calls with [`keys`], messages, jobs and due reminders. A [`Run`] decides about each attempt at the
 //! last three.
 
+pub(crate) mod code;
 mod delivery;
 mod history;
+mod interruption;
 pub(crate) mod job;
 pub(crate) mod journal;
 pub(crate) mod keys;
@@ -21,11 +23,10 @@ use quark_core::{Error, Text};
 
 pub(crate) use self::delivery::{Delivery, Reading, run_context};
 pub(crate) use self::history::{History, Holder};
+pub(crate) use self::interruption::Interruption;
 pub(crate) use self::message::QueuedMessage;
 pub(crate) use self::purpose::Purpose;
-pub(crate) use self::run::{
-    Context as RunContext, Ending, Event, MAX_CRASHES, Run, SLOW_END, State, is_crash,
-};
+pub(crate) use self::run::{Context as RunContext, Ending, Event, MAX_CRASHES, Run, State, is_crash};
 pub(crate) use self::stored_work::StoredWork;
 use crate::storage::ActorKey;
 
@@ -43,6 +44,8 @@ pub struct Operation {
     pub cause: Option<Error>,
     /// The actor has asked for it itself, so the name of the method may begin with `_`.
     pub is_own: bool,
+    /// For a job and its steps: a crash, a stop or `attempt_timeout` has cut off an earlier run of the job.
+    pub was_interrupted: bool,
 }
 
 /// The kind of an [`Operation`].
@@ -78,14 +81,28 @@ impl Operation {
         Self { attempt: attempts.saturating_add(1), ..Self::named(OperationKind::Reminder, &names) }
     }
 
-    pub(crate) fn step(id: Text, attempts: u32) -> Self {
-        Self { id, kind: OperationKind::Step, attempt: attempts.saturating_add(1), cause: None, is_own: true }
+    pub(crate) fn step(id: Text, attempts: u32, was_interrupted: bool) -> Self {
+        Self {
+            id,
+            kind: OperationKind::Step,
+            attempt: attempts.saturating_add(1),
+            cause: None,
+            is_own: true,
+            was_interrupted,
+        }
     }
 
     /// Frozen: other services remember these ids across an update. No name has a line break.
     fn named(kind: OperationKind, names: &[&str]) -> Self {
         let id = format!("{:032x}", digest(names.join("\n").as_bytes())).into();
-        Self { id, kind, attempt: 1, cause: None, is_own: kind == OperationKind::Reminder }
+        Self {
+            id,
+            kind,
+            attempt: 1,
+            cause: None,
+            is_own: kind == OperationKind::Reminder,
+            was_interrupted: false,
+        }
     }
 
     /// Returns true if nobody gets the result of the method, so that a host must not encode it.

@@ -13,6 +13,8 @@
 //!    steps, so its claim presumes one, until its run has ended without.
 //! 7. **A task either begins or is withdrawn.** One whose code has not begun may be released as if it had never been claimed.
 //! 8. **A run that is held ends as such**, however its method ends. Only the job's verdict replaces that.
+//! 9. **Code that has begun and is cut off was *interrupted***, and so was any job whose claim is found. If its task says so, the job
+//!    then fails. Otherwise an `attempt_timeout` counts as a failure, and a stop as nothing.
 
 use std::time::{Duration, SystemTime};
 
@@ -21,13 +23,13 @@ use quark_core::{Error, ErrorKind};
 
 use super::OperationKind;
 use super::history::{History, Holder};
+use super::interruption::Interruption;
+use crate::attempt_policy::AttemptPolicy;
 use crate::retry::Retry;
 use crate::storage::{from_millis, to_millis, whole_millis};
 
 /// The number of crashes in a row after which work is given up.
 pub(crate) const MAX_CRASHES: u32 = 5;
-/// The code of a job is reported if it still runs this long after its cancellation.
-pub(crate) const SLOW_END: Duration = Duration::from_secs(5);
 /// A job that stores turns for this long has got over its earlier troubles. Without such a time, one that stores a turn and then
 /// fails would be repeated for ever.
 const RECOVERY: Duration = Duration::from_secs(600);
@@ -135,6 +137,8 @@ pub(crate) enum Event {
     RefusedBefore(Error),
     /// The state that it was to watch has changed already, or may have.
     WatchRefused,
+    /// The code of a job is about to be cut off, or has been. That counts unless it still returns in time.
+    Interrupted(Interruption),
     Cancelled,
     /// A job is cancelled for good, and ends with this error.
     Revoked(Error),
@@ -197,6 +201,7 @@ enum Code {
 
 pub(crate) struct Run {
     kind: OperationKind,
+    policy: AttemptPolicy,
     state: State,
     history: History,
     began: SystemTime,
@@ -205,6 +210,7 @@ pub(crate) struct Run {
     /// The timeout of the job counts from this run's claim.
     is_first: bool,
     code: Code,
+    interruption: Option<Interruption>,
     /// The turns of a job that wait for the store.
     undecided_turns: u32,
     has_stored_turn: bool,
@@ -222,12 +228,14 @@ impl Run {
     pub(crate) fn new(kind: OperationKind, history: History) -> Self {
         Self {
             kind,
+            policy: AttemptPolicy::default(),
             state: State::Ready,
             history,
             began: SystemTime::UNIX_EPOCH,
             presumes_key: false,
             is_first: false,
             code: Code::Begun,
+            interruption: None,
             undecided_turns: 0,
             has_stored_turn: false,
             last_turn: LastTurn::Open,
@@ -236,6 +244,10 @@ impl Run {
             failure: None,
             pause: None,
         }
+    }
+
+    pub(crate) fn with_policy(self, policy: AttemptPolicy) -> Self {
+        Self { policy, ..self }
     }
 
     /// Returns the run of a step's attempt, which has begun at this time.
@@ -259,6 +271,15 @@ impl Run {
         self.presumes_key &= !cx.has_used_key;
         if is_last_of_method && self.presumes_key {
             self.history.keys_until = None;
+        }
+        let interruption = self.interruption_by(&event).filter(|_| is_job && is_last_of_method);
+        interruption.inspect(|how| self.history.interrupt(*how));
+        if matches!((&self.state, &event), (Stopping, Event::Returned)) {
+            self.code = Code::ReturnedLate;
+        }
+        if let Some(state) = interruption.and_then(|how| self.interrupted(how, &event, cx)) {
+            self.state = state;
+            return;
         }
         self.state = match (self.state.clone(), event) {
             (Ready, Event::Found { holder, has_crashed, is_late }) => {
@@ -354,6 +375,10 @@ impl Run {
                 self.history.claim = None;
                 Recording(Ending::Released)
             }
+            (Running, Event::Interrupted(how)) => {
+                self.interruption.get_or_insert(how);
+                Running
+            }
             (Running, Event::Cancelled) if is_job => Stopping,
             (Running | Stopping, event) if event.ends_method() && self.has_finished() => Over(Ending::Done),
             (Running | Stopping, event)
@@ -367,10 +392,6 @@ impl Run {
             (Stopping, Event::RefusedBefore(error)) if matches!(self.decided, Some(Ending::Suspended(_))) => {
                 self.history.watched = None;
                 Recording(Ending::GivenUp(error))
-            }
-            (Stopping, Event::Returned) => {
-                self.code = Code::ReturnedLate;
-                self.released()
             }
             (Stopping, event) if event.ends_method() => self.released(),
             (Running | Committing { .. }, Event::Abandoned) => self.released(),
@@ -390,11 +411,43 @@ impl Run {
         };
     }
 
+    /// Returns how the code was cut off, if its method ends with this event.
+    fn interruption_by(&self, event: &Event) -> Option<Interruption> {
+        self.began().filter(|_| !self.has_finished())?;
+        match (&self.state, event) {
+            (State::Running, Event::Returned | Event::Refused(_)) => None,
+            _ if self.interruption.is_some() => self.interruption,
+            (State::Running, Event::Abandoned) => Some(Interruption::Stop),
+            (State::Running, Event::Failed(error) | Event::Rejected(error)) => match error.kind() {
+                ErrorKind::Conflict => Some(Interruption::LostClaim),
+                ErrorKind::NotRunning => Some(Interruption::Stop),
+                _ => is_crash(error).then_some(Interruption::Crash),
+            },
+            _ => None,
+        }
+    }
+
+    /// Returns the state after an interruption; `None` if the event has its usual effect.
+    fn interrupted(&mut self, how: Interruption, event: &Event, cx: &Context<'_>) -> Option<State> {
+        let error = match event {
+            _ if self.decided.is_some() || self.hold.is_some() => return None,
+            _ if !self.policy.fails_if_interrupted() => {
+                (how == Interruption::AttemptTimeout).then(|| Interruption::timeout_error(self.policy))?
+            }
+            Event::Failed(error) if self.state == State::Running => how.final_error(self.policy, Some(error)),
+            _ => how.final_error(self.policy, None),
+        };
+        Some(self.repeat(error, true, cx))
+    }
+
     fn found(&mut self, holder: Holder, has_crashed: bool, is_late: bool, cx: &Context<'_>) -> State {
         let (history, is_job) = (&mut self.history, self.kind == OperationKind::Job);
-        let earlier = history.drop_claim(has_crashed);
+        let earlier =
+            if is_job { history.drop_claim_of_job(has_crashed) } else { history.drop_claim(has_crashed) };
         history.watched = None;
-        self.decided = self.obstacle(cx.now, cx).map(Ending::GivenUp);
+        history.interruption.take_if(|_| !self.policy.fails_if_interrupted());
+        let interrupted = history.interruption.map(|_| history.interruption().final_error(self.policy, None));
+        self.decided = interrupted.or_else(|| self.obstacle(cx.now, cx)).map(Ending::GivenUp);
         // A journal is read under a new claim, so that the last run adds nothing to it.
         if let Some(ending) = self.decided.take_if(|_| !is_job) {
             return State::Recording(ending);
@@ -556,6 +609,13 @@ impl Run {
         Some(self.began).filter(|began| {
             *began != SystemTime::UNIX_EPOCH && matches!(self.code, Code::Begun | Code::ReturnedLate)
         })
+    }
+
+    /// Returns true if a failure at this time would end the job.
+    pub(crate) fn is_last_attempt(&self, cx: &Context<'_>) -> bool {
+        let limit = cx.retry.time_limit().or(cx.give_up_after).zip(self.history.first_failure);
+        cx.retry.is_used_up_by(self.history.failures.saturating_add(1))
+            || limit.is_some_and(|(limit, first)| from_millis(first) + limit <= cx.now)
     }
 
     pub(crate) fn waits_for_host(&self) -> bool {

@@ -115,13 +115,14 @@ impl StoredWork {
         Some(self.body().terms.as_ref()?.retry.as_ref()?.into())
     }
 
-    pub(crate) fn operation(&self, attempts: u32) -> Operation {
+    pub(crate) fn operation(&self, history: &History) -> Operation {
         Operation {
             id: self.id().to_string().into(),
             kind: self.kind(),
-            attempt: attempts.saturating_add(1),
+            attempt: history.attempts.saturating_add(1),
             cause: self.body().cause.clone().map(Error::from),
             is_own: self.body().is_own,
+            was_interrupted: history.was_interrupted,
         }
     }
 

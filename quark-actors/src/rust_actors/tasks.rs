@@ -12,6 +12,7 @@ use super::interleaved_methods::Beside;
 use super::method_errors::MethodError;
 use super::task_functions::{Running, TaskFunction};
 use super::turn::Turn;
+use crate::attempt_policy::IfInterrupted;
 use crate::host::{Options, TASK_METHOD, TaskSettings, TaskSlots, log_tasks};
 use crate::retry::Retry;
 
@@ -39,6 +40,23 @@ impl Task {
     /// Has a job cancelled if it has not ended this long after its first run has begun.
     pub fn timeout(self, timeout: Duration) -> Self {
         self.with(|settings| settings.set_timeout(timeout))
+    }
+
+    /// Limits each run, without its durable waits. Its future is then dropped, and the retry policy applies.
+    pub fn attempt_timeout(self, timeout: Duration) -> Self {
+        self.with(|settings| settings.attempt_policy().set_timeout(timeout))
+    }
+
+    /// Sets the time from telling the task's code to stop to giving it up. Default five minutes. A future is dropped at its next
+    /// await, so this concerns code that blocks.
+    pub fn grace(self, grace: Duration) -> Self {
+        self.with(|settings| settings.attempt_policy().set_grace(grace))
+    }
+
+    /// Says whether a job runs again after a crash, a stop or its `attempt_timeout` has cut its code off.
+    pub fn if_interrupted(mut self, choice: IfInterrupted) -> Self {
+        self.settings.iter_mut().for_each(|settings| settings.attempt_policy().set_if_interrupted(choice));
+        self
     }
 
     /// Sets how long a job is remembered after its end. Default 72 h. One that has failed stays until it is retried or dismissed.

@@ -31,10 +31,10 @@ use super::task_clash::ClashWatch;
 use super::wakeup::{NewestRead, Receivers, Wakeup};
 use crate::clock::{Alarm, WorkGuard};
 use crate::directory::Mailboxes;
-use crate::operation::Run;
 use crate::operation::job::JobId;
 use crate::operation::job::verdicts::{self, cancellation};
 use crate::operation::journal::{Departure, Entry, Places, Rest, Slow};
+use crate::operation::{Delivery, Run};
 use crate::persist::Draft;
 use crate::reminder::ReminderOp;
 use crate::storage::ActorKey;
@@ -463,6 +463,10 @@ impl Dispatcher {
 
     pub(crate) fn is_idle(&self) -> bool {
         self.active.is_empty()
+    }
+
+    pub(crate) fn claimed_jobs(&self) -> Vec<Arc<Delivery>> {
+        self.active.jobs()
     }
 
     /// Cancels the jobs and releases them, although they still run.

@@ -229,6 +229,7 @@ listed! {
         ReplacedStart,
         SkippedStart,
         PausedJob,
+        InterruptedTask,
         /// A task that was started in this way waits behind another of its id.
         DirectTaskInLine,
         TaskOfTurnInLine,

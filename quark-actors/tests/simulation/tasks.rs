@@ -1,6 +1,7 @@
 //! Tasks, and jobs with a delay, a priority or `if_exists`. Their types are outside of the model: a [`Book`] checks each run, and
 //! their callers check the results.
 
+mod attempts;
 mod lines;
 mod workflows;
 
@@ -18,6 +19,7 @@ use quark_actors::messages::{Enqueue as _, Letter, Retry};
 use quark_actors::steps::{child_step, signal, step};
 use quark_actors::storage::jobs::{JobQuery, JobStore as _, Stage};
 use quark_actors::storage::{ActorKey, MemoryStore, Store};
+use quark_actors::tasks::WithTasks as _;
 use quark_actors::{__add_type, Beside, Clock, Result, SiloBuilder, Turn, actor};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -30,7 +32,8 @@ use crate::invoices::insist;
 use crate::plan::{Feature, Situation, millis, one_in, pick, up_to};
 use crate::run::Run;
 
-pub(crate) const TYPES: [&str; 7] = ["Errand", "Approval", "Visit", "Saga", "Gamble", "Alarm", "Clerk"];
+pub(crate) const TYPES: [&str; 9] =
+    ["Errand", "Approval", "Visit", "Saga", "Gamble", "Alarm", "Clerk", "Limited", "Fragile"];
 /// The most by which a silo is wrong about the store's time.
 const TOLERANCE: Duration = millis(50);
 
@@ -123,6 +126,7 @@ impl Book {
         };
         let slots = TaskSlots::new(pick(&[1, 2, 8]), &options().clock).expect("the count is valid");
         self.slots.lock().unwrap().insert(silo, slots.count());
+        let builder = builder.tasks_with(options(), 2, attempts::tasks(self, silo));
         let [one, two, three, four, five, six] = [(); 6].map(|()| self.clone());
         let builder = __add_type(builder, options(), Some(&slots), move |_| Errand(one.clone(), silo));
         let builder = __add_type(builder, options(), Some(&slots), move |_| Approval(two.clone(), silo));
@@ -298,6 +302,8 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
         starter.debounce(pick(&["Errand", "Visit"])).boxed(),
         starter.approve().boxed(),
         starter.cancel().boxed(),
+        starter.interrupt("Limited").boxed(),
+        starter.interrupt("Fragile").boxed(),
         starter.pause_job().boxed(),
         starter.signal_in_turn().boxed(),
         starter.race_signals().boxed(),

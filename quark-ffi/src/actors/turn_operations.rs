@@ -31,6 +31,14 @@ pub unsafe extern "C" fn quark_turn_attempt(turn: *const quark_turn_t) -> u32 {
     unsafe { read(turn, 0, |turn| Some(turn.operation().map_or(1, |operation| operation.attempt))) }
 }
 
+/// Returns true in a job and its steps if a crash, a stop or the timeout of an attempt has cut off an earlier run of the job.
+/// False for other turns and for NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_was_interrupted(turn: *const quark_turn_t) -> bool {
+    // SAFETY: quark.h requires NULL or a live turn.
+    unsafe { read(turn, false, |turn| Some(turn.operation()?.was_interrupted)) }
+}
+
 /// In a message that was the `on_error` of another, returns the error of that one, which you own. NULL otherwise.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_turn_cause(turn: *const quark_turn_t) -> *mut quark_error_t {

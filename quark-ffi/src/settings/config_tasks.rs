@@ -4,6 +4,7 @@ use std::ffi::{c_char, c_void};
 use std::time::Duration;
 
 use quark_actors::host::{TaskSettings, TaskSlots};
+use quark_actors::tasks::IfInterrupted;
 use quark_core::{Error, Result};
 
 use crate::actors::actor_callback_types::quark_turn_fn;
@@ -14,6 +15,12 @@ use crate::base::status::quark_status_t;
 use crate::callbacks::callback_types::quark_finalizer_fn;
 use crate::callbacks::callbacks_and_finalizers::UserData;
 use crate::settings::config::{apply_setting, apply_setting_for, quark_config_t};
+
+/// A job whose code was cut off runs again. This is the default.
+pub const QUARK_IF_INTERRUPTED_REPEAT: i32 = 1;
+
+/// A job whose code was cut off fails, and runs again only if somebody retries it.
+pub const QUARK_IF_INTERRUPTED_FAIL: i32 = 2;
 
 /// Adds a task: a function that runs the jobs which any program starts under this name, as with `quark_jobs_start` and
 /// `QUARK_TASK`. The silo claims them while it has a free slot, and does not start without a store.
@@ -117,6 +124,58 @@ pub unsafe extern "C" fn quark_config_set_task_timeout_ms(
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
     unsafe { set(config, "task_timeout", name, |task| task.set_timeout(time(time_ms)?)) }
+}
+
+/// Limits each run of the task, without its durable waits, in milliseconds above 0. `quark_turn_is_cancelled` is then true, and
+/// the retry policy applies once the function has ended or is given up.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_task_attempt_timeout_ms(
+    config: *mut quark_config_t,
+    name: *const c_char,
+    time_ms: u64,
+) -> quark_status_t {
+    let change = |task: &mut TaskSettings| task.attempt_policy().set_timeout(Duration::from_millis(time_ms));
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe { set(config, "task_attempt_timeout", name, change) }
+}
+
+/// Sets the milliseconds from telling the task or one of its steps to stop until its thread is given up, which frees its slot.
+/// Default five minutes. A grace that is set also prolongs `quark_silo_stop` while the task runs.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_task_grace_ms(
+    config: *mut quark_config_t,
+    name: *const c_char,
+    time_ms: u64,
+) -> quark_status_t {
+    let change = |task: &mut TaskSettings| task.attempt_policy().set_grace(Duration::from_millis(time_ms));
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe { set(config, "task_grace", name, change) }
+}
+
+/// Says whether a job runs again after a crash, a stop or the timeout of its attempt has cut its code off: a
+/// `QUARK_IF_INTERRUPTED_...` constant.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_task_if_interrupted(
+    config: *mut quark_config_t,
+    name: *const c_char,
+    choice: i32,
+) -> quark_status_t {
+    let change = |task: &mut TaskSettings| {
+        task.attempt_policy().set_if_interrupted(match choice {
+            QUARK_IF_INTERRUPTED_REPEAT => IfInterrupted::Repeat,
+            QUARK_IF_INTERRUPTED_FAIL => IfInterrupted::Fail,
+            _ => {
+                return Err(Error::invalid(
+                    "if_interrupted",
+                    choice,
+                    "must be a QUARK_IF_INTERRUPTED_... constant",
+                ));
+            }
+        });
+        Ok(())
+    };
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe { set(config, "task_if_interrupted", name, change) }
 }
 
 /// Sets how long a job of the task is remembered after its end, in milliseconds above 0. Default 72 hours. One that has

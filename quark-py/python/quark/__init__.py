@@ -47,6 +47,7 @@ __all__ = [
     "Client",
     "ConflictError",
     "ConnectionLostError",
+    "CurrentJob",
     "CurrentStep",
     "Enqueued",
     "Entries",
@@ -108,6 +109,7 @@ __all__ = [
     "blocking",
     "call",
     "cron",
+    "current_job",
     "current_request",
     "current_step",
     "enqueue",
@@ -144,6 +146,7 @@ if TYPE_CHECKING:
     from ._workflows.steps import Step, Wait, sleep, step, until
     from ._actors.times import cron
     from ._silo.asyncio_api import Client, Membership, Silo, Transport
+    from ._tasks.current import CurrentJob, current_job
     from ._tasks.external import external_task
     from ._tasks.handles import BlockingJobHandle
     from ._tasks.task import Task, task
@@ -165,6 +168,7 @@ else:
         "enqueue": "_actors.messages",
         "ref": "_workflows.references",
         **dict.fromkeys(("Task", "task"), "_tasks.task"),
+        **dict.fromkeys(("CurrentJob", "current_job"), "_tasks.current"),
         "external_task": "_tasks.external",
         "BlockingJobHandle": "_tasks.handles",
     }

@@ -8,7 +8,9 @@ use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyCFunction};
 use quark_actors::Timer;
-use quark_actors::host::{Command, Door, Failure, Job as CoreJob, Pending, Then, TurnChanges, Turns, Work};
+use quark_actors::host::{
+    Command, CurrentJob, Door, Failure, Job as CoreJob, Pending, Then, TurnChanges, Turns, Work,
+};
 use quark_actors::messages::{Operation, OperationKind};
 use quark_actors::storage::transactions;
 use quark_core::host::{self, RequestScope, RetryAdvice};
@@ -220,6 +222,35 @@ impl Job {
     #[getter]
     fn is_given_up(&self) -> bool {
         self.with(CoreJob::is_given_up).unwrap_or(true)
+    }
+
+    /// Returns the fields of a `quark.CurrentJob`; `None` outside of a running job.
+    fn facts(&self) -> Option<(String, f64, i16, u32, bool, bool)> {
+        let (job, operation) = self.with(|job| job.current_job().zip(job.operation().cloned()))??;
+        let sent = job.sent().duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_secs_f64();
+        Some((
+            job.id(),
+            sent,
+            job.priority(),
+            operation.attempt,
+            job.is_last_attempt(),
+            operation.was_interrupted,
+        ))
+    }
+
+    /// Says that the task runs in a process of the pool.
+    fn run_in_process(&self) {
+        self.with(CoreJob::current_job).flatten().inspect(CurrentJob::run_in_process);
+    }
+
+    /// Says how that process has ended before its task, and blocks until that is charged to the running step or to the job.
+    fn process_ended<'py>(&self, py: Python<'py>, how: &str) -> PyResult<Bound<'py, PyAny>> {
+        let job = self.with(CoreJob::current_job).flatten().ok_or_else(ended)?;
+        let error = Error::new(ErrorKind::HandlerFailed, format!("its process {how}"));
+        run(py, None, async {
+            job.process_ended(error).await;
+            Ok(ReturnValue::Nothing)
+        })
     }
 
     /// Precedes the code of a task. Returns false if that must not run.

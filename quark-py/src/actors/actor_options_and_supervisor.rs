@@ -13,6 +13,7 @@ use crate::base::args;
 use crate::base::errors::OrRaise as _;
 use crate::base::interpreter_state::call_python;
 use crate::base::shared_callable::SharedCallable;
+use crate::values::attempt_policy;
 use crate::values::retry_policy;
 use crate::values::times;
 
@@ -60,6 +61,7 @@ pub(crate) fn settings(given: &Bound<'_, PyDict>) -> PyResult<Settings> {
             "interleaved" => options.interleaved = texts()?,
             "methods" => options.methods = value.extract()?,
             "retry_policy" => operations.retry_policy = retry_policy::convert(&value)?,
+            "attempt_policy" => operations.attempt_policy = attempt_policy::convert(&value)?,
             "jobs" => operations.jobs = texts()?,
             "strict_jobs" => operations.strict_jobs = texts()?,
             "secrets" => operations.secrets = texts()?,

@@ -1,5 +1,6 @@
 //! Converts values between Python and Rust.
 
+pub(crate) mod attempt_policy;
 pub(crate) mod call_envelopes;
 pub(crate) mod columns;
 pub(crate) mod envelope;

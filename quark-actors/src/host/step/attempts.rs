@@ -1,20 +1,32 @@
 //! The attempts of a function, a turn or a call, and the outcome that follows from them.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
 use bytes::Bytes;
 use quark_core::host::{self, ActorWork, RetryAdvice};
-use quark_core::{Caller, Delivered, Error, ErrorKind, Result};
-use tokio::time::Instant;
+use quark_core::{BoxFuture, Caller, Delivered, Error, ErrorKind, Result};
 
 use super::{Lateness, Next, Report, Round, Shared};
 use crate::host::step_plan::StepKind;
-use crate::operation::journal::{Entry, EntryKind};
-use crate::operation::{Ending, Event, Run, RunContext, run_context};
+use crate::operation::code::{StepAttempt, StopReason};
+use crate::operation::journal::{Activity, Entry, EntryKind};
+use crate::operation::{Ending, Event, Interruption, Run, RunContext, run_context};
 use crate::schedule::runs::task_log::TaskLog;
 use crate::step_failed::StepFailed;
 use crate::storage::{ActorKey, to_millis};
+
+impl StepAttempt for Shared {
+    fn cut_off(self: Arc<Self>, reason: StopReason) -> BoxFuture<'static, ()> {
+        Box::pin(self.end_without_host((reason == StopReason::StepTimeout).then_some(Report::TimedOut)))
+    }
+
+    fn fail(self: Arc<Self>, error: Error) -> BoxFuture<'static, ()> {
+        TaskLog::of(self.job()).inspect(|log| log.step_lost_process(&self.path.to_string(), &error));
+        Box::pin(self.end_without_host(Some(Report::Failed(error))))
+    }
+}
 
 impl Shared {
     /// Returns `None` if the step has ended without one.
@@ -54,7 +66,7 @@ impl Shared {
             self.go_on().await?;
         }
         self.journal().start_stopwatch(self.number, self.path.to_string(), self.plan.timeout);
-        *self.lateness() = Lateness::Unbegun;
+        *self.lateness() = Lateness::InTime;
         *self.round.lock().expect("no panic while locked") = Round::Running(self.now());
         Ok(Some(Next::Run))
     }
@@ -85,7 +97,33 @@ impl Shared {
                 format!("the result of \"{}\" is no longer needed", self.path),
             ));
         }
-        let report = self.lateness().judge(report, &self.plan, Instant::now());
+        let report = self.lateness().judge(report, &self.plan);
+        self.close_attempt(&report);
+        self.free_place();
+        self.store_report(report, began).await
+    }
+
+    /// Ends the running attempt without its host. `report` is `None` if nobody wants its result. The slots of its limits are left to the
+    /// next run, because its code may not have ended yet.
+    async fn end_without_host(self: Arc<Self>, report: Option<Report>) {
+        let began = {
+            let mut round = self.round.lock().expect("no panic while locked");
+            let Round::Running(began) = *round else { return };
+            *round = Round::CutOff;
+            began
+        };
+        self.journal().decided(&self.path).await;
+        self.close_attempt(&Report::Nothing);
+        // An error means that the run has ended meanwhile.
+        let _ = match report {
+            Some(report) => self.store_report(report, began).await,
+            None => self.mark_if_lost().await.map(|()| self.note_cancellation()),
+        };
+        self.job().leave();
+        self.journal().set_activity(self.number, Activity::Halted);
+    }
+
+    fn close_attempt(&self, report: &Report) {
         let has_succeeded = matches!(report, Report::Value(_));
         self.journal().stop_stopwatch(self.number, self.job().stored_job().method(), has_succeeded);
         if has_succeeded {
@@ -93,7 +131,9 @@ impl Shared {
             unseen.into_iter().for_each(|renewed| self.steps.store().add(renewed, Vec::new()));
         }
         self.journal().end_attempt(self.number, &self.path, has_succeeded);
-        self.free_place();
+    }
+
+    async fn store_report(&self, report: Report, began: SystemTime) -> Result<()> {
         if self.entry(EntryKind::Outcome).is_some() {
             // Its turn has stored it.
             self.report_recovery();
@@ -101,6 +141,10 @@ impl Shared {
             return Ok(());
         }
         let (kind, limit) = (self.plan.kind, self.plan.timeout.unwrap_or_default());
+        // A timeout and a lost process have a line in the log of tasks.
+        let is_cut_off = matches!(*self.round.lock().expect("no panic while locked"), Round::CutOff);
+        let is_logged =
+            (is_cut_off || matches!(report, Report::TimedOut)) && TaskLog::of(self.job()).is_some();
         let error = match report {
             Report::Value(_) if kind == StepKind::Turn => {
                 "the turn of the step has not stored its result".into()
@@ -123,20 +167,24 @@ impl Shared {
         let is_own = error.kind() == ErrorKind::HandlerFailed && error.delivered() != Delivered::Unknown;
         let has_met_move = kind == StepKind::Turn && !is_own && self.journal().is_leaving();
         if has_met_move || self.job().may_be_due_to_stop(&error) {
+            if !has_met_move {
+                self.job().report(Event::Interrupted(Interruption::Stop));
+            }
             self.job().leave();
             return self.go_on().await;
         }
-        Box::pin(self.attempt_failed(error, began)).await
+        Box::pin(self.attempt_failed(error, began, is_logged)).await
     }
 
-    async fn attempt_failed(&self, error: Error, began: SystemTime) -> Result<()> {
+    async fn attempt_failed(&self, error: Error, began: SystemTime, is_logged: bool) -> Result<()> {
         // To a run, the codes of a conflict and of a stop would mean that it has met one itself.
         let is_misleading = matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotRunning);
         let mut run = Run::of_step(self.history(), began);
         let attempt = run.history().attempts + 1;
         run.on(Event::Failed(if is_misleading { error.uncaught() } else { error }), &self.rules());
         if let Some(error) = run.failure() {
-            self.report(|caller, work| host::report_failure(caller, work, error, Some(attempt), run.pause()));
+            let report = if is_logged { host::count_failure } else { host::report_failure };
+            self.report(|caller, work| report(caller, work, error, Some(attempt), run.pause()));
         }
         match run.ending() {
             Some(Ending::Repeat(due)) => {

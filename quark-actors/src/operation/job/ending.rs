@@ -175,7 +175,7 @@ impl JobEnd<'_> {
     }
 
     /// Logs an ending that needs an operator. Returns true if the job's row says so.
-    pub(crate) fn report(&self) -> bool {
+    pub(crate) fn report(&self, has_task_log: bool) -> bool {
         let (ActorKey { actor_type, actor_id }, method) = (self.job.actor(), self.job.method());
         if self.outcome.is_ok()
             && self.entries.doubts(true).is_empty()
@@ -192,10 +192,10 @@ impl JobEnd<'_> {
         let (id, error) = (&record.id, record.cause().map(|error| host::one_line(&error)));
         if !record.doubts.is_empty() {
             tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, steps = ?record.doubts, "a job has ended, and nobody knows whether these steps with an undo have taken effect; see `quark jobs show`");
-        } else if record.is_problem && record.has_timed_out() {
+        } else if record.is_problem && !has_task_log && record.has_timed_out() {
             let last_failure = Some(record.history.problem.as_str()).filter(|last| !last.is_empty());
             tracing::error!(target: quark_core::HANDLER, %id, error, last_failure, "a task has timed out; see `quark jobs show`");
-        } else if record.is_problem {
+        } else if record.is_problem && !has_task_log {
             tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, "a job has failed; see `quark jobs show`");
         } else if self.outcome.is_err() {
             tracing::debug!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, "a job has ended without success");

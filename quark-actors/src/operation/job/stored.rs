@@ -359,7 +359,7 @@ impl StoredJob {
     /// Returns the rows that take the claim from a holder which runs it no more.
     pub(crate) fn released(&self, has_crashed: bool) -> Rows {
         let mut history = self.history().clone();
-        history.drop_claim(has_crashed);
+        history.drop_claim_of_job(has_crashed);
         self.replaced(&self.progress.due(JobStatus::Queued, &history))
     }
 
@@ -368,8 +368,13 @@ impl StoredJob {
         let held = self.body.key.as_deref().map(StartKey::held);
         let key = key.zip(held).filter(|(key, held)| key.body == held.body && key.until > now);
         let JobProgress { news_read, retries, was_claimed, replaced, .. } = *self.progress;
-        let history =
-            History { claim: None, began: None, watched: None, ..self.history().without_troubles(now) };
+        let history = History {
+            claim: None,
+            began: None,
+            watched: None,
+            interruption: None,
+            ..self.history().without_troubles(now)
+        };
         let retried = Some(to_millis(now));
         let progress = JobProgress {
             news_read,

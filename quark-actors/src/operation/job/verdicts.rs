@@ -5,6 +5,7 @@ use quark_core::host::Reason;
 use quark_core::{Error, ErrorKind};
 
 use super::progress::new_version;
+use crate::operation::code::StopReason;
 use crate::operation::journal::{Dismissal, Entries, Entry, EntryKind, JournalRows};
 use crate::storage::commit::RowChange;
 use crate::storage::jobs::{JobChange, JobId};
@@ -64,4 +65,9 @@ pub(crate) fn timed_out(timeout: std::time::Duration) -> Error {
 
 pub(crate) fn is_timed_out(error: &Error) -> bool {
     error.reason() == Some(Reason::JobTimeout)
+}
+
+/// Returns why the code of a job with this verdict is to stop.
+pub(crate) fn stop_reason(verdict: &Error) -> StopReason {
+    if is_timed_out(verdict) { StopReason::JobTimeout } else { StopReason::Cancelled }
 }

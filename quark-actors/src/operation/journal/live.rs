@@ -395,8 +395,9 @@ impl Journal {
     }
 
     /// Records that the code of a level has ended while other tasks are in its steps.
-    pub(crate) fn finish(&self, level: Level) {
-        self.change(|inner| inner.open.finish(level).inspect(|path| inner.way.excuse(path)));
+    /// Returns its path.
+    pub(crate) fn finish(&self, level: Level) -> Option<StepPath> {
+        self.change(|inner| inner.open.finish(level).inspect(|path| inner.way.excuse(path)))
     }
 
     /// Returns true if that is so for the job's own code.

@@ -57,7 +57,7 @@ impl StepPath {
         self.0.rsplit('\n').next().unwrap_or_default()
     }
 
-    pub(super) fn outer_paths(&self) -> impl Iterator<Item = Self> {
+    pub(crate) fn outer_paths(&self) -> impl Iterator<Item = Self> {
         self.0.match_indices('\n').map(|(end, _)| Self(self.0[..end].into()))
     }
 
@@ -72,7 +72,7 @@ impl StepPath {
     }
 
     /// Returns true for this step itself, and for those within it. The job contains all.
-    pub(super) fn contains(&self, other: &Self) -> bool {
+    pub(crate) fn contains(&self, other: &Self) -> bool {
         let is_within = |rest: &str| rest.is_empty() || rest.starts_with('\n');
         self.0.is_empty() || other.0.strip_prefix(self.as_str()).is_some_and(is_within)
     }

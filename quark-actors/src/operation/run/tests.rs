@@ -1,4 +1,5 @@
 use super::*;
+use crate::attempt_policy::IfInterrupted;
 
 const SECOND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -27,7 +28,7 @@ impl Trial {
 
     /// Begins the next run, with the history that the last one has left.
     fn begin(&mut self, has_crashed: bool) -> &State {
-        self.run = Run::new(self.run.kind, self.run.history.clone());
+        self.run = Run::new(self.run.kind, self.run.history.clone()).with_policy(self.run.policy);
         if *self.on(Event::Found { holder: Holder::default(), has_crashed, is_late: false })
             == State::Claiming
         {
@@ -187,5 +188,62 @@ fn a_task_either_begins_or_is_withdrawn_as_if_it_had_never_been_claimed() {
         assert_eq!(run.began().is_none(), is_withdrawn);
         assert_eq!(run.ending(), is_withdrawn.then_some(&Ending::Released));
         assert_eq!(*run.history() == History::default(), is_withdrawn);
+    }
+}
+
+fn task(choice: IfInterrupted) -> Trial {
+    let mut trial = Trial::new(OperationKind::Job, Retry::new().attempts(2));
+    trial.run.policy.set_if_interrupted(choice);
+    trial.begin(false);
+    trial
+}
+
+fn has_failed_as_interrupted(state: &State) -> bool {
+    matches!(state, State::Recording(Ending::GivenUp(error)) if error.message().starts_with("Interrupted: "))
+}
+
+#[test]
+fn only_code_that_has_begun_and_was_cut_off_counts_as_interrupted() {
+    use Event::*;
+    use Interruption::{AttemptTimeout, Crash, Stop};
+    for choice in [IfInterrupted::Repeat, IfInterrupted::Fail] {
+        let suspended = Suspended { due: SystemTime::UNIX_EPOCH, watched: None, unsure_since: None };
+        // The events, whether they interrupt, and the attempts that they use up if the job is repeated.
+        let table = [
+            (vec![Interrupted(Stop), Cancelled, Abandoned], true, 0),
+            (vec![Interrupted(Stop), Cancelled, Returned], true, 0),
+            (vec![Interrupted(AttemptTimeout), Cancelled, Returned], true, 1),
+            (vec![Interrupted(AttemptTimeout), Cancelled, Abandoned], true, 1),
+            (vec![Interrupted(Crash), Failed("its process has ended".into())], true, 1),
+            (vec![Failed(advised(RetryAdvice::Crash))], true, 0),
+            (vec![Failed(Error::new(ErrorKind::NotRunning, "the silo has ended"))], true, 0),
+            (vec![Failed("no".into())], false, 1),
+            (vec![Interrupted(Stop), Returned], false, 0),
+            (vec![Cancelled, Interrupted(Stop), Abandoned], false, 0),
+            (vec![suspended, Interrupted(Stop), Abandoned], false, 0),
+            (vec![HostWaits, Interrupted(Stop), Cancelled, CodeBegins, Abandoned], false, 0),
+            (vec![HostWaits, Withdrawn], false, 0),
+        ];
+        for (row, (events, interrupts, failures)) in table.into_iter().enumerate() {
+            let (mut trial, fails) = (task(choice), interrupts && choice == IfInterrupted::Fail);
+            events.into_iter().for_each(|event| _ = trial.on(event));
+            assert_eq!(trial.run.history.was_interrupted, interrupts, "row {row}");
+            assert_eq!(has_failed_as_interrupted(trial.run.state()), fails, "row {row}");
+            assert!(fails || trial.run.history.failures == failures, "row {row}");
+        }
+    }
+}
+
+#[test]
+fn any_claim_that_is_found_is_an_interruption_and_no_run_settles_the_steps_of_a_job_that_fails_for_it() {
+    for has_crashed in [false, true] {
+        let mut repeated = task(IfInterrupted::Repeat);
+        assert_eq!(*repeated.begin(has_crashed), State::Running);
+        assert!(repeated.run.history.was_interrupted);
+
+        let mut failing = task(IfInterrupted::Fail);
+        assert!(has_failed_as_interrupted(failing.begin(has_crashed)));
+        failing.on(Event::Deferred);
+        assert!(has_failed_as_interrupted(failing.begin(false)));
     }
 }

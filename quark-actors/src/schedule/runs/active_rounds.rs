@@ -9,6 +9,7 @@ use quark_core::Text;
 use tokio::sync::watch;
 
 use super::rounds::Kind;
+use crate::operation::code::StopReason;
 use crate::operation::journal::Journal;
 use crate::operation::{Delivery, Event, Reading};
 use tokio::time::Instant;
@@ -151,7 +152,7 @@ impl ActiveRounds {
     /// Cancels the jobs, and stops waiting for them.
     pub(crate) fn abandon_jobs(&self) {
         for job in self.jobs() {
-            job.cancel();
+            job.cancel(StopReason::EndOfDrain);
             job.report(Event::Abandoned);
         }
     }

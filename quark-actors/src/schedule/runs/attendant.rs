@@ -1,4 +1,4 @@
-//! Stays with a job while its method runs: suspends it when it only waits, and ends it when it has left or has a verdict.
+//! Stays with a job while its method runs: suspends it when it only waits, takes its news, and ends it when it has left.
 
 use std::time::Duration;
 
@@ -8,19 +8,20 @@ use tokio::time::{sleep, timeout};
 use super::journal_store::JournalStore;
 use super::rests::Rests;
 use super::strangers::Strangers;
-use super::task_log::TaskLog;
+use super::supervisor::Supervisor;
 use super::{stalled_replay, suspects};
 use crate::directory::Mailboxes;
+use crate::operation::code::StopReason;
 use crate::operation::journal::Journal;
-use crate::operation::{Delivery, Event, Run, SLOW_END, State};
+use crate::operation::{Delivery, Run, State};
 use crate::persist::StoreLink;
 use crate::schedule::jobs::reads;
 use crate::storage::ActorKey;
 
 /// The longest time until a running job looks for news once its actor has moved, because wake-ups then go to the new owner.
 const SHORT_JOB_CHECK: Duration = Duration::from_secs(1);
-/// The real time in which a failure ends a run whose steps it has cancelled, and between two looks at a task that has yet to begin.
-const GRACE: Duration = Duration::from_millis(20);
+/// The real time in which a failure ends a run whose steps it has cancelled.
+const FAILURE_FOLLOWS: Duration = Duration::from_millis(20);
 /// The real time for which a test clock waits for the first step of a job, and after which a first step that is not stored yet is noted
 /// in the row.
 const FIRST_STEP: Duration = Duration::from_millis(250);
@@ -46,9 +47,9 @@ impl Attendant<'_> {
         self.store.journal()
     }
 
-    /// Waits until the method has ended, or has outlasted its cancellation by `turn_timeout`. `permit` is that of a suspect.
+    /// Waits until the method has ended, or is given up. `permit` is that of a suspect.
     pub(crate) async fn attend(&self, permit: Option<OwnedSemaphorePermit>) {
-        let (job, acquitted) = (self.job(), Notify::new());
+        let (job, acquitted, supervisor) = (self.job(), Notify::new(), Supervisor::new(self.store));
         let rests = Rests::new(self.store, self.link, self.make_room, &acquitted);
         let probation = async {
             if let Some(_permit) = permit {
@@ -72,16 +73,15 @@ impl Attendant<'_> {
         };
         let leaving = async {
             self.journal().left().await;
-            job.cancel();
+            job.cancel(StopReason::Left);
         };
         let watch = async {
             tokio::join!(
+                supervisor.keep_limits(),
                 probation,
                 first_step,
                 leaving,
                 self.withdraw_unless_begun(),
-                self.keep_timeout(),
-                self.wind_down(),
                 self.check_job(),
                 self.mark_cancelled_steps(),
                 self.watch_replay(),
@@ -89,31 +89,21 @@ impl Attendant<'_> {
             );
         };
         let mut watch = std::pin::pin!(watch);
+        let ended = async {
+            tokio::select! {
+                biased;
+                () = job.until(|run| !matches!(run.state(), State::Queued | State::Running)) => {}
+                () = &mut watch => {}
+            }
+            job.until(|run| *run.state() != State::Stopping).await;
+        };
         tokio::select! {
             biased;
-            () = job.until(|run| !matches!(run.state(), State::Queued | State::Running)) => {}
-            () = &mut watch => {}
-        }
-        let patience = job.context().options().turn_timeout.min(job.context().job_policy().longest_ending);
-        let (ActorKey { actor_type, actor_id }, method) = (job.work().actor(), job.work().method());
-        let ended = async {
-            let ended = || job.until(|run| *run.state() != State::Stopping);
-            if let Some(verdict) = self.journal().verdict()
-                && timeout(SLOW_END, ended()).await.is_err()
-            {
-                TaskLog::of(job).inspect(|log| log.still_runs(&verdict));
-                tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method,
-                    "a job was cancelled or has timed out, but its code still runs and keeps its slot; a thread cannot be interrupted");
-            }
-            ended().await;
-        };
-        if timeout(patience, ended).await.is_err() {
-            tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, turn_timeout = ?patience,
-                "a cancelled job has not ended, and is given up; the next run may overlap it");
-            job.report(Event::Abandoned);
+            () = ended => {}
+            () = supervisor.outwait_grace() => {}
         }
         // What the method has left running gets no turn, and makes no call.
-        job.cancel();
+        job.cancel(StopReason::Left);
     }
 
     /// Waits until the job's event loop has had the chance to run its code. A host without one is not waited for.
@@ -138,37 +128,12 @@ impl Attendant<'_> {
         }
     }
 
-    async fn keep_timeout(&self) {
-        if let Some((deadline, verdict)) = self.job().timeout() {
-            let context = self.job().context();
-            let timer =
-                context.options().clock.timer(deadline.duration_since(context.now()).unwrap_or_default());
-            timer.ring().await;
-            // Its beginning wakes nobody, which would cost each task a change of threads.
-            while self.job().read(Run::waits_for_host) {
-                sleep(GRACE).await;
-            }
-            self.journal().set_verdict(verdict);
-        }
-    }
-
-    /// Ends a job that has a verdict, once its steps with an undo have.
-    async fn wind_down(&self) {
-        self.journal().gets_verdict().await;
-        if !self.journal().is_wound_down() {
-            let _work = self.journal().work();
-            drop(Box::pin(self.store.cancel_children()).await);
-        }
-        self.journal().wound_down().await;
-        self.job().revoke();
-    }
-
     /// Never returns.
     async fn mark_cancelled_steps(&self) {
         loop {
             self.journal().step_cancelled().await;
             // A failure cancels the steps beside it too, and then ends the run.
-            sleep(GRACE).await;
+            sleep(FAILURE_FOLLOWS).await;
             drop(Box::pin(self.store.mark_cancelled()).await);
         }
     }
@@ -181,8 +146,8 @@ impl Attendant<'_> {
         }
     }
 
-    /// Takes the news of a running job, and cancels it once its row is gone. If only its claim is, it goes on while it works: silos that
-    /// do not see each other would otherwise take a long job from each other for ever.
+    /// Takes the news of a running job, and cancels it once its claim is gone. If a stranger may have taken that, it goes on while it
+    /// works: silos that do not see each other would otherwise take a long job from each other for ever.
     async fn check_job(&self) {
         let mut has_warned = false;
         loop {
@@ -198,11 +163,16 @@ impl Attendant<'_> {
             let Some(row) = row.filter(|row| !row.status().has_ended()) else {
                 return self.job().cancel_unclaimed();
             };
+            let caller = self.job().context().caller();
+            if caller.is_some_and(|caller| Strangers::are_ruled_out(caller, self.job().stored_job(), &row)) {
+                tracing::warn!(target: quark_core::HANDLER, id = %row.id(), "a job that still runs here was taken over while this worker did not answer, so this copy is told to stop");
+                return self.job().cancel_unclaimed();
+            }
             let other = row.history().claim.as_ref();
             if let Some(other) = other.filter(|_| !std::mem::replace(&mut has_warned, true)) {
                 let (ActorKey { actor_type, actor_id }, silo) = (row.actor(), &other.silo);
                 tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method = row.method(), %silo, "another silo has taken over a job that still runs here; all silos of a store need the same membership");
-                if let Some(caller) = self.job().context().caller() {
+                if let Some(caller) = caller {
                     Box::pin(Strangers::check(caller, self.job().stored_job(), &row)).await;
                 }
             }

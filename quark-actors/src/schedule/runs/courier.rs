@@ -19,6 +19,7 @@ use super::waiters::Waiters;
 use crate::clock::Alarm;
 use crate::directory::Mailboxes;
 use crate::haste;
+use crate::operation::code::StopReason;
 use crate::operation::job::{JobId, JobRecord, StoredJob};
 use crate::operation::journal::{Entries, JOB, Journal};
 use crate::operation::{
@@ -126,7 +127,8 @@ impl Courier<'_> {
         {
             work = job.clone().with_steps().into();
         }
-        let (mut run, retry) = (Run::new(kind, work.history().clone()), work.retry());
+        let (policy, retry) = (self.context.operations().attempt_policy, work.retry());
+        let mut run = Run::new(kind, work.history().clone()).with_policy(policy);
         let cx = run_context(self.context, false).with_retry(retry.as_ref());
         let found =
             Event::Found { holder: holders::own(self.caller), has_crashed: fate == Fate::Died, is_late };
@@ -162,13 +164,13 @@ impl Courier<'_> {
             } else if store.journal().is_paused()
                 || KnownOrders::of(self.caller).is_paused(self.context.name()) == Some(true)
             {
-                delivery.cancel();
+                delivery.cancel(StopReason::Left);
             }
         }
         if delivery.read(|run| *run.state() == State::Queued) {
             match self.request_for(&delivery) {
                 Ok(Some(request)) => self.mailboxes.deliver(request, delivery.clone()),
-                Ok(None) => delivery.cancel(),
+                Ok(None) => delivery.cancel(StopReason::Left),
                 Err(error) => delivery.report(Event::Rejected(error)),
             }
         }
@@ -262,13 +264,15 @@ impl Courier<'_> {
         let job =
             &message.job().filter(|_| has_had_trouble).map(|job| job.id().to_string()).unwrap_or_default();
         let work = ActorWork { job, ..ActorWork::new(activity, actor_type, actor_id, message.method()) };
+        let task_log = TaskLog::of(&delivery);
         if let State::Recording(ending) | State::Over(ending) = &state {
             // Before the commit, which a stop may cut off.
-            TaskLog::of(&delivery).inspect(|log| log.ended(ending));
+            task_log.as_ref().inspect(|log| log.ended(ending));
         }
         if let State::Recording(ending) = &state {
             if let Some(error) = &failure {
-                host::report_failure(self.caller, &work, error, Some(attempt), delivery.read(Run::pause));
+                let report = if task_log.is_some() { host::count_failure } else { host::report_failure };
+                report(self.caller, &work, error, Some(attempt), delivery.read(Run::pause));
             }
             let is_stored = Box::pin(self.record(&delivery, ending)).await?;
             delivery.report(if is_stored { Event::Recorded } else { Event::Superseded });
@@ -280,7 +284,7 @@ impl Courier<'_> {
             }
         }
         let ending = delivery.read(|run| run.ending().cloned()).unwrap_or(Ending::Superseded);
-        if delivery.report_ending(&ending) {
+        if delivery.report_ending(&ending, task_log.is_some()) {
             job_census::announce(self.caller);
         }
         // Its last turn has ended it. That may have left no row.

@@ -9,6 +9,7 @@ use quark_core::{Caller, host};
 use tokio::time::Instant;
 
 use super::holders;
+use crate::operation::Holder;
 use crate::operation::job::StoredJob;
 
 /// Nothing shows that a stranger is gone, so it is reported for as long as a silo that has crashed.
@@ -28,10 +29,13 @@ impl Strangers {
         let (Some(own), Some(other)) = (&claimed.history().claim, &now.history().claim) else { return };
         // Whoever takes a silo for dead counts an attempt. Without one, the claim may be an old one from a backup.
         let is_takeover = other.start != own.start && now.history().attempts > claimed.history().attempts;
-        let is_unknown = || other.silo == own.silo || caller.view().silo(&other.silo).is_none();
+        let is_unknown = || !is_peer(caller, other);
         // A member that has just joined may be missing from the view. One that has evicted this silo was right to take the job.
-        let is_member = || !host::is_absent(caller) && holders::own(caller) == *own;
-        if is_takeover && is_unknown() && host::try_refresh_view(caller).await && is_unknown() && is_member()
+        if is_takeover
+            && is_unknown()
+            && host::try_refresh_view(caller).await
+            && is_unknown()
+            && !was_evicted(caller, own)
         {
             let this = Self::of(caller);
             let was_known = this.last().is_some_and(|last| last == other.silo);
@@ -40,6 +44,12 @@ impl Strangers {
                 tracing::warn!(target: quark_core::HANDLER, id = %now.id(), "{}", problem_with(&other.silo));
             }
         }
+    }
+
+    /// Returns true if this silo's own cluster has taken a job from it. The arguments are those of [`check`](Self::check).
+    pub(crate) fn are_ruled_out(caller: &Caller, claimed: &StoredJob, now: &StoredJob) -> bool {
+        claimed.history().claim.as_ref().is_some_and(|own| was_evicted(caller, own))
+            || now.history().claim.as_ref().is_some_and(|other| is_peer(caller, other))
     }
 
     /// Returns the problem for the silo's health.
@@ -51,6 +61,14 @@ impl Strangers {
         let last = self.0.lock().expect("no panic while locked").clone();
         last.filter(|(_, time)| time.elapsed() < REPORTED_FOR).map(|(silo, _)| silo)
     }
+}
+
+fn is_peer(caller: &Caller, holder: &Holder) -> bool {
+    holder.silo != caller.id().as_str() && caller.view().silo(&holder.silo).is_some()
+}
+
+fn was_evicted(caller: &Caller, own_claim: &Holder) -> bool {
+    host::is_absent(caller) || holders::own(caller) != *own_claim
 }
 
 fn problem_with(silo: &str) -> String {

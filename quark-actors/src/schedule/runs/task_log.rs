@@ -7,6 +7,7 @@ use quark_core::host::one_line;
 use quark_core::{Error, ErrorKind};
 
 use crate::letter::StoredError;
+use crate::operation::code::{Hang, StopReason};
 use crate::operation::job::{JobStatus, verdicts};
 use crate::operation::{Delivery, Ending, MAX_CRASHES, Run};
 
@@ -54,12 +55,54 @@ impl<'a> TaskLog<'a> {
         self.run.read(|run| run.history().has_steps)
     }
 
+    fn fails_as_interrupted(&self) -> bool {
+        self.run.context().operations().attempt_policy.fails_if_interrupted()
+            && self.run.read(|run| run.history().interruption.is_some())
+    }
+
     pub(crate) fn begins(&self) {
         self.inform(|| if self.has_steps() { "resumed" } else { "started" }.to_owned());
     }
 
-    pub(crate) fn still_runs(&self, verdict: &Error) {
-        self.warn(&format!("{}; its thread still runs", self.cancellation(verdict)));
+    pub(crate) fn still_runs(&self, hang: &Hang) {
+        self.warn(&format!("{}; its {} still runs", self.stop(hang), self.run.code().carrier()));
+    }
+
+    pub(crate) fn code_given_up(&self, hang: &Hang) {
+        let effect = match self.run.code().is_in_process() {
+            true => "its process is killed",
+            false => "its thread may run on beside the next attempt",
+        };
+        self.warn(&format!("{}; it is given up after its grace, and {effect}", self.stop(hang)));
+    }
+
+    /// Says which code was told to stop, and why.
+    fn stop(&self, Hang { step, reason }: &Hang) -> String {
+        let after =
+            |limit: Option<Duration>| limit.map(|it| format!(" after {}", time(it))).unwrap_or_default();
+        let why = match reason {
+            StopReason::JobTimeout => format!("timed out{}", after(self.run.time_limit())),
+            StopReason::AttemptTimeout => {
+                format!("timed out{}", after(self.run.context().operations().attempt_policy.timeout()))
+            }
+            StopReason::StepTimeout => "timed out".to_owned(),
+            StopReason::Cancelled => "was cancelled".to_owned(),
+            StopReason::LostRace => "lost its race".to_owned(),
+            StopReason::LostClaim => "was taken over by another worker".to_owned(),
+            StopReason::EndOfDrain => "outlasted the drain time".to_owned(),
+            StopReason::Left => "was suspended".to_owned(),
+        };
+        match (step, reason) {
+            (None, _) => why,
+            (Some(step), StopReason::StepTimeout | StopReason::LostRace) => {
+                format!("has a step \"{step}\" that {why}")
+            }
+            (Some(step), _) => format!("{why}, and waits for its step \"{step}\", which has a compensation"),
+        }
+    }
+
+    pub(crate) fn step_lost_process(&self, step: &str, error: &Error) {
+        self.warn(&format!("has a step {step:?} whose process was lost: {}", error.message()));
     }
 
     pub(crate) fn step_timed_out(&self, step: &str, limit: Duration) {
@@ -90,13 +133,18 @@ impl<'a> TaskLog<'a> {
             (Ending::Released, _) if self.run.read(Run::was_withdrawn) => {
                 self.warn("could not begin here, and is left to the next free worker");
             }
-            (Ending::Released, _) if !self.run.has_begun() => {}
+            (Ending::Released, _) if !self.run.has_begun() || self.run.code().has_cut_off_step() => {}
+// The next run only ends the job, and says so.
+(Ending::Released, Some(_)) if self.fails_as_interrupted() => {}
             (Ending::Released, Some(error)) => {
                 self.warn(&format!("failed, and runs again to finish its steps with an undo: {error}"));
             }
             (Ending::Released, _) if self.has_steps() => {
                 self.warn("was interrupted, and resumes on the next worker");
             }
+            (Ending::Released, _) if self.run.max_attempts() == Some(1) => self.warn(
+                "was interrupted, and starts over on the next worker, because a stop uses up no attempt; to prevent that, set if_interrupted to \"fail\"",
+            ),
             (Ending::Released, _) => self.warn("was interrupted, and starts over on the next worker"),
             (Ending::Superseded, _) => {}
         }
@@ -108,7 +156,7 @@ impl<'a> TaskLog<'a> {
         let (name, id) = (self.run.context().name(), self.run.stored_job().id());
         let record = self.run.record(&Ending::GivenUp(error.clone())).unwrap_or_default();
         let what = match error.kind() {
-            ErrorKind::Cancelled => self.cancellation(error),
+            ErrorKind::Cancelled => self.stop(&Hang { step: None, reason: verdicts::stop_reason(error) }),
             _ if record.status() == JobStatus::Failed || record.is_problem => {
                 format!("failed for good: {}", text_of(error))
             }
@@ -124,13 +172,6 @@ impl<'a> TaskLog<'a> {
             self.warn(&format!("{what}; its parent gets that error"));
         } else {
             tracing::info!(target: TASK, "{}", self.line(&what));
-        }
-    }
-
-    fn cancellation(&self, verdict: &Error) -> String {
-        match self.run.time_limit().filter(|_| verdicts::is_timed_out(verdict)) {
-            Some(limit) => format!("timed out after {}", time(limit)),
-            None => "was cancelled".to_owned(),
         }
     }
 }

@@ -94,6 +94,12 @@ class Job(Protocol):
     def set_running(self) -> None: ...
     def begin_code(self) -> bool:
         """Precedes the code of a task. Returns False if that must not run."""
+    def facts(self) -> Optional[Tuple[str, float, int, int, bool, bool]]:
+        """Returns the fields of a `quark.CurrentJob`; None outside of a running job."""
+    def run_in_process(self) -> None:
+        """Says that the task runs in a process of the pool."""
+    def process_ended(self, how: str) -> None:
+        """Charges the end of that process to the running step, or to the job."""
     def leave_thread(self) -> None:
         """Says that the function on this thread is about to return, so that the next job can wait for the thread."""
     def set_timer(self, method: str, every: float, keep_alive: bool) -> None: ...

@@ -7,6 +7,8 @@ from typing import Any
 running: "contextvars.ContextVar[Any]" = contextvars.ContextVar("quark_actor_run", default=None)
 #: The attempt of a job's step to which the running code belongs. It has ``step.id``.
 running_step: "contextvars.ContextVar[Any]" = contextvars.ContextVar("quark_step", default=None)
+#: The direct call of a task to which the running code belongs. It has ``operation_id`` and ``job``.
+direct_call: "contextvars.ContextVar[Any]" = contextvars.ContextVar("quark_direct_call", default=None)
 
 
 def should_step_stop() -> bool:

@@ -11,7 +11,7 @@ from .._quark import Request, Scope
 from . import clock, contexts, logging
 from .around import Surroundings
 from .errors import HandlerFailedError
-from .owner import running_step
+from .owner import direct_call, running_step
 
 #: The request handled by the running code, or the scope of an actor's step that is not a method. Calls inherit its
 #: correlation id and trace and, until it is answered, its deadline and the chain of waiting actors.
@@ -31,16 +31,18 @@ def current_request() -> Optional[Request]:
 
 def operation_id() -> str:
     """Returns an id that is unique in the cluster, and the same in each run of one message, job, step, call with a key or due
-    reminder. Other calls, hooks and timers get a new one, because they are never repeated.
+    reminder. Other calls, hooks, timers and direct calls of a task get a new one, because they are never repeated.
 
     Make keys for nested calls and for other services from it: ``f"{quark.operation_id()}:charge"``.
     """
     found, level = current.get(), running_step.get()
     if level is not None:
         return str(level.step.id)
-    if found is None:
-        raise RuntimeError("operation_id() is available only in the methods of actors and in handlers")
-    return found._operation_id
+    if found is not None:
+        return found._operation_id
+    if (call := direct_call.get()) is None:
+        raise RuntimeError("operation_id() is available only in the methods of actors and in handlers, and while a task runs")
+    return str(call.operation_id)
 
 
 def is_in_handler_of(handler_context: "HandlerContext") -> bool:

@@ -5,7 +5,7 @@ import inspect
 import os
 import sys
 import weakref
-from typing import Any, Callable, Optional
+from typing import Any, Callable, NamedTuple, Optional
 
 from .. import _quark
 from .._actors.base import Actor
@@ -26,6 +26,14 @@ _NO_LIMIT = 10 * 365 * 86_400
 defined: "weakref.WeakValueDictionary[str, Definition]" = weakref.WeakValueDictionary()
 
 
+class AttemptPolicy(NamedTuple):
+    """The options of a task on how its attempts end. The core checks them."""
+
+    attempt_timeout: Optional[Seconds] = None
+    grace: Optional[Seconds] = None
+    if_interrupted: str = "repeat"
+
+
 class Definition:
     """A function as a task. All that :meth:`Task.using` returns share it."""
 
@@ -39,6 +47,7 @@ class Definition:
         keep_jobs: Optional[Seconds],
         on_failure: Any,
         strict: bool = False,
+        attempt_policy: Optional[AttemptPolicy] = None,
     ) -> None:
         _check_function(function)
         self.function: Callable[..., Any] = function
@@ -50,6 +59,9 @@ class Definition:
         self._settings = {} if keep_jobs is None else {"keep_jobs": _checked_keep(keep_jobs)}
         #: The :class:`Task` that handles its failures.
         self.on_failure: Any = None if on_failure is None else _checked_handler(on_failure)
+        self._attempt_policy = attempt_policy or AttemptPolicy()
+        #: The seconds of its ``grace``, if that is set.
+        self.grace = _quark.check_attempt_policy(self._attempt_policy)
         #: The text and the zone of a ``@quark.cron`` above ``@quark.task``.
         self.cron: Optional[tuple[str, Optional[str]]] = None
         #: Its :class:`Task` without options.
@@ -81,6 +93,7 @@ class Definition:
         members = {
             METHOD: self._mark(run),
             "retry_policy": self._retry,
+            "_quark_attempt_policy": self._attempt_policy,
             "_quark_task": self.place,
             "_quark_definition": (_module_name(self.function), self.queue),
             "_quark_on_failure": self.on_failure and self.on_failure.name,

@@ -6,7 +6,7 @@ import functools
 import types
 import typing
 from collections.abc import Coroutine, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Callable, Generic, Optional, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, Optional, TypeVar, overload
 
 from .. import _quark
 from .._actors import messages
@@ -23,7 +23,8 @@ from .._values.messages import shortened
 from .._workflows.jobs import JobHandle, asked
 from .._workflows.step_levels import note_effect
 from . import signalling
-from .definition import METHOD, Definition, defined
+from .current import DirectCall
+from .definition import METHOD, AttemptPolicy, Definition, defined
 from .handles import BlockingJobHandle, TaskHandle
 
 if TYPE_CHECKING:
@@ -76,7 +77,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
 
     def __call__(self, /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> _Returned:
         """Calls the function, here and now."""
-        returned: _Returned = self._definition.function(*values, **names)
+        returned: _Returned = DirectCall.make(self.name, lambda: self._definition.function(*values, **names))
         return returned
 
     def using(
@@ -296,6 +297,9 @@ def task(
     keep_jobs: Optional[Seconds] = None,
     on_failure: "Optional[Task[..., Any]]" = None,
     strict: bool = False,
+    attempt_timeout: Optional[Seconds] = None,
+    grace: Optional[Seconds] = None,
+    if_interrupted: Literal["repeat", "fail"] = "repeat",
 ) -> _Decorator: ...
 def task(
     function: Any = ...,
@@ -308,6 +312,9 @@ def task(
     keep_jobs: Optional[Seconds] = None,
     on_failure: "Optional[Task[..., Any]]" = None,
     strict: bool = False,
+    attempt_timeout: Optional[Seconds] = None,
+    grace: Optional[Seconds] = None,
+    if_interrupted: Literal["repeat", "fail"] = "repeat",
 ) -> Any:
     """Makes a function a task: a job that any worker runs, and that may have :func:`steps <step>`.
 
@@ -325,8 +332,14 @@ def task(
             stays until it is retried or dismissed.
         on_failure: A task that is started with the job's id and error when that fails, is refused or times out.
         strict: The job is held before it runs a new step or wait :meth:`in the past <Step.if_past>`.
+        attempt_timeout: Limits each run, without its durable waits. The retry policy then applies.
+        grace: The time from telling its code to stop to giving it up: by default 2 s in a pool of processes, and five
+            minutes on a thread. If it is set, it also prolongs a worker's stop.
+        if_interrupted: With ``fail``, code that a crash, a stop or ``attempt_timeout`` has cut off does not run again
+            until somebody retries the job.
     """
-    decorator = _Decorator(name, queue, retry, timeout, keep_jobs, on_failure, strict)
+    attempt_policy = AttemptPolicy(attempt_timeout, grace, if_interrupted)
+    decorator = _Decorator(name, queue, retry, timeout, keep_jobs, on_failure, strict, attempt_policy)
     return decorator if function is ... else decorator(function)
 
 

@@ -36,6 +36,10 @@ impl Inner {
         self.verdict.is_given() && self.entries.is_settled() && self.undecided.is_empty()
     }
 
+    fn attempts_step_with_undo(&self) -> bool {
+        self.open.paths().any(|(path, works)| works && self.entries.is_unsettled(path))
+    }
+
     pub(super) fn may_run(&self, path: &StepPath) -> bool {
         !self.verdict.is_given() || self.entries.leads_to_unsettled(path)
     }
@@ -46,7 +50,7 @@ impl Inner {
     /// time: in the order of the journal, and last the one that has ended the job.
     fn may_give_error(&self, step: &StepPath) -> bool {
         let Some(verdict) = &self.verdict.error else {
-            return !self.open.paths().any(|(path, works)| works && self.entries.is_unsettled(path));
+            return !self.attempts_step_with_undo();
         };
         let rank = |path| {
             let (position, error) = self.entries.error_of(path)?;
@@ -95,6 +99,11 @@ impl Journal {
 
     pub(crate) async fn wound_down(&self) {
         self.until(&self.changed, Inner::is_wound_down).await;
+    }
+
+    /// Waits until the running attempts of steps with an undo are stored.
+    pub(crate) async fn undo_attempts_ended(&self) {
+        self.until(&self.changed, |inner| !inner.attempts_step_with_undo()).await;
     }
 
     /// Returns true if the job has a verdict for which it must run again at once, whatever it waits for.

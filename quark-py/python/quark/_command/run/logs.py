@@ -4,20 +4,12 @@ import contextlib
 import faulthandler
 import logging
 import sys
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 
 from ... import _quark
 from .. import output
 
 log = logging.getLogger("quark.run")
-
-#: How the records of `quark.handler` begin that a line of `quark.task` repeats.
-_REPEATED = (
-    "an attempt of a job failed",
-    "a job has failed;",
-    "a job was cancelled or has timed out, but",
-    "a task has timed out,",
-)
 
 
 def set_up(verbose: int, name: str = "") -> logging.Handler:
@@ -49,15 +41,6 @@ def unless_program_configures(verbose: int, name: str) -> Iterator[None]:
             logging.root.addHandler(handler)
 
 
-def follow_tasks(names: Collection[str], verbose: int) -> None:
-    """Has each event of these tasks logged in one line. Starts and successes are for a person who watches."""
+def follow_tasks(verbose: int) -> None:
+    """Has each event of a task logged in one line. Starts and successes are for a person who watches."""
     _quark.log_tasks(verbose > 0 or sys.stderr.isatty())
-
-    def is_new(record: logging.LogRecord) -> bool:
-        if record.name != "quark.handler" or not str(record.msg).startswith(_REPEATED):
-            return True
-        return "actor_type" in vars(record) and vars(record)["actor_type"] not in names
-
-    for handler in logging.root.handlers:
-        if isinstance(handler.formatter, output.LogLines):  # The program's own handlers get all records.
-            handler.addFilter(is_new)

@@ -69,7 +69,7 @@ class Service(NamedTuple):
                 if of_pool is not None:
                     await self._start_pool(life, options, of_pool, pool)
                 settings.tell()
-                logs.follow_tasks({task.name for task in options["tasks"]}, self.verbose)
+                logs.follow_tasks(self.verbose)
                 after_loop.push(functools.partial(_check_exit, life))
                 await life.run()
             await lifespans.aclose()

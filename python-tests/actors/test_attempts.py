@@ -1,0 +1,220 @@
+"""`attempt_timeout`, `grace`, `if_interrupted` and `current_job()`, within one process."""
+
+import asyncio
+import contextlib
+import gc
+import math
+import threading
+from datetime import timedelta
+
+import pytest
+
+import quark
+from support import LIMIT, until
+
+TWICE = quark.Retry(attempts=2, pauses=(0.01, 0.01))
+
+
+@pytest.fixture
+def gate():
+    gate = threading.Event()
+    yield gate
+    gate.set()
+
+
+@pytest.fixture
+def silo(cluster_name, tmp_path):
+    """Makes silos that follow the real clock."""
+    return lambda **options: quark.Silo(
+        membership=f"memory://{cluster_name}", storage=f"sqlite:{tmp_path}/jobs.db", **options
+    )
+
+
+@pytest.mark.parametrize(
+    ("option", "value", "shown"),
+    [
+        *((name, *value) for name in ("attempt_timeout", "grace") for value in [(-1, "-1"), (math.inf, "inf")]),
+        ("attempt_timeout", 0, "0"),
+        ("grace", "60", "'60'"),
+        ("if_interrupted", "skip", '"skip"'),
+        ("if_interrupted", True, "True"),
+    ],
+)
+def test_a_bad_option_is_refused_by_name_and_value(option, value, shown):
+    with pytest.raises((quark.InvalidArgumentError, TypeError), match=f"{option}={shown}"):
+        quark.task(name="mail", **{option: value})(lambda: None)
+
+
+async def test_a_job_knows_itself_in_its_code_its_steps_and_around(silo):
+    seen = []
+
+    @contextlib.contextmanager
+    def around(run):
+        seen.append(quark.current_job())
+        yield
+
+    @quark.task(retry=TWICE)
+    async def mail() -> None:
+        seen.append(job := quark.current_job())
+        if not job.is_last_attempt:
+            raise ConnectionError
+        await quark.step("send", lambda: seen.append(quark.current_job()))
+
+    async with silo(tasks=[mail], around=around):
+        job = await mail.using(priority=7).astart()
+        await job.result(LIMIT)
+        sent = (await job.info()).sent
+    first = quark.CurrentJob(job.id, sent, 7, attempt=1, is_last_attempt=False, was_interrupted=False)
+    second = quark.CurrentJob(job.id, sent, 7, attempt=2, is_last_attempt=True, was_interrupted=False)
+    assert seen == [first] * 2 + [second] * 4
+
+
+async def test_a_direct_call_has_a_stand_in_and_other_code_has_no_job():
+    @quark.task
+    def plain():
+        return quark.current_job(), quark.operation_id()
+
+    @quark.task
+    async def awaited():
+        before = quark.operation_id()
+        await asyncio.sleep(0)
+        assert quark.operation_id() == before
+        return quark.current_job(), before
+
+    jobs, ids = zip(plain(), plain(), await awaited(), *await asyncio.gather(awaited(), awaited()))
+    assert len(set(ids)) == 5 and {(job.attempt, job.was_interrupted) for job in jobs} == {(1, False)}
+    awaited().close()
+    gc.collect()  # A warning of a coroutine that was never awaited would be an error.
+    with pytest.raises(RuntimeError, match="only while a task or a job runs"):
+        quark.current_job()
+
+
+async def test_the_next_attempt_waits_for_the_thread_of_the_last_whose_result_does_not_count(silo, gate):
+    events = []
+
+    @quark.task(retry=TWICE, attempt_timeout=timedelta(seconds=1))
+    def convert() -> int:
+        if (attempt := quark.current_job().attempt) == 1:
+            while not quark.current_request().is_abandoned:
+                gate.wait(0.01)
+            gate.wait(0.3)
+        events.append(attempt)
+        return attempt
+
+    async with silo(tasks=[convert]):
+        assert (await (await convert.astart()).result(LIMIT), events) == (2, [1, 2])
+
+
+async def test_an_attempt_counts_neither_its_waits_nor_its_wait_for_a_slot(silo):
+    @quark.task
+    async def other() -> None:
+        await asyncio.sleep(2.5)
+
+    @quark.task(attempt_timeout=2, if_interrupted="fail")
+    async def flow() -> bool:
+        await quark.step("start", other.astart)
+        for number in range(4):
+            await quark.sleep(f"pause {number}", 0.7)
+        return quark.current_job().was_interrupted
+
+    async with silo(tasks=[flow, other], max_tasks=1):
+        assert await (await flow.astart()).result(LIMIT) is False
+
+
+async def test_an_attempt_timeout_follows_the_clock_of_a_test(quark_cluster):
+    @quark.task(attempt_timeout=3600, retry=quark.Retry(attempts=1))
+    async def stuck() -> None:
+        has_begun.set()
+        await asyncio.Event().wait()
+
+    has_begun = asyncio.Event()
+    async with quark_cluster.silo("a", tasks=[stuck]):
+        job = await stuck.astart()
+        await has_begun.wait()
+        await quark_cluster.advance(hours=2)
+        with pytest.raises(quark.JobFailed, match="TimeoutError.*attempt_timeout=3600"):
+            await job.result(LIMIT)
+
+
+async def test_an_attempt_timeout_waits_for_a_step_with_a_compensation(silo):
+    events = []
+
+    @quark.task
+    def refund() -> None:
+        events.append("refunded")
+
+    async def charge():
+        await asyncio.sleep(1.5)
+        events.append("charged")
+
+    @quark.task(attempt_timeout=1, grace=0, if_interrupted="fail")
+    async def buy() -> None:
+        await quark.step("charge", charge).undo(refund)
+        await quark.step("ship", events.append, "shipped")
+
+    async with silo(tasks=[buy, refund]):
+        with pytest.raises(quark.JobFailed, match="Interrupted"):
+            await (await buy.astart()).result(LIMIT)
+        await until("the refund", lambda: "refunded" in events)
+    assert events == ["charged", "refunded"]
+
+
+@pytest.mark.parametrize("reason", ["timeout", "lost race"])
+async def test_a_job_resumes_without_a_step_that_is_given_up_and_repeats_no_step_beside_it(silo, gate, reason):
+    events = []
+
+    def hang():
+        events.append("hangs")
+        gate.wait()
+
+    async def beside():
+        events.append("beside")
+        await asyncio.sleep(1.5)
+
+    @quark.task(grace=0.1, retry=quark.Retry(attempts=1), if_interrupted="fail")
+    async def flow() -> list:
+        stuck = quark.step("stuck", hang)
+        stuck = stuck.timeout(0.5) if reason == "timeout" else asyncio.wait_for(stuck, 0.5)
+        ends = await asyncio.gather(stuck, quark.step("beside", beside), return_exceptions=True)
+        return [type(end).__name__ for end in ends]
+
+    async with silo(tasks=[flow]):
+        ends = await (await flow.astart()).result(LIMIT)
+        gate.set()
+    assert ends == ["StepFailed" if reason == "timeout" else "TimeoutError", "NoneType"]
+    assert sorted(events) == ["beside", "hangs"]
+
+
+@pytest.mark.parametrize("has_steps", [False, True])
+async def test_a_thread_that_ends_within_its_grace_without_asking_was_not_interrupted(silo, gate, has_steps):
+    events = []
+
+    def work():
+        events.append("work")
+        gate.wait()
+
+    @quark.task(grace=2 * LIMIT, if_interrupted="fail")
+    def export() -> bool:
+        if has_steps:
+            quark.step("work", work).blocking()
+            quark.step("more", int).blocking()
+        else:
+            work()
+        return quark.current_job().was_interrupted
+
+    @quark.task(grace=2 * LIMIT, if_interrupted="fail")
+    async def witness() -> None:
+        events.append("witness")
+        try:
+            await asyncio.Event().wait()
+        finally:
+            gate.set()
+
+    async with silo(tasks=[export, witness], drain=0.1):
+        ids = [(await task.astart()).id for task in (export, witness)]
+        await until("both run", lambda: len(events) == 2)
+    async with silo(tasks=[export, witness]):
+        assert await export.ajob(ids[0]).result(LIMIT) is False
+        with pytest.raises(quark.JobFailed, match="Interrupted: its worker has stopped"):
+            await witness.ajob(ids[1]).result(LIMIT)
+    assert sorted(events) == ["witness", "work"]

@@ -1,0 +1,58 @@
+"""The program of the tests of interruptions."""
+
+import asyncio
+import os
+import signal
+import time
+
+import quark
+from chores import note, noted
+
+
+@quark.task
+def mourn(id: str, error: str) -> None:
+    note(f"mourned {id}")
+
+
+@quark.task(if_interrupted="fail", on_failure=mourn)
+def send_once(number: int, seconds: float) -> None:
+    note(f"began {number}")
+    time.sleep(seconds)
+    note(f"sent {number}")
+
+
+@quark.task(if_interrupted="fail")
+def charge_once() -> None:
+    def charge():
+        note("charging")
+        if not quark.current_job().was_interrupted:
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    quark.step("charge", charge).undo(mourn, "charge", "").blocking()
+
+
+@quark.task(grace=60, retry=quark.Retry(attempts=1))
+def export() -> list:
+    """Ends its clean-up when the test lets it."""
+    job = quark.current_job()
+    if not job.was_interrupted:
+        note("exporting")
+        try:
+            while True:
+                if quark.current_request().is_abandoned:
+                    raise asyncio.CancelledError
+                time.sleep(0.01)
+        finally:
+            note("cleaning up")
+            while "go on" not in noted():
+                time.sleep(0.01)
+            note("cleaned up")
+    return [job.id, job.attempt]
+
+
+@quark.task
+def render() -> None:
+    note(f"rendering {os.getpid()}")
+    while not quark.current_request().is_abandoned:
+        time.sleep(0.05)
+    note(f"told {os.getpid()}")

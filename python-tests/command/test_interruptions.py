@@ -1,0 +1,99 @@
+"""What becomes of a task whose worker is killed, stopped or evicted."""
+
+import collections
+import os
+import signal
+
+import pytest
+
+import mailer
+import quark
+from chores import note, noted
+from quark._silo import stores
+from support import LIMIT
+from workers import POOL, in_folder, wait_until, worker
+
+TASKS, ENDS = (500, 20) if os.environ.get("QUARK_TEST_DEEP") else (60, 4)
+each_pool = pytest.mark.parametrize("pool", [(), POOL], ids=["threads", "processes"])
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    with in_folder(tmp_path, monkeypatch):
+        yield tmp_path
+        stores.close(os.environ["QUARK_STORAGE"])
+
+
+def counted(word):
+    return collections.Counter(line.split()[1] for line in noted() if line.startswith(f"{word} "))
+
+
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize("store", ["sqlite", "redis", "postgres"] if os.environ.get("QUARK_TEST_DEEP") else ["sqlite"])
+def test_through_kills_and_stops_each_task_begins_at_most_once_and_is_done_or_interrupted(store, request, monkeypatch):
+    if store != "sqlite":
+        monkeypatch.setenv("QUARK_STORAGE", request.getfixturevalue(f"{store}_url"))
+    jobs, share = [], TASKS // ENDS
+    for end in range(ENDS):
+        # One task of each round is sure to be cut off.
+        endless = len(jobs) + share // 2
+        numbers = range(len(jobs), len(jobs) + share)
+        jobs += [mailer.send_once.start(number, 3600 if number == endless else number % 5 / 20) for number in numbers]
+        with worker("mailer", "--drain", "0.05", "--max-tasks", "4", *POOL * (end // 2 % 2)) as one:
+            wait_until(lambda endless=endless: counted("began")[str(endless)], "the long task")
+            one.end(signal.SIGTERM if end % 2 else signal.SIGKILL)
+    interrupted = []
+    with worker("mailer"):
+        for number, job in enumerate(jobs):
+            try:
+                job.result(3 * LIMIT)
+                assert counted("sent")[str(number)] == 1
+            except quark.JobFailed as error:
+                assert error.exception_type == "Interrupted" and job.status() == "failed"
+                interrupted.append(job.id)
+        wait_until(lambda: set(counted("mourned")) == set(interrupted), "each on_failure")
+    print(f"{len(jobs) - len(interrupted)} done, {len(interrupted)} interrupted")
+    assert set(counted("began").values()) == {1} and ENDS <= len(interrupted) < TASKS
+
+
+@each_pool
+def test_a_step_with_a_compensation_is_not_repeated_after_a_crash_until_somebody_retries_its_job(pool):
+    with worker("mailer", *pool):
+        job = mailer.charge_once.start()
+        wait_until(noted, "the charge")
+        with worker("mailer"):
+            with pytest.raises(quark.JobFailed, match="Interrupted"):
+                job.result(2 * LIMIT)
+            assert (noted(), job.info().doubts) == (["charging"], ("charge",))
+            job.retry()
+            job.result(LIMIT)
+            assert noted() == ["charging"] * 2
+
+
+@each_pool
+def test_a_grace_prolongs_a_stop_which_keeps_the_claim_and_uses_up_no_attempt(pool):
+    with worker("mailer", "--drain", "0.1", *pool) as first:
+        job = mailer.export.start()
+        wait_until(noted, "the task")
+        first.process.send_signal(signal.SIGTERM)
+        wait_until(lambda: "cleaning up" in noted(), "the end of the drain time")
+        with worker("mailer"):
+            mailer.send_once.start(1, 3).result(LIMIT)  # Longer than a stop waits without a grace.
+            assert (job.status(), first.process.poll()) == ("running", None)
+            note("go on")
+            assert job.result(LIMIT) == [job.id, 1] and "cleaned up" in noted()
+        first.wait_for('export was interrupted.* set if_interrupted to "fail"')
+        assert first.process.wait(LIMIT) == 0
+
+
+def test_an_evicted_worker_tells_its_copy_of_a_task_to_stop(redis_url, monkeypatch):
+    monkeypatch.setenv("QUARK_STORAGE", redis_url)
+    # Two others can confirm that it is silent, without a wait for its row to expire.
+    with worker("mailer") as frozen:
+        mailer.render.start()
+        wait_until(noted, "the task")
+        with worker("mailer"), worker("mailer"):
+            frozen.process.send_signal(signal.SIGSTOP)
+            wait_until(lambda: len(counted("rendering")) == 2, "the takeover")
+            frozen.process.send_signal(signal.SIGCONT)
+            assert wait_until(lambda: counted("told"), "its stop") == {str(frozen.process.pid): 1}

@@ -1,0 +1,100 @@
+"""The job to which the running code belongs, and its stand-in in a direct call of a task."""
+
+import contextlib
+import dataclasses
+import inspect
+import secrets
+import weakref
+from collections.abc import Coroutine, Iterator
+from datetime import datetime, timezone
+from typing import Any, Callable
+
+from .._actors.interleaving import View
+from .._runtime.clock import now
+from .._runtime.owner import direct_call, running
+
+
+@dataclasses.dataclass(frozen=True)
+class CurrentJob:
+    """The job whose code runs. Returned by :func:`current_job`."""
+
+    #: The id of its handle.
+    id: str
+    #: When it was started.
+    sent: datetime
+    priority: int
+    #: 1, plus its runs that have failed, crashed or asked to run later. A step counts its own attempts.
+    attempt: int
+    #: Whether its retry policy allows no attempt after this one.
+    is_last_attempt: bool
+    #: Whether a crash, a stop or ``attempt_timeout`` has cut off any earlier run.
+    was_interrupted: bool
+
+
+CurrentJob.__module__ = "quark"
+
+
+def current_job() -> CurrentJob:
+    """Returns the job to which the running code belongs, also within its steps and in ``around``.
+
+    A task that is called directly, as in a unit test, gets a stand-in with one attempt.
+    """
+    if (job := _native_job()) is not None and (facts := job.facts()) is not None:
+        id, sent, *others = facts
+        return CurrentJob(id, datetime.fromtimestamp(sent, timezone.utc), *others)
+    if (call := direct_call.get()) is None:
+        raise RuntimeError("current_job() is available only while a task or a job runs")
+    stand_in: CurrentJob = call.job
+    return stand_in
+
+
+def _native_job() -> Any:
+    owner = running.get()
+    view = owner.ticket._view if getattr(owner, "ticket", None) is not None else owner
+    return view.job if isinstance(view, View) and view.job.is_job else None
+
+
+class DirectCall:
+    """One call of a task as a plain function."""
+
+    def __init__(self, task: str) -> None:
+        self.operation_id = secrets.token_hex(16)
+        id = f"{task}:direct:{self.operation_id}"
+        self.job = CurrentJob(id, now(), priority=0, attempt=1, is_last_attempt=True, was_interrupted=False)
+
+    @classmethod
+    def make(cls, task: str, function: Callable[[], Any]) -> Any:
+        """Calls the function of a task. Within a job, it is a part of that job."""
+        if _native_job() is not None:
+            return function()
+        call = cls(task)
+        with call._entered():
+            returned = function()
+        return call._around(returned) if inspect.iscoroutine(returned) else returned
+
+    @contextlib.contextmanager
+    def _entered(self) -> Iterator[None]:
+        before = direct_call.get()
+        direct_call.set(self)
+        try:
+            yield
+        finally:
+            # A coroutine may be closed in another context, where a token would be refused.
+            if direct_call.get() is self:
+                direct_call.set(before)
+
+    def _around(self, inner: Coroutine[Any, Any, Any]) -> Coroutine[Any, Any, Any]:
+        async def awaited() -> Any:
+            with self._entered():
+                return await inner
+
+        outer = awaited()
+        outer.__name__, outer.__qualname__ = inner.__name__, inner.__qualname__
+        # If the outer coroutine is cancelled before it begins, the inner one must not warn that it was never awaited.
+        weakref.finalize(outer, _close_unless_begun, inner)
+        return outer
+
+
+def _close_unless_begun(coroutine: Coroutine[Any, Any, Any]) -> None:
+    if inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
+        coroutine.close()
