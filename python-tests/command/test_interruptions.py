@@ -9,6 +9,7 @@ import pytest
 import mailer
 import quark
 from chores import note, noted
+from command_for_tests import run
 from quark._silo import stores
 from support import LIMIT
 from workers import POOL, in_folder, wait_until, worker
@@ -65,7 +66,9 @@ def test_a_step_with_a_compensation_is_not_repeated_after_a_crash_until_somebody
             with pytest.raises(quark.JobFailed, match="Interrupted"):
                 job.result(2 * LIMIT)
             assert (noted(), job.info().doubts) == (["charging"], ("charge",))
-            job.retry()
+            store = "--storage", os.environ["QUARK_STORAGE"]
+            assert job.id in run("jobs", "list", "--status", "failed", "--error", "Interrupted", *store).stdout
+            assert run("jobs", "retry", job.id, *store).returncode == 0
             job.result(LIMIT)
             assert noted() == ["charging"] * 2
 

@@ -186,7 +186,7 @@ async def a_task_that_must_not_run_twice_fails_when_it_is_cut_off_until_somebody
     with pytest.raises(quark.JobFailed, match="Interrupted: the attempt took longer than attempt_timeout=1;"):
         await job.result()
     assert stage.runs.take() == "1"
-    await job.retry()
+    await asyncio.to_thread(Admin(stage.url, stage.cluster).jobs("fragile").retry)
     assert await job.result() and len(stage.runs.take()) == 1
 
 

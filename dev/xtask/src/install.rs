@@ -19,7 +19,7 @@ const TEMPLATES: [(&str, &str); 5] = [
 ];
 
 /// Files that are installed unchanged, except for links in Markdown pages.
-const FILES: [(&str, &str); 83] = [
+const FILES: [(&str, &str); 84] = [
     ("include/quark.h", "include/quark.h"),
     ("include/quark.hpp", "include/quark.hpp"),
     ("include/quark/bytes.hpp", "include/quark/bytes.hpp"),
@@ -87,6 +87,7 @@ const FILES: [(&str, &str); 83] = [
     ("docs/STATE.md", "share/doc/quark/STATE.md"),
     ("docs/STORES.md", "share/doc/quark/STORES.md"),
     ("docs/STREAMING.md", "share/doc/quark/STREAMING.md"),
+    ("docs/ATTEMPTS.md", "share/doc/quark/ATTEMPTS.md"),
     ("docs/TASKS.md", "share/doc/quark/TASKS.md"),
     ("docs/TESTING.md", "share/doc/quark/TESTING.md"),
     ("docs/THROTTLING.md", "share/doc/quark/THROTTLING.md"),

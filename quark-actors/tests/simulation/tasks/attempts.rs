@@ -68,7 +68,7 @@ impl Starter<'_> {
                 _ => return Err(format!("try {tries} of {name} {piece} has ended with {result:?}")),
             }
             self.book.run.count(Situation::InterruptedTask);
-            job.retry().await.map_err(|error| format!("retry: {error}"))?;
+            job.retry(false).await.map_err(|error| format!("retry: {error}"))?;
         }
         Ok(())
     }
