@@ -16,6 +16,7 @@ from typing import Any, Awaitable, Callable, ContextManager, Dict, Iterator, Lis
 import quark
 from purchases import CUSTOMERS, ITEMS, TIMEOUT, Book, Parcel, Purchase, Wish, outcome_of
 from quark import _quark
+from quark._runtime.owner import running
 from silo import Load, Record, follow_commands, log_to_stderr, now, queues, start
 from tables import NotingPurchase, Tables
 
@@ -26,6 +27,8 @@ OUTBOX_LOOK = 12
 SHORT, LONG = 0.3, 12
 #: Most silos do that sooner by one of these factors, so that children, slots and approvals often come in that instant.
 HASTE = [1, 33, 500, 1000]
+#: The pool finds the tasks by this name.
+TASKS: List[Any] = []
 
 
 class Plan:
@@ -73,7 +76,8 @@ class Facts:
 
 
 def incarnation(silo: Any) -> int:
-    return next((info.incarnation for info in silo.silos() if info.silo_id == silo.silo_id), 0)
+    """A process of the pool has only the native half of its silo."""
+    return next((info.incarnation for info in silo._native.silos() if info.silo_id == silo._native.id), 0)
 
 
 @contextlib.contextmanager
@@ -91,18 +95,27 @@ def noted(record: Record, what: str, attempt: int, where: str, failures: int) ->
 
 
 class Tasks:
-    """A task without steps, and one that has it as a child, and waits for a signal. Each returns the names of its runs."""
+    """A task without steps, one with blocking steps, and one that has the first as a child, and waits for a signal. Each returns the names of its runs."""
 
     def __init__(self, record: Record, life: str) -> None:
         self.silo: Any = None
 
+        def work(order: str, part: str) -> str:
+            plan, current = Plan(order), quark.current_step() or quark.current_request()
+            assert current is not None
+            with noted(record, f"{order} {part}", current.attempt, f"{life} {incarnation(running.get().actor.silo)}", plan.failures) as run:
+                time.sleep(plan.slow / 3)
+            return run
+
         @quark.task(retry=quark.Retry())
         def errand(order: str, part: str) -> List[str]:
-            plan, request = Plan(order), quark.current_request()
-            assert request is not None
-            with noted(record, f"{order} {part}", request.attempt, f"{life} {incarnation(self.silo)}", plan.failures) as run:
-                time.sleep(plan.slow / 3)
-            return [run]
+            return [work(order, part)]
+
+        @quark.task(retry=quark.Retry())
+        def tour(order: str, part: str) -> List[str]:
+            there = quark.step("there", work, order, f"{part}-there").blocking()
+            quark.sleep("rest", Plan(order).cooling).blocking()
+            return [there, quark.step("back", work, order, f"{part}-back").blocking()]
 
         @quark.task(retry=quark.Retry())
         async def approval(order: str) -> List[str]:
@@ -110,7 +123,7 @@ class Tasks:
             await quark.step("take", self.silo.actor(Stock, Plan(order).item).enter, order, "taken", await quark.until("count"))
             return before + await quark.step("after", errand, order, "after")
 
-        self.errand, self.approval = errand, approval
+        self.errand, self.tour, self.approval = errand, tour, approval
 
 
 async def insisting(request: Callable[[], Awaitable[Any]]) -> Any:
@@ -215,7 +228,7 @@ class Orders(Load):
 
     async def _start_task(self, call: str) -> None:
         options: Dict[str, Any] = {"idempotency_key": call, "priority": random.randint(-1, 1), "delay": random.choice([0, 0, 2])}
-        plan, errand, approval = Plan(call), self._tasks.errand.using(**options), self._tasks.approval.using(id=call, **options)
+        plan, errand, approval = Plan(call), random.choice([self._tasks.errand, self._tasks.tour]).using(**options), self._tasks.approval.using(id=call, **options)
         if plan.approved_after in (None, 30):
             self._started[call] = await insisting(functools.partial(errand.astart, call, "alone"))
             return
@@ -283,9 +296,21 @@ async def note_incarnations(silo: Any, record: Record, life: str) -> None:
         await asyncio.sleep(0.1)
 
 
-async def main(storage: str, role: str, silo_id: str, number: str, url: str, cluster: str, host: str, ledger: str, rate: str) -> None:
-    record, life = Record(ledger), f"{silo_id}:{number}"
+def main(storage: str, role: str, silo_id: str, number: str, url: str, cluster: str, host: str, ledger: str, rate: str) -> None:
+    """Two of three lives of a silo have a pool of processes."""
+    record, life, pool = Record(ledger), f"{silo_id}:{number}", None
     os.environ["QUARK_TEST_HASTE"] = str(random.Random(life).choice(HASTE))
+    tasks = Tasks(record, life)
+    TASKS.extend([tasks.errand, tasks.tour, tasks.approval])
+    if role == "silo" and random.Random(f"pool {life}").randrange(3) and tuple(map(int, quark.__version__.split(".")[:2])) >= (0, 5):
+        from pooled import Processes
+
+        pool = Processes("__main__:TASKS")
+        print(f"{life} has a pool", file=sys.stderr)
+    asyncio.run(serve(storage, role, silo_id, life, url, cluster, host, record, rate, tasks, pool))
+
+
+async def serve(storage: str, role: str, silo_id: str, life: str, url: str, cluster: str, host: str, record: Record, rate: str, tasks: Tasks, pool: Any) -> None:
     tables = Tables(storage, cluster) if storage.startswith("postgres") else None
     if tables:
         await tables.open()
@@ -293,9 +318,8 @@ async def main(storage: str, role: str, silo_id: str, number: str, url: str, clu
         await tables.create()
     purchase = functools.partial(NotingPurchase, record, tables) if tables else functools.partial(Purchase, record)
     actors = [functools.partial(Order, record, life), purchase, Parcel, Stock, Account]
-    tasks = Tasks(record, life)
     os.environ.update(QUARK_STORAGE=storage, QUARK_CLUSTER=cluster)
-    node = tasks.silo = await start(role, silo_id, url, cluster, host, actors=actors, tasks=[tasks.errand, tasks.approval], storage=storage)
+    node = tasks.silo = await start(role, silo_id, url, cluster, host, pool, actors=actors, tasks=TASKS, storage=storage)
     load = Orders(node, record, life, tables, tasks)
     if role == "client":
         return await follow_commands(node, load, rate, functools.partial(load.read, storage, cluster))
@@ -303,7 +327,9 @@ async def main(storage: str, role: str, silo_id: str, number: str, url: str, clu
     noting = asyncio.ensure_future(note_incarnations(node, record, life))
     await follow_commands(node, load, rate)
     noting.cancel()
+    if pool is not None:
+        pool.close()
 
 
 log_to_stderr()
-asyncio.run(main(*sys.argv[1:]))
+main(*sys.argv[1:])

@@ -118,7 +118,7 @@ class Load:
         asyncio.get_running_loop().call_later(random.uniform(0, 0.05), task.cancel)
 
 
-async def start(role: str, silo_id: str, url: str, cluster: str, host: str, **serves: Any) -> Any:
+async def start(role: str, silo_id: str, url: str, cluster: str, host: str, pool: Any = None, **serves: Any) -> Any:
     """Starts a silo or a client. `serves` holds the silo's handlers, or its actors and storage."""
     # These variables are set by `src/security.rs`.
     security: Dict[str, Any] = {}
@@ -133,6 +133,8 @@ async def start(role: str, silo_id: str, url: str, cluster: str, host: str, **se
         node = quark.Silo(silo_id, membership=url, cluster=cluster, **options)
     else:
         node = quark.Client(membership=url, cluster=cluster, allow_plaintext=True, **security)
+    if pool is not None:
+        await pool.attach(node)
     await node.start()
     print("ready", node.endpoint if role == "silo" else "-", flush=True)
     return node
