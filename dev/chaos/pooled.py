@@ -19,7 +19,7 @@ class Processes:
         self._keeper = start_method.start_keeper("fork", Program([target]), recipe, own=set())
 
     async def attach(self, silo: Any) -> None:
-        self._pool = Pool(self._keeper, silo, _SLOTS, max_memory=None, on_broken=os.abort)
+        self._pool = Pool(self._keeper, silo, _SLOTS, max_memory=None, grace=0, on_broken=os.abort)
         problem = await asyncio.to_thread(self._pool.problem_of_start)
         assert problem is None, problem
         silo._context.pool = self._pool.run

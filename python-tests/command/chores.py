@@ -208,6 +208,20 @@ def dies_in_step() -> str:
     return "booked"
 
 
+def clean_up_slowly():
+    """Takes longer than the pool's default grace."""
+    time.sleep(3)
+    note(f"cleaned up in {os.getpid()}")
+
+
+@quark.task
+def is_suspended() -> None:
+    try:
+        quark.sleep("pause", 3600).blocking()
+    finally:
+        clean_up_slowly()
+
+
 @quark.task(timeout=0.2)
 def hangs() -> None:
     time.sleep(3600)

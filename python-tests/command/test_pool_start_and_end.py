@@ -141,6 +141,27 @@ def test_a_process_joins_its_threads_flushes_and_runs_only_its_own_exit_function
     assert ("shop uses atexit" in one.text) == is_fork
 
 
+PATIENT = """\
+@quark.task(grace=600)
+def upload() -> None:
+    def after_main_thread():
+        threading.main_thread().join()
+        time.sleep(4)
+        pathlib.Path("uploaded").touch()
+
+    threading.Thread(target=after_main_thread).start()
+"""
+
+
+def test_a_grace_gives_a_replaced_process_more_time_also_if_its_worker_stops():
+    @quark.external_task
+    def upload() -> None: ...
+
+    with worker(PATIENT, words=["--max-memory", "1MB"]) as one:
+        upload.start().result(LIMIT)
+        assert one.end(signal.SIGTERM) == 0 and Path("uploaded").exists()
+
+
 def test_a_worker_that_adopts_orphans_like_process_1_keeps_no_zombies():
     subreaper = "import ctypes; ctypes.CDLL(None).prctl(36, 1, 0, 0, 0)"
     with worker("", before=subreaper, words=["--max-memory", "1MB"]):

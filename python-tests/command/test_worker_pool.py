@@ -55,6 +55,15 @@ def test_the_timeout_of_a_step_or_the_end_of_its_process_counts_against_the_step
         one.wait_for("the pool does not contain `async` tasks, nor their steps: runs_tool")
 
 
+def test_a_suspension_lets_a_slow_finally_end_and_keeps_the_process():
+    with worker(*POOL, "--max-tasks", "1"):
+        pid = chores.pid.start().result(LIMIT)
+        job = chores.is_suspended.start()
+        wait_until(lambda: chores.noted() or not lives(pid), "the end of the run")
+        wait_until(lambda: job.status() == "waiting", "the suspension")
+        assert chores.noted() == [f"cleaned up in {pid}"] and lives(pid)
+
+
 def test_the_end_of_a_process_fails_only_its_attempt():
     with worker(*POOL, "--max-tasks", "2") as one:
         neighbour = chores.troubled.start("sleep")

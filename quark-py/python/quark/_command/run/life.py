@@ -57,6 +57,7 @@ class Life:
         self._storage = options.get("storage") or "memory://"
         self.has_lasting_store = not (isinstance(self._storage, str) and self._storage.startswith("memory:"))
         self._tasks = [task.name for task in options["tasks"]]
+        self.longest_grace: float = max((task._definition.grace or 0 for task in options["tasks"]), default=0)
         self._leave = asyncio.Event()
         self._signalled_at: Optional[float] = None
         self._has_given_up = self._had_tasks = False
@@ -97,7 +98,8 @@ class Life:
             signal.signal(number, self._signalled)  # Runs even while a method blocks the loop.
         if supervisor is not None:
             loop.add_reader(supervisor, self._hear, supervisor)
-            self._tell(f"{DRAIN}{self.silo._drain:f} ")
+            # One grace is for the tasks that are cut off, and one for the end of the pool's processes.
+            self._tell(f"{DRAIN}{self.silo._drain + 2 * self.longest_grace:f} ")
         starting, leaving = asyncio.ensure_future(self._start()), asyncio.ensure_future(self._leave.wait())
         try:
             await asyncio.wait([starting, leaving], return_when=asyncio.FIRST_COMPLETED)

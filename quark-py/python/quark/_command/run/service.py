@@ -95,7 +95,7 @@ class Service(NamedTuple):
         if outside:
             logs.log.warning("the pool does not contain `async` tasks, nor their steps: %s", ", ".join(outside))
         on_broken = functools.partial(life.give_up, "the keeper of the pool has ended")
-        pool = Pool(of_pool, life.silo, options.get("max_tasks") or _DEFAULT_MAX_TASKS, self.max_memory, on_broken)
+        pool = Pool(of_pool, life.silo, options.get("max_tasks") or _DEFAULT_MAX_TASKS, self.max_memory, life.longest_grace, on_broken)
         stack.callback(pool.close)
         if (problem := await asyncio.to_thread(pool.problem_of_start)) is not None:
             raise OSError(f"{problem} (hint: each process enters the lifespans and, unless it is a fork, repeats the import; see --pool fork)")

@@ -2,7 +2,7 @@
 
 1. A child runs one task at a time, on its main thread, with the ordinary `Runner`. The native objects of the job
    stay in the worker, and the child calls them through a socket. So it has no connection to the store.
-2. A timeout or a cancellation raises ``CancelledError`` in the child, and a little later kills its process group.
+2. Code that the native job tells to stop gets ``CancelledError``. If it is given up, its process group is killed.
 3. The end of a child fails only its attempt. One that was interrupted, or has grown too much, is replaced.
 4. A keeper starts the children, and ends them with the worker, however that ends.
 
@@ -30,13 +30,22 @@ log = logging.getLogger("quark.task")
 
 
 class Pool:
-    """The children of one worker. `max_memory` is in bytes. `on_broken` is called if the keeper has ended."""
+    """The children of one worker. `max_memory` is in bytes. `on_broken` is called if the keeper has ended.
+
+    `grace` is the longest that a task has set, or 0. A child has that time for its own end.
+    """
 
     def __init__(
-        self, keeper: Keeper, silo: Any, size: int, max_memory: Optional[int], on_broken: Callable[[], object]
+        self,
+        keeper: Keeper,
+        silo: Any,
+        size: int,
+        max_memory: Optional[int],
+        grace: float,
+        on_broken: Callable[[], object],
     ) -> None:
         self._keeper, self._size, self._max_memory, self._on_broken = keeper, size, max_memory, on_broken
-        self._loop = asyncio.get_running_loop()
+        self._grace, self._loop = grace, asyncio.get_running_loop()
         variables = {name: value for name, value in os.environ.items() if name.startswith("QUARK_")}
         self._welcome = Welcome(silo._native, silo._context.store, variables, dict(environment.defaults))
         self._lock = threading.Lock()
@@ -57,7 +66,7 @@ class Pool:
 
     def problem_of_start(self) -> Optional[str]:
         """Waits until the first children can run tasks. Returns why one cannot."""
-        return next((f"a process of the pool {child.end(0)}" for child in self._idle[:] if not child.is_ready()), None)
+        return next((f"a process of the pool {child.kill()}" for child in self._idle[:] if not child.is_ready()), None)
 
     def run(self, runner: Runner, job: Job) -> Optional[Job]:
         """Runs a task, on the thread that would otherwise run its code. Returns the next job, as `Runner` does."""
@@ -68,7 +77,7 @@ class Pool:
             job.advise(_PAUSE)
             return job.fail(f"no process could be started for it: {error}")
         try:
-            return child.run(runner, job)
+            return child.run(runner, job, self._grace)
         finally:
             self._put_back(child, runner.actor_type)
 
@@ -81,7 +90,7 @@ class Pool:
                 self._busy.add(child)
             if child.is_ready():
                 return child
-            ending = child.end(0)
+            ending = child.kill()
             with self._lock:
                 self._busy.remove(child)
             if is_new:
@@ -99,7 +108,7 @@ class Pool:
             has_room = not self._is_closed and len(self._idle) + len(self._busy) < self._size
             if has_room and not is_too_large and child.is_ready():
                 return self._idle.append(child)
-            child.retire()
+            child.retire(self._grace)
             self._retired = [one for one in (*self._retired, child) if not one.has_ended]
             if has_room:
                 try:
@@ -114,8 +123,8 @@ class Pool:
             self._is_closed = True
             idle, busy, self._idle = self._idle + self._retired, list(self._busy), []
         for child in busy:
-            child.end(0)
+            child.kill()
         for child in idle:
-            child.retire()
+            child.retire(self._grace)
         for child in idle:
-            child.end()
+            child.wait()

@@ -12,9 +12,10 @@ import time
 from typing import Any, Optional
 
 from ...._host.lifecycle import Job, Runner
+from ...._runtime.errors import CallCancelledError
 from ...._runtime.event_loop import bridge
 from . import shared
-from .attempt import GRACE, Attempt
+from .attempt import Attempt
 from .channel import Broken, Channel
 from .keeper import Keeper
 from .messages import (
@@ -22,7 +23,6 @@ from .messages import (
     Begin,
     Begun,
     Call,
-    Ending,
     FromChild,
     Get,
     JoinTransaction,
@@ -35,7 +35,7 @@ from .messages import (
 
 #: The seconds between two looks at a child that has a task, and at one that has none.
 _BUSY_LOOK, _IDLE_LOOK = 0.05, 0.5
-#: The seconds that a child without a task has to leave its lifespans.
+#: The least seconds that a child without a task has to leave its lifespans, join its threads and flush.
 _LAST_WAIT = 3.0
 
 
@@ -58,6 +58,9 @@ class Child:
         self._channel = self._channel_of(main)
         self._attempt: Optional[Attempt] = None
         self._is_running = self._has_started = self._is_interrupted = False
+        #: Keeps a look at one task from hitting the next.
+        self._look_lock = threading.Lock()
+        #: The end of the time that a retired child has.
         self._kill_at = math.inf
         self._ended = threading.Event()
         self._death = ""
@@ -79,31 +82,34 @@ class Child:
     def has_ended(self) -> bool:
         return self._ended.is_set()
 
-    def run(self, runner: Runner, job: Job) -> Optional[Job]:
+    def run(self, runner: Runner, job: Job, grace: float) -> Optional[Job]:
         """Runs a task. If that was interrupted, it ends only after the child and its subprocesses."""
         attempt = self._attempt = Attempt(runner, job)
-        ending: Optional[Ending] = None
-        self._is_running = True
+        self._is_running, has_reported = True, False
         with contextlib.suppress(Broken):
             self._channel.send(_order_for(runner.actor_type, job))
             ready = self._serve(self._channel)
-            ending, self.memory = ready.ending, ready.memory
-        self._is_running = False
-        if ending is None or self._is_interrupted:
-            self.retire(GRACE)
-            self.end()
-        has_outlasted = time.monotonic() > self._kill_at
-        return attempt.end(ending, "has closed its socket to the worker" if has_outlasted else self._death)
+            with self._look_lock:
+                has_reported, self.memory = attempt.report(ready.ending), ready.memory
+                self._is_running = self._is_interrupted or not has_reported
+        if self._is_running:
+            self.retire(grace if has_reported else 0)
+            self.wait()
+        return attempt.end(self._death)
 
-    def retire(self, time_left: float = _LAST_WAIT) -> None:
+    def retire(self, grace: float) -> None:
         """Tells it to end, and has it killed if that takes too long."""
-        self._kill_at = min(self._kill_at, time.monotonic() + time_left)
+        self._kill_at = min(self._kill_at, time.monotonic() + max(grace, _LAST_WAIT))
         self._channel.interrupt()
 
-    def end(self, time_left: Optional[float] = None) -> str:
-        """Waits for its end, and returns how that came. With `time_left`, it is killed after so many seconds."""
-        if time_left is not None and not self._ended.wait(time_left):
+    def kill(self) -> str:
+        """Returns how it has ended."""
+        if not self.has_ended:
             self._leash.kill()
+        return self.wait()
+
+    def wait(self) -> str:
+        """Returns how it has ended."""
         self._ended.wait()
         return self._death
 
@@ -136,6 +142,8 @@ class Child:
             except Broken:
                 raise
             except Exception as error:
+                if isinstance(error, CallCancelledError) and self._attempt is not None:
+                    self._attempt.note_cancelled_call()
                 channel.send(Answer(error=error))
             del message  # A native object may hold its job.
 
@@ -143,7 +151,7 @@ class Child:
         if isinstance(question, Get):
             return getattr(question.native, question.attribute)
         if isinstance(question, Call):
-            return self._call(question)
+            return question.make()
         if isinstance(question, Begin):
             return asyncio.run_coroutine_threadsafe(self._begin(question.call), self._loop).result()
         assert self._attempt is not None, "only a task takes turns"
@@ -153,11 +161,8 @@ class Child:
             return self._attempt.join_transaction(question.turn)
         return self._attempt.proceed(question.job)
 
-    def _call(self, call: Call, *first: object) -> Any:
-        return call.make(*first) if self._attempt is None else self._attempt.call(call, *first)
-
     async def _begin(self, call: Call) -> Optional[Begun]:
-        result = self._call(call, bridge())
+        result = call.make(bridge())
         if isinstance(result, tuple):
             return Begun(shared.Pending(*result), has_handle=True)
         return None if result is None else Begun(shared.Pending(result, result), has_handle=False)
@@ -170,7 +175,7 @@ class Child:
         with self._door, selectors.PollSelector() as selector:
             selector.register(self._door, selectors.EVENT_READ)
             selector.register(self._leash, selectors.EVENT_READ)
-            was_over = False
+            told: Optional[Attempt] = None
             while True:
                 is_idle = not self._is_running and self._kill_at == math.inf
                 ready = [key.fileobj for key, _ in selector.select(_IDLE_LOOK if is_idle else _BUSY_LOOK)]
@@ -178,11 +183,13 @@ class Child:
                     break
                 if ready and not self._let_in():
                     selector.unregister(self._door)
-                was_over = self._look(was_over)
-        self._death = _described(self._leash.wait())
+                with self._look_lock:
+                    told = self._look(told)
+        code, has_outlasted = self._leash.wait(), time.monotonic() > self._kill_at
+        self._death = "has closed its socket to the worker" if has_outlasted else _described(code)
         self._channel.interrupt()
         if self._attempt is not None:
-            self._attempt.abandon(self._death)
+            self._attempt.abandon(self._death, list(self._objects.values()))
         self._objects.clear()
         self._ended.set()
 
@@ -197,17 +204,17 @@ class Child:
             return bool(said)
         return False
 
-    def _look(self, was_over: object) -> Any:
-        """Returns the attempt if it should end. It gets the time until the next look to find that out by itself."""
-        attempt = self._attempt
-        if time.monotonic() > self._kill_at:
+    def _look(self, told: Optional[Attempt]) -> Optional[Attempt]:
+        """Returns the attempt if it is told to stop. Until the next look, it may learn that from a step."""
+        attempt = self._attempt if self._is_running else None
+        if time.monotonic() > self._kill_at or (attempt is not None and attempt.is_given_up):
+            self._is_interrupted = True
             self._leash.kill()
-        if attempt is None or not self._is_running or not attempt.is_over():
+        if attempt is None or self._is_interrupted or not attempt.needs_interruption:
             return None
-        if was_over is attempt and not self._is_interrupted:
-            self._is_interrupted, self._kill_at = True, time.monotonic() + GRACE
-            if not attempt.knows_of_cancellation:
-                self._leash.interrupt()
+        if attempt is told:
+            self._is_interrupted = True
+            self._leash.interrupt()
         return attempt
 
 
