@@ -24,6 +24,7 @@ class Link:
         #: The references whose stand-ins are gone.
         self._dropped = collections.deque[int]()
         self._is_in_call = self._is_in_task = self._owes_interruption = self.is_interrupted = False
+        self._knows_of_stop = False
         self._pid = os.getpid()
         os.register_at_fork(after_in_child=self._close)
 
@@ -47,13 +48,18 @@ class Link:
         self._send(self._main, ready)
         task = self._main.receive(RunTask)
         stand_ins.remember_constants(task)
-        self._is_in_task = True
+        self._knows_of_stop, self._is_in_task = False, True
         return task
+
+    def note_known_stop(self) -> None:
+        """The task has asked whether it must stop. An exception would now only break its clean-up."""
+        if threading.current_thread() is threading.main_thread():
+            self._knows_of_stop = True
 
     def interrupt(self, number: int, frame: object) -> None:
         """Handles the signal. An exception within a call would leave its answer in the channel."""
         if self._is_in_task:
-            self.is_interrupted = self._owes_interruption = True
+            self.is_interrupted, self._owes_interruption = True, not self._knows_of_stop
             if not self._is_in_call:
                 self._raise_interruption()
 

@@ -22,6 +22,7 @@ class Worker(Protocol):
     @property
     def is_interrupted(self) -> bool: ...
     def ask(self, question: Question) -> Any: ...
+    def note_known_stop(self) -> None: ...
     def drop(self, number: int) -> None: ...
 
 
@@ -57,6 +58,12 @@ class _Attribute:
 
 class _Request(StandIn):
     payload: bytes
+
+    @property
+    def is_abandoned(self) -> bool:
+        if is_abandoned := bool(self._worker.ask(Get(self, "is_abandoned"))):
+            self._worker.note_known_stop()
+        return is_abandoned
 
     def view(self) -> memoryview:
         return memoryview(self.payload)
