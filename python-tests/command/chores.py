@@ -128,6 +128,17 @@ def nests() -> int:
     return quark.step("outer", outer).blocking()
 
 
+@quark.task(retry=ONCE)
+def polls_in_step() -> None:
+    def book() -> None:
+        while not quark.current_request().is_abandoned:
+            time.sleep(0.01)
+        note(quark.current_job().id)
+        raise TimeoutError
+
+    quark.step("book", book).timeout(0.1).undo(pid).blocking()
+
+
 @quark.task
 def logs() -> None:
     logging.getLogger("chores").info("a line of the program")

@@ -62,6 +62,13 @@ def test_an_async_step_has_steps_of_its_own():
     assert chores.nests.start().result(LIMIT) == 7
 
 
+def test_a_step_with_a_compensation_sees_its_own_timeout_and_knows_its_job():
+    job = chores.polls_in_step.start()
+    with pytest.raises(quark.JobFailed, match="TimeoutError"):
+        job.result(LIMIT)
+    assert chores.noted() == [job.id]
+
+
 def test_the_log_of_a_task_is_that_of_its_worker(running):
     chores.logs.start()
     running.wait_for("INFO chores: a line of the program")

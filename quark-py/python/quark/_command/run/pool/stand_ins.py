@@ -12,6 +12,7 @@ from concurrent.futures import Future
 from typing import Any, Callable, Literal, NamedTuple, Optional, Protocol
 
 from .... import _quark
+from ...._runtime.owner import should_step_stop
 from . import shared
 from .messages import Begin, Begun, Call, Ending, Get, JoinTransaction, Proceed, Question, RunTask, TakeTurn
 
@@ -63,7 +64,7 @@ class _Request(StandIn):
     def is_abandoned(self) -> bool:
         if is_abandoned := bool(self._worker.ask(Get(self, "is_abandoned"))):
             self._worker.note_known_stop()
-        return is_abandoned
+        return is_abandoned or should_step_stop()
 
     def view(self) -> memoryview:
         return memoryview(self.payload)
