@@ -219,6 +219,25 @@ def dies_in_step() -> str:
     return "booked"
 
 
+@quark.task
+def hangs_after_cancelled_step() -> None:
+    def poll() -> None:
+        note("polling")
+        while not quark.current_request().is_abandoned:
+            time.sleep(0.01)
+
+    async def cancel_step() -> None:
+        step = asyncio.ensure_future(quark.step("poll", poll))
+        while not noted():
+            await asyncio.sleep(0.01)
+        step.cancel()
+        await asyncio.wait([step])
+
+    asyncio.run(cancel_step())
+    time.sleep(0.6)  # The worker looks at the run meanwhile.
+    trouble("sleep")
+
+
 def clean_up_slowly():
     """Takes longer than the pool's default grace."""
     time.sleep(3)

@@ -55,6 +55,15 @@ def test_the_timeout_of_a_step_or_the_end_of_its_process_counts_against_the_step
         one.wait_for("the pool does not contain `async` tasks, nor their steps: runs_tool")
 
 
+def test_a_task_that_has_cancelled_one_of_its_steps_is_still_interrupted():
+    with worker(*POOL, "--max-tasks", "1"):
+        job = chores.hangs_after_cancelled_step.start()
+        [pid] = wait_until(pids, "the task")
+        job.cancel()
+        wait_until(lambda: not lives(pid), "the end of its process")
+        assert "cleaned up" in chores.noted()
+
+
 def test_a_suspension_lets_a_slow_finally_end_and_keeps_the_process():
     with worker(*POOL, "--max-tasks", "1"):
         pid = chores.pid.start().result(LIMIT)

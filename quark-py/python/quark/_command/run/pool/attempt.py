@@ -53,12 +53,14 @@ class Attempt:
         self._runner.proceed(job)
 
     def note_cancelled_call(self) -> None:
-        """The code has learned from a step that its run is over, as at each suspension, and is cleaning up."""
+        """The code may have learned from a step that its run is over, as at each suspension, and is cleaning up."""
         self._knows_of_stop = True
 
-    @property
     def needs_interruption(self) -> bool:
-        return self._job.is_cancelled and not self._knows_of_stop and self._ending is None
+        if not self._job.is_cancelled:
+            self._knows_of_stop = False  # Only a step was cancelled, such as the loser of a race.
+            return False
+        return not self._knows_of_stop and self._ending is None
 
     @property
     def is_given_up(self) -> bool:

@@ -210,7 +210,7 @@ class Child:
         if time.monotonic() > self._kill_at or (attempt is not None and attempt.is_given_up):
             self._is_interrupted = True
             self._leash.kill()
-        if attempt is None or self._is_interrupted or not attempt.needs_interruption:
+        if attempt is None or self._is_interrupted or not attempt.needs_interruption():
             return None
         if attempt is told:
             self._is_interrupted = True

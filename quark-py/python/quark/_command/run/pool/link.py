@@ -6,6 +6,7 @@ import contextlib
 import functools
 import os
 import socket
+import sys
 import threading
 from typing import Any, Union
 
@@ -59,7 +60,8 @@ class Link:
     def interrupt(self, number: int, frame: object) -> None:
         """Handles the signal. An exception within a call would leave its answer in the channel."""
         if self._is_in_task:
-            self.is_interrupted, self._owes_interruption = True, not self._knows_of_stop
+            is_cleaning_up = self._knows_of_stop or isinstance(sys.exc_info()[1], asyncio.CancelledError)
+            self.is_interrupted, self._owes_interruption = True, not is_cleaning_up
             if not self._is_in_call:
                 self._raise_interruption()
 
