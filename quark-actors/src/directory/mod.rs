@@ -162,11 +162,14 @@ impl<R: Runner> Directory<R> {
         let has_left = || self.live_count() == 0 && self.handover.is_done() && !self.runner.has_stored_work();
         // Interleaved methods go on, and the new owners call this silo for their turns.
         let is_done = || has_left() && !self.runner.has_interleaved();
-        let grace = self.context.operations().attempt_policy.grace();
-        if grace.is_some() && !until(deadline, is_done).await {
+        if let Some(grace) = self.context.operations().attempt_policy.grace()
+            && !until(deadline, is_done).await
+        {
             self.runner.end_drain();
+            // A thread that was given up before has had its grace.
+            until(deadline + grace, || !self.runner.has_stored_work()).await;
         }
-        if !until(deadline + grace.unwrap_or_default(), is_done).await {
+        if !until(deadline, is_done).await {
             self.context.reach(Stage::CutOff);
             self.runner.cut_off();
             self.table.all(|_| true).iter().for_each(|slot| slot.tell(ActorOf::<R>::cut_off));

@@ -5,8 +5,9 @@ import dataclasses
 import inspect
 import secrets
 import weakref
-from collections.abc import Coroutine, Iterator
+from collections.abc import Iterator
 from datetime import datetime, timezone
+from types import CoroutineType
 from typing import Any, Callable
 
 from .._actors.interleaving import View
@@ -83,18 +84,18 @@ class DirectCall:
             if direct_call.get() is self:
                 direct_call.set(before)
 
-    def _around(self, inner: Coroutine[Any, Any, Any]) -> Coroutine[Any, Any, Any]:
+    def _around(self, inner: "CoroutineType[Any, Any, Any]") -> Any:
         async def awaited() -> Any:
             with self._entered():
                 return await inner
 
-        outer = awaited()
+        outer: Any = awaited()
         outer.__name__, outer.__qualname__ = inner.__name__, inner.__qualname__
         # If the outer coroutine is cancelled before it begins, the inner one must not warn that it was never awaited.
         weakref.finalize(outer, _close_unless_begun, inner)
         return outer
 
 
-def _close_unless_begun(coroutine: Coroutine[Any, Any, Any]) -> None:
+def _close_unless_begun(coroutine: "CoroutineType[Any, Any, Any]") -> None:
     if inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
         coroutine.close()
