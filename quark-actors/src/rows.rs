@@ -154,7 +154,9 @@ impl Rows {
 
     /// Adds rows that apply after these.
     pub(crate) fn append(&mut self, later: Self) {
-        if let Some(mut later) = later.0 {
+        if self.0.is_none() {
+            *self = later;
+        } else if let Some(mut later) = later.0 {
             let lists = self.0.get_or_insert_default();
             let before = lists.changes.len();
             lists

@@ -8,8 +8,9 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, Result};
 
+use super::losers::Losers;
 use super::order::Finish;
-use super::past::{Aside, Past, Trail};
+use super::past::{Aside, End, Front, Past, Trail};
 use super::path::StepPath;
 use super::signals::{Signal, Signals, name_in};
 use crate::letter::{OutgoingMessage, StoredError};
@@ -193,6 +194,9 @@ pub(crate) struct Entry {
     /// For the outcome of a step in a race, or a sleep that is over at once: see [`Finish`].
     #[prost(int64, optional, tag = "33")]
     finished: Option<i64>,
+    /// For a wait in a branch.
+    #[prost(message, optional, boxed, tag = "40")]
+    front: Option<Box<Front>>,
 }
 
 impl Entry {
@@ -364,6 +368,10 @@ impl Entry {
         Self { aside: self.aside | aside.bits(), ..self }
     }
 
+    pub(super) fn with_front(self, front: Option<Front>) -> Self {
+        Self { front: front.filter(|_| !self.is_renewed_wait()).map(Box::new), ..self }
+    }
+
     pub(super) fn with_finish(self, finish: Option<Finish>) -> Self {
         let is_last = self.kind() == EntryKind::Outcome || self.is_sleep;
         let finish = finish.filter(|finish| is_last && matches!(finish, Finish::Outcome(_)));
@@ -469,6 +477,8 @@ pub(crate) struct Entries {
     order: Vec<StepPath>,
     /// So many of those precede the last cancellation of a step, or the last failure of the job.
     before_cancellation: usize,
+    /// The same for the last cancellation of each step.
+    cancellations: BTreeMap<StepPath, usize>,
     trail: Trail,
 }
 
@@ -503,6 +513,7 @@ impl Entries {
         }
         if Mark::of(&entry).is_some_and(Mark::is_cancellation) {
             self.before_cancellation = self.order.len();
+            self.cancellations.insert(path.clone(), self.order.len());
         }
         self.extend_trail(&path, &entry);
         if entry.undo.is_some() {
@@ -550,11 +561,19 @@ impl Entries {
             (Wait | Call | Attempt | Outcome | Begun | Asked, _) => self.trail.work(path.clone(), aside),
             _ => {}
         }
+        if let Some(front) = &entry.front {
+            self.trail.add_front(path.clone(), **front);
+        }
     }
 
     /// Returns the past of the level within a step, or within the job.
     pub(super) fn past_of(&self, outer: &StepPath) -> Past {
-        self.trail.past_of(outer, |path| self.mark(path).is_some())
+        let end_of = |path: &StepPath| match (self.get(path, EntryKind::Outcome), self.wait(path)) {
+            (Some(outcome), None) if outcome.value.is_empty() && outcome.error.is_none() => Some(End::Skip),
+            (Some(_), _) => Some(End::Outcome),
+            (None, wait) => wait.filter(|wait| wait.is_sleep)?.time.map(End::Sleep),
+        };
+        self.trail.past_of(outer, |path| self.mark(path).is_some(), end_of)
     }
 
     /// Returns true if an attempt of a step has failed, and nothing was stored within it since.
@@ -732,14 +751,22 @@ impl Entries {
         later.take_while(|path| outer.contains(path))
     }
 
-    /// Returns the entries that give the next attempt of a step, or of the job, its chance. What was cancelled within it may have been
-    /// the cause, as with a timeout of the host's language, so it may begin again.
+    /// Returns the entries that give the next attempt of a step, or of the job, its chance.
     pub(crate) fn after_failure(&self, outer: &StepPath) -> Vec<Entry> {
+        self.after_failures(outer, &BTreeSet::new())
+    }
+
+    /// The same for a retry that forgets the failures of these steps.
+    pub(super) fn after_failures(&self, outer: &StepPath, failed: &BTreeSet<StepPath>) -> Vec<Entry> {
         let mut within = self.within(outer).peekable();
         if within.peek().is_none() {
             return Vec::new();
         }
-        let cancelled = within.filter(|path| self.mark(path) == Some(Mark::Cancelled));
+        let mut losers = None;
+        let cancelled = within.filter(|path| self.mark(path) == Some(Mark::Cancelled)).filter(|path| {
+            let losers = losers.get_or_insert_with(|| self.losers(failed));
+            !self.cancellations.get(*path).is_some_and(|position| losers.contains(path, *position))
+        });
         let mut entries: Vec<_> = cancelled.map(|path| self.marked(path, Mark::Resumed)).collect();
         if outer.is_job() {
             entries.push(self.marked(outer, Mark::Cancelled));
@@ -747,6 +774,21 @@ impl Entries {
             entries.extend(self.renewed_waits(outer));
         }
         entries
+    }
+
+    fn losers(&self, failed: &BTreeSet<StepPath>) -> Losers {
+        let mut losers = Losers::default();
+        let last_entries: BTreeMap<_, _> = self.order.iter().zip(0..).collect();
+        for (path, position) in last_entries.into_iter().filter(|(path, _)| self.mark(path).is_none()) {
+            if failed.contains(path) {
+                losers.add_failure(path, position);
+            } else if self.was_present(path) {
+                losers.add_sequential(path, position);
+            } else if self.has_ended(path) || self.wait(path).is_some_and(Entry::is_sleep) {
+                losers.add_rival(path, position);
+            }
+        }
+        losers
     }
 
     /// Returns the entries that let the waits within a step begin again that have timed out, with no other outcome after them.

@@ -237,7 +237,9 @@ impl Journal {
     pub(crate) fn stamped(&self, entry: &Entry, now: SystemTime) -> Entry {
         let inner = &mut *self.lock();
         inner.order.send(entry, to_millis(now) * 1_000, &inner.open);
-        inner.stamped(entry.clone())
+        let front =
+            (entry.kind() == EntryKind::Wait).then(|| inner.open.front(&entry.path(), to_millis(now)));
+        inner.stamped(entry.clone()).with_front(front.flatten())
     }
 
     /// Records that an entry is on its way to the store.

@@ -16,6 +16,7 @@ mod departure;
 mod entries;
 mod idleness;
 mod live;
+mod losers;
 mod open_steps;
 mod order;
 mod pace;

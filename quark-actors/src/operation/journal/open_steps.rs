@@ -10,7 +10,7 @@ use quark_core::{Error, ErrorKind, Result};
 use tokio::sync::Notify;
 
 use super::entries::{Entries, Entry};
-use super::past::{Aside, Past};
+use super::past::{Aside, Front, Past};
 use super::path::StepPath;
 use crate::persist::StoredState;
 
@@ -121,6 +121,10 @@ struct Step {
     skips: Vec<Entry>,
     /// It has begun in a branch, or in the past.
     is_aside: bool,
+    /// It has begun in a branch, after all sequential steps of its level so far had ended.
+    is_at_front: bool,
+    /// Branches have begun beside its last inner step that seemed sequential. In a replay, further ones may seem so.
+    has_late_branches: bool,
     need: Need,
 }
 
@@ -143,6 +147,8 @@ impl Step {
             past: None,
             skips: Vec::new(),
             is_aside: false,
+            is_at_front: false,
+            has_late_branches: false,
             need: Need::Wanted,
         }
     }
@@ -320,6 +326,7 @@ impl OpenSteps {
             }
             past.reach(&path)
         });
+        let is_present = newest.is_none();
         let arrival = match newest {
             _ if is_in_branch || self.steps.get(&outer).is_some_and(|outer| outer.inner.len() > 1) => {
                 Arrival::InBranch
@@ -329,6 +336,14 @@ impl OpenSteps {
         };
         // The first of several branches could not know of the others.
         let first = self.steps.get(&outer).and_then(|outer| outer.inner.first().copied());
+        let is_in_branch = matches!(arrival, Arrival::InBranch);
+        let other = first.filter(|first| *first != number).and_then(|first| self.steps.get(&first));
+        let is_late = other.is_some_and(|first| !first.is_aside);
+        let is_at_front = self.steps.get_mut(&outer).is_some_and(|outer| {
+            outer.has_late_branches = is_in_branch && (outer.has_late_branches || is_late);
+            is_in_branch && is_present && !outer.has_late_branches
+        });
+        self.steps.entry(number).and_modify(|step| step.is_at_front = is_at_front);
         for number in first.into_iter().chain([number]) {
             self.steps.entry(number).and_modify(|step| step.is_aside = !matches!(arrival, Arrival::Present));
         }
@@ -337,13 +352,20 @@ impl OpenSteps {
 
     /// Returns the levels for which an entry of this step does not count as the newest.
     pub(super) fn aside(&self, path: &StepPath) -> Aside {
-        let is_aside = |path| {
-            self.numbers
-                .get(&path)
-                .and_then(|number| self.steps.get(number))
-                .is_some_and(|step| step.is_aside)
-        };
-        Aside::of_levels(path.outer_paths().chain([path.clone()]).map(is_aside))
+        Aside::of_levels(self.chain(path).map(|step| step.is_some_and(|step| step.is_aside)))
+    }
+
+    /// Returns what is stored with a wait that begins at this time, if it is at the front of any level.
+    pub(super) fn front(&self, wait: &StepPath, now: i64) -> Option<Front> {
+        let levels = || self.chain(wait).map(|step| step.is_none_or(|step| !step.is_at_front));
+        levels().any(|is_aside| !is_aside).then(|| Front::new(Aside::of_levels(levels()), now))
+    }
+
+    /// Iterates over the steps around a step and over that itself, with `None` for each that is not open.
+    fn chain(&self, path: &StepPath) -> impl Iterator<Item = Option<&Step>> {
+        path.outer_paths()
+            .chain([path.clone()])
+            .map(|path| Some(&**self.steps.get(self.numbers.get(&path)?)?))
     }
 
     // ---- Results that are no longer needed -----------------------------------------------------------------------

@@ -7,8 +7,10 @@
 //! 3. **The past also ends at a step that is to begin again**, because the steps behind it have followed from an outcome that is gone.
 //! 4. **A skip is stored only when its level comes to a stored step.** If a deploy has renamed the newest step, the past never ends, and
 //!    what was skipped behind the last stored step is the future.
+//! 5. **A wait in a branch prolongs the past** if it has begun [at the front](Front). That part ends at the first step that had not ended
+//!    by then, because such a step may win a race before a replay comes to the wait.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::path::StepPath;
 
@@ -35,6 +37,34 @@ impl Aside {
     }
 }
 
+/// Says of a wait in a branch that all sequential steps before it had ended. It is stored, so its form is frozen.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct Front {
+    /// The levels for which that is not so, as in [`Aside`].
+    #[prost(uint64, tag = "1")]
+    aside: u64,
+    /// When the wait has begun, in Unix milliseconds.
+    #[prost(int64, tag = "2")]
+    began: i64,
+}
+
+impl Front {
+    pub(super) fn new(aside: Aside, began: i64) -> Self {
+        Self { aside: aside.bits(), began }
+    }
+}
+
+/// How a stored step has ended.
+#[derive(Clone, Copy)]
+pub(super) enum End {
+    /// With its last entry.
+    Outcome,
+    /// At this time, in Unix milliseconds.
+    Sleep(i64),
+    /// It has not run, because it was in the past.
+    Skip,
+}
+
 /// The order in which runs have worked on the steps of a journal.
 #[derive(Default)]
 pub(super) struct Trail {
@@ -42,6 +72,8 @@ pub(super) struct Trail {
     worked: BTreeMap<StepPath, (usize, Aside)>,
     /// The same for the entries that let a step begin again.
     reopened: BTreeMap<StepPath, (usize, Aside)>,
+    /// The same for the waits in branches that have begun at the front.
+    fronts: BTreeMap<StepPath, (usize, Front)>,
     last: usize,
     /// The position of an operator's order to skip.
     skipped: usize,
@@ -58,6 +90,11 @@ impl Trail {
         self.reopened.insert(step, (self.last, aside));
     }
 
+    /// Follows the [work](Self::work) with which a wait has begun.
+    pub(super) fn add_front(&mut self, wait: StepPath, front: Front) {
+        self.fronts.insert(wait, (self.last, front));
+    }
+
     pub(super) fn skip_all(&mut self) {
         self.skipped = self.last;
     }
@@ -72,30 +109,67 @@ impl Trail {
     }
 
     /// Returns the past of the level within `outer`, or within the job.
-    pub(super) fn past_of(&self, outer: &StepPath, is_marked: impl Fn(&StepPath) -> bool) -> Past {
+    pub(super) fn past_of(
+        &self,
+        outer: &StepPath,
+        is_marked: impl Fn(&StepPath) -> bool,
+        end_of: impl Fn(&StepPath) -> Option<End>,
+    ) -> Past {
         let depth = outer.depth();
         let counting = |all: &BTreeMap<StepPath, (usize, Aside)>, after: usize| -> Vec<(usize, StepPath)> {
-            let within = all.range(outer..).take_while(|(path, _)| outer.contains(path));
-            let counts = within.filter(|(path, (position, aside))| {
-                *path != outer && *position > after && aside.counts_at(depth) && !is_marked(path)
-            });
-            let of_level = |path: &StepPath| path.outer_paths().nth(depth).unwrap_or_else(|| path.clone());
-            let all = counts.map(|(path, (position, _))| (*position, of_level(path)));
-            all.filter(|(_, step)| !is_marked(step)).collect()
+            let counts = of_level(all, outer, after, &is_marked).filter(|(.., aside)| aside.counts_at(depth));
+            counts.map(|(position, step, _)| (position, step)).collect()
         };
-        let Some((position, newest)) = counting(&self.worked, self.skipped).into_iter().max() else {
-            return Past::default();
-        };
+        let (position, newest) = counting(&self.worked, self.skipped).into_iter().max().unzip();
+        let position = position.unwrap_or(self.skipped);
+        let fronts = of_level(&self.fronts, outer, position, &is_marked);
+        let front =
+            fronts.filter(|(.., front)| Aside::of(front.aside).counts_at(depth)).max_by_key(|it| it.0);
+        let branches = front.map(|(began, wait, front)| {
+            let was_open = |step: &StepPath| match end_of(step) {
+                Some(End::Outcome) => self.position(step) > Some(began),
+                Some(End::Sleep(end)) => end > front.began,
+                Some(End::Skip) => false,
+                None => true,
+            };
+            let later = of_level(&self.worked, outer, position, &is_marked).map(|(_, step, _)| step);
+            Branches { wait, open: later.filter(was_open).collect() }
+        });
         let reopened = counting(&self.reopened, position).into_iter().map(|(_, step)| step).collect();
-        Past { newest: Some(newest), reopened, ..Past::default() }
+        Past { newest, branches, reopened, ..Past::default() }
     }
+}
+
+/// Iterates over what a [`Trail`] has after a position for the unmarked steps within `outer`, each with its step at that level.
+fn of_level<T: Copy>(
+    all: &BTreeMap<StepPath, (usize, T)>,
+    outer: &StepPath,
+    after: usize,
+    is_marked: &impl Fn(&StepPath) -> bool,
+) -> impl Iterator<Item = (usize, StepPath, T)> {
+    let within = all.range(outer..).take_while(move |(path, _)| outer.contains(path));
+    within.filter(move |(path, (position, _))| *path != outer && *position > after).filter_map(
+        move |(path, (position, value))| {
+            let step = path.outer_paths().nth(outer.depth()).unwrap_or_else(|| path.clone());
+            (!is_marked(path) && !is_marked(&step)).then_some((*position, step, *value))
+        },
+    )
+}
+
+/// The branches that follow the newest sequential step of a level.
+struct Branches {
+    /// The newest wait, or the step around it.
+    wait: StepPath,
+    /// The steps that had not ended when that wait began.
+    open: BTreeSet<StepPath>,
 }
 
 /// What is left of the past of one level, in one run of the job or one attempt of a step.
 #[derive(Default)]
 pub(super) struct Past {
-    /// `None` once the level is in the present.
+    /// The newest sequential step, until the level has come to it.
     newest: Option<StepPath>,
+    branches: Option<Branches>,
     reopened: Vec<StepPath>,
     /// The steps whose stored errors its code has got in the past.
     errors: Vec<StepPath>,
@@ -106,7 +180,9 @@ pub(super) struct Past {
 impl Past {
     /// Returns the newest step, if this one is in the past.
     pub(super) fn ahead_of(&self, step: &StepPath) -> Option<&StepPath> {
-        self.newest.as_ref().filter(|newest| *newest != step && !self.reopened.contains(step))
+        let branches = self.branches.as_ref().filter(|it| it.wait != *step && !it.open.contains(step));
+        let newest = self.newest.as_ref().filter(|newest| *newest != step);
+        newest.or(branches.map(|it| &it.wait)).filter(|_| !self.reopened.contains(step))
     }
 
     /// The same for a step to which the level has come.
@@ -114,11 +190,13 @@ impl Past {
         if self.ahead_of(step).is_none() {
             *self = Self::default();
         }
-        self.newest.clone()
+        self.newest.take_if(|newest| newest == step);
+        self.branches.take_if(|branches| branches.wait == *step);
+        self.newest().cloned()
     }
 
     pub(super) fn newest(&self) -> Option<&StepPath> {
-        self.newest.as_ref()
+        self.newest.as_ref().or(self.branches.as_ref().map(|branches| &branches.wait))
     }
 
     pub(super) fn give_error(&mut self, step: StepPath) {
@@ -138,7 +216,7 @@ impl Past {
         matches: impl Fn(&StepPath) -> bool,
     ) -> Option<(StepPath, StepPath)> {
         let source = self.errors.iter().rev().find(|step| is_own && self.is_at_error || matches(step));
-        source.cloned().zip(self.newest.clone())
+        source.cloned().zip(self.newest().cloned())
     }
 }
 
@@ -158,7 +236,8 @@ mod tests {
 
     /// Returns those of the steps that are in the past, if a level comes to them in this order.
     fn in_past<'a>(trail: &Trail, outer: &str, steps: &[&'a str]) -> Vec<&'a str> {
-        let mut past = trail.past_of(&path(outer), |step| step.name() == "cancelled");
+        let end_of = |step: &StepPath| step.name().strip_prefix("until ")?.parse().ok().map(End::Sleep);
+        let mut past = trail.past_of(&path(outer), |step| step.name() == "cancelled", end_of);
         steps.iter().copied().filter(|step| past.reach(&path(step)).is_some()).collect()
     }
 
@@ -182,6 +261,18 @@ mod tests {
         assert_eq!(in_past(&trail, "", &["new", "a", "failed", "next"]), ["new", "a"]);
         trail.work(path("next"), Aside::default());
         assert_eq!(in_past(&trail, "", &["failed", "new", "next"]), ["failed", "new"]);
+    }
+
+    #[test]
+    fn a_wait_in_a_branch_prolongs_the_past_up_to_any_step_that_was_open_beside_it() {
+        let mut trail = trail_of(&[("a", 0), ("until 4", 1), ("until 9", 1), ("stop", 1)]);
+        trail.add_front(path("stop"), Front::new(Aside::default(), 5));
+        for winner in ["stop", "until 9"] {
+            assert_eq!(
+                in_past(&trail, "", &["a", "until 4", "new", winner, "next"]),
+                ["a", "until 4", "new"]
+            );
+        }
     }
 
     #[test]

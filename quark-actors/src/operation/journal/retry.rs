@@ -4,6 +4,7 @@
 //!    got it, and has begun a new step after that, unless it then names that failure as the cause of its own.
 //! 2. **It retries the children of those steps, and the children that the end of the job has cancelled.**
 //! 3. **Nothing changes within a step that keeps its outcome**, because no run enters that again.
+//! 4. **Cancelled steps begin again, unless they are [losers](super::losers).**
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -39,7 +40,7 @@ impl<'a> Retrial<'a> {
 
     /// Returns the entries that let cancelled steps begin again, and the waits whose timeouts have failed a step. A child that the job has given up stays so.
     pub(crate) fn marks(&self) -> Vec<Entry> {
-        let mut marks = self.entries.after_failure(&StepPath::default());
+        let mut marks = self.entries.after_failures(&StepPath::default(), &self.failed().collect());
         marks.extend(self.failed().flat_map(|path| self.entries.renewed_waits(&path)));
         marks
             .retain(|mark| self.entries.get(&mark.path(), EntryKind::Begun).and_then(Entry::child).is_none());

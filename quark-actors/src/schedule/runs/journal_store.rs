@@ -122,7 +122,12 @@ impl JournalStore {
 
     /// Stores an entry, and `changes` with it. That goes on if nobody waits for it.
     pub(crate) fn add(&self, entry: Entry, changes: Vec<RowChange>) {
-        let (this, mut rows) = (self.clone(), self.job.rows_with(&entry));
+        let (this, mut rows) = (self.clone(), Rows::default());
+        // A retry must find a cancellation before the steps that have followed it, however soon the job fails.
+        let is_progress = matches!(entry.kind(), EntryKind::Outcome | EntryKind::Wait);
+        let marks = if is_progress { self.journal.offer_cancellations() } else { Vec::new() };
+        rows.extend(marks.iter().map(|mark| self.row().journal().added(mark)));
+        rows.append(self.job.rows_with(&entry));
         rows.extend(changes);
         self.journal.offer(&entry);
         self.job.context().spawn(async move {
@@ -130,7 +135,8 @@ impl JournalStore {
                 EntryKind::Begun | EntryKind::Asked => Box::pin(this.commit_once(&entry, rows)).await,
                 _ => this.commit(rows).await.map(|()| true),
             };
-            this.journal.decide(entry, is_stored.ok());
+            let is_stored = is_stored.ok();
+            marks.into_iter().chain([entry]).for_each(|entry| this.journal.decide(entry, is_stored));
         });
     }
 

@@ -162,6 +162,15 @@ impl Journal {
         })
     }
 
+    /// The same for a caller that stores them with another entry. They count as on their way.
+    pub(crate) fn offer_cancellations(&self) -> Vec<Entry> {
+        let mut inner = self.lock();
+        let marks = inner.cancellations();
+        marks.iter().for_each(|mark| inner.undecided.add(mark));
+        inner.way.forget_cancelled();
+        marks
+    }
+
     /// Records that this thread blocks in a step.
     pub(crate) fn block_thread(&self) {
         self.lock().way.block(std::thread::current().id());
