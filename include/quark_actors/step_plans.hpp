@@ -320,7 +320,16 @@ struct Journal {
             if (!decoded) return Error(QUARK_INVALID_ARGUMENT, "the value of the signal does not fit its type: " + decoded.error().message());
             return std::optional<T>(std::move(value));
         };
-        return {describe(step, [](const char *name, StepPlan &) { return quark_step_new_signal(name); }), read, false};
+        return {describe(step, [](const char *name, StepPlan &) { return quark_step_new_checked_signal(name, fits<T, Encoding>, nullptr); }), read, false};
+    }
+
+    template <class T, class Encoding>
+    static bool fits(void *, quark_bytes_view_t signal) noexcept {
+        const auto decode = [&]() -> Result<void> {
+            T value{};
+            return Encoding::decode(BytesView(signal), value);
+        };
+        return caught(decode).has_value();
     }
 
     /// Gives the step that `make` returns for its name its options.

@@ -90,12 +90,13 @@ async def test_a_step_that_was_cancelled_before_a_failure_begins_again_at_once(q
             return fetching.result()
         await quark.step("alert", asyncio.sleep, 0.2)
         gate("has failed").set()
-        await (
-            quark.step("gives up", unavailable).retry(quark.Retry(attempts=1)) if level == "operator" else unavailable()
-        )
+        await unavailable()
 
     async def script(self):
-        return await (quark.step("outer", lambda: fetch(self)) if level == "step" else fetch(self))
+        if level == "job":
+            return await fetch(self)
+        outer = quark.step("outer", lambda: fetch(self))
+        return await (outer.retry(quark.Retry(attempts=1)) if level == "operator" else outer)
 
     Flow.script = script
     job = await quark.start(silo.actor(Flow, "a").run)

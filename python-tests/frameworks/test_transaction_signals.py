@@ -252,3 +252,37 @@ def test_django_commits_starts_and_signals_together_whatever_its_hooks_do(shop, 
     settings = "from quark.django import _settings as s\nSETTINGS = dict(storage=s.storage(), cluster=s.cluster())"
     printed = shop.view(f"import quark.admin, quark.blocking\n{settings}\n{VIEW}").splitlines()
     assert printed == ["False", "queued queued []", "True", "sold ['new', 'new'] cancelled 3", "False"]
+
+
+@pytest.mark.parametrize("if_exists", ["queue", "replace"])
+async def test_a_successor_from_a_transaction_gets_the_unread_signals_of_transactions(db, if_exists):
+    def restart() -> str:
+        with psycopg.connect(db.url) as connection:
+            return quark.sql.start(connection, renewing.using(id=1, if_exists=if_exists), False)
+
+    @quark.task
+    async def renewing(is_first: bool) -> str:
+        value = await quark.until("one", signal="paid")
+        return restart() if is_first else value
+
+    first = await renewing.using(id=1).astart(True)
+    if if_exists == "replace":
+        await renewing.using(id=1, delay=3600).astart(True)
+    with psycopg.connect(db.url) as connection:
+        for value in "ab":
+            quark.sql.signal(connection, renewing.using(id=1), "paid", value)
+    async with db.silo(tasks=[renewing], max_tasks=1):
+        assert await renewing.ajob(await first.result(LIMIT)).result(LIMIT) == "b"
+
+
+async def test_a_damaged_signal_is_logged_and_holds_up_no_other(db, caplog):
+    job = await seats.using(id=7).astart(LIMIT)
+    with psycopg.connect(db.url) as connection:
+        quark.sql.signal(connection, job, "paid", "lost")
+        damage = "UPDATE quark.message SET body = '\\xff' WHERE queue = quark.intake_6(%s)"
+        connection.execute(damage, (f"{db.cluster} signals",))
+        for value in "ab":
+            quark.sql.signal(connection, job, "paid", value)
+    async with db.silo(tasks=[seats]):
+        assert await job.result(LIMIT) == ["a", "b"]
+    await until("the error", lambda: "the signal of a transaction is damaged" in caplog.text)

@@ -513,6 +513,33 @@ static void swap(void *limit, quark_turn_t *job) {
     quark_bytes_free(signal), quark_error_free(error);
 }
 
+static bool is_number(void *nothing, quark_bytes_view_t value) {
+    char text[TEXT];
+    (void)nothing;
+    copy(text, value);
+    return text[0] >= '0' && text[0] <= '9';
+}
+
+static void relay(void *nothing, quark_turn_t *job) {
+    const quark_letter_t letter = {"relay", "line", QUARK_TASK, view_of("[]")};
+    char text[TEXT] = "";
+    quark_bytes_t *number = NULL, *id = NULL;
+    quark_error_t *error = NULL;
+    quark_jobs_t *jobs = NULL;
+    quark_step_t *next = quark_step_new_checked_signal("next", is_number, nothing);
+    quark_step_set_signal(next, "number");
+    if (quark_turn_step(job, next, &number, &error) == QUARK_OK) copy(text, quark_bytes_view(number));
+    if (atol(text) != 0) quark_silo_jobs(quark_turn_silo(job), &jobs), quark_jobs_start(jobs, &letter, NULL, 0, &id, &error);
+    if (error != NULL) {
+        quark_turn_pass_on(job, error);
+    } else if (is_number(NULL, view_of(text))) {
+        quark_turn_reply(job, view_of(text));
+    } else {
+        quark_turn_give_up_on_failure(job), quark_turn_fail(job, "the signal is no number");
+    }
+    quark_jobs_free(jobs), quark_bytes_free(number), quark_bytes_free(id), quark_error_free(error);
+}
+
 static void hurried(void *nothing, quark_turn_t *job) {
     (void)nothing;
     quark_error_t *error = NULL;
@@ -528,6 +555,7 @@ static void add_tasks(quark_config_t *config, size_t max_tasks) {
     quark_config_set_task_strict(config, "errand");
     quark_config_set_task_on_failure(config, "errand", "mourn");
     quark_config_set_task(config, "swap", swap, strdup("notes"), free);
+    quark_config_set_task(config, "relay", relay, NULL, NULL);
     quark_config_set_task(config, "hurried", hurried, NULL, NULL);
     quark_config_set_task_timeout_ms(config, "hurried", 100);
     for (int is_fragile = 0; is_fragile < 2; ++is_fragile) {

@@ -288,6 +288,13 @@ static void add_tasks(quark::Config &config) {
     quark::add_task(config, "limited", errand, limits);
     limits.if_interrupted = quark::IfInterrupted::fail;
     quark::add_task(config, "fragile", errand, limits);
+    quark::TaskOptions of_relay;
+    of_relay.retry_policy = quark::Retry().attempts(1);
+    quark::add_task(config, "relay", [](const quark::TaskContext &job) {
+        const long number = *quark::steps::signal<long>(job, Step("next").signal("number"));
+        if (number != 0) step(job, "restart", [&] { quark::jobs::Jobs(job.own_silo()).start(quark::jobs::task("relay").id("line")); });
+        return number;
+    }, of_relay);
     of_hurried.timeout = 100ms;
     quark::add_task(config, "hurried", [](quark::TaskContext job) { sleep(job, "nap", 1h); }, of_hurried);
 }

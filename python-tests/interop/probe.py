@@ -503,6 +503,18 @@ def tasks(kind: str) -> List[Any]:
         note_run(runs).blocking()
         return quark.until("other").returns(bytes).blocking(), data, len(data)
 
+    async def relay() -> int:
+        if number := await quark.until("next", signal="number").returns(int):
+            await relay_task.using(id="line").astart()
+        return number
+
+    def def_relay() -> int:
+        if number := quark.until("next", signal="number").returns(int).blocking():
+            relay_task.using(id="line").start()
+        return number
+
+    relay_task = quark.task(name="relay", retry=quark.Retry(attempts=1))(relay if kind == "async" else def_relay)
+
     def hurried() -> None:
         quark.sleep("nap", 3600).blocking()
 
@@ -514,6 +526,7 @@ def tasks(kind: str) -> List[Any]:
         quark.task(name="errand", **options)(errand if kind == "async" else def_errand),
         quark.task(name="swap")(swap if kind == "async" else def_swap),
         quark.task(timeout=0.1)(hurried),
+        relay_task,
     ]
 
 

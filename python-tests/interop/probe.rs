@@ -501,7 +501,15 @@ async fn swap(job: Beside<()>, runs: String, data: Blob) -> Result<(Option<Blob>
     Ok((steps::signal(&job, "other", None).await?, data.clone(), data.len()))
 }
 
-fn tasks() -> [Task; 5] {
+async fn relay(job: Beside<()>) -> Result<Option<i64>> {
+    let number = steps::next_signal(&job, "next", "number", None).await?;
+    if number != Some(0) {
+        Jobs::of(job.silo()).start(Letter::encoded_task("relay", "[]").id("line")).await?;
+    }
+    Ok(number)
+}
+
+fn tasks() -> [Task; 6] {
     let pause = Duration::from_millis(10);
     let hurried = |job: Beside<()>| async move { steps::sleep(&job, "nap", Duration::from_secs(3600)).await };
     let limited = |name| {
@@ -518,6 +526,7 @@ fn tasks() -> [Task; 5] {
             .strict()
             .on_failure("mourn"),
         Task::new("swap", swap),
+        Task::new("relay", relay).retry_policy(Retry::new().attempts(1)),
         Task::new("hurried", hurried).timeout(10 * pause),
     ]
 }

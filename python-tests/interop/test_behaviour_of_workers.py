@@ -48,6 +48,10 @@ def fragile(script: str) -> int: ...
 
 
 @quark.external_task
+def relay() -> int: ...
+
+
+@quark.external_task
 def hurried() -> None: ...
 
 
@@ -84,6 +88,22 @@ async def a_task_takes_bytes_a_step_with_a_limit_and_a_signal_and_resumes_on_ano
     await job.signal("other", b"\xfb\xff")
     assert await job.result() == (b"\xfb\xff", data, 256)
     assert stage.runs.take() == "1"
+
+
+@scenario(max_tasks=1)
+async def a_retry_skips_a_signal_that_does_not_fit_and_successors_get_the_unread_ones(stage):
+    await start(stage, errand, str(stage.gate))
+    await stage.gate.reached()
+    first = await start(stage, relay.using(id="line"))
+    for number in ("two", 2, 1, 0):
+        assert await relay.using(id="line").asignal("number", number)
+    stage.gate.open()
+    with pytest.raises(quark.JobFailed):
+        await first.result()
+    await asyncio.to_thread(first._find().retry, None, False)  # As `quark jobs retry` does.
+    while len(done := [job async for job in stage.client.jobs("relay", status="done")]) < 3:
+        await asyncio.sleep(0.02)
+    assert [await relay.ajob(job.id).result() for job in sorted(done, key=lambda job: job.ended)] == [2, 1, 0]
 
 
 @scenario(max_tasks=1)

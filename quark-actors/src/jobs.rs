@@ -40,7 +40,7 @@ pub use self::info::{JobInfo, StepInfo};
 pub use self::signal::Signal;
 use crate::clock::Clock;
 use crate::codec::encode;
-use crate::host::Command;
+use crate::host::{Command, Starter};
 use crate::letter::Letter;
 use crate::operation::job::JobRecord;
 pub use crate::operation::job::{JobId, JobStatus};
@@ -77,6 +77,7 @@ pub struct Starting {
     key: Option<CallKey>,
     timeout: Option<Duration>,
     is_in_turn: bool,
+    starter: Option<Starter>,
 }
 
 impl Starting {
@@ -98,7 +99,7 @@ impl IntoFuture for Starting {
     type IntoFuture = BoxFuture<'static, Result<JobHandle>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { jobs, letter, key, timeout, is_in_turn } = self;
+        let Self { jobs, letter, key, timeout, is_in_turn, starter } = self;
         Box::pin(async move {
             if is_in_turn {
                 let message = "within a turn, use the actor's own enqueue: start would start the job even if the turn is not stored";
@@ -130,6 +131,7 @@ impl IntoFuture for Starting {
                     (jobs, id)
                 }
             };
+            starter.inspect(|starter| starter.note(&id));
             Ok(JobHandle { started: is_new.then(Instant::now), ..jobs.job(id) })
         })
     }
@@ -184,7 +186,14 @@ impl Jobs {
     pub fn start(&self, letter: Letter) -> Starting {
         // Asked now, because the turn may have ended when the future runs.
         let is_in_turn = RequestScope::current().is_some_and(|scope| scope.is_in_turn());
-        Starting { jobs: self.clone(), letter, key: None, timeout: None, is_in_turn }
+        Starting {
+            jobs: self.clone(),
+            letter,
+            key: None,
+            timeout: None,
+            is_in_turn,
+            starter: Starter::running(),
+        }
     }
 
     /// Stores what a transaction on another database has sent, after its commit. Not a stable interface.
@@ -213,6 +222,8 @@ impl Jobs {
     }
 
     /// Sends a [signal](JobHandle::signal) to the oldest job of a task and an id that has not ended. Returns false if there is none.
+    ///
+    /// A job that has started its own id and succeeds passes on those that its [`next_signal`](crate::steps::next_signal) has left.
     ///
     /// # Errors
     /// Those of a handle.

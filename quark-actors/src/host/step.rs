@@ -6,6 +6,7 @@ mod dry_run;
 mod lateness;
 mod others;
 mod past;
+mod signal_values;
 mod waits;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -110,6 +111,8 @@ enum Round {
     /// The time is over, and the condition is tested on what the store has.
     TimingOut,
     Converting,
+    /// The same for a signal that the host returns although it does not fit.
+    ConvertingMisfit,
 }
 
 impl Step {
@@ -291,6 +294,12 @@ impl Step {
     pub fn may_be_added_in_past(&self) -> bool {
         let (this, journal) = (&self.0, self.0.journal());
         !journal.has_ended(&this.path) && journal.may_be_past(this.number, &this.path)
+    }
+
+    /// Says, before the value of a signal is reported, that the job's code will get an error when it reads that. If the job then fails,
+    /// its retry skips the signal.
+    pub fn note_misfit(&self) {
+        *self.0.round.lock().expect("no panic while locked") = Round::ConvertingMisfit;
     }
 
     /// Says that the host interrupts the attempt at its timeout. It still reports how the attempt has ended.
@@ -477,7 +486,13 @@ impl Shared {
 
     async fn follow(&self, round: Round, report: Report) -> Result<Next> {
         let mut seen = None;
+        let is_misfit = matches!(
+            (&round, &report),
+            (Round::ConvertingMisfit, _) | (Round::Converting, Report::Failed(_))
+        );
+        let is_skipped = is_misfit && Box::pin(self.skip_misfit(&report)).await?;
         match (round, report) {
+            _ if is_skipped => {}
             (Round::New, _) => {
                 self.arrive()?;
                 if self.meet_past().await? {
@@ -515,7 +530,7 @@ impl Shared {
                 return Box::pin(self.look_at_store(Round::Confirming(state))).await;
             }
             (round, Report::Value(value)) => {
-                if !matches!(round, Round::Converting) {
+                if !matches!(round, Round::Converting | Round::ConvertingMisfit) {
                     self.journal().outwait_replay().await;
                 } else if matches!(self.plan.kind, StepKind::Signal(_)) {
                     // The other waits of its race may have begun only after it had found its signal.
@@ -524,6 +539,7 @@ impl Shared {
                 }
                 let outcome = self.check_size(&value).map(|()| value).map_err(|error| self.failed(&error));
                 self.end_with(outcome).await?;
+                self.warn_of_shared_signal();
             }
             (_, Report::Failed(error)) => self.end_with(Err(self.failed(&error))).await?,
             // What this run has seen is lost, or out of date.
@@ -533,7 +549,7 @@ impl Shared {
             }
             (Round::TimingOut, _) => self.end_with(Ok(Bytes::new())).await?,
             // A condition is tested again if a later turn has changed the state.
-            (Round::Confirming(_) | Round::Converting, _) => {}
+            (Round::Confirming(_) | Round::Converting | Round::ConvertingMisfit, _) => {}
             (Round::Looking(state), _) => seen = Some(state),
         }
         loop {

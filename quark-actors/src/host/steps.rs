@@ -7,6 +7,7 @@ use quark_core::{BoxFuture, Error, ErrorKind, Result};
 use tokio::sync::oneshot;
 
 use super::child::child_of;
+use super::starter::Starter;
 use super::step_plan::{StepKind, StepPlan};
 use crate::interleave::{InterleavedRun, Interleaves};
 use crate::letter::{Letter, OutgoingMessage};
@@ -129,6 +130,12 @@ impl Steps {
     /// unfinished work for that start.
     pub fn note_own_start(&self) {
         self.job().note_own_start();
+    }
+
+    /// Returns what learns of the jobs that this one starts.
+    #[must_use]
+    pub fn starter(&self) -> Starter {
+        Starter::of(self.job())
     }
 
     /// Precedes the commit of a transaction that ends the job, so that a start with `skip` that has come meanwhile adds no job.

@@ -423,6 +423,7 @@ impl Delivery {
                 outcome,
                 dismissal: dismissal.max(entries.dismissal()),
                 news: None,
+                has_successor: journal.succession().passes_signals_on(),
             })
         }))
     }

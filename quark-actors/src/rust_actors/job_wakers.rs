@@ -63,7 +63,8 @@ pub(super) async fn watched<T>(steps: Steps, method: impl Future<Output = T>) ->
             let waker = Waker::from(counted.clone());
             let poll =
                 RunningPoll { counted: waker.clone(), of_task, before: left.send_replace(Left::Unknown) };
-            POLL.sync_scope(poll, || method.as_mut().poll(&mut Context::from_waker(&waker)))
+            let code = || method.as_mut().poll(&mut Context::from_waker(&waker));
+            POLL.sync_scope(poll, || steps.starter().run(code))
         };
         // A waker that is used up has set its flag before it has given up its count.
         let has_copies = Arc::strong_count(&counted) > 1;

@@ -239,6 +239,7 @@ listed! {
         /// A start with `skip` adds a job, since only a child or an undo is open.
         SkipBehindChildOrUndo,
         RepeatedSignal,
+        PassedOnSignal,
         /// Descendants run in the slot that is held for a child.
         LentSlot,
         /// A job gets the slot that was offered to a task which cannot run.

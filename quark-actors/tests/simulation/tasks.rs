@@ -306,6 +306,7 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
         starter.interrupt("Fragile").boxed(),
         starter.pause_job().boxed(),
         starter.signal_in_turn().boxed(),
+        starter.relay_signals().boxed(),
         starter.race_signals().boxed(),
         starter.share_a_slot().boxed(),
         starter.pass_an_offer().boxed(),

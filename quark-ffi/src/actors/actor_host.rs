@@ -268,6 +268,8 @@ fn run_turn(
     let scope = turn.take_scope();
     let reason = if let TurnKind::End(reason) = turn.kind { Some(reason) } else { None };
     let is_start = matches!(turn.kind, TurnKind::Start);
+    let is_task = scope.as_ref().is_some_and(host::RequestScope::is_in_task);
+    let starter = is_task.then(|| turn.job.steps().ok()).flatten().map(|steps| steps.starter());
     turn.give_to_this_thread();
     let turn = Box::into_raw(turn);
     let call = || {
@@ -286,9 +288,10 @@ fn run_turn(
             }
         }
     };
-    run_callback(token, || match scope {
-        Some(scope) => scope.run(call),
-        None => call(),
+    run_callback(token, || match (scope, starter) {
+        (Some(scope), Some(starter)) => starter.run(|| scope.run(call)),
+        (Some(scope), None) => scope.run(call),
+        (None, _) => call(),
     });
 }
 

@@ -55,6 +55,10 @@ pub type quark_undo_fn = Option<
     ) -> bool,
 >;
 
+/// Returns true if the program can read the value of a signal. It may run on any thread, and must not block.
+pub type quark_fits_fn =
+    Option<unsafe extern "C" fn(user_data: *mut c_void, value: quark_bytes_view_t) -> bool>;
+
 /// Returns the undo for a result.
 /// cbindgen:ignore
 pub(crate) type Undo = Arc<dyn Fn(&[u8]) -> Result<Letter> + Send + Sync>;
@@ -65,6 +69,8 @@ pub(crate) enum Action {
     Function(unsafe extern "C" fn(*mut c_void, *mut crate::actors::turn::quark_turn_t), UserDataPointer),
     /// The type, the id, the method and the arguments.
     Call(String, String, String, Bytes),
+    /// A wait checks the value of its signal.
+    Check(unsafe extern "C" fn(*mut c_void, quark_bytes_view_t) -> bool, UserDataPointer),
 }
 
 /// # Safety
@@ -181,6 +187,22 @@ pub unsafe extern "C" fn quark_step_new_sleep_until(name: *const c_char, due_ms:
 pub unsafe extern "C" fn quark_step_new_signal(name: *const c_char) -> *mut quark_step_t {
     // SAFETY: quark.h requires NULL or a string.
     unsafe { new(name, || Ok((StepKind::Signal(None), Action::None))) }
+}
+
+/// The same with a check of the value. The wait also returns a value that `fits` rejects. If the job then fails before its
+/// next step, its retry checks that signal again, and skips it unless it fits. Never NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_step_new_checked_signal(
+    name: *const c_char,
+    fits: quark_fits_fn,
+    user_data: *mut c_void,
+) -> *mut quark_step_t {
+    let what = || {
+        let fits = fits.ok_or_else(|| pointer::null_error("fits"))?;
+        Ok((StepKind::Signal(None), Action::Check(fits, UserDataPointer(user_data))))
+    };
+    // SAFETY: quark.h requires NULL or a string.
+    unsafe { new(name, what) }
 }
 
 /// Has a wait for a signal take the oldest one with the name `signal` that no such wait has taken. So a loop gets each in turn.

@@ -17,7 +17,7 @@ use crate::actors::actor_host::ActorHost;
 use crate::actors::step_plans::{Action, Undo, quark_step_t};
 use crate::actors::turn::{TurnKind, TurnTask, quark_turn_t, read};
 use crate::actors::turn_asking::TurnTicket;
-use crate::base::byte_buffers::quark_bytes_t;
+use crate::base::byte_buffers::{quark_bytes_t, quark_bytes_view_t};
 use crate::base::pointer::Out;
 use crate::base::status::{quark_error_t, quark_status_t};
 use crate::base::strings::LazyCString;
@@ -183,7 +183,7 @@ impl OpenStep {
         next: Next,
         is_wanted: impl FnOnce() -> bool + Send + 'static,
     ) -> Result<Report> {
-        if self.undo.is_none() && !matches!(self.action, Action::Function(..)) {
+        if self.undo.is_none() && !matches!(self.action, Action::Function(..) | Action::Check(..)) {
             return self.attempt(next).await;
         }
         let ((executor, token), (sender, begun)) = (self.job.host().for_jobs(), oneshot::channel());
@@ -217,6 +217,12 @@ impl OpenStep {
             undo: self.undo.clone(),
         };
         if let Next::Convert(_, result) = next {
+            if let Action::Check(fits, user_data) = self.action {
+                // SAFETY: quark.h requires a function that may be called with this data.
+                if !unsafe { fits(user_data.0, quark_bytes_view_t::of(&result)) } {
+                    self.step.note_misfit();
+                }
+            }
             return Box::pin(std::future::ready(report(&attempt, Ok(result))));
         }
         if kind != StepKind::Turn {
@@ -243,8 +249,9 @@ impl OpenStep {
                 if let Next::Look(state) = next {
                     let _ = turn.stored.set(state);
                 }
+                let starter = self.step.steps().starter();
                 // SAFETY: quark.h requires a function that may be called with this data, and which owns the turn.
-                unsafe { function(user_data.0, Box::into_raw(turn)) };
+                starter.run(|| unsafe { function(user_data.0, Box::into_raw(turn)) });
                 None
             }
             Action::Call(ref actor_type, ref actor_id, ref method, ref arguments) => {
@@ -253,7 +260,7 @@ impl OpenStep {
                     caller.call((actor_type.as_str(), actor_id.as_str()), method.as_str(), arguments.clone());
                 Some(call.idempotency_key(key).with(answer))
             }
-            Action::None => None,
+            Action::None | Action::Check(..) => None,
         });
         Box::pin(async move {
             // A function is waited for, because it may use what the job frees after the step.

@@ -492,6 +492,11 @@ static bool on_listed_job(void *user_data, quark_bytes_view_t job) {
     return job.len > 0;
 }
 
+static bool fits_always(void *user_data, quark_bytes_view_t value) {
+    (void)user_data, (void)value;
+    return true;
+}
+
 static bool write_undo(void *user_data, quark_bytes_view_t result, quark_letter_t *undo) {
     (void)user_data, (void)result;
     *undo = letter;

@@ -392,6 +392,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("quark_config_t *", _) if setter.starts_with("actor_job_") => "make_jobs_config()",
         ("quark_config_t *", _) if setter.starts_with("task_") => "make_tasks_config()",
         ("quark_job_fn", _) => "on_listed_job",
+        ("quark_fits_fn", _) => "fits_always",
         ("quark_undo_fn", _) => "write_undo",
         ("uint32_t", "at_once" | "rate") | ("uint64_t", "per_ms") => "5",
         ("int32_t", "kind") => "QUARK_STEP_FUNCTION",

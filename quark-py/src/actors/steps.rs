@@ -149,6 +149,11 @@ impl Steps {
         self.0.lose_branch();
     }
 
+    #[pyo3(signature = (id))]
+    fn note_successor(&self, id: &str) {
+        id.parse().iter().for_each(|id| self.0.starter().note(id));
+    }
+
     fn note_own_start(&self) {
         self.0.note_own_start();
     }

@@ -13,7 +13,7 @@ use super::progress::JobProgress;
 use super::stored::{Phase, StoredJob};
 use super::verdicts;
 use crate::letter::Body;
-use crate::operation::journal::{Dismissal, Entries, MAX_UNREAD, Signal, StepPath};
+use crate::operation::journal::{Dismissal, Entries, MAX_UNREAD, Signal, SignalTally, StepPath};
 use crate::rows::Rows;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{JobChange, JobId, JobRow, JobStatus, Stage};
@@ -40,8 +40,7 @@ pub(crate) enum Command<'a> {
 
 /// A command for a job that has a row.
 pub(crate) enum Change<'a> {
-    /// With the job's entries if the signal [needs](Signal::needs_entries) them.
-    Signal(&'a Signal, Option<&'a Entries>),
+    Signal(&'a Signal, &'a KnownSignals),
     /// Without force, an undo is left alone.
     Cancel {
         is_forced: bool,
@@ -65,6 +64,15 @@ pub(crate) enum Change<'a> {
     Erase(&'a [Text]),
     /// Its time is over. With the row of the job that it is [kept for](StoredJob::kept_for), if that has one.
     Expire(Option<&'a JobRow>),
+}
+
+/// What the sender of a signal has read of its job.
+#[derive(Default)]
+pub(crate) struct KnownSignals {
+    /// Absent if the job is known to have room, and is not expected to have the signal.
+    pub(crate) entries: Option<Box<Entries>>,
+    /// Only a job with much news has one.
+    pub(crate) tally: Option<SignalTally>,
 }
 
 /// Why a command does nothing.
@@ -118,7 +126,7 @@ impl Change<'_> {
         now: SystemTime,
     ) -> Result<Rows, Skipped> {
         let reason = match self {
-            Self::Signal(signal, entries) => return signalled(job, signal, *entries, now),
+            Self::Signal(signal, known) => return signalled(job, signal, known, now),
             Self::Erase(keys) => return Ok(erased(job, others, keys)),
             Self::Expire(other) => return Ok(expired(job, *other, now)),
             Self::Cancel { .. } if job.status().has_ended() => return Err(Skipped::HasEnded),
@@ -176,10 +184,10 @@ impl Change<'_> {
 fn signalled(
     job: &StoredJob,
     signal: &Signal,
-    entries: Option<&Entries>,
+    known: &KnownSignals,
     now: SystemTime,
 ) -> Result<Rows, Skipped> {
-    let signals = entries.map(Entries::signals);
+    let signals = known.entries.as_deref().map(Entries::signals);
     if let Some(stored) = signals.and_then(|all| all.with_id(&signal.id())) {
         return Err(Skipped::HasSignal { is_same: stored.has_value_of(signal) });
     }
@@ -193,9 +201,13 @@ fn signalled(
         None => {}
     }
     let mut rows = job.rows(job.journal().signalled(signal).into());
+    let until = whole_millis(now + KEY_LIFETIME);
+    rows.extend(known.tally.as_ref().map(|tally| RowChange::Key(tally.key(job.id(), signal, until))));
+    if signal.has_key() {
+        rows.require(job.journal().lacks_signal(signal));
+    }
     if let Some(name) = signal.key_of_line() {
-        let (until, body) =
-            (whole_millis(now + KEY_LIFETIME), job.id().message().0.to_be_bytes().to_vec().into());
+        let body = [job.id().message().0.to_be_bytes(), signal.digest()].concat().into();
         rows.require(Condition::KeyIsFree { name: name.clone(), now });
         rows.push(RowChange::Key(StoredKey { name, until, body }));
     }

@@ -78,6 +78,8 @@ pub(crate) struct JobEnd<'a> {
     pub(crate) dismissal: Option<Dismissal>,
     /// The news that the entries are known to have. `None` if the ending must not depend on that, as in a turn.
     pub(crate) news: Option<u64>,
+    /// The same commit gives signals to its successor.
+    pub(crate) has_successor: bool,
 }
 
 impl JobEnd<'_> {
@@ -179,7 +181,7 @@ impl JobEnd<'_> {
         let (ActorKey { actor_type, actor_id }, method) = (self.job.actor(), self.job.method());
         if self.outcome.is_ok()
             && self.entries.doubts(true).is_empty()
-            && self.entries.unread_signals().is_empty()
+            && self.entries.signals_left(self.has_successor).is_empty()
         {
             return false;
         }
@@ -214,7 +216,7 @@ impl JobEnd<'_> {
             ended: Some(to_millis(now)),
             error: self.outcome.as_ref().err().map(|error| StoredError::from(error).within(most)),
             doubts: self.entries.doubts(self.outcome.is_ok()),
-            unread_signals: self.entries.unread_signals(),
+            unread_signals: self.entries.signals_left(self.has_successor),
             has_sent_undos: self.outcome.is_err() && !self.entries.undos().is_empty(),
             is_told: has_listener
                 || body.on_error.is_some()

@@ -57,6 +57,12 @@ impl Line {
         Self { jobs, last_number, now, rows: Rows::default(), changed: Vec::new(), bytes: 0, joined: None }
     }
 
+    /// Leaves out a job that is about to end.
+    pub(crate) fn without(mut self, ending: Option<&JobId>) -> Self {
+        self.jobs.retain(|job| Some(job.id()) != ending);
+        self
+    }
+
     /// Adds the rows of a command for a job, which is given whole. Returns the job that it has come to: for a start, the one that runs.
     pub(crate) fn apply(&mut self, job: &StoredJob, command: &Command<'_>) -> Result<JobId, Skipped> {
         match command {

@@ -21,7 +21,7 @@ mod stored;
 pub(crate) mod verdicts;
 
 pub(crate) use self::cause::cause_of;
-pub(crate) use self::command::{Change, Command, Skipped};
+pub(crate) use self::command::{Change, Command, KnownSignals, Skipped};
 pub(crate) use self::ending::{JobEnd, ON_JOB_END, is_remembered, places_freed};
 pub(crate) use self::line::Line;
 pub(crate) use self::old_queues::{Move, OldQueues};

@@ -12,7 +12,7 @@ use super::losers::Losers;
 use super::order::Finish;
 use super::past::{Aside, End, Front, Past, Trail};
 use super::path::StepPath;
-use super::signals::{Signal, Signals, name_in};
+use super::signals::{Misfit, Route, Signal, Signals, name_in};
 use crate::letter::{OutgoingMessage, StoredError};
 use crate::limit::Limit;
 use crate::operation::history::History;
@@ -62,7 +62,8 @@ pub(crate) enum EntryKind {
     /// For the job, beside its verdict: its number is a [`Dismissal`].
     Dismissed = 14,
     /// For the job: the `value` of a signal in JSON, sent at `time` by the request `other`. Its path is its id, and no step. The first of
-    /// a name is also stored under that alone, where Quark 0.3.0 finds it.
+    /// a name is also stored under that alone, where Quark 0.3.0 finds it. With a [`Misfit`] as its number, it is a remark on
+    /// that signal, which earlier releases take for a repetition.
     Signal = 15,
     /// For the job: an operator has paused it or, with an even number, resumed it.
     Pause = 16,
@@ -197,6 +198,12 @@ pub(crate) struct Entry {
     /// For a wait in a branch.
     #[prost(message, optional, boxed, tag = "40")]
     front: Option<Box<Front>>,
+    /// For a signal.
+    #[prost(enumeration = "Route", tag = "41")]
+    route: i32,
+    /// The ids of the jobs that its run had started by then with the job's own task and id.
+    #[prost(string, repeated, tag = "42")]
+    successors: Vec<String>,
 }
 
 impl Entry {
@@ -223,8 +230,23 @@ impl Entry {
         [signal.id(), signal.name().to_owned()].map(|path| Self {
             value: signal.value().clone(),
             other: signal.request().to_owned(),
+            route: signal.route() as i32,
             ..Self::new(&StepPath::stored(path), EntryKind::Signal, Some(signal.sent()))
         })
+    }
+
+    pub(super) fn of_passed_signal(signal: &Signal) -> Self {
+        let [entry, _] = Self::of_signal(signal);
+        Self { route: Route::Predecessor as i32, ..entry }
+    }
+
+    pub(crate) fn of_misfit(signal: &Signal, misfit: Misfit) -> Self {
+        let entry = Self::new(&StepPath::stored(format!("{}\nmisfit", signal.id())), EntryKind::Signal, None);
+        Self { number: misfit as u32, other: signal.request().to_owned(), ..entry }
+    }
+
+    pub(super) fn with_successors(self, successors: Vec<String>) -> Self {
+        Self { successors, ..self }
     }
 
     /// Returns the name of the signal that this entry is.
@@ -466,6 +488,7 @@ pub(crate) struct Entries {
     steps: BTreeMap<StepPath, Vec<Entry>>,
     of_job: Vec<Entry>,
     signals: Signals,
+    successors: BTreeSet<String>,
     /// The steps with an undo that have begun, and have no outcome.
     unsettled: BTreeSet<StepPath>,
     /// The steps that have asked for a place, and have not given it up.
@@ -483,14 +506,10 @@ pub(crate) struct Entries {
 }
 
 impl Entries {
-    pub(crate) fn add(&mut self, entry: Entry) {
+    pub(crate) fn add(&mut self, mut entry: Entry) {
+        self.successors.extend(std::mem::take(&mut entry.successors));
         match entry.kind() {
-            EntryKind::Signal => {
-                let sent = entry.due().unwrap_or(SystemTime::UNIX_EPOCH);
-                return self
-                    .signals
-                    .add(Signal::of_request(name_in(&entry.path), entry.value, entry.other).sent_at(sent));
-            }
+            EntryKind::Signal => return self.add_signal(entry),
             EntryKind::Wait if !entry.other.is_empty() => self.signals.add_queue(&entry.other),
             _ => {}
         }
@@ -507,6 +526,8 @@ impl Entries {
         }
         if entry.kind() == EntryKind::Outcome && !entry.other.is_empty() {
             self.signals.take(&entry.other, &path);
+        } else if entry.is_of_signal && entry.outcome() != Ok(Bytes::new()) {
+            self.signals.read(&path);
         }
         if !entry.path.is_empty() && (entry.kind() == EntryKind::Outcome || !self.has(&path)) {
             self.order.push(path.clone());
@@ -548,6 +569,18 @@ impl Entries {
         entry.kind() == EntryKind::Head
             || entry.kind() == EntryKind::Outcome
                 && entry.number < self.number(&entry.path(), EntryKind::Wait)
+    }
+
+    fn add_signal(&mut self, entry: Entry) {
+        let (sent, route) = (entry.due().unwrap_or(SystemTime::UNIX_EPOCH), entry.route());
+        let signal = Signal::of_request(name_in(&entry.path), entry.value, entry.other).sent_at(sent);
+        match [Misfit::Returned, Misfit::Retried, Misfit::SetAside]
+            .into_iter()
+            .find(|misfit| *misfit as u32 == entry.number)
+        {
+            Some(misfit) => self.signals.add_misfit(&signal.id(), misfit),
+            None => self.signals.add(signal, route),
+        }
     }
 
     fn extend_trail(&mut self, path: &StepPath, entry: &Entry) {
@@ -624,20 +657,29 @@ impl Entries {
         &self.signals
     }
 
-    /// Returns the names of the signals of which no wait has read any, or of which the waits that take them in turn have left some.
+    /// Iterates over the ids of the jobs that earlier runs have started with the job's own task and id.
+    pub(super) fn successors(&self) -> impl Iterator<Item = &String> {
+        self.successors.iter()
+    }
+
+    /// Returns the names of the signals that no wait has read.
     pub(crate) fn unread_signals(&self) -> Vec<String> {
+        self.signals_left(false)
+    }
+
+    /// The same without those that a successor gets, if the job has one.
+    pub(crate) fn signals_left(&self, has_successor: bool) -> Vec<String> {
         let was_read = |name: &str| {
             let mut outcomes =
                 self.of_kind(EntryKind::Outcome).filter(|it| it.path.rsplit('\n').next() == Some(name));
             // A step may have the name too. Quark 0.3.0 does not tell its outcome from that of a wait.
             let is_of_wait = |outcome: &Entry| {
-                outcome.is_of_signal
-                    || self.wait(&outcome.path()).is_some()
+                self.wait(&outcome.path()).is_some()
                     || self.signals.first(name).is_some_and(|signal| *signal.value() == outcome.value)
             };
             outcomes.any(|it| it.other.is_empty() && it.outcome() != Ok(Bytes::new()) && is_of_wait(it))
         };
-        self.signals.unread(was_read).take(MAX_NAMED).cloned().collect()
+        self.signals.unread(has_successor, was_read).take(MAX_NAMED).cloned().collect()
     }
 
     /// Returns the signal that a wait has got, or would get now. `queue` is the signal that it names.
@@ -701,6 +743,11 @@ impl Entries {
             |outer: StepPath| self.has_ended(&outer) || self.get(&outer, EntryKind::Attempt).is_some();
         let steps = self.order[self.before_cancellation..].iter();
         steps.filter(move |path| self.mark(path).is_none() && !path.outer_paths().any(is_passed))
+    }
+
+    /// Iterates over the step of each first entry and of each outcome, the newest first.
+    pub(super) fn newest_first(&self) -> impl Iterator<Item = &StepPath> {
+        self.order.iter().rev()
     }
 
     /// Iterates over the steps that were stored before the last entry of this one.

@@ -30,6 +30,7 @@ use super::pace::{Slow, Stopwatches};
 use super::path::StepPath;
 use super::pending_entries::PendingEntries;
 use super::places::Places;
+use super::succession::Succession;
 use super::way::Way;
 use crate::operation::watched::Watched;
 use crate::storage::to_millis;
@@ -41,6 +42,7 @@ pub(crate) struct Journal {
     inner: Mutex<Inner>,
     places: Places,
     idleness: Idleness,
+    succession: Succession,
     calls: OnceLock<CallCounter>,
     /// Set once this run has begun its first step.
     opened: OnceCell<()>,
@@ -121,6 +123,7 @@ impl Journal {
             inner: Mutex::new(Inner { is_used, is_unsure: is_used, holdings, ..Inner::default() }),
             places,
             idleness: Idleness::default(),
+            succession: Succession::default(),
             calls: OnceLock::new(),
             opened: OnceCell::new(),
             rest: Watched::new(None),
@@ -239,7 +242,7 @@ impl Journal {
         inner.order.send(entry, to_millis(now) * 1_000, &inner.open);
         let front =
             (entry.kind() == EntryKind::Wait).then(|| inner.open.front(&entry.path(), to_millis(now)));
-        inner.stamped(entry.clone()).with_front(front.flatten())
+        inner.stamped(entry.clone()).with_front(front.flatten()).with_successors(self.succession.starts())
     }
 
     /// Records that an entry is on its way to the store.
@@ -491,6 +494,10 @@ impl Journal {
 
     pub(crate) fn is_used(&self) -> bool {
         self.lock().is_used
+    }
+
+    pub(crate) fn succession(&self) -> &Succession {
+        &self.succession
     }
 
     pub(crate) fn idleness(&self) -> &Idleness {

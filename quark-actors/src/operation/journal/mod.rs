@@ -26,7 +26,9 @@ mod pending_entries;
 mod places;
 mod retry;
 mod rows;
+mod signal_tally;
 mod signals;
+mod succession;
 mod way;
 
 pub(crate) use self::departure::Departure;
@@ -39,5 +41,6 @@ pub(crate) use self::path::StepPath;
 pub(crate) use self::places::Places;
 pub(crate) use self::retry::Retrial;
 pub(crate) use self::rows::{JournalRows, state_digest};
-pub(crate) use self::signals::{MAX_UNREAD, SIGNAL_KEY, Signal};
+pub(crate) use self::signal_tally::SignalTally;
+pub(crate) use self::signals::{MAX_UNREAD, Misfit, SIGNAL_KEY, Signal};
 pub(crate) use self::way::{CATCHING_UP, Cancellation, LOOK};

@@ -44,6 +44,15 @@ impl<'a> JournalRows<'a> {
         Entry::of_signal(signal).map(|entry| self.news(&entry))
     }
 
+    /// Adds a signal that the job's predecessor has left unread.
+    pub(crate) fn passed_on(self, signal: &Signal) -> RowChange {
+        self.news(&Entry::of_passed_signal(signal))
+    }
+
+    pub(crate) fn lacks_signal(self, signal: &Signal) -> Condition {
+        self.lacks(EntryKind::Signal.key(&StepPath::stored(signal.id())), 0)
+    }
+
     pub(crate) fn removed(self, key: EntryKey) -> RowChange {
         RowChange::job(self.0, JobChange::Remove(key))
     }

@@ -4,6 +4,9 @@
 //! 2. **A wait under the signal's own name reads the first**, and takes nothing.
 //! 3. **A wait that names a signal takes the oldest that no such wait has taken.** Such a name is a *queue*.
 //! 4. **A wait that begins again gives its signal back**, as one does that has lost a race in the last moment.
+//! 5. **Signals that a predecessor has passed on come first**, and their names are queues.
+//! 6. **A signal whose value has failed its job is read once more after the retry**, because a deploy may have fixed the type. If it
+//!    still does not fit, it is *set aside*: no wait gets it, and it counts as unread.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -23,7 +26,7 @@ pub(crate) const MAX_UNREAD: usize = 1_000;
 /// Begins the request of a signal with a key.
 const KEYED: &str = "key-";
 
-/// Begins the name of a [key of a line](Signal::key_of_line), whose body is the id of the job that has the signal.
+/// Begins the name of a [key of a line](Signal::key_of_line), whose body begins with the id of the job that has got the signal.
 pub(crate) const SIGNAL_KEY: &str = "quark.signal\n";
 
 /// Silos exchange it, and `signal_11` in the schema of PostgreSQL writes it, so its form is frozen.
@@ -46,6 +49,27 @@ pub(crate) struct Signal {
     /// It was sent to a task and an id, and not to one job.
     #[prost(bool, tag = "6")]
     is_for_line: bool,
+}
+
+/// How a signal has come to its job. It is stored, so the numbers are frozen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub(super) enum Route {
+    /// By the id of the job, or from Quark 0.4.0, which does not say.
+    Job = 0,
+    /// By a task and an id.
+    Line = 1,
+    /// The same, to an earlier job that has left it unread.
+    Predecessor = 2,
+}
+
+/// What has become of a signal whose value does not fit. It is stored, so the numbers are frozen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Misfit {
+    /// Its wait has returned it nevertheless, as in C and C++.
+    Returned = 1,
+    Retried = 2,
+    SetAside = 3,
 }
 
 impl Signal {
@@ -74,8 +98,7 @@ impl Signal {
 
     /// Returns the name of the stored key that keeps a repetition from the next job of its line.
     pub(crate) fn key_of_line(&self) -> Option<Text> {
-        (self.is_for_line && self.request.starts_with(KEYED))
-            .then(|| format!("{SIGNAL_KEY}{}", self.id()).into())
+        (self.is_for_line && self.has_key()).then(|| format!("{SIGNAL_KEY}{}", self.id()).into())
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -104,9 +127,17 @@ impl Signal {
         format!("{}\n{}", self.name, self.request)
     }
 
-    /// Returns true if it cannot be stored without a look at the signals of a job with so much news.
-    pub(crate) fn needs_entries(&self, news: u64) -> bool {
-        self.request.starts_with(KEYED) || news >= MAX_UNREAD as u64
+    pub(crate) fn has_key(&self) -> bool {
+        self.request.starts_with(KEYED)
+    }
+
+    pub(super) fn route(&self) -> Route {
+        if self.is_for_line { Route::Line } else { Route::Job }
+    }
+
+    /// Returns what ends the body of its [key](Self::key_of_line), so that a repetition needs no journal.
+    pub(crate) fn digest(&self) -> [u8; 16] {
+        Md5::digest(&self.value).into()
     }
 
     pub(crate) fn has_value_of(&self, other: &Self) -> bool {
@@ -115,22 +146,41 @@ impl Signal {
     }
 }
 
+/// The first place of the signals that no predecessor has passed on.
+const OWN: usize = usize::MAX / 2;
+
+/// The signals of one name, by their places.
+#[derive(Default)]
+struct Named {
+    /// All that are not set aside.
+    usable: BTreeSet<usize>,
+    /// Those of them that no wait has taken.
+    untaken: BTreeSet<usize>,
+    has_set_aside: bool,
+    is_queue: bool,
+    /// The waits under this name that have read the first.
+    readers: BTreeSet<StepPath>,
+}
+
 #[derive(Default)]
 pub(crate) struct Signals {
-    /// Those of each name in their order.
-    by_name: BTreeMap<String, Vec<Signal>>,
+    by_place: BTreeMap<usize, Signal>,
+    by_name: BTreeMap<String, Named>,
     /// Their ids, each with its place in the order of all.
     places: BTreeMap<String, usize>,
     /// Their ids, each with the waits that have it.
     taken: BTreeMap<String, BTreeSet<StepPath>>,
-    queues: BTreeSet<String>,
+    misfits: BTreeMap<String, Misfit>,
 }
 
 impl Signals {
-    pub(super) fn add(&mut self, signal: Signal) {
-        let next = self.places.len();
-        if *self.places.entry(signal.id()).or_insert(next) == next {
-            self.by_name.entry(signal.name.clone()).or_default().push(signal);
+    pub(super) fn add(&mut self, signal: Signal, route: Route) {
+        let (id, is_passed_on) = (signal.id(), route == Route::Predecessor);
+        let next = self.places.len() + if is_passed_on { 0 } else { OWN };
+        if *self.places.entry(id.clone()).or_insert(next) == next {
+            self.named(&signal.name).is_queue |= is_passed_on;
+            self.by_place.insert(next, Signal { is_for_line: route != Route::Job, ..signal });
+            self.update(&id);
         }
     }
 
@@ -138,55 +188,119 @@ impl Signals {
         self.places.get(&signal.id()).copied().unwrap_or_default()
     }
 
-    /// Records that a wait has named this signal.
-    pub(super) fn add_queue(&mut self, name: &str) {
-        self.queues.insert(name.to_owned());
+    pub(super) fn at(&self, place: usize) -> Option<&Signal> {
+        self.by_place.get(&place)
     }
 
-    /// Records that such a wait has taken the signal with this [id](Signal::id).
+    /// Records that a wait has named this signal.
+    pub(super) fn add_queue(&mut self, name: &str) {
+        self.named(name).is_queue = true;
+    }
+
+    /// Records that a wait has taken the signal with this [id](Signal::id).
     pub(super) fn take(&mut self, id: &str, wait: &StepPath) {
         self.add_queue(name_in(id));
         self.taken.entry(id.to_owned()).or_default().insert(wait.clone());
+        self.update(id);
+    }
+
+    /// Records that a wait has read the first signal of its own name.
+    pub(super) fn read(&mut self, wait: &StepPath) {
+        self.named(wait.name()).readers.insert(wait.clone());
     }
 
     pub(super) fn give_back(&mut self, id: &str, wait: &StepPath) {
         self.taken.get_mut(id).map(|waits| waits.remove(wait));
+        self.by_name.get_mut(wait.name()).map(|named| named.readers.remove(wait));
+        self.update(id);
     }
 
-    /// Iterates in the order in which they have come.
+    pub(super) fn add_misfit(&mut self, id: &str, misfit: Misfit) {
+        let known = self.misfits.entry(id.to_owned()).or_insert(misfit);
+        *known = misfit.max(*known);
+        self.update(id);
+    }
+
+    fn named(&mut self, name: &str) -> &mut Named {
+        self.by_name.entry(name.to_owned()).or_default()
+    }
+
+    /// Puts a signal into the sets of its name, or takes it out.
+    fn update(&mut self, id: &str) {
+        let Some(place) = self.places.get(id).copied() else { return };
+        let is_usable = self.misfits.get(id) != Some(&Misfit::SetAside);
+        let is_untaken = is_usable && self.taken.get(id).is_none_or(BTreeSet::is_empty);
+        let Named { usable, untaken, has_set_aside, .. } = self.named(name_in(id));
+        *has_set_aside |= !is_usable;
+        for (places, is_one) in [(usable, is_usable), (untaken, is_untaken)] {
+            let _ = if is_one { places.insert(place) } else { places.remove(&place) };
+        }
+    }
+
+    /// Iterates in order over all that are not set aside.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Signal> {
-        let mut all: Vec<_> = self.by_name.values().flatten().collect();
-        all.sort_by_cached_key(|signal| self.place_of(signal));
-        all.into_iter()
+        self.by_place.values().filter(|signal| self.misfit_of(signal) != Some(Misfit::SetAside))
     }
 
     pub(crate) fn first(&self, name: &str) -> Option<&Signal> {
-        self.by_name.get(name)?.first()
+        self.by_place.get(self.by_name.get(name)?.usable.first()?)
     }
 
     pub(crate) fn with_id(&self, id: &str) -> Option<&Signal> {
-        let (name, request) = id.split_once('\n')?;
-        self.by_name.get(name)?.iter().find(|signal| signal.request == request)
+        self.by_place.get(self.places.get(id)?)
     }
 
     pub(crate) fn untaken(&self, name: &str) -> impl Iterator<Item = &Signal> + use<'_> {
-        self.by_name
-            .get(name)
-            .into_iter()
-            .flatten()
-            .filter(|signal| self.taken.get(&signal.id()).is_none_or(BTreeSet::is_empty))
+        self.by_name.get(name).into_iter().flat_map(|named| &named.untaken).map(|place| &self.by_place[place])
+    }
+
+    /// Iterates over the names, each with the number of its signals that no wait has taken.
+    pub(super) fn backlogs(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.by_name.iter().map(|(name, named)| (name.as_str(), named.untaken.len()))
     }
 
     pub(crate) fn is_queue(&self, name: &str) -> bool {
-        self.queues.contains(name)
+        self.by_name.get(name).is_some_and(|named| named.is_queue)
     }
 
-    /// Iterates over the names of which no wait has read any signal, and over the queues that have some left.
-    pub(super) fn unread(&self, was_read: impl Fn(&str) -> bool) -> impl Iterator<Item = &String> {
-        self.by_name.keys().filter(move |name| match self.is_queue(name) {
-            true => self.untaken(name).next().is_some(),
-            false => !was_read(name),
-        })
+    pub(crate) fn misfit_of(&self, signal: &Signal) -> Option<Misfit> {
+        self.misfits.get(&signal.id()).copied()
+    }
+
+    /// Returns another wait that has read the same signal as this one.
+    pub(crate) fn other_reader(&self, wait: &StepPath) -> Option<&StepPath> {
+        let readers = &self.by_name.get(wait.name())?.readers;
+        readers.iter().find(|other| *other != wait).filter(|_| readers.contains(wait))
+    }
+
+    /// Iterates in order over the signals that a successor gets: those for the line that are left in queues.
+    pub(crate) fn for_successor(&self) -> impl Iterator<Item = &Signal> {
+        self.by_place.iter().filter(|(place, _)| self.is_for_successor(**place)).map(|(_, signal)| signal)
+    }
+
+    fn is_for_successor(&self, place: usize) -> bool {
+        let signal = &self.by_place[&place];
+        let named = &self.by_name[&signal.name];
+        let was_read = !named.readers.is_empty() && named.usable.first() == Some(&place);
+        signal.is_for_line && named.is_queue && named.untaken.contains(&place) && !was_read
+    }
+
+    /// Iterates over the names of the signals that no wait has read, and that no successor gets. `was_read` is asked about the
+    /// first signal of a name that has no known reader.
+    pub(super) fn unread(
+        &self,
+        has_successor: bool,
+        was_read: impl Fn(&str) -> bool,
+    ) -> impl Iterator<Item = &String> {
+        let has_unread = move |(name, named): &(&String, &Named)| match named.usable.len() {
+            _ if named.has_set_aside => true,
+            _ if named.is_queue => {
+                named.untaken.iter().any(|place| !has_successor || !self.is_for_successor(*place))
+            }
+            1 => named.readers.is_empty() && !was_read(name),
+            count => count > 1,
+        };
+        self.by_name.iter().filter(has_unread).map(|(name, _)| name)
     }
 }
 
@@ -197,13 +311,13 @@ pub(super) fn name_in(id: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::{Bytes, Signal, Signals};
+    use super::{Bytes, Route, Signal, Signals};
 
     #[test]
     fn signals_are_copied_in_the_order_in_which_they_have_come() {
         let (names, mut signals) = (["reject", "approve", "reject", "go"], Signals::default());
         for name in names {
-            signals.add(Signal::new(name, Bytes::new(), None));
+            signals.add(Signal::new(name, Bytes::new(), None), Route::Job);
         }
         assert_eq!(signals.all().map(Signal::name).collect::<Vec<_>>(), names);
     }

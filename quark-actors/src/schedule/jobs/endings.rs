@@ -22,7 +22,8 @@ pub(crate) async fn ending(
     let entries = &reads::entries(link, job.id()).await?;
     Ok(entries.verdict().map(|verdict| {
         let (history, outcome, dismissal) = (job.history(), &Err(verdict), entries.dismissal());
-        let end = JobEnd { context, job, history, entries, outcome, dismissal, news: None };
+        let end =
+            JobEnd { context, job, history, entries, outcome, dismissal, news: None, has_successor: false };
         (end.rows(""), end.record())
     }))
 }

@@ -110,7 +110,7 @@ pub(crate) async fn take_in(
     actor: &ActorKey,
     wake: Wake<'_>,
 ) -> Result<Option<SystemTime>> {
-    admit(link, actor, None, wake).await
+    admit(link, actor, None, None, wake).await
 }
 
 /// The same in a silo that has the type, and so knows how long its aliases are kept.
@@ -119,13 +119,19 @@ pub(crate) async fn take_in_for(
     actor: &ActorKey,
     wake: Wake<'_>,
 ) -> Result<Option<SystemTime>> {
-    admit(context.link()?, actor, Some(context.operations().keep_jobs), wake).await
+    admit(context.link()?, actor, Some(context.operations().keep_jobs), None, wake).await
+}
+
+/// The same as if this job had ended, so that no start with `skip` leads to it.
+pub(crate) async fn take_in_after(context: &TypeContext, job: &JobId, wake: Wake<'_>) -> Result<()> {
+    admit(context.link()?, job.actor(), Some(context.operations().keep_jobs), Some(job), wake).await.map(drop)
 }
 
 async fn admit(
     link: &StoreLink,
     actor: &ActorKey,
     keep_jobs: Option<Duration>,
+    ending: Option<&JobId>,
     wake: Wake<'_>,
 ) -> Result<Option<SystemTime>> {
     loop {
@@ -134,7 +140,7 @@ async fn admit(
             rows = reads::open_rows(link, actor).await?;
         }
         let now = link.now().await?.shown;
-        let mut line = Line::new(rows, now);
+        let mut line = Line::new(rows, now).without(ending);
         while let Some(id) = line.next_arrival()
             && let Some(arrival) = reads::load(link, &id).await?
         {

@@ -11,8 +11,8 @@ use quark_core::{Error, ErrorKind, Result};
 
 use super::lines::{self, Applied, Found};
 use super::{order, reads};
-use crate::operation::job::{Change, JobId, Skipped, StoredJob};
-use crate::operation::journal::{MAX_UNREAD, Signal};
+use crate::operation::job::{Change, JobId, KnownSignals, Skipped, StoredJob};
+use crate::operation::journal::{Entries, MAX_UNREAD, Signal, SignalTally};
 use crate::operation::{QueuedMessage, keys};
 use crate::persist::StoreLink;
 use crate::schedule::wakeup::Wake;
@@ -41,24 +41,26 @@ async fn store(
     signal: &Signal,
     wake: Wake<'_>,
 ) -> Result<Option<(StoredJob, bool)>> {
-    let name = signal.name();
+    let (name, mut refused) = (signal.name(), None);
     loop {
         let Some(job) = lines::load(link, id, wake).await?.map(Found::into_row).transpose()? else {
             return Ok(None);
         };
-        if let Some(first) = first_receiver(link, id.actor(), signal).await? {
+        if let Some((first, is_same)) = first_receiver(link, id.actor(), signal).await? {
+            if is_same {
+                return Ok(Some((job, true)));
+            }
             let entries = reads::entries(link, &first).await?;
             return match entries.signals().with_id(&signal.id()) {
                 Some(stored) if !stored.has_value_of(signal) => Err(other_value(name, &first)),
                 _ => Ok(Some((job, true))),
             };
         }
-        // The request may be a repetition of one that has come before the end.
-        let needs_entries = job.status().has_ended() || signal.needs_entries(job.row().news);
-        let entries = if needs_entries { Some(reads::entries(link, job.id()).await?) } else { None };
-        let has_signal = match lines::apply(link, &job, Change::Signal(signal, entries.as_ref()), wake)
-            .await?
-        {
+        // The request may repeat one that has come before the end, or whose entry has just refused it.
+        let version = job.row().state.version;
+        let may_repeat = job.status().has_ended() || refused.replace(version) == Some(version);
+        let known = known_signals(link, &job, name, may_repeat).await?;
+        let has_signal = match lines::apply(link, &job, Change::Signal(signal, &known), wake).await? {
             Applied::Outdated => continue,
             Applied::Stored | Applied::Skipped(Skipped::HasSignal { is_same: true }) => true,
             Applied::Skipped(Skipped::HasSignal { is_same: false }) => return Err(other_value(name, id)),
@@ -78,24 +80,52 @@ async fn store(
     }
 }
 
+/// Reads as little of a job's journal as a further signal of this name needs.
+async fn known_signals(
+    link: &StoreLink,
+    job: &StoredJob,
+    name: &str,
+    may_repeat: bool,
+) -> Result<KnownSignals> {
+    let may_be_full = job.row().news >= MAX_UNREAD as u64;
+    if !may_repeat && !may_be_full {
+        return Ok(KnownSignals::default());
+    }
+    if !may_repeat
+        && let Some(key) = link.load_key(job.actor().clone(), SignalTally::key_name(job.id())).await?
+        && let Some(mut tally) = SignalTally::of_key(&key)
+    {
+        reads::each_entry(link, job.id(), tally.position(), |position, _, entry| tally.add(position, &entry))
+            .await?;
+        if tally.has_room_for(name) {
+            return Ok(KnownSignals { entries: None, tally: Some(tally) });
+        }
+    }
+    let mut entries = Box::<Entries>::default();
+    let position = reads::each_entry(link, job.id(), 0, |_, _, entry| entries.add(entry)).await?;
+    Ok(KnownSignals {
+        tally: may_be_full.then(|| SignalTally::of(&entries, position)),
+        entries: Some(entries),
+    })
+}
+
 fn other_value(name: &str, job: &JobId) -> Error {
     let message =
         format!("idempotency_key: was used for the signal {name:?} to the job {job} with another value");
     Error::new(ErrorKind::InvalidArgument, message)
 }
 
-/// Returns the job of a line that has got a signal with this key before.
+/// Returns the job of a line that has got a signal with this key before, and true if that is known to have had the same value.
 pub(crate) async fn first_receiver(
     link: &StoreLink,
     line: &ActorKey,
     signal: &Signal,
-) -> Result<Option<JobId>> {
+) -> Result<Option<(JobId, bool)>> {
     let Some(name) = signal.key_of_line() else { return Ok(None) };
     let (key, now) = (link.load_key(line.clone(), name).await?, link.now().await?.shown);
-    Ok(key
-        .filter(|key| key.until >= now)
-        .and_then(|key| keys::job_of(&key))
-        .map(|job| JobId::new(line.clone(), job)))
+    Ok(key.filter(|key| key.until >= now).and_then(|key| {
+        Some((JobId::new(line.clone(), keys::job_of(&key)?), key.body.ends_with(&signal.digest())))
+    }))
 }
 
 /// Stores the signals that transactions have handed in: all, or `only` those for one line.
@@ -120,8 +150,14 @@ pub(crate) async fn take_in_page(link: &StoreLink, only: Option<&ActorKey>, wake
 
 async fn store_in_order(link: &StoreLink, signals: Vec<&HandedSignal>, wake: Wake<'_>) -> Result<()> {
     for handed in signals {
-        let signal = Signal::decode(handed.body().clone()).unwrap_or_default();
-        let Some(mut id) = signal.job().map(|job| JobId::new(handed.actor().clone(), job)) else { continue };
+        let signal = Signal::decode(handed.body().clone()).ok();
+        let Some((job, signal)) = signal.as_ref().and_then(Signal::job).zip(signal) else {
+            let ActorKey { actor_type, actor_id } = handed.actor();
+            tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, bytes = handed.body().len(),
+                "the signal of a transaction is damaged in the store, and is dropped; send it again");
+            continue;
+        };
+        let mut id = JobId::new(handed.actor().clone(), job);
         let mut stored = store(link, &id, &signal, wake).await;
         // The job may have ended before the commit. And the arrival of a turn leaves no alias if it leads to another job.
         while matches!(stored, Ok(None | Some((_, false))))
@@ -159,6 +195,11 @@ pub(crate) async fn oldest(link: &StoreLink, actor: &ActorKey, wake: Wake<'_>) -
         }
     }
     lines::take_in(link, actor, wake).await?;
-    let open = reads::open_rows(link, actor).await?.into_iter().filter(|row| row.verdict.is_none());
+    let mut open = reads::open_rows(link, actor).await?;
+    if open.is_empty() {
+        // The stages are read one by one. In between, a job may have started its successor and ended.
+        open = reads::open_rows(link, actor).await?;
+    }
+    let open = open.into_iter().filter(|row| row.verdict.is_none());
     Ok(open.min_by_key(|row| (row.state.is_delayed, row.number)).map(StoredJob::listed))
 }

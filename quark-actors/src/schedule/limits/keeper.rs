@@ -36,6 +36,8 @@ use crate::typed_calls::JSON;
 /// The number of events, and of requests, that one commit deals with.
 const PAGE: usize = 500;
 const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// The time between two looks at a limit that is damaged.
+const REPAIR_CHECK: Duration = Duration::from_secs(2);
 /// The most keys with a growing queue that a silo names.
 const MAX_NAMED: usize = 10;
 
@@ -59,8 +61,9 @@ pub(crate) fn define(caller: &Caller, limit: &Limit) -> Result<()> {
 pub(crate) fn add_to(silo: SiloBuilder, link: &StoreLink, clock: &Clock) -> SiloBuilder {
     silo.internal_actors(LIMITS, |silo| {
         let (link, clock, alarm) = (link.clone(), clock.clone(), Alarm::new(clock.clone()));
-        let (awake, lines, doubted) = Default::default();
-        let keeper = Arc::new(Keeper { link, clock, alarm, silo: OnceLock::new(), awake, lines, doubted });
+        let (awake, lines, doubted, damaged) = Default::default();
+        let keeper =
+            Arc::new(Keeper { link, clock, alarm, silo: OnceLock::new(), awake, lines, doubted, damaged });
         let silo = silo.actors(LIMITS, Arc::new(Woken(keeper.clone())));
         silo.before_requests(move |caller| drop(keeper.silo.set((caller.clone(), Handle::current()))))
     })
@@ -77,6 +80,8 @@ struct Keeper {
     lines: Mutex<BTreeMap<Text, Growth>>,
     /// The keys whose first job is to look again, because a deploy may have changed its limit. If it then withdraws, the next ones do.
     doubted: Mutex<HashSet<Text>>,
+    /// The keys that this silo has reported as damaged.
+    damaged: Mutex<HashSet<Text>>,
 }
 
 /// What tells the task of a key to look again, and the guard for that look.
@@ -169,13 +174,18 @@ impl Keeper {
             (self.read(actor, Queue::EVENTS, PAGE).await?, self.read(actor, Queue::ASKING, PAGE).await?);
         let (tag, now) = (found.head().map(|head| head.tag), self.link.now().await?.shown);
         let stored = found.into_record().map(|record| record.data);
-        let mut places: Places =
-            stored.as_ref().and_then(|data| serde_json::from_slice(data).ok()).unwrap_or_default();
+        let Some(mut places) = self.places_in(&actor.actor_id, stored.as_deref()) else {
+            return Ok(Some(REPAIR_CHECK));
+        };
         let (mut changes, has_more, mut is_line_read) =
             (Vec::new(), events.len() >= PAGE, waiting.len() < PAGE);
         let (mut new, mut withdrawn) = (Vec::new(), HashSet::new());
         let length = self.line_length(&actor.actor_id, waiting.len());
         let mut line: Vec<_> = waiting.into_iter().map(|(_, event)| event).collect();
+        if let Some(last) = line.last().filter(|_| stored.is_none()) {
+            // An operator has deleted the state, and with it the numbers.
+            drop(places.hear(last));
+        }
         let is_doubted = self.doubted.lock().expect("no panic while locked").contains(&actor.actor_id);
         let mut to_wake = usize::from(is_doubted);
         for (id, event) in events {
@@ -263,6 +273,20 @@ impl Keeper {
         Ok(next.map(|next| next.duration_since(now).unwrap_or_default()))
     }
 
+    /// Returns `None` for a state that is damaged, and logs that once.
+    fn places_in(&self, id: &Text, state: Option<&[u8]>) -> Option<Places> {
+        let places = state.map_or_else(|| Ok(Places::default()), |state| Places::read(id, state));
+        let mut damaged = self.damaged.lock().expect("no panic while locked");
+        match &places {
+            Ok(_) => _ = damaged.remove(id),
+            Err(error) if damaged.insert(id.clone()) => {
+                tracing::error!(target: quark_core::HANDLER, "{}", error.message())
+            }
+            Err(_) => {}
+        }
+        places.ok()
+    }
+
     /// Each has a commit of its own, with its job. The limit hears of it as of any slot that is given up.
     async fn take_back_offers(
         &self,
@@ -298,9 +322,13 @@ impl Keeper {
         while rows.len() < enough
             && let Some(page) = pages.next(PAGE).await?
         {
-            rows.extend(
-                page.into_iter().map(|row| (row.id, PlaceEvent::decode(row.body).unwrap_or_default())),
-            );
+            for row in page {
+                let event = PlaceEvent::decode(row.body).inspect_err(|_| {
+                    tracing::error!(target: quark_core::HANDLER, limit = shown(&actor.actor_id),
+                        "a request to a limit is damaged in the store, so a job may wait in vain or keep its slot; see `quark limits`");
+                });
+                rows.push((row.id, event.unwrap_or_default()));
+            }
         }
         Ok(rows)
     }

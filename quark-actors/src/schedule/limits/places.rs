@@ -15,9 +15,10 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use quark_core::{Error, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::limit::{Numbers, OFFER};
+use crate::limit::{LIMITS, Numbers, OFFER, shown};
 use crate::operation::job::{JobId, PlaceEvent, PlaceEventKind};
 use crate::operation::journal::JournalRows;
 use crate::storage::commit::RowChange;
@@ -70,6 +71,19 @@ pub(crate) struct Places {
 }
 
 impl Places {
+    /// Reads the state of the limit with this id.
+    ///
+    /// # Errors
+    /// `HANDLER_FAILED` if it is damaged. Nobody knows then how many slots are in use.
+    pub(crate) fn read(id: &str, state: &[u8]) -> Result<Self> {
+        serde_json::from_slice(state).map_err(|_| {
+            Error::from(format!(
+                "the limit {:?} is damaged in the store, and gives out no slots; `quark state delete {LIMITS} {id:?}` resets it",
+                shown(id)
+            ))
+        })
+    }
+
     /// Takes the numbers of a request, or the jobs ahead of its child. Returns what passes it on, if its request has gone to a further limit.
     pub(crate) fn hear(&mut self, event: &PlaceEvent) -> Option<RowChange> {
         // An attempt that has its place may have asked before the numbers were changed.

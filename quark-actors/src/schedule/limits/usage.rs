@@ -32,7 +32,7 @@ pub struct LimitUsage {
 
 impl LimitUsage {
     pub(crate) async fn read(link: &StoreLink, actor: &ActorKey, state: &[u8]) -> Result<Self> {
-        let mut places: Places = serde_json::from_slice(state).unwrap_or_default();
+        let mut places = Places::read(&actor.actor_id, state)?;
         let queues = link.queues_of(actor, usize::MAX).await?;
         let first = link.read_queue(actor.clone(), Queue::ASKING, None, MAX_NAMED).await?;
         let (numbers, used) = (places.numbers(), places.used(to_millis(link.now().await?.shown)));

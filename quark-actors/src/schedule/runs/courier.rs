@@ -13,6 +13,7 @@ use super::attendant::Attendant;
 use super::holders::{self, Fate};
 use super::journal_store::{JournalStore, STORE_PAUSES};
 use super::strangers::Strangers;
+use super::successors;
 use super::suspects::{LATE, Suspects};
 use super::task_log::TaskLog;
 use super::waiters::Waiters;
@@ -341,6 +342,9 @@ impl Courier<'_> {
                     _ if delivery.due_call().is_some() && is_failure(delivery, &ending) => {
                         let (job, rows) = (delivery.stored_job().id(), delivery.rows_for(&ending));
                         Box::pin(cron_jobs::end_with_catch_up(self.context, job, rows, store)).await
+                    }
+                    _ if ending == Ending::Done && !successors::candidates(delivery).is_empty() => {
+                        Box::pin(successors::end(delivery, store, wake)).await
                     }
                     _ => store(delivery.rows_for(&ending)).await,
                 }

@@ -11,6 +11,7 @@ pub(crate) mod round;
 pub(crate) mod rounds;
 mod stalled_replay;
 pub(crate) mod strangers;
+mod successors;
 mod supervisor;
 pub(crate) mod suspects;
 pub(crate) mod task_log;

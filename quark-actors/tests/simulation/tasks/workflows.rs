@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use quark_actors::jobs::{JobHandle, JobStatus, Signal};
+use quark_actors::jobs::{IfExists, JobHandle, JobStatus, Jobs, Signal};
 use quark_actors::messages::{InOperation as _, Letter};
 use quark_actors::steps::{self, Limit, child_step, next_signal, step};
 use quark_actors::{Beside, Refusal, Result, actor};
@@ -23,6 +23,8 @@ use crate::plan::{Situation, millis, one_in, pick, up_to};
 pub(crate) const LIMIT_KEYS: [&str; 2] = [FAMILIES, OFFERS];
 const FAMILIES: &str = "families";
 const OFFERS: &str = "offers";
+/// The id of the jobs that pass signals on.
+const RELAY: &str = "relay";
 /// The signals of a race.
 const PARITIES: [&str; 2] = ["even", "odd"];
 
@@ -40,6 +42,11 @@ pub(super) enum Script {
     Signals {
         last: usize,
         timeout: Option<Duration>,
+    },
+    /// Takes one signal, and starts its own id again until that is the last. It returns the values of all these jobs.
+    Relay {
+        taken: Vec<usize>,
+        last: usize,
     },
     /// Has waits for two signals race, until it has got so many. It returns their values.
     Races(usize),
@@ -77,6 +84,20 @@ impl Saga {
                     if done.last() == Some(&last) {
                         break;
                     }
+                }
+            }
+            Script::Relay { taken, last } => {
+                done = taken;
+                done.extend(next_signal::<usize, _>(&job, "wait", "number", None).await?);
+                if done.last() != Some(&last) {
+                    let next = Script::Relay { taken: done.clone(), last }.letter().id(RELAY);
+                    let next = next
+                        .if_exists(pick(&[IfExists::Queue, IfExists::Replace]))
+                        .delay(pick(&[0, 300].map(millis)));
+                    let start =
+                        || Jobs::of(job.silo()).start(next.clone()).idempotency_key(done.len().to_string());
+                    step(&job, "restart", || async { Ok(start().await?.id().to_string()) }).await?;
+                    steps::sleep(&job, "rest", pick(&[0, 1_500].map(millis))).await?;
                 }
             }
             Script::Races(count) => {
@@ -223,6 +244,35 @@ impl Starter<'_> {
         }
         if let Err(problem) = expect_pieces(&job, &pieces).await {
             self.book.run.fail("waits take each signal once, and in order", problem);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn relay_signals(&self) -> Result<(), String> {
+        let (last, told) = (fastrand::usize(1..5), |error| format!("relay: {error}"));
+        let first = self.start(Script::Relay { taken: Vec::new(), last }.letter().id(RELAY)).await?;
+        let mut job = self.jobs[1].job(first.id().clone());
+        for number in 0..=last {
+            sleep(up_to(pick(&[20, 2_000].map(millis)))).await;
+            for number in [number, fastrand::usize(..=number)] {
+                let signal = Signal::new("number", number).idempotency_key(number.to_string());
+                if !insist(|| self.any().send_to_task("Saga", RELAY, signal.clone())).await.map_err(told)? {
+                    return Err(format!("the signal {number} has found no job of the relay"));
+                }
+            }
+            if number == 1 && !job.status().await.map_err(told)?.has_ended() {
+                self.book.run.count(Situation::PassedOnSignal);
+            }
+        }
+        for number in 0..=last {
+            if let Err(problem) = expect_pieces(&job, &Vec::from_iter(0..=number)).await {
+                self.book.run.fail("a successor gets each unread signal once, and in order", problem);
+                break;
+            }
+            let restart = job.steps().await.map_err(told)?.into_iter().find(|step| step.name == "restart");
+            if let Some(id) = restart.and_then(|step| serde_json::from_slice::<String>(&step.result?).ok()) {
+                job = self.jobs[1].job(id.parse().map_err(told)?);
+            }
         }
         Ok(())
     }

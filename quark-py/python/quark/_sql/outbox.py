@@ -34,8 +34,13 @@ class Message:
         self._cluster: Optional[str] = target.caller.cluster
         if self._key is not None:
             _quark.note_stored_key(current.get())
+        #: The steps of the running job, if that starts its own task and id.
+        self._predecessor: Optional[_quark.Steps] = None
         if (job := running_job()) is not None and (running_task(), job.actor_id) == self.letter[:2]:
-            job.steps().note_own_start()
+            self._predecessor = job.steps()
+            self._predecessor.note_own_start()
+            # The job gets this id unless PostgreSQL or a direct start gives it another.
+            self._predecessor.note_successor(_quark.job_id(*self.letter[:2], self._number.hex))
 
     @property
     def is_task(self) -> bool:
@@ -51,7 +56,7 @@ class Message:
     def send_in_sql(self, execute: Execute, cluster: Optional[str]) -> Any:
         with messages.sending(self.letter) as letter, explained():
             sent = execute(self._statement(letter, cluster))
-        return sent if self._has_handle else None
+        return self.stored_as(sent)
 
     async def send_async(self, execute: Execute) -> Any:
         if (test := stand_in.current()) is not None:
@@ -59,7 +64,13 @@ class Message:
             return self.id
         with messages.sending(self.letter) as letter, explained():
             sent = await execute(self._statement(letter, None))
-        return sent if self._has_handle else None
+        return self.stored_as(sent)
+
+    def stored_as(self, job: Any) -> Any:
+        """Takes the id that the store has given to its job. Returns that if the sender gets a handle."""
+        if self._predecessor is not None:
+            self._predecessor.note_successor(job)
+        return job if self._has_handle else None
 
     def hint(self, cluster: Optional[str]) -> Optional[Statement]:
         """Returns what should follow the commit, if anything."""

@@ -5,7 +5,6 @@ transaction. Any other store gets it after the commit.
 """
 
 import contextlib
-import functools
 from collections.abc import Iterable
 from typing import Any, Callable, NamedTuple, Optional
 
@@ -117,31 +116,35 @@ class Signal:
             return asked(is_awaited, None, lambda _: own)
         return asked(is_awaited, self._jobs().job(job).info, lambda row: None if job_info(row).ended else job)
 
-    def send_to(self, job: str, is_awaited: bool = False) -> Any:
-        """After the commit: sends it to the job that was found."""
+    def send_after_commit(self, is_awaited: bool = False) -> Any:
+        """Sends it once its transaction has committed, when an error would help nobody."""
+        actor_type, actor_id, job = self._to
 
         def ask(bridge: Any) -> Any:
-            if self._to.job is None and self._fields[2] is not None:  # A key counts for all jobs of the id.
-                return self._jobs().signal_task(bridge, *self._to[:2], self._fields)
+            if job is None:
+                return self._jobs().signal_task(bridge, actor_type, actor_id, self._fields)
             return self._jobs().job(job).signal(bridge, self._fields)
 
-        def warn(error: InvalidArgumentError) -> None:
-            text = "the signal of a transaction has reached nobody: %s"
-            logging.logger("quark.handler").warning(text, error.message)
+        def warn(problem: str) -> None:
+            logging.logger("quark.handler").warning("the signal of a transaction has reached nobody: %s", problem)
+
+        def check(has_job: Optional[bool]) -> None:
+            if has_job is False:
+                warn(f"the jobs of {actor_type} with the id {actor_id!r} have ended before {self._fields[0]!r} came")
 
         async def awaited() -> None:
             try:
-                await asked(True, ask)
+                check(await asked(True, ask))
             except InvalidArgumentError as error:
-                warn(error)
+                warn(error.message)
 
         if is_awaited:
             return awaited()
         try:
-            ask(None)
+            check(ask(None))
         except InvalidArgumentError as error:
-            warn(error)
+            warn(error.message)
 
     def held(self, job: str) -> stand_in.Held:
         """Returns it as a test cluster keeps it."""
-        return stand_in.Held(job, None, functools.partial(self.send_to, job))
+        return stand_in.Held(job, None, self.send_after_commit)

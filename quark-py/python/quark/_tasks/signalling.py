@@ -1,6 +1,5 @@
 """Sends a signal in the transaction of the running code, if it has one."""
 
-import functools
 from typing import Any, Optional
 
 from .. import _quark
@@ -55,7 +54,7 @@ def _hurried(running: turns.Running, signal: Signal, is_found: bool) -> bool:
 
 def _deferred(running: turns.Running, signal: Signal, job: Optional[str]) -> bool:
     if job is not None:
-        running.after_commit.keep(functools.partial(signal.send_to, job))
+        running.after_commit.keep(signal.send_after_commit)
     return job is not None
 
 

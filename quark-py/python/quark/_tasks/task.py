@@ -226,7 +226,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
                 scope = None if turns.is_left_over() else current.get()
                 return location.jobs().start(bridge, letter, scope, self._key)
 
-        return asked(is_awaited, ask, lambda native: native.id)
+        return asked(is_awaited, ask, lambda native: message.stored_as(native.id))
 
     def _handle(self, location: stores.Location, id: str, is_awaited: bool) -> Any:
         handle: Any = TaskHandle(location, id, self._definition.method.signature.return_annotation, is_awaited)

@@ -13,6 +13,7 @@ from .._actors.interleaving import View
 from .._actors.retries import final
 from .._fence.cancellation import is_about_to_be_cancelled
 from .._runtime.owner import running, running_step
+from .unawaited import Unawaited
 
 if TYPE_CHECKING:
     import asyncio
@@ -92,12 +93,9 @@ class Level:
         self._all_left: Optional[asyncio.Event] = None
         #: Exists once a branch has begun a step.
         self._races: Optional[Races] = None
-        #: The names of the steps that were made and have not begun, by identity.
-        self.unawaited: dict[int, str] = {}
-        #: The name of one that never will.
-        self.dropped: Optional[str] = None
         #: For each signal, the task of a wait that `asyncio.wait` has left pending.
         self.open_losers: dict[str, asyncio.Task[Any]] = {}
+        self.unawaited = Unawaited()
         #: The names of the steps that have begun.
         self.begun: set[str] = set()
         #: Gets the name of each that is about to begin, and may raise to prevent that.
@@ -117,7 +115,7 @@ class Level:
         return final(TypeError(problem)) if is_new and hasattr(self.actor, "_quark_task") else TypeError(problem)
 
     def check_awaited(self, is_over: bool) -> None:
-        name = next(iter(self.unawaited.values())) if is_over and self.unawaited else self.dropped
+        name = self.unawaited.forgotten(is_over=is_over)
         if name is not None:
             raise self.misuse(
                 f"the step {name!r} was never awaited, so it has not run; in a `def` function, end it with .blocking()"
@@ -183,6 +181,7 @@ class Level:
 
     def unwind(self, task: "Optional[asyncio.Task[Any]]") -> None:
         """Notes that a cancelled task waits for its attempt to end, which it will not have to in a replay."""
+        self.unawaited.note_cancellation()
         if task is not None and (races := self.race_of(task)):
             races.unwind(task)
 
@@ -192,6 +191,7 @@ class Level:
     def _branch_ended(self, task: "asyncio.Task[Any]") -> None:
         self._branches.discard(task)
         if task.cancelled():
+            self.unawaited.note_cancellation()
             self.steps.lose_branch()
 
     def leave(self, task: "asyncio.Task[Any]") -> None:

@@ -149,7 +149,7 @@ class _Entry(Coroutine[Any, Any, _Result]):
     def __init__(self, level: Level, plan: _Plan) -> None:
         self._level, self._plan, self._annotation = level, plan, EMPTY
         self._coroutine: Optional[Coroutine[Any, Any, _Result]] = None
-        level.unawaited[id(self)] = plan.name
+        level.unawaited.add(id(self), plan.name, sys._getframe(3))
 
     def __bool__(self) -> bool:
         """`if quark.until(…):` would go on without the wait."""
@@ -224,6 +224,7 @@ class _Entry(Coroutine[Any, Any, _Result]):
                     raise asyncio.CancelledError("the wait has lost its race, and leaves its signal to the next one")
             except asyncio.CancelledError:
                 step.cancel()
+                self._level.unawaited.note_cancellation()
                 raise
             finally:
                 self._level.leave(task)
@@ -311,7 +312,7 @@ class _Entry(Coroutine[Any, Any, _Result]):
 
     def _take(self) -> None:
         self._check_is_new()
-        del self._level.unawaited[id(self)]
+        self._level.unawaited.begin(id(self))
 
     def _check_is_new(self) -> None:
         if id(self) not in self._level.unawaited:
@@ -336,8 +337,8 @@ class _Entry(Coroutine[Any, Any, _Result]):
         self._started().close()
 
     def __del__(self) -> None:
-        if self._level.unawaited.pop(id(self), None) is not None:
-            self._level.dropped = self._plan.name
+        if id(self) in self._level.unawaited:
+            self._level.unawaited.drop(id(self), sys._getframe().f_back)
 
     def __repr__(self) -> str:
         return f"<quark.{type(self).__name__} {self._plan.name!r}>"

@@ -135,7 +135,7 @@ class Django:
         if is_held:
             _test_cases.hold(lambda cluster: signal.held(job))
         else:
-            self.after_commit(functools.partial(signal.send_to, job))
+            self.after_commit(signal.send_after_commit)
         return True
 
     async def signal_async(self, signal: Signal) -> Optional[bool]:

@@ -92,6 +92,19 @@ impl Journal {
         let _ = tokio::time::timeout(CATCHING_UP, is_first).await;
     }
 
+    /// Has a wait give up the signal that it has found, so that it can look for another.
+    pub(crate) fn pass_over_signal(&self, step: u64) {
+        self.change(|inner| inner.signal_claims.end(step, &mut inner.open));
+        self.decided.notify_waiters();
+    }
+
+    /// Returns the signal that a wait has found.
+    pub(crate) fn found_signal(&self, step: u64) -> Option<Signal> {
+        let Inner { signal_claims, entries, .. } = &*self.lock();
+        let (_, place) = signal_claims.found.iter().rfind(|(other, _)| *other == step)?;
+        entries.signals().at(*place).cloned()
+    }
+
     /// Returns the id of the signal that a step is about to take.
     pub(crate) fn offered_signal(&self, step: u64) -> Option<String> {
         self.lock().signal_claims.offered.iter().find(|(other, _)| *other == step).map(|(_, id)| id.clone())

@@ -1,0 +1,140 @@
+"""A signal that its job has not read goes to the job's own successor, or is reported."""
+
+import asyncio
+
+import pytest
+
+import quark
+from boxes import each_store  # noqa: F401
+from support import LIMIT, until
+
+successors = []
+
+
+@pytest.fixture(autouse=True)
+def _no_successors():
+    successors.clear()
+
+
+async def restart(counts: list) -> None:
+    successors.append(await relay.using(id=7).astart(counts))
+
+
+@quark.task
+async def relay(counts: list) -> list:
+    """Takes as many events as the first count says, and leaves the other counts to a successor."""
+    events = [await quark.until(f"event {number}", signal="event", timeout=60) for number in range(counts[0])]
+    if counts[1:]:
+        await quark.step("restart", restart, counts[1:])
+        await quark.until("end", timeout=3600)
+    return events
+
+
+LINE = relay.using(id=7)
+
+
+async def unread(job):
+    return (await job.info()).unread_signals
+
+
+async def test_a_successor_gets_the_signals_for_its_id_before_its_own_and_with_their_keys(quark_cluster, each_store):
+    async with quark_cluster.silo("a", tasks=[relay], **each_store):
+        first = await LINE.astart([1, 0, 4])
+        await LINE.asignal("event", "a")
+        await quark_cluster.advance(30)  # The run that has started the successor is suspended.
+        await LINE.asignal("event", "b", idempotency_key="b")
+        await first.signal("event", "only for the first")
+        await LINE.asignal("event", "c")
+        await LINE.asignal("approved")
+        await LINE.asignal("end")
+        await until("the third job", lambda: len(successors) == 2)
+        await successors[1].signal("event", "own")
+        await LINE.asignal("event", "b", idempotency_key="b")
+        await LINE.asignal("event", "d")
+        await LINE.asignal("end")
+        assert [await job.result(LIMIT) for job in (first, *successors)] == [["a"], [], ["b", "c", "d", "own"]]
+        assert [await unread(job) for job in (first, *successors)] == [("approved", "event"), (), ()]
+
+
+@pytest.mark.parametrize("cancelled", [None, "predecessor", "successor"])
+async def test_no_other_job_of_the_id_gets_them(quark_cluster, cancelled):
+    async with quark_cluster.silo("a", tasks=[relay]):
+        first, stranger = await LINE.astart([1, 1]), await LINE.astart([1])
+        for event in "ab":
+            await LINE.asignal("event", event)
+        await quark_cluster.advance(30)
+        if cancelled:
+            await (first if cancelled == "predecessor" else successors[0]).cancel()
+        await quark_cluster.advance(hours=2)
+        assert (await stranger.result(LIMIT), await unread(first)) == ([None], ("event",) if cancelled else ())
+        if cancelled != "successor":
+            assert await successors[0].result(LIMIT) == [None if cancelled else "b"]
+
+
+async def test_signals_that_fill_several_commits_keep_their_order(quark_cluster):
+    @quark.task
+    async def bulky(count: int) -> str:
+        letters = [(await quark.until(str(number), signal="file"))[0] for number in range(count)]
+        if count == 1:
+            await quark.until("end")
+            successors.append(await bulky.using(id=7).astart(4))
+        return "".join(letters)
+
+    async with quark_cluster.silo("a", tasks=[bulky]):
+        first = await bulky.using(id=7).astart(1)
+        for letter in "abcde":
+            await bulky.using(id=7).asignal("file", letter * 800_000)
+        await first.signal("end")
+        assert (await first.result(LIMIT), await successors[0].result(LIMIT)) == ("a", "bcde")
+
+
+async def test_a_second_approval_is_reported_and_approves_no_successor(quark_cluster, caplog):
+    first = await LINE.astart([0, 0, 0])
+    for key in "ab":
+        await LINE.asignal("end", idempotency_key=key)
+    async with quark_cluster.silo("a", tasks=[relay]):
+        await first.result(LIMIT)
+        await LINE.asignal("end", idempotency_key="b")
+        await quark_cluster.advance(30)
+        assert (await unread(first), await successors[0].status()) == (("end",), "waiting")
+    await until("the warning", lambda: "signals that no wait has read" in caplog.text)
+
+
+@pytest.mark.parametrize("signal", [None, "approved"])
+async def test_one_approval_for_two_waits_causes_a_warning_whose_advice_helps(quark_cluster, caplog, signal):
+    async def tool():
+        return bool(await quark.until("approved", signal=signal, timeout=60))
+
+    @quark.task
+    async def two_tools() -> int:
+        return sum(await asyncio.gather(quark.step("one", tool), quark.step("two", tool)))
+
+    async with quark_cluster.silo("a", tasks=[two_tools]):
+        job = await two_tools.astart()
+        await job.signal("approved")
+        await quark_cluster.advance(120)
+        assert await job.result(LIMIT) == (1 if signal else 2)
+    await until("the log", lambda: ("one signal has ended two waits" in caplog.text) == (signal is None))
+
+
+@pytest.mark.parametrize("signal", [None, "seats"])
+@pytest.mark.parametrize("is_fixed", [False, True])
+async def test_a_retry_skips_a_signal_that_still_does_not_fit(quark_cluster, signal, is_fixed):
+    kind = int
+
+    @quark.task
+    async def booking() -> str:
+        return str(await quark.until("seats", signal=signal, timeout=600).returns(kind))
+
+    async with quark_cluster.silo("a", tasks=[booking]):
+        job = await booking.astart()
+        await quark_cluster.advance(30)
+        await job.signal("seats", "five")
+        await quark_cluster.advance(hours=1)
+        assert await job.status() == "failed"
+        kind = str if is_fixed else int
+        await asyncio.to_thread(job._find().retry, None, False)  # As `quark jobs retry` does.
+        await quark_cluster.advance(60)
+        if not is_fixed:
+            await job.signal("seats", 5)
+        assert (await job.result(LIMIT), await unread(job)) == (("five", ()) if is_fixed else ("5", ("seats",)))
