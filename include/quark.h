@@ -1219,6 +1219,11 @@ typedef struct quark_step_t quark_step_t;
 typedef bool (*quark_undo_fn)(void *user_data, quark_bytes_view_t result, quark_letter_t *undo);
 
 /**
+ * Returns true if the program can read the value of a signal. It may run on any thread, and must not block.
+ */
+typedef bool (*quark_fits_fn)(void *user_data, quark_bytes_view_t value);
+
+/**
  * Describes a step or a wait of a `QUARK_STEP_...` kind. Its `name` is unique in the job, or in its outer step: 1 to
  * 1,024 bytes without control characters. For each attempt, `function` gets `user_data` and a turn, which it ends like
  * any other, now or later. A reply is stored as the result, and a refusal as the error; a failure is repeated.
@@ -1257,6 +1262,14 @@ quark_step_t *quark_step_new_sleep_until(const char *name, int64_t due_ms);
  * Describes a wait for the signal with this name; see `quark_jobs_signal`. Its result is the value in JSON. Never NULL.
  */
 quark_step_t *quark_step_new_signal(const char *name);
+
+/**
+ * The same with a check of the value. The wait also returns a value that `fits` rejects. If the job then fails before its
+ * next step, its retry checks that signal again, and skips it unless it fits. Never NULL.
+ */
+quark_step_t *quark_step_new_checked_signal(const char *name,
+                                            quark_fits_fn fits,
+                                            void *user_data);
 
 /**
  * Has a wait for a signal take the oldest one with the name `signal` that no such wait has taken. So a loop gets each in turn.

@@ -149,9 +149,11 @@ async def cancelled_at_once():
     asyncio.create_task(quark.step("ask", int)).cancel()
 
 
-async def forgotten_before_a_race():
+async def forgotten_before_a_cancellation():
+    loser = asyncio.create_task(quark.until("stop"))
+    await quark.step("winner", int)
     quark.sleep("night", DAY)
-    await behind_a_semaphore()
+    loser.cancel()
 
 
 async def forgotten_after_a_race():
@@ -165,7 +167,7 @@ async def forgotten_after_a_race():
     [
         (behind_a_semaphore, False, "done"),
         (cancelled_at_once, True, "done"),
-        (forgotten_before_a_race, True, "failed"),
+        (forgotten_before_a_cancellation, True, "failed"),
         (forgotten_after_a_race, False, "failed"),
     ],
 )

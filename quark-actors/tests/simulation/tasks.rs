@@ -126,7 +126,6 @@ impl Book {
         };
         let slots = TaskSlots::new(pick(&[1, 2, 8]), &options().clock).expect("the count is valid");
         self.slots.lock().unwrap().insert(silo, slots.count());
-        let builder = builder.tasks_with(options(), 2, attempts::tasks(self, silo));
         let [one, two, three, four, five, six] = [(); 6].map(|()| self.clone());
         let builder = __add_type(builder, options(), Some(&slots), move |_| Errand(one.clone(), silo));
         let builder = __add_type(builder, options(), Some(&slots), move |_| Approval(two.clone(), silo));
@@ -135,6 +134,7 @@ impl Book {
         let builder = __add_type(builder, options(), Some(&slots), |_| Gamble);
         let one_slot = TaskSlots::new(1, &options().clock).expect("the count is valid");
         let builder = __add_type(builder, options(), Some(&one_slot), move |_| Clerk(six.clone(), silo));
+        let builder = builder.tasks_with(options(), 2, attempts::tasks(self, silo));
         __add_type(builder, options(), None, move |_| Visit(five.clone(), silo))
     }
 
