@@ -1462,7 +1462,7 @@ quark_status_t quark_turn_all_steps(quark_turn_t *turn,
 /**
  * The same for a race, which is a step with this `name` around the others. It stores the first that ends, and gives its
  * place in the list to `winner` and its result to `result`. Both may be NULL. The others stop waiting; running functions and
- * steps with an undo are waited for.
+ * steps with an undo are waited for. Prefer `quark_turn_race`, which also clears up after the losers.
  *
  * Errors: those of `quark_turn_step`, also the winner's; `QUARK_INVALID_ARGUMENT` without steps.
  */
@@ -1473,6 +1473,28 @@ quark_status_t quark_turn_first_step(quark_turn_t *turn,
                                      size_t *winner,
                                      quark_bytes_t **result,
                                      quark_error_t **error);
+
+/**
+ * Lets `count` steps, waits and children race, within a step with this `name`, and frees them all. See docs/RACES.md. It
+ * blocks as `quark_turn_all_steps` does. The earliest event wins, and that decision is stored. `winner` gets its place in
+ * the list, and `result` its result, which you own. Both may be NULL.
+ *
+ * The losers begin no further attempt, their children are cancelled, their signals stay unread, and their completed steps
+ * are undone. Their running functions see `quark_turn_is_cancelled`, unless they have an undo, and are waited for.
+ *
+ * `if_past` is 0 or a `QUARK_IF_PAST_...` constant. A race that was skipped has `count` as its winner, and an empty result.
+ *
+ * Errors: those of `quark_turn_step`, also that of a step which fails for good before another has ended;
+ * `QUARK_INVALID_ARGUMENT` without steps, and for two of one name.
+ */
+quark_status_t quark_turn_race(quark_turn_t *turn,
+                               const char *name,
+                               int32_t if_past,
+                               quark_step_t *const *steps,
+                               size_t count,
+                               size_t *winner,
+                               quark_bytes_t **result,
+                               quark_error_t **error);
 
 /* ==== Results of jobs ============================================================================================== */
 

@@ -10,7 +10,7 @@
 
 namespace quark::steps {
 
-/// Steps of a job that run side by side. Add them, and then wait for all or for the first:
+/// Steps of a job that run side by side. Add them, and then wait for all, or let them race:
 ///
 ///     steps::StepGroup group(job);
 ///     const auto audio = group.step("audio", [&] { return extract_audio(file); });
@@ -54,7 +54,7 @@ public:
     /// Throws if steps were added and never waited for, unless another exception is under way.
     ~StepGroup() noexcept(false) {
         if (!added_.plans.empty() && std::uncaught_exceptions() == exceptions_) {
-            throw std::logic_error("the steps of a group have not run; call wait_all() or wait_first()");
+            throw std::logic_error("the steps of a group have not run; call wait_all() or wait_first(), or race()");
         }
     }
 #endif
@@ -108,26 +108,20 @@ public:
         return ended;
     }
 
-    /// Lets them race, within a step of this name. Returns the place of the first that ends, counted from 0, or its error.
-    Result<std::size_t> try_wait_first(std::string_view name) {
-        Added added = std::exchange(added_, Added());
-        detail::Arguments given;
-        const std::string race = given.text("name", name);
-        if (added.problem || given.problem()) return added.problem ? *added.problem : *given.problem();
-        const std::vector<quark_step_t *> steps = added.release();
-        std::size_t winner = 0;
-        quark_bytes_t *result = nullptr;
-        const Result<void> ended = detail::checked([&](auto **error) {
-            return quark_turn_first_step(Journal::turn_for_steps(job_), race.c_str(), steps.data(), steps.size(), &winner, &result, error);
-        });
-        if (!ended) return ended.error();
-        added.results[winner]->emplace(result);
-        if (const std::optional<Error> misfit = added.misfits[winner]()) return Journal::hold(job_, *misfit);
-        return winner;
+    /// Lets them race, within a step of this name. Returns the place of the one whose event is the earliest, counted from 0, or its
+    /// error. The losers are stopped and undone. A race that was skipped returns the number of its steps. See quark_turn_race.
+    Result<std::size_t> try_race(std::string_view name, std::optional<IfPast> if_past = std::nullopt) {
+        const std::int32_t choice = if_past ? static_cast<std::int32_t>(*if_past) : 0;
+        return find_winner(name, [choice](quark_turn_t *turn, const char *own, auto... rest) { return quark_turn_race(turn, own, choice, rest...); });
     }
+
+    /// Returns the place of the first that ends, or its error, and stores that in a step of this name. Unlike try_race(), it neither
+    /// cancels the children of the losers nor undoes their steps.
+    Result<std::size_t> try_wait_first(std::string_view name) { return find_winner(name, quark_turn_first_step); }
 
 #if QUARK_HPP_EXCEPTIONS
     void wait_all() { try_wait_all().value(); }
+    std::size_t race(std::string_view name, std::optional<IfPast> if_past = std::nullopt) { return try_race(name, if_past).value(); }
     std::size_t wait_first(std::string_view name) { return try_wait_first(name).value(); }
 #endif
 
@@ -155,6 +149,26 @@ private:
             return steps;
         }
     };
+
+    template <class Take>
+    Result<std::size_t> find_winner(std::string_view name, Take take) {
+        Added added = std::exchange(added_, Added());
+        detail::Arguments given;
+        const std::string outer = given.text("name", name);
+        if (added.problem || given.problem()) return added.problem ? *added.problem : *given.problem();
+        const std::vector<quark_step_t *> steps = added.release();
+        std::size_t winner = 0;
+        quark_bytes_t *result = nullptr;
+        const Result<void> ended = detail::checked([&](auto **error) {
+            return take(Journal::turn_for_steps(job_), outer.c_str(), steps.data(), steps.size(), &winner, &result, error);
+        });
+        if (!ended) return ended.error();
+        Bytes stored(result);
+        if (winner == steps.size()) return winner;
+        added.results[winner]->emplace(std::move(stored));
+        if (const std::optional<Error> misfit = added.misfits[winner]()) return Journal::hold(job_, *misfit);
+        return winner;
+    }
 
     template <class T>
     Pending<T> add(detail::Planned<T> planned) {

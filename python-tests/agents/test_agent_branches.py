@@ -111,3 +111,36 @@ async def test_runs_in_several_branches_keep_their_own_answers_in_another_order(
         await quark_cluster.advance(hours=5)
         await job.result(LIMIT)
     assert (published, reviewed) == ({"a": "review of a", "b": "review of b"}, ["b", "a"]) and len(runs) > 1
+
+
+@pytest.mark.parametrize("signals", [["approved"], ["stop", "approved"]])
+async def test_an_agent_in_a_race_pays_only_without_a_stop(quark_cluster, signals):
+    agent, paid = Agent(TestModel(), name="support", capabilities=[QuarkDurability()]), []
+
+    @agent.tool_plain
+    async def refund() -> None:
+        await quark.until("approved")
+        await quark.step("pay", paid.append, 7)
+
+    async def answer() -> str:
+        return (await agent.run("My teapot is broken.")).output
+
+    @quark.task(name=f"stoppable_{len(signals)}")
+    async def solve() -> str:
+        return (await quark.race("solve", quark.step("answer", answer), quark.until("stop"))).name
+
+    async with quark_cluster.silo("a", tasks=[solve]):
+        job = await solve.astart()
+        await quark_cluster.advance(60)
+        assert await job.status() == "waiting"
+    async with quark_cluster.silo("web", storage=quark_cluster.url, tasks=[bystander]) as web:
+        job = web.job(job.id)
+        for name in signals:
+            await job.signal(name)
+        async with quark_cluster.silo("b", tasks=[solve]):
+            assert (await job.result(LIMIT), paid) == (("stop", []) if "stop" in signals else ("answer", [7]))
+
+
+@quark.task
+def bystander() -> None:
+    """Lets a silo send signals while no worker runs their job."""

@@ -306,7 +306,7 @@ static void take_step(probe_t *probe, quark_turn_t *turn, char *word, char *outc
         return;
     }
     snprintf(text, TEXT, is(kind, "@task") ? "[%s]" : "[\"%s\"]", words);
-    script_t script = {probe, words, is(kind, "@step") || is(kind, "@all"), false};
+    script_t script = {probe, words, is(kind, "@step") || is(kind, "@race") || is(kind, "@all"), false};
     const quark_letter_t run = {"Probe", "card", "run", view_of(text)};
     quark_step_t *step = is(kind, "@sleep")   ? quark_step_new_sleep(name, (uint64_t)atol(words))
                          : is(kind, "@until") ? quark_step_new(name, QUARK_STEP_UNTIL, is_above_one, probe)
@@ -314,6 +314,7 @@ static void take_step(probe_t *probe, quark_turn_t *turn, char *word, char *outc
                          : is(kind, "@task")  ? quark_step_new_child(name, &(quark_letter_t){"second_attempt_plus", NULL, QUARK_TASK, view_of(text)})
                          : is(kind, "@call")  ? quark_step_new_call(name, &run)
                          : is(kind, "@undo")  ? quark_step_new_call(name, &(quark_letter_t){"Probe", "card", "run", QUARK_BYTES("[\"add\"]")})
+                         : is(kind, "@race")  ? quark_step_new("work", QUARK_STEP_FUNCTION, attempt, &script)
                          : is(kind, "@late")  ? quark_step_new(name, QUARK_STEP_FUNCTION, return_late, NULL)
                          : is(kind, "@all") || is(kind, "@first") ? quark_step_new(name, QUARK_STEP_FUNCTION, side_by_side, &script)
                          : is(kind, "@child") ? quark_step_new_child(name, &(quark_letter_t){"Probe", "card", "work", view_of(text)})
@@ -325,7 +326,13 @@ static void take_step(probe_t *probe, quark_turn_t *turn, char *word, char *outc
     if (is(kind, "@late")) quark_step_set_undo(step, &run), quark_step_set_timeout_ms(step, 50);
     quark_bytes_t *result = NULL;
     quark_error_t *problem = NULL;
-    quark_turn_step(turn, step, &result, &problem);
+    if (is(kind, "@race")) {
+        quark_step_t *const branches[] = {step, quark_step_new_signal("stop")};
+        quark_step_set_signal(branches[1], "event");
+        quark_turn_race(turn, name, 0, branches, 2, NULL, &result, &problem);
+    } else {
+        quark_turn_step(turn, step, &result, &problem);
+    }
     copy(text, problem == NULL ? quark_bytes_view(result) : quark_error_data(problem));
     const char *declined = strstr(text, "\"count\":");
     outcomes += strlen(outcomes);

@@ -156,6 +156,13 @@ private:
             const auto late = [&] { return std::this_thread::sleep_for(200ms), current_step(probe)->attempt; };
             return std::to_string(step(probe, twice.timeout(50ms).undo(quark::letter<Probe>("card", &Probe::run, script)), late));
         }
+        if (kind == "@race") {
+            StepGroup group(probe);
+            const Step own = Step("work").retry(quark::Retry().attempts(2).pauses(10ms, 10ms));
+            const auto attempt = group.step(own, [&] { return beside(probe, script), current_step(probe)->attempt; });
+            const auto stop = group.signal<long>(Step("stop").signal("event"));
+            return group.race(name) == 0 ? std::to_string(attempt.get()) : std::to_string(*stop.get());
+        }
         if (kind == "@all" || kind == "@first") {
             StepGroup group(probe);
             const auto add = [&] {

@@ -149,6 +149,8 @@ class Base(quark.Actor[Tally]):
 
     def _step(self, word: str) -> Any:
         kind, name, script = word.replace(",", " ").split("=", 2)
+        if kind == "@race":
+            return quark.race(name, self._step(f"@step=work={script}"), quark.until("stop", signal="event"))
         if kind == "@sleep":
             return quark.sleep(name, int(script) / 1000)
         if kind == "@until":
@@ -181,6 +183,7 @@ class Base(quark.Actor[Tally]):
 
 class Outcomes(List[str]):
     def add(self, value: Any) -> None:
+        value = value.value if isinstance(value, quark.Winner) else value
         self.append(str(value[0] if isinstance(value, list) else value).lower().removesuffix(".0"))
 
     @contextlib.contextmanager

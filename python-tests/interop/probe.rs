@@ -218,6 +218,11 @@ fn take_step<'a>(
                 };
                 return steps::step(tally, name, attempt).retry(policy.attempts(2)).await.map(Some);
             }
+            "@race" => {
+                let work = format!("@step=work={script}");
+                let race = steps::race(tally, name).branch(take_step(tally, &work), |attempt| attempt);
+                return race.branch(steps::next_signal(tally, "stop", "event", None), |value| value).await;
+            }
             "@new" | "@skip" | "@typed" => return take_edited(tally, kind, name, &script).await,
             "@late" => {
                 let late = || async {

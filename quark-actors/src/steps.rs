@@ -42,6 +42,7 @@
 
 pub use crate::host::IfPast;
 pub use crate::limit::Limit;
+pub use crate::rust_actors::race::{Race, race};
 pub use crate::rust_actors::steps::{
     CurrentStep, Step, call_step, child_step, current_step, if_past, is_replaying, next_signal, signal,
     sleep, sleep_until, step, turn_step, until,

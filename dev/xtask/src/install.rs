@@ -19,7 +19,7 @@ const TEMPLATES: [(&str, &str); 5] = [
 ];
 
 /// Files that are installed unchanged, except for links in Markdown pages.
-const FILES: [(&str, &str); 84] = [
+const FILES: [(&str, &str); 85] = [
     ("include/quark.h", "include/quark.h"),
     ("include/quark.hpp", "include/quark.hpp"),
     ("include/quark/bytes.hpp", "include/quark/bytes.hpp"),
@@ -83,6 +83,7 @@ const FILES: [(&str, &str); 84] = [
     ("docs/REDIS.md", "share/doc/quark/REDIS.md"),
     ("docs/REMINDERS.md", "share/doc/quark/REMINDERS.md"),
     ("docs/RETRIES.md", "share/doc/quark/RETRIES.md"),
+    ("docs/RACES.md", "share/doc/quark/RACES.md"),
     ("docs/SAGAS.md", "share/doc/quark/SAGAS.md"),
     ("docs/STATE.md", "share/doc/quark/STATE.md"),
     ("docs/STORES.md", "share/doc/quark/STORES.md"),

@@ -50,7 +50,12 @@ impl<'a> UndoChecks<'a> {
                     "has a child that has succeeded, and was not undone; reverse its steps, and then use --force",
                 ));
             }
-            let undos = if record.has_sent_undos { entries.undos() } else { Vec::new() };
+            let mut undos = if record.has_sent_undos { entries.undos() } else { Vec::new() };
+            undos.extend(
+                entries
+                    .of_kind(EntryKind::Undone)
+                    .filter_map(|loser| entries.get(&loser.path(), EntryKind::Outcome)),
+            );
             let receivers: HashSet<_> = undos.iter().filter_map(|entry| Some(entry.undo()?.to())).collect();
             for receiver in receivers {
                 if !self.has_handled(&receiver, &Queue::undos(job.id().message())).await? {

@@ -6,6 +6,7 @@ mod dry_run;
 mod lateness;
 mod others;
 mod past;
+mod race;
 mod signal_values;
 mod waits;
 
@@ -28,7 +29,7 @@ use crate::haste;
 use crate::letter::{Letter, OutgoingMessage};
 use crate::operation::code::{CodeKind, StepCode};
 use crate::operation::journal::{
-    Activity, CATCHING_UP, Cancellation, Entries, Entry, EntryKind, Journal, LOOK, Mark, StepPath,
+    Activity, CATCHING_UP, Cancellation, Entries, Entry, EntryKind, InRace, Journal, LOOK, Mark, StepPath,
 };
 use crate::operation::{Delivery, History, Operation, Run, digest};
 use crate::persist::StoredState;
@@ -88,6 +89,7 @@ struct Shared {
     round: Mutex<Round>,
     lateness: Mutex<Lateness>,
     overtime: Mutex<Overtime>,
+    in_race: Option<InRace>,
     is_in_branch: AtomicBool,
     /// This run has stored that the step begins with an undo, and its function has not begun since.
     is_only_promised: AtomicBool,
@@ -100,6 +102,8 @@ struct Shared {
 enum Round {
     #[default]
     New,
+    /// The run has come to the step, and the host has nothing to report.
+    Ready,
     Running(SystemTime),
     /// The attempt has waited for a thread, and has not begun.
     Withdrawn,
@@ -124,6 +128,7 @@ impl Step {
     pub fn begin(steps: &Steps, mut plan: StepPlan) -> Result<Self> {
         let ((number, path, child), (undo, round, lateness, overtime, is_over)) =
             (steps.enter(&mut plan)?, Default::default());
+        let in_race = race::join(steps.journal(), number, &path, &plan)?;
         let (steps, began) = (steps.clone(), Instant::now());
         Ok(Self(Arc::new(Shared {
             steps,
@@ -135,6 +140,7 @@ impl Step {
             round,
             lateness,
             overtime,
+            in_race,
             is_in_branch: AtomicBool::new(false),
             is_only_promised: AtomicBool::new(false),
             began,
@@ -207,7 +213,10 @@ impl Step {
         let (this, journal) = (&self.0, self.0.journal());
         let is_lost = this.is_outlived() && !journal.entries(|all| all.is_unsettled(&this.path));
         let is_needless = this.is_only_promised.load(Ordering::Relaxed) && journal.verdict().is_some();
+        let is_beaten = !this.is_clear()
+            && (this.is_only_promised.load(Ordering::Relaxed) || !this.leads_to_owed_attempt());
         let is_stopped = is_needless
+            || is_beaten
             || journal.is_leaving()
             || !journal.may_run(&this.path)
             || journal.is_behind_error(&this.path);
@@ -230,6 +239,9 @@ impl Step {
             this.job().code().begin_step(this.key(), code);
         }
         self.0.is_only_promised.store(false, Ordering::Relaxed);
+        if self.0.in_race.is_some() {
+            self.0.begin_code_in_race();
+        }
         self.0.tell_of_beginning();
     }
 
@@ -450,8 +462,12 @@ impl Shared {
     }
 
     fn note_cancellation(&self) {
-        if !*self.is_over.borrow() {
+        let is_open = !*self.is_over.borrow();
+        if is_open && !self.may_have_won() {
             self.give_signal_back();
+        }
+        // The decision of a race stands for the marks of its branches.
+        if is_open && !self.is_branch() && !self.has_lost() {
             let (level, path, mark) = (self.steps.level(), self.path.clone(), self.cancellation());
             self.journal().cancel_step(Cancellation { level, path, mark, open_for: self.began.elapsed() });
         }
@@ -476,11 +492,17 @@ impl Shared {
         if matches!(round, Round::Running(..)) && self.job().read(Run::has_finished) {
             return self.outcome_after_last_turn(report).map(Next::Done);
         }
+        let follow = async {
+            match &self.in_race {
+                Some(in_race) => Box::pin(self.follow_in_race(in_race, round, report)).await,
+                None => self.follow(round, report).await,
+            }
+        };
         tokio::select! {
             biased;
             // Nothing is stored any more, and no child or limit answers.
             () = self.job().until(Run::has_finished) => Err(self.job().finished_error()),
-            next = self.follow(round, report) => next,
+            next = follow => next,
         }
     }
 
@@ -531,10 +553,10 @@ impl Shared {
             }
             (round, Report::Value(value)) => {
                 if !matches!(round, Round::Converting | Round::ConvertingMisfit) {
-                    self.journal().outwait_replay().await;
+                    Box::pin(self.outwait_others()).await?;
                 } else if matches!(self.plan.kind, StepKind::Signal(_)) {
                     // The other waits of its race may have begun only after it had found its signal.
-                    Box::pin(self.journal().outwait_earlier_signals(self.number)).await;
+                    Box::pin(self.outwait_earlier_signals()).await;
                     Box::pin(self.check_is_needed()).await?;
                 }
                 let outcome = self.check_size(&value).map(|()| value).map_err(|error| self.failed(&error));
@@ -549,20 +571,21 @@ impl Shared {
             }
             (Round::TimingOut, _) => self.end_with(Ok(Bytes::new())).await?,
             // A condition is tested again if a later turn has changed the state.
-            (Round::Confirming(_) | Round::Converting | Round::ConvertingMisfit, _) => {}
+            (Round::Ready | Round::Confirming(_) | Round::Converting | Round::ConvertingMisfit, _) => {}
             (Round::Looking(state), _) => seen = Some(state),
         }
         loop {
-            if let Some(entry) = self.entry(EntryKind::Outcome) {
+            if let Some(entry) = self.entry(EntryKind::Outcome).filter(|_| self.plan.kind != StepKind::Race) {
                 return self.give(entry.outcome()).await;
             }
             let next = match self.plan.kind {
                 StepKind::Sleep(time) => {
-                    Box::pin(self.sleep(self.now() + time.min(Clock::MAX_ADVANCE))).await?
+                    Box::pin(self.sleep(self.start_of_wait() + time.min(Clock::MAX_ADVANCE))).await?
                 }
                 StepKind::SleepUntil(time) => Box::pin(self.sleep(time)).await?,
                 StepKind::Until(timeout) => Box::pin(self.watch(seen.take(), timeout)).await?,
                 StepKind::Signal(timeout) => Box::pin(self.wait_for_signal(timeout)).await?,
+                StepKind::Race => Some(Box::pin(self.follow_race()).await?),
                 StepKind::Child => Box::pin(self.wait_for_child()).await?,
                 StepKind::Function | StepKind::Turn | StepKind::Call => self.begin_attempt().await?,
             };
@@ -668,6 +691,10 @@ impl Shared {
 
     /// Returns a stored outcome to the job's code.
     async fn give(&self, outcome: Result<Bytes>) -> Result<Next> {
+        // That code gets the outcome of a branch from its race.
+        if self.is_branch() {
+            return outcome.map(Next::Done);
+        }
         let (journal, mut has_paused) = (self.journal(), false);
         self.mark_if_lost().await?;
         // An error may make that code drop the steps beside this one.

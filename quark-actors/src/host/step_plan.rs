@@ -7,7 +7,7 @@ use quark_core::{Error, Result};
 
 use crate::letter::Letter;
 use crate::limit::Limit;
-use crate::operation::journal::{StepPath, Thread, Wait};
+use crate::operation::journal::{Goal, StepPath, Thread, Wait};
 use crate::retry::Retry;
 
 /// What a step does.
@@ -30,6 +30,10 @@ pub enum StepKind {
     Until(Option<Duration>),
     /// Waits until the job has the signal with the name of the step or of [`StepPlan::signal`], or for this time.
     Signal(Option<Duration>),
+    /// Lets its inner steps race. For [`Next::Run`](super::Next::Run), the host begins them all, [starts the race](super::Step::start_race),
+    /// takes each to its end, and reports nothing. It does so in a replay too, where no attempt runs. The losers end with `CANCELLED`, and the
+    /// [winner](super::Step::winner) has the result.
+    Race,
 }
 
 /// What a new step or wait does *in the past*, which is before its job has reached the newest one that it has stored.
@@ -123,6 +127,18 @@ impl StepPlan {
             StepPath::check_name("signal", signal)?;
         }
         self.retry.as_ref().map_or(Ok(()), Retry::check)
+    }
+
+    /// Returns what ends it as a branch of a race.
+    pub(super) fn goal(&self) -> Goal {
+        match self.kind {
+            StepKind::Function | StepKind::Turn | StepKind::Call => Goal::Outcome,
+            StepKind::Child => Goal::Child,
+            StepKind::Sleep(_) | StepKind::SleepUntil(_) => Goal::Deadline,
+            StepKind::Until(_) => Goal::Condition,
+            StepKind::Signal(_) => Goal::Signal { queue: self.signal.clone() },
+            StepKind::Race => Goal::Race,
+        }
     }
 
     pub(super) fn is_sleep(&self) -> bool {

@@ -93,7 +93,7 @@ impl JobInfo {
 pub struct StepInfo {
     /// Its name, behind those of its outer steps: `agent/ask`.
     pub name: String,
-    /// `running`, `waiting`, `done`, `refused`, `failed` or `undone`; `cancelled` if the job's code has cancelled it, or it was open when
+    /// `running`, `waiting`, `done`, `refused`, `failed` or `undone`; `cancelled` if the job's code has cancelled it, it has lost a race, or it was open when
     /// its job ended; `skipped` if a later run has left it out.
     pub status: &'static str,
     /// The time of its first entry, in seconds since 1970.
@@ -159,12 +159,16 @@ impl StepInfo {
             (wait.or(attempt).and_then(Entry::due).map(to_millis), outcome.map(Entry::outcome));
         let child = begun.map(|begun| begun.other().to_owned()).filter(|child| !child.is_empty());
         // A sleep has no outcome: it is over when its time is.
-        let slept = due.filter(|due| wait.is_some() && *due <= now && entries.mark(path).is_none());
+        let slept = due.filter(|due| {
+            wait.is_some() && *due <= now && entries.mark(path).is_none() && !entries.has_lost(path)
+        });
         let asked = entries.place_of(path).filter(|(_, is_granted)| !is_granted);
         let is_asking = asked.is_some();
         let mark = entries.mark(path);
         let status = match &result {
             Some(Ok(_)) if job.has_sent_undos && outcome.and_then(Entry::undo).is_some() => "undone",
+            Some(Ok(_)) if entries.get(path, EntryKind::Undone).is_some() => "undone",
+            None if entries.has_lost(path) && !entries.is_unsettled(path) => "cancelled",
             _ if mark == Some(Mark::Skipped) => "skipped",
             None if mark.is_some_and(Mark::is_cancellation) && !entries.is_unsettled(path) => "cancelled",
             Some(Ok(_)) => "done",
@@ -192,7 +196,7 @@ impl StepInfo {
             limit: asked.map(|(asked, _)| asked.limits().collect::<Vec<_>>().join(", ")),
             undo: outcome.and_then(Entry::undo).map(|undo| (undo.to(), undo.body.method.clone())),
             result: result.and_then(Result::ok),
-            encoding: if matches!(&*job.body.encoding, "raw" | "") {
+            encoding: if matches!(&*job.body.encoding, "raw" | "") || entries.winner(path).is_some() {
                 "json".to_owned()
             } else {
                 job.body.encoding.clone()

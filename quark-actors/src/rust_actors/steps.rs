@@ -41,7 +41,22 @@ fn innermost(of_job: &Steps) -> Steps {
     inner.unwrap_or_else(|| of_job.clone())
 }
 
-fn begin(of_job: &Steps, plan: StepPlan) -> Result<OpenStep> {
+/// Runs code whose steps begin within this one.
+pub(super) async fn within<T>(step: &host::Step, code: impl Future<Output = T>) -> T {
+    CURRENT.scope((CurrentStep::of(step), step.steps()), code).await
+}
+
+/// Drops an attempt whose step loses its race.
+async fn unless_lost(step: &host::Step, attempt: BoxFuture<'_, Result<Bytes>>) -> Result<Bytes> {
+    let Some(loss) = step.loses() else { return attempt.await };
+    tokio::select! {
+        biased;
+        true = uncounted(loss) => Err(Error::new(ErrorKind::Cancelled, "the step has lost its race")),
+        outcome = attempt => outcome,
+    }
+}
+
+pub(super) fn begin(of_job: &Steps, plan: StepPlan) -> Result<OpenStep> {
     let level = innermost(of_job);
     let step = host::Step::begin(&level, plan)?;
     Ok(OpenStep { step: Arc::new(step), level, is_new: true, is_over: false })
@@ -57,6 +72,13 @@ pub struct CurrentStep {
     pub id: Text,
     /// 1, plus its attempts that have failed or asked to run later.
     pub attempt: u32,
+}
+
+impl CurrentStep {
+    fn of(step: &host::Step) -> Self {
+        let operation = step.operation();
+        Self { name: step.name(), id: operation.id, attempt: operation.attempt }
+    }
 }
 
 /// Returns the step whose function runs in this task.
@@ -178,14 +200,13 @@ impl<'a, T: DeserializeOwned + 'a> Step<'a, T> {
                     }
                     _ => {}
                 }
-                let operation = step.operation();
-                let current = CurrentStep { name: step.name(), id: operation.id, attempt: operation.attempt };
+                let current = CurrentStep::of(&step);
                 let span = step.begin_span(&current.name, current.attempt);
                 let run = CURRENT.scope((current, step.steps()), async {
                     if !is_turn {
                         step.begins();
                     }
-                    let value = attempt(step.clone(), undo.clone()).await?;
+                    let value = unless_lost(&step, attempt(step.clone(), undo.clone())).await?;
                     if is_turn { Ok(value) } else { undo(&step, &value).map(|()| value) }
                 });
                 let run = AssertUnwindSafe(run).catch_unwind();
@@ -225,7 +246,7 @@ fn end_span(span: Box<dyn Span>, report: &Report) {
 }
 
 /// Ends a step when it is dropped. A turn that waits for its actor keeps the step too, and must not keep it open.
-struct OpenStep {
+pub(super) struct OpenStep {
     step: Arc<host::Step>,
     /// Where it has begun.
     level: Steps,
@@ -234,7 +255,11 @@ struct OpenStep {
 }
 
 impl OpenStep {
-    async fn next(&mut self, report: Report) -> Result<Next> {
+    pub(super) fn core(&self) -> &host::Step {
+        &self.step
+    }
+
+    pub(super) async fn next(&mut self, report: Report) -> Result<Next> {
         if std::mem::take(&mut self.is_new) && is_in_branch(self.step.may_be_added_in_past()).await {
             self.step.note_branch();
         }
@@ -244,7 +269,7 @@ impl OpenStep {
     }
 
     /// Ends the step, and holds the job for a stored result that does not fit its type.
-    fn hold(mut self, misfit: &Error) -> BoxFuture<'static, Error> {
+    pub(super) fn hold(mut self, misfit: &Error) -> BoxFuture<'static, Error> {
         self.is_over = true;
         self.level.hold(misfit.message().to_owned())
     }

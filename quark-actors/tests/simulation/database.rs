@@ -318,7 +318,11 @@ fn is_outside_model(key: &ActorKey) -> bool {
 
 /// Those outside of the model have a number that no actor has.
 pub(crate) fn number(key: &ActorKey) -> usize {
-    if is_outside_model(key) { usize::MAX } else { key.actor_id.parse().expect("ids are numbers") }
+    if is_outside_model(key) {
+        usize::MAX
+    } else {
+        key.actor_id.parse().unwrap_or_else(|_| panic!("{key:?} has no number"))
+    }
 }
 
 /// Returns the result of an operation of the `MemoryStore`, with no other task running in between.

@@ -246,6 +246,12 @@ listed! {
         OfferTakenBack,
         /// A task sends several undos.
         UndoneTask,
+        /// A task succeeds, and has undone a step that has lost its race.
+        UndoneLoser,
+        /// A task is retried whose race has failed.
+        ReopenedRace,
+        /// A task is retried that has failed after its race.
+        RetryBehindRace,
         /// A task with `on_failure` ends in this way.
         FailedTask,
         RefusedTask,

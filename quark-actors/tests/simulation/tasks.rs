@@ -3,6 +3,7 @@
 
 mod attempts;
 mod lines;
+mod races;
 mod workflows;
 
 use std::collections::BTreeMap;
@@ -91,6 +92,7 @@ pub(crate) struct Book {
     /// The pieces of `on_failure`, by the ids of the job that has failed and of their own.
     alarms: Mutex<BTreeMap<(String, String), usize>>,
     may_clerks_rest: AtomicBool,
+    verdicts: races::Verdicts,
 }
 
 /// Notes the end of a run, also if its future is dropped.
@@ -109,7 +111,15 @@ impl Drop for Running<'_> {
 impl Book {
     pub(crate) fn new(run: Arc<Run>) -> Arc<Self> {
         let (pieces, slots, stores, alarms, may_clerks_rest) = Default::default();
-        Arc::new(Self { run, pieces, slots, stores, alarms, may_clerks_rest })
+        Arc::new(Self {
+            run,
+            verdicts: races::Verdicts::default(),
+            pieces,
+            slots,
+            stores,
+            alarms,
+            may_clerks_rest,
+        })
     }
 
     pub(crate) fn join(
@@ -308,6 +318,8 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
         starter.signal_in_turn().boxed(),
         starter.relay_signals().boxed(),
         starter.race_signals().boxed(),
+        starter.merge_signals().boxed(),
+        starter.race_payments().boxed(),
         starter.share_a_slot().boxed(),
         starter.pass_an_offer().boxed(),
         starter.undo().boxed(),

@@ -7,6 +7,7 @@ pub mod messages;
 pub mod pages;
 pub mod step_groups;
 pub mod step_plans;
+pub mod step_races;
 pub(crate) mod tasks;
 pub mod turn;
 pub mod turn_asking;

@@ -26,11 +26,11 @@ use crate::base::{boundary, pointer};
 const MAX_GROUP: usize = 100_000;
 
 /// cbindgen:ignore
-type Plans = Vec<Option<Box<quark_step_t>>>;
+pub(super) type Plans = Vec<Option<Box<quark_step_t>>>;
 
 /// # Safety
 /// `steps` is NULL or points to `count` steps, each NULL or not used again.
-unsafe fn take_plans(steps: *const *mut quark_step_t, count: usize) -> Result<Plans> {
+pub(super) unsafe fn take_plans(steps: *const *mut quark_step_t, count: usize) -> Result<Plans> {
     if count > MAX_GROUP {
         return Err(Error::invalid("count", count, &format!("must be at most {MAX_GROUP}")));
     }
@@ -41,12 +41,15 @@ unsafe fn take_plans(steps: *const *mut quark_step_t, count: usize) -> Result<Pl
     Ok((0..count).map(|place| unsafe { pointer::take(*steps.add(place)) }).collect())
 }
 
-fn begin_all(level: &Level, plans: Plans) -> Result<Vec<Arc<OpenStep>>> {
+pub(super) fn begin_all(level: &Level, plans: Plans) -> Result<Vec<Arc<OpenStep>>> {
     plans.into_iter().map(|plan| level.begin_beside(plan).map(Arc::new)).collect()
 }
 
 /// Takes a step to its outcome. Returns `None` if it is cancelled first.
-async fn drive(step: &Arc<OpenStep>, mut is_dropped: watch::Receiver<bool>) -> Option<Result<Bytes>> {
+pub(super) async fn drive(
+    step: &Arc<OpenStep>,
+    mut is_dropped: watch::Receiver<bool>,
+) -> Option<Result<Bytes>> {
     let mut report = Report::Nothing;
     loop {
         let has_outcome = matches!(report, Report::Value(_) | Report::Refused(_));
@@ -191,7 +194,7 @@ pub unsafe extern "C" fn quark_turn_all_steps(
 
 /// The same for a race, which is a step with this `name` around the others. It stores the first that ends, and gives its
 /// place in the list to `winner` and its result to `result`. Both may be NULL. The others stop waiting; running functions and
-/// steps with an undo are waited for.
+/// steps with an undo are waited for. Prefer `quark_turn_race`, which also clears up after the losers.
 ///
 /// Errors: those of `quark_turn_step`, also the winner's; `QUARK_INVALID_ARGUMENT` without steps.
 #[unsafe(no_mangle)]

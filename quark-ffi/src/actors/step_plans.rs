@@ -279,15 +279,19 @@ pub unsafe extern "C" fn quark_step_set_timeout_ms(
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_step_set_if_past(step: *mut quark_step_t, choice: i32) -> quark_status_t {
     let change = |plan: &mut StepPlan| {
-        plan.if_past = Some(match choice {
-            QUARK_IF_PAST_SKIP => IfPast::Skip,
-            QUARK_IF_PAST_RUN => IfPast::Run,
-            _ => return Err(Error::invalid("choice", choice, "must be a QUARK_IF_PAST_... constant")),
-        });
+        plan.if_past = Some(read_if_past("choice", choice)?);
         Ok(())
     };
     // SAFETY: quark.h requires NULL or a live step.
     unsafe { set(step, change) }
+}
+
+pub(super) fn read_if_past(argument: &str, choice: i32) -> Result<IfPast> {
+    match choice {
+        QUARK_IF_PAST_SKIP => Ok(IfPast::Skip),
+        QUARK_IF_PAST_RUN => Ok(IfPast::Run),
+        _ => Err(Error::invalid(argument, choice, "must be a QUARK_IF_PAST_... constant")),
+    }
 }
 
 fn check_is_no_wait(plan: &StepPlan, option: &str) -> Result<()> {

@@ -46,6 +46,8 @@ const OPTIONAL: &[(&str, &str)] = &[
     ("quark_turn_all_steps", "results"),
     ("quark_turn_first_step", "winner"),
     ("quark_turn_first_step", "result"),
+    ("quark_turn_race", "winner"),
+    ("quark_turn_race", "result"),
     ("quark_jobs_list", "status"),
     ("quark_pages_begin", "position"),
     ("quark_error_log_begins", "position"),

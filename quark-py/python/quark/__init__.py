@@ -85,6 +85,7 @@ __all__ = [
     "QuarkError",
     "QuarkTimeoutError",
     "RESULT",
+    "Race",
     "ReentrantError",
     "Reminder",
     "Request",
@@ -105,6 +106,7 @@ __all__ = [
     "UnauthenticatedError",
     "UnreachableError",
     "Wait",
+    "Winner",
     "__version__",
     "blocking",
     "call",
@@ -123,6 +125,7 @@ __all__ = [
     "last_job",
     "now",
     "operation_id",
+    "race",
     "ref",
     "sleep",
     "start",
@@ -141,6 +144,7 @@ if TYPE_CHECKING:
     from ._actors.messages import enqueue
     from ._workflows.references import ref
     from ._actors.retries import Retry, RetryLater
+    from ._workflows.races import Race, Winner, race
     from ._workflows.step_levels import CurrentStep, current_step, in_job, is_replaying, skip_replayed
     from ._workflows.step_options import RESULT, Limit
     from ._workflows.steps import Step, Wait, sleep, step, until
@@ -161,6 +165,7 @@ else:
         **dict.fromkeys(("Entries", "States"), "_actors.following"),
         **dict.fromkeys(("Retry", "RetryLater"), "_actors.retries"),
         **dict.fromkeys(("CurrentStep", "current_step", "in_job", "is_replaying", "skip_replayed"), "_workflows.step_levels"),
+        **dict.fromkeys(("Race", "Winner", "race"), "_workflows.races"),
         **dict.fromkeys(("Step", "Wait", "sleep", "step", "until"), "_workflows.steps"),
         **dict.fromkeys(("RESULT", "Limit"), "_workflows.step_options"),
         **dict.fromkeys(("JobHandle", "JobInfo", "Jobs", "StepInfo", "last_job", "start"), "_workflows.jobs"),

@@ -67,6 +67,7 @@ impl Plan<'_> {
             "turn" => StepKind::Turn,
             "call" => StepKind::Call,
             "child" => StepKind::Child,
+            "race" => StepKind::Race,
             "sleep" => StepKind::Sleep(time.unwrap_or_default()),
             "sleep until" => StepKind::SleepUntil(SystemTime::UNIX_EPOCH + time.unwrap_or_default()),
             "until" => StepKind::Until(time),
@@ -318,6 +319,29 @@ impl OpenStep {
     fn becomes_first<'py>(&self, bridge: &Bound<'py, Bridge>) -> PyResult<Bound<'py, PyAny>> {
         let first = self.0.becomes_first();
         run(bridge.py(), Some(bridge), async { first.await.map(|()| ReturnValue::Nothing) })
+    }
+
+    fn start_race(&self, py: Python<'_>) -> PyResult<()> {
+        self.0.start_race().or_raise(py)
+    }
+
+    fn winner(&self) -> Option<usize> {
+        self.0.winner()
+    }
+
+    fn has_lost(&self) -> bool {
+        self.0.has_lost()
+    }
+
+    /// Completes when this branch of a race has lost, or has ended.
+    fn loses<'py>(&self, bridge: &Bound<'py, Bridge>) -> PyResult<Bound<'py, PyAny>> {
+        let loss = self.0.loses();
+        run(bridge.py(), Some(bridge), async {
+            if let Some(loss) = loss {
+                loss.await;
+            }
+            Ok(ReturnValue::Nothing)
+        })
     }
 
     fn may_begin(&self) -> bool {

@@ -29,12 +29,13 @@ impl StepAttempt for Shared {
 }
 
 impl Shared {
-    /// Returns `None` if the step has ended without one.
+    /// Returns `None` if the step has ended without an attempt, or must ask again.
     pub(super) async fn begin_attempt(&self) -> Result<Option<Next>> {
         if let Some(due) = self.entry(EntryKind::Attempt).and_then(|entry| entry.due()) {
             Box::pin(self.wait(Some(due), None)).await?;
         }
         self.check_may_run().await?;
+        self.check_races().await?;
         if let Some(limit) = &self.plan.limit {
             Box::pin(self.wait_for_slots(limit)).await?;
         }
@@ -53,8 +54,13 @@ impl Shared {
             self.end_with(Err(self.failed(&obstacle))).await?;
             return Ok(None);
         }
-        if self.plan.has_undo && !self.entry(EntryKind::Begun).is_some_and(|begun| begun.promises_undo()) {
+        self.check_races().await?;
+        if self.plan.has_undo && !self.is_promised() {
             self.store(self.beginning(true), Vec::new()).await?;
+            // The answer to that commit may have brought the event of another branch.
+            if !self.is_clear() {
+                return self.store(self.beginning(false), Vec::new()).await.map(|()| None);
+            }
             self.is_only_promised.store(self.plan.kind == StepKind::Function, Ordering::Relaxed);
         }
         if self.job().read(|run| run.history().crashes < run.history().crashes_before_wait) {
@@ -71,9 +77,20 @@ impl Shared {
         Ok(Some(Next::Run))
     }
 
-    fn beginning(&self, has_undo: bool) -> Entry {
+    /// Within a race, each attempt is stored, because a loser finishes the one that has begun, and gets no other.
+    fn is_promised(&self) -> bool {
+        self.journal().entries(|all| match self.in_race {
+            Some(_) => all.owes_attempt(&self.path),
+            None => all.get(&self.path, EntryKind::Begun).is_some_and(Entry::promises_undo),
+        })
+    }
+
+    /// Returns the entry which says that an attempt with an undo begins, or takes that back.
+    fn beginning(&self, begins: bool) -> Entry {
         let number = self.entry(EntryKind::Begun).map_or(0, |earlier| earlier.number() + 1);
-        Entry::of_beginning(&self.path, has_undo, String::new()).with_number(number)
+        let failures = self.in_race.as_ref().map(|_| self.history().attempts);
+        let entry = Entry::of_beginning(&self.path, begins || failures > Some(0), String::new());
+        entry.with_number(number).for_attempt(failures.filter(|_| begins).map_or(0, |failures| failures + 1))
     }
 
     /// Stores that a step with an undo has not begun after all. Otherwise it would have to run, only to be undone.

@@ -21,19 +21,23 @@ impl Shared {
     pub(super) async fn wait_for_child(&self) -> Result<Option<Next>> {
         self.check_may_run().await?;
         if let Some(child) = self.child.clone().filter(|_| self.entry(EntryKind::Begun).is_none()) {
+            self.check_races().await?;
             if let Some(limit) = &self.plan.limit {
                 self.wait_for_slots(limit).await?;
             }
             self.outwait_errors().await;
             self.go_on().await?;
             self.check_may_run().await?;
+            self.check_races().await?;
             let (entry, start) = child::started(self.job(), &self.path, child, self.plan.has_undo);
             self.store(entry, start).await?;
             self.tell_of_beginning();
         }
         if let Some(retries) = self.journal().entries(|all| all.due_retry(&self.path)) {
+            self.check_races().await?;
             self.retry_child(retries).await?;
         }
+        self.cancel_lost_child().await?;
         let delivered = self.wait_for(|all| all.delivered(&self.path).cloned()).await?;
         self.free_place();
         match delivered.outcome() {
@@ -69,8 +73,10 @@ impl Shared {
         let mut end = journal.entries(|all| all.wait(&self.path).and_then(Entry::due));
         // Otherwise this wait would pass over such a signal, and take a later one.
         journal.signals_given_back().await;
-        if look(end, false).is_none() {
-            end = self.end_of_wait(timeout.map(|time| self.now() + time.min(Clock::MAX_ADVANCE))).await?;
+        if self.is_branch() || look(end, false).is_none() {
+            end = self
+                .end_of_wait(timeout.map(|time| self.start_of_wait() + time.min(Clock::MAX_ADVANCE)))
+                .await?;
             self.warn_of_effects(end);
         }
         let signal = loop {
@@ -100,15 +106,23 @@ impl Shared {
             journal.set_activity(self.number, Activity::Works);
         };
         let Some(signal) = signal else {
-            journal.outwait_replay().await;
+            self.outwait_others().await?;
             return self.end_with(Ok(Bytes::new())).await.map(|()| None);
         };
+        self.check_races().await?;
         journal.find_signal(self.number, &signal);
-        journal.outwait_replay().await;
-        journal.outwait_earlier_signals(self.number).await;
+        self.outwait_others().await?;
+        self.outwait_earlier_signals().await;
         self.check_is_needed().await?;
         *self.round.lock().expect("no panic while locked") = Round::Converting;
         Ok(Some(Next::Convert(JSON.to_owned(), signal.value().clone())))
+    }
+
+    /// The race of a branch has compared the times of its signals already.
+    pub(super) async fn outwait_earlier_signals(&self) {
+        if !self.is_branch() {
+            self.journal().outwait_earlier_signals(self.number).await;
+        }
     }
 
     /// Frees the signal that a wait has taken, and that the job's code will not get. If an earlier run has taken it outside of steps,
@@ -117,7 +131,9 @@ impl Shared {
         let journal = self.journal();
         let is_unseen = || {
             journal.offered_signal(self.number).is_some()
-                || self.path.depth() > 1 && journal.entries(|all| all.taken_signal(&self.path).is_some())
+                || self.path.depth() > 1
+                    && !self.has_lost()
+                    && journal.entries(|all| all.taken_signal(&self.path).is_some())
         };
         if self.plan.signal.is_some() && !self.job().is_cancelled() && is_unseen() {
             self.steps.store().add(journal.entries(|all| all.renewed_wait(&self.path)), Vec::new());

@@ -53,6 +53,8 @@ impl Shared {
         let end = self.end_of_wait(Some(end)).await?;
         self.warn_of_effects(end);
         self.wait(end.or(Some(SystemTime::UNIX_EPOCH)), None).await?;
+        // A loser passes, because it may have done so before an attempt that it owes.
+        self.outwait_rivals().await?;
         self.go_on().await?;
         Ok(Some(Next::Done(Bytes::new())))
     }
@@ -64,7 +66,12 @@ impl Shared {
         timeout: Option<Duration>,
     ) -> Result<Option<Next>> {
         if let Some(seen) = seen {
-            let end = self.end_of_wait(timeout.map(|time| self.now() + time.min(Clock::MAX_ADVANCE))).await?;
+            if self.is_branch() {
+                self.journal().note_false_condition(&self.path);
+            }
+            let end = self
+                .end_of_wait(timeout.map(|time| self.start_of_wait() + time.min(Clock::MAX_ADVANCE)))
+                .await?;
             self.warn_of_effects(end);
             self.wait(end, Some(&seen)).await?;
             if let Some(end) = end.filter(|end| *end <= self.now())
@@ -179,7 +186,10 @@ impl Shared {
     pub(super) async fn mark_if_lost(&self) -> Result<()> {
         let is_due =
             |all: &Entries| !all.is_settled() && !all.mark(&self.path).is_some_and(Mark::is_cancellation);
-        if self.journal().entries(is_due) && self.journal().is_outlived(self.number, false) {
+        if !self.has_lost()
+            && self.journal().entries(is_due)
+            && self.journal().is_outlived(self.number, false)
+        {
             Box::pin(self.store_mark(self.cancellation())).await?;
         }
         Ok(())

@@ -17,7 +17,7 @@ use super::verdicts::{self, children_cancelled};
 use crate::job_policy::Retention;
 use crate::letter::{Body, StoredError};
 use crate::operation::history::History;
-use crate::operation::journal::{Dismissal, Entries, Entry, EntryKind, JournalRows, StepPath};
+use crate::operation::journal::{Dismissal, Entries, Entry, EntryKind, JournalRows, Retrial, StepPath};
 use crate::operation::message;
 use crate::refusal::is_refusal;
 use crate::rows::Rows;
@@ -53,6 +53,27 @@ pub(crate) fn places_freed(journal: JournalRows<'_>, entries: &Entries, goes_on:
     let unused = entries.places().filter(|(asked, _)| !goes_on || !entries.has_open_child(&asked.path()));
     let freed = unused.map(|(asked, is_granted)| journal.freed(asked, is_granted, None));
     freed.flat_map(|(entry, told)| [told, journal.added(&entry)]).collect()
+}
+
+/// Returns the changes that send the undos of the first of these outcomes, one for each.
+pub(crate) fn undos_for_one_commit<'a>(
+    job: &StoredJob,
+    outcomes: impl Iterator<Item = &'a Entry>,
+) -> Vec<RowChange> {
+    let (mut changes, mut bytes) = (Vec::new(), 0);
+    for (step, undo) in outcomes.filter_map(|entry| Some((entry.path(), entry.undo()?))).take(UNDOS.0) {
+        // The id is its operation id, which must be the same if the job ends again in a store that was restored.
+        changes.push(undo.body.posted(
+            undo.to(),
+            job.journal().id_of("undo", &step),
+            Queue::undos(job.id().message()),
+        ));
+        bytes += undo.body.arguments.len();
+        if bytes > UNDOS.1 {
+            break;
+        }
+    }
+    changes
 }
 
 fn status_of(outcome: &Result<Bytes>) -> JobStatus {
@@ -99,18 +120,10 @@ impl JobEnd<'_> {
     pub(crate) fn next_undos(&self) -> (Vec<RowChange>, Option<Entry>) {
         let sent = self.entries.get(&StepPath::default(), EntryKind::Undone);
         let (commits, before) = sent.map_or((0, 0), |sent| (sent.number(), sent.count() as usize));
-        let all = if self.outcome.is_ok() { Vec::new() } else { self.entries.undos() };
-        let (mut changes, mut bytes) = (Vec::new(), 0);
-        for (step, undo) in
-            all.iter().skip(before).filter_map(|entry| Some((entry.path(), entry.undo()?))).take(UNDOS.0)
-        {
-            // The id is its operation id, which must be the same if the job ends again in a store that was restored.
-            changes.push(self.message(undo.to(), self.job.journal().id_of("undo", &step), &undo.body));
-            bytes += undo.body.arguments.len();
-            if bytes > UNDOS.1 {
-                break;
-            }
-        }
+        let mut all = self.entries.undos();
+        // The job's code may have dropped a race between its decision and its end.
+        all.retain(|outcome| self.outcome.is_err() || self.entries.has_lost(&outcome.path()));
+        let changes = undos_for_one_commit(self.job, all.iter().copied().skip(before));
         let count = before + changes.len();
         (changes, (count < all.len()).then(|| Entry::of_sent_undos(commits + 1, count as u32)))
     }
@@ -217,7 +230,9 @@ impl JobEnd<'_> {
             error: self.outcome.as_ref().err().map(|error| StoredError::from(error).within(most)),
             doubts: self.entries.doubts(self.outcome.is_ok()),
             unread_signals: self.entries.signals_left(self.has_successor),
-            has_sent_undos: self.outcome.is_err() && !self.entries.undos().is_empty(),
+            has_sent_undos: self.outcome.as_ref().is_err_and(|cause| {
+                !self.entries.undos().is_empty() || Retrial::new(self.entries, cause).meets_undone_loser()
+            }),
             is_told: has_listener
                 || body.on_error.is_some()
                 || has_hook(self.context)

@@ -22,7 +22,7 @@ pub(crate) mod verdicts;
 
 pub(crate) use self::cause::cause_of;
 pub(crate) use self::command::{Change, Command, KnownSignals, Skipped};
-pub(crate) use self::ending::{JobEnd, ON_JOB_END, is_remembered, places_freed};
+pub(crate) use self::ending::{JobEnd, ON_JOB_END, is_remembered, places_freed, undos_for_one_commit};
 pub(crate) use self::line::Line;
 pub(crate) use self::old_queues::{Move, OldQueues};
 pub(crate) use self::place_event::{PlaceEvent, PlaceEventKind, Standing};

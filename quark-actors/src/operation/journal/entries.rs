@@ -39,6 +39,7 @@ pub(crate) enum EntryKind {
     /// The value or the error with which a step has ended, and the undo of a value. `other` is the id of a signal that it has taken.
     Outcome = 4,
     /// A step with an undo is about to run, or the child `other` was started. With neither, the step has not run after all.
+    /// Within a race, `count` is the attempt that is about to run, counted from 1.
     Begun = 5,
     /// The outcome of that child, in the encoding `other`, with twice its retries as the number. With an odd number, the child was
     /// retried, and its outcome is yet to come; with a `count` of 1, the step retries it once it has its slot. With an even number and a
@@ -51,7 +52,7 @@ pub(crate) enum EntryKind {
     Freed = 9,
     /// For the job: it ends with this error, once its steps with an undo have.
     Verdict = 10,
-    /// For the job: this number of commits has sent `count` of its undos.
+    /// For the job: this number of commits has sent `count` of its undos. For a step: the race `other`, which it has lost, has sent its undo.
     Undone = 11,
     /// Its `count` is a [`Mark`]. For the job: it has failed, and its next attempt may take another way; or, as `Skipped`, an operator
     /// has let it leave out what is stored so far.
@@ -67,10 +68,12 @@ pub(crate) enum EntryKind {
     Signal = 15,
     /// For the job: an operator has paused it or, with an even number, resumed it.
     Pause = 16,
+    /// The branch `other` has won this race.
+    Decided = 17,
 }
 
 /// The names under which stores keep the kinds, by their numbers.
-const KINDS: [&str; 17] = [
+const KINDS: [&str; 18] = [
     "",
     "wait",
     "call",
@@ -88,6 +91,7 @@ const KINDS: [&str; 17] = [
     "dismissed",
     "signal",
     "pause",
+    "decided",
 ];
 
 impl EntryKind {
@@ -105,7 +109,7 @@ impl EntryKind {
 
     /// Returns true if `other` is stored as the value, where people can read it.
     fn shows_other(self) -> bool {
-        matches!(self, Self::Begun | Self::Asked | Self::Granted)
+        matches!(self, Self::Begun | Self::Asked | Self::Granted | Self::Decided)
     }
 }
 
@@ -129,7 +133,7 @@ pub(crate) enum Mark {
     Cancelled = 1,
     /// A later run has left it out.
     Skipped = 2,
-    /// A sleep that is cancelled. Unlike other steps, it stays so after a failure, since no attempt gains by it.
+    /// A sleep that is cancelled, or the loser of a race. Unlike other steps, it stays so after a failure, since no attempt gains by it.
     CancelledSleep = 3,
 }
 
@@ -195,6 +199,9 @@ pub(crate) struct Entry {
     /// For the outcome of a step in a race, or a sleep that is over at once: see [`Finish`].
     #[prost(int64, optional, tag = "33")]
     finished: Option<i64>,
+    /// For the outcome of a branch, and for the decision of its race: the time of its [event](super::races), in Unix milliseconds.
+    #[prost(int64, optional, tag = "34")]
+    reached: Option<i64>,
     /// For a wait in a branch.
     #[prost(message, optional, boxed, tag = "40")]
     front: Option<Box<Front>>,
@@ -301,6 +308,28 @@ impl Entry {
 
     pub(crate) fn of_beginning(path: &StepPath, has_undo: bool, child: String) -> Self {
         Self { has_undo, other: child, ..Self::new(path, EntryKind::Begun, None) }
+    }
+
+    /// Says which attempt a step within a race begins; 0 for none.
+    pub(crate) fn for_attempt(self, attempt: u32) -> Self {
+        Self { count: attempt, ..self }
+    }
+
+    pub(super) fn of_decision(winner: &StepPath, event: SystemTime) -> Self {
+        Self { other: winner.name().to_owned(), ..Self::new(&winner.outer(), EntryKind::Decided, None) }
+            .with_reached(Some(event))
+    }
+
+    pub(crate) fn of_undone_loser(step: &StepPath, race: &StepPath) -> Self {
+        Self { other: race.as_str().to_owned(), ..Self::new(step, EntryKind::Undone, None) }
+    }
+
+    pub(super) fn with_reached(self, time: Option<SystemTime>) -> Self {
+        Self { reached: time.map(to_millis).or(self.reached), ..self }
+    }
+
+    pub(super) fn reached_at(&self) -> Option<SystemTime> {
+        self.reached.map(from_millis)
     }
 
     pub(crate) fn of_place(path: &StepPath, kind: EntryKind, number: u32, limit: &str) -> Self {
@@ -532,7 +561,7 @@ impl Entries {
         if !entry.path.is_empty() && (entry.kind() == EntryKind::Outcome || !self.has(&path)) {
             self.order.push(path.clone());
         }
-        if Mark::of(&entry).is_some_and(Mark::is_cancellation) {
+        if Mark::of(&entry).is_some_and(Mark::is_cancellation) && !self.has_lost(&path) {
             self.before_cancellation = self.order.len();
             self.cancellations.insert(path.clone(), self.order.len());
         }
@@ -584,14 +613,16 @@ impl Entries {
     }
 
     fn extend_trail(&mut self, path: &StepPath, entry: &Entry) {
-        use EntryKind::{Asked, Attempt, Begun, Call, Outcome, Wait};
+        use EntryKind::{Asked, Attempt, Begun, Call, Decided, Outcome, Wait};
         let aside = Aside::of(entry.aside);
         match (entry.kind(), Mark::of(entry)) {
             (_, Some(Mark::Skipped)) if entry.path.is_empty() => self.trail.skip_all(),
             _ if entry.path.is_empty() => {}
             (EntryKind::Mark, None) => self.trail.reopen(path.clone(), aside),
             _ if entry.is_renewed_wait() => self.trail.reopen(path.clone(), aside),
-            (Wait | Call | Attempt | Outcome | Begun | Asked, _) => self.trail.work(path.clone(), aside),
+            (Wait | Call | Attempt | Outcome | Begun | Asked | Decided, _) => {
+                self.trail.work(path.clone(), aside)
+            }
             _ => {}
         }
         if let Some(front) = &entry.front {
@@ -860,6 +891,53 @@ impl Entries {
         Entry { number, count: 1, ..Entry::new(path, EntryKind::Wait, None) }
     }
 
+    // ---- Races ---------------------------------------------------------------------------------------------------
+
+    /// Returns the branch that has won a race.
+    pub(crate) fn winner(&self, race: &StepPath) -> Option<StepPath> {
+        race.with(&self.get(race, EntryKind::Decided)?.other).ok()
+    }
+
+    /// Iterates over the winners of the races that a step, or a step around it, has lost.
+    pub(super) fn winners_against(&self, step: &StepPath) -> impl Iterator<Item = StepPath> {
+        step.outer_paths().filter_map(|race| self.winner(&race)).filter(|winner| !winner.contains(step))
+    }
+
+    pub(crate) fn has_lost(&self, step: &StepPath) -> bool {
+        self.winners_against(step).next().is_some()
+    }
+
+    pub(super) fn has_failed(&self, step: &StepPath) -> bool {
+        self.get(step, EntryKind::Outcome).is_some_and(Entry::is_failure)
+    }
+
+    /// Returns true for a step within a race whose attempt with an undo, or whose child, has begun, and has no stored end.
+    pub(crate) fn owes_attempt(&self, step: &StepPath) -> bool {
+        let is_running = |begun: &Entry| match begun.other.is_empty() {
+            true => begun.count > self.number(step, EntryKind::Attempt),
+            false => self.due_retry(step).is_none(),
+        };
+        self.is_unsettled(step) && self.get(step, EntryKind::Begun).is_some_and(is_running)
+    }
+
+    /// Iterates over the steps that owe an attempt, among a step and those within it.
+    pub(crate) fn owed_within(&self, outer: &StepPath) -> impl Iterator<Item = &StepPath> {
+        self.unsettled
+            .range(outer..)
+            .take_while(|step| outer.contains(step))
+            .filter(|step| self.owes_attempt(step))
+    }
+
+    /// Returns the number of first entries and outcomes.
+    pub(super) fn progress(&self) -> usize {
+        self.order.len()
+    }
+
+    /// Returns the steps that have begun or ended since this one has ended.
+    pub(super) fn after_end_of(&self, step: &StepPath) -> &[StepPath] {
+        self.order.rsplit(|other| other == step).next().unwrap_or_default()
+    }
+
     // ---- What the end of a job needs -----------------------------------------------------------------------------
 
     pub(crate) fn verdict(&self) -> Option<Error> {
@@ -936,9 +1014,16 @@ impl Entries {
         self.of_kind(EntryKind::Begun).filter(is_in_doubt).map(|begun| begun.path().to_string()).collect()
     }
 
-    /// Returns the outcomes that have an undo, the last first.
+    /// Returns the outcomes that have an undo which no race has sent, the last first.
     pub(crate) fn undos(&self) -> Vec<&Entry> {
-        let mut all: Vec<_> = self.of_kind(EntryKind::Outcome).filter(|entry| entry.undo.is_some()).collect();
+        self.undos_of(self.steps.keys())
+    }
+
+    pub(super) fn undos_of<'a>(&self, steps: impl Iterator<Item = &'a StepPath>) -> Vec<&Entry> {
+        let outcomes =
+            steps.filter_map(|step| self.get(step, EntryKind::Outcome)).filter(|entry| entry.undo.is_some());
+        let mut all: Vec<_> =
+            outcomes.filter(|entry| self.get(&entry.path(), EntryKind::Undone).is_none()).collect();
         all.sort_by_key(|entry| std::cmp::Reverse(entry.count));
         all
     }

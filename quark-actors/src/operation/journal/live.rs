@@ -5,6 +5,7 @@
 mod holdings;
 mod news;
 mod ordering;
+mod racing;
 mod replay;
 mod signal_claims;
 mod verdict;
@@ -19,6 +20,8 @@ use tokio::time::Instant;
 use self::holdings::Holdings;
 pub(crate) use self::news::News;
 use self::news::{Inbox, NewsReads};
+pub(crate) use self::racing::InRace;
+use self::racing::Racing;
 use self::signal_claims::SignalClaims;
 use self::verdict::Verdict;
 use super::departure::{Departure, Departures};
@@ -80,6 +83,7 @@ struct Inner {
     way: Way,
     stopwatches: Stopwatches,
     order: Order,
+    racing: Racing,
     undecided: PendingEntries,
     inbox: Inbox,
     signal_claims: SignalClaims,
@@ -99,6 +103,11 @@ impl Inner {
         self.entries.add(entry);
     }
 
+    fn note_ended(&mut self, steps: Vec<(u64, StepPath)>) {
+        self.end_in_races(&steps);
+        self.order.end(steps, &self.open);
+    }
+
     fn is_working(&self) -> bool {
         self.open.is_working() || !self.undecided.is_empty()
     }
@@ -109,8 +118,9 @@ impl Inner {
 
     fn stamped(&self, entry: Entry) -> Entry {
         let path = entry.path();
+        let reached = self.racing.reached(&path).filter(|_| entry.kind() == EntryKind::Outcome);
         let finish = self.open.number_of(&path).and_then(|step| self.order.finish_of(step));
-        entry.set_aside(self.open.aside(&path)).with_finish(finish)
+        entry.set_aside(self.open.aside(&path)).with_finish(finish).with_reached(reached)
     }
 }
 
@@ -164,7 +174,8 @@ impl Journal {
             self.reach(Stage::Left);
         }
         let only_waits = inner.open.len() > 0 && !inner.is_working() && inner.way.cancelled().is_empty();
-        let rests = stage == Stage::Running && only_waits && !inner.has_error_to_give();
+        let rests =
+            stage == Stage::Running && only_waits && !inner.has_error_to_give() && !inner.racing.is_closing();
         if rests != self.rest.get().is_some() {
             inner.rests += 1;
             let new = rests.then_some(inner.rests);
@@ -239,6 +250,9 @@ impl Journal {
     /// Returns an entry of this run as it is to be stored.
     pub(crate) fn stamped(&self, entry: &Entry, now: SystemTime) -> Entry {
         let inner = &mut *self.lock();
+        if entry.kind() == EntryKind::Outcome {
+            inner.racing.note_outcome(&entry.path(), now);
+        }
         inner.order.send(entry, to_millis(now) * 1_000, &inner.open);
         let front =
             (entry.kind() == EntryKind::Wait).then(|| inner.open.front(&entry.path(), to_millis(now)));
@@ -283,6 +297,7 @@ impl Journal {
             } else if is_stored.is_none() {
                 inner.undecided.add_unknown(entry);
             }
+            inner.close_losers(&path);
         });
         self.decided.notify_waiters();
     }
@@ -350,7 +365,8 @@ impl Journal {
             if inner.departures.has_any() {
                 self.reach(Stage::Leaving);
             }
-            inner.way.reach(&path, inner.entries.has(&path));
+            // A loser that has stored nothing is no new step.
+            inner.way.reach(&path, inner.entries.has(&path) || inner.entries.has_lost(&path));
             inner.stopwatches.open(number, level.step(), Instant::now());
             Ok((number, path))
         })
@@ -392,7 +408,8 @@ impl Journal {
 
     pub(crate) fn end_attempt(&self, step: u64, path: &StepPath, has_succeeded: bool) {
         self.change(|inner| {
-            inner.order.end(inner.open.end_attempt(step), &inner.open);
+            let ended = inner.open.end_attempt(step);
+            inner.note_ended(ended);
             if !has_succeeded {
                 inner.way.excuse(path);
             }
@@ -417,7 +434,8 @@ impl Journal {
 
     pub(crate) fn end(&self, step: u64) {
         let had_signal = self.change(|inner| {
-            inner.order.end(inner.open.end(step), &inner.open);
+            let ended = inner.open.end(step);
+            inner.note_ended(ended);
             inner.stopwatches.close(step, Instant::now());
             inner.signal_claims.end(step, &mut inner.open)
         });
@@ -529,7 +547,7 @@ impl Journal {
     /// Halts the run if it is still in this rest, and returns what it waits for. With a verdict, that may be nothing.
     pub(crate) fn suspend(&self, number: u64) -> Option<Option<Rest>> {
         self.change(|inner| {
-            (self.rest.get() == Some(number)).then(|| {
+            (self.rest.get() == Some(number) && !inner.close_stranded()).then(|| {
                 self.reach(Stage::Left);
                 inner.rest()
             })

@@ -61,8 +61,13 @@ impl StepPath {
         self.0.match_indices('\n').map(|(end, _)| Self(self.0[..end].into()))
     }
 
+    /// Iterates over the paths of its outer steps, the outermost first, and then its own.
+    pub(super) fn with_outer_paths(&self) -> impl Iterator<Item = Self> {
+        self.outer_paths().chain([self.clone()])
+    }
+
     /// Returns that of the step around it, or of the job.
-    pub(super) fn outer(&self) -> Self {
+    pub(crate) fn outer(&self) -> Self {
         self.outer_paths().last().unwrap_or_default()
     }
 

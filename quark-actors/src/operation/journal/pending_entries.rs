@@ -44,6 +44,10 @@ impl PendingEntries {
         self.of_steps.contains_key(path)
     }
 
+    pub(super) fn has_within(&self, outer: &StepPath) -> bool {
+        self.of_steps.keys().any(|path| outer.contains(path))
+    }
+
     /// Returns them with those of an unknown outcome.
     pub(super) fn all(&self) -> Vec<Entry> {
         self.of_steps.values().flatten().chain(&self.unknown).cloned().collect()

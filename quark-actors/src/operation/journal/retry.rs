@@ -6,6 +6,7 @@
 //! 3. **Nothing changes within a step that keeps its outcome**, because no run enters that again.
 //! 4. **Cancelled steps begin again, unless they are [losers](super::losers).**
 //! 5. **A wait whose signal did not fit begins again**, and may then [set that aside](super::signals).
+//! 6. **A race whose winner runs again is open again.** The losers of any other stay closed.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -37,7 +38,13 @@ impl<'a> Retrial<'a> {
         let of_calls = self
             .old_calls(now)
             .flat_map(|path| [EntryKind::Call, EntryKind::Attempt].map(|kind| kind.key(&path)));
-        of_failures.chain(of_calls).chain([EntryKind::Dismissed.key(&StepPath::default())]).collect()
+        let decisions =
+            self.entries.of_kind(EntryKind::Decided).filter(|decision| self.reopens(&decision.path()));
+        of_failures
+            .chain(of_calls)
+            .chain(decisions.map(Entry::key))
+            .chain([EntryKind::Dismissed.key(&StepPath::default())])
+            .collect()
     }
 
     /// Returns the entries that let cancelled steps begin again, and the waits whose timeouts have failed a step. A child that the job has given up stays so.
@@ -46,6 +53,12 @@ impl<'a> Retrial<'a> {
         marks.extend(self.failed().flat_map(|path| self.entries.renewed_waits(&path)));
         marks
             .retain(|mark| self.entries.get(&mark.path(), EntryKind::Begun).and_then(Entry::child).is_none());
+        // Without its failures, a step in a race would seem to be in the middle of an attempt.
+        let begun = self
+            .failed()
+            .filter_map(|path| self.entries.get(&path, EntryKind::Begun))
+            .filter(|begun| begun.count() > 0);
+        marks.extend(begun.map(|begun| begun.clone().for_attempt(0).with_number(begun.number() + 1)));
         // Without a trace of a failure, the steps that have followed it would make its next attempt look like the past.
         let mut pasts = BTreeMap::new();
         let followed = self.failed().filter(|path| {
@@ -99,12 +112,25 @@ impl<'a> Retrial<'a> {
         begun.filter_map(|begun| Some((begun.path(), begun.child()?))).filter(is_needed).collect()
     }
 
+    /// Returns true if it would open a race again that has sent undos.
+    pub(crate) fn meets_undone_loser(&self) -> bool {
+        self.entries.of_kind(EntryKind::Undone).any(|undone| self.reopens(&undone.other().into()))
+    }
+
+    fn reopens(&self, race: &StepPath) -> bool {
+        self.entries
+            .winner(race)
+            .is_some_and(|winner| self.entries.has_failed(&winner) && self.runs_again(&winner))
+    }
+
     fn failed(&self) -> impl Iterator<Item = StepPath> {
         self.entries.of_kind(EntryKind::Outcome).map(Entry::path).filter(|path| self.runs_again(path))
     }
 
     fn runs_again(&self, path: &StepPath) -> bool {
-        !self.keeps_outcome(path) && !path.outer_paths().any(|outer| self.keeps_outcome(&outer))
+        !self.keeps_outcome(path)
+            && !path.outer_paths().any(|outer| self.keeps_outcome(&outer))
+            && self.entries.winners_against(path).all(|winner| self.entries.has_failed(&winner))
     }
 
     fn keeps_outcome(&self, path: &StepPath) -> bool {

@@ -241,6 +241,25 @@ impl JournalStore {
         stored.await.unwrap_or_else(|_| Err(silo_ended()))
     }
 
+    /// Stores entries that the journal was [offered](Journal::offer), with rows that must be stored once. Returns false if a condition of
+    /// the rows has failed; the run has then read its news.
+    pub(crate) async fn add_offered_once(&self, entries: Vec<Entry>, mut rows: Rows) -> Result<bool> {
+        let (this, (sender, stored)) = (self.clone(), tokio::sync::oneshot::channel());
+        let (now, news) = (self.job.context().now(), self.journal.news());
+        rows.require(self.row().journal().lacks(entries[0].key(), entries[0].number()));
+        rows.extend(
+            entries
+                .iter()
+                .map(|entry| self.row().journal().added_after(&self.journal.stamped(entry, now), news.count)),
+        );
+        self.job.context().spawn(async move {
+            let stored = this.send_once(&entries[0], rows).await;
+            entries.into_iter().for_each(|entry| this.journal.decide(entry, stored.clone().ok()));
+            drop(sender.send(stored));
+        });
+        stored.await.unwrap_or_else(|_| Err(silo_ended()))
+    }
+
     pub(crate) async fn stored_state(&self) -> Result<Option<StoredState>> {
         let (link, actor) = (self.job.context().link()?, self.row().actor());
         let record = self.until_answered(|| link.read(actor.clone())).await?.into_record();
@@ -304,19 +323,26 @@ impl JournalStore {
     async fn commit_once(&self, entry: &Entry, mut rows: Rows) -> Result<bool> {
         // A last turn that is on its way knows nothing of this child or place.
         self.job.until(|run| !run.is_finishing() || run.has_finished()).await;
-        let before = self.journal.news().position.unwrap_or(0);
         rows.require(self.row().journal().lacks(entry.key(), entry.number()));
         if entry.promises_undo() || entry.child().is_some() {
             rows.require(self.row().journal().lacks(EntryKey::VERDICT, 0));
         }
+        let is_stored = self.send_once(entry, rows).await?;
+        if is_stored || self.journal.verdict().is_some() {
+            return Ok(is_stored);
+        }
+        self.job.cancel_unclaimed();
+        Err(self.job.cancelled_error())
+    }
+
+    /// Sends rows that require the absence of their entry. Returns true if they are stored, also by an earlier try whose answer was lost.
+    async fn send_once(&self, entry: &Entry, rows: Rows) -> Result<bool> {
+        let before = self.journal.news().position.unwrap_or(0);
         if self.until_answered(|| self.send(rows.clone())).await? {
             return Ok(true);
         }
         if self.until_answered(|| self.take_news()).await? {
-            let is_stored = self.until_answered(|| self.has_stored(entry, before)).await?;
-            if is_stored || self.journal.verdict().is_some() {
-                return Ok(is_stored);
-            }
+            return self.until_answered(|| self.has_stored(entry, before)).await;
         }
         self.job.cancel_unclaimed();
         Err(self.job.cancelled_error())

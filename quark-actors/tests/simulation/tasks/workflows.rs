@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::lines::{Order, Term};
+use super::races::{Payment, merge};
 use super::{Book, Starter, policy};
 use crate::database::LIMIT;
 use crate::event::SiloId;
@@ -21,14 +22,14 @@ use crate::plan::{Situation, millis, one_in, pick, up_to};
 
 /// The keys of the limit for tasks. Each has one slot.
 pub(crate) const LIMIT_KEYS: [&str; 2] = [FAMILIES, OFFERS];
-const FAMILIES: &str = "families";
+pub(super) const FAMILIES: &str = "families";
 const OFFERS: &str = "offers";
 /// The id of the jobs that pass signals on.
 const RELAY: &str = "relay";
 /// The signals of a race.
 const PARITIES: [&str; 2] = ["even", "odd"];
 
-fn one_slot(key: &'static str) -> Limit {
+pub(super) fn one_slot(key: &'static str) -> Limit {
     Limit::new(LIMIT).key(key).at_once(1)
 }
 
@@ -50,6 +51,10 @@ pub(super) enum Script {
     },
     /// Has waits for two signals race, until it has got so many. It returns their values.
     Races(usize),
+    /// The same with [`steps::race`].
+    Merge(usize),
+    /// Returns the winner.
+    Pay(Payment),
     /// Runs a piece within its limit.
     Limited(usize),
     /// Holds the slot for a child.
@@ -113,6 +118,8 @@ impl Saga {
                     done.extend(step::<Option<usize>, _, _>(&job, round.to_string(), either).await?);
                 }
             }
+            Script::Merge(count) => done = merge(&job, count).await?,
+            Script::Pay(payment) => done.push(book.pay(&job, &payment, *silo).await?),
             Script::Limited(piece) => done.push(book.limited(&job, piece, *silo).await?),
             Script::Lends(child) => {
                 done = child_step(&job, "child", child.letter()).limit(one_slot(FAMILIES)).await?;

@@ -477,7 +477,7 @@ class Step(_Entry[_Result]):
                 if (next_attempt := step.next(bridge(), report)) is not None:
                     next_attempt.cancel()
             raise
-        if attempt.cancelled() and not (level.job.is_cancelled or self._level.is_within_finished):
+        if attempt.cancelled() and not (level.job.is_cancelled or self._level.is_within_finished or step.has_lost()):
             return self._failed(
                 level, RuntimeError("the function has raised CancelledError, although its step was not cancelled")
             )

@@ -25,6 +25,15 @@ impl SignalClaims {
     }
 }
 
+impl Inner {
+    /// Returns false for a signal that another wait is about to take.
+    pub(super) fn is_free_for(&self, step: u64, signal: &Signal) -> bool {
+        let id = signal.id();
+        !self.signal_claims.offered.iter().any(|(other, offered)| *other != step && *offered == id)
+            && !self.undecided.takes_signal(&id)
+    }
+}
+
 impl Journal {
     /// Returns the signal of a wait, which counts only if it was sent by the wait's end. Without one, the step waits if it `may_wait`.
     /// With `takes_it`, no other such wait gets that signal.
@@ -37,11 +46,7 @@ impl Journal {
     ) -> Option<Signal> {
         self.change(|inner| {
             let (name, all) = (wait.signal.as_deref().unwrap_or_default(), inner.entries.signals());
-            let is_free = |signal: &&Signal| {
-                let id = signal.id();
-                !inner.signal_claims.offered.iter().any(|(other, offered)| *other != step && *offered == id)
-                    && !inner.undecided.takes_signal(&id)
-            };
+            let is_free = |signal: &&Signal| inner.is_free_for(step, signal);
             let is_in_time = |signal: &&Signal| wait.until.is_none_or(|end| signal.sent() <= end);
             let found = if takes_it { all.untaken(name).find(is_free) } else { all.first(name) };
             let found = found.filter(is_in_time).cloned();
