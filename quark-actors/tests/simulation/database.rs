@@ -313,7 +313,11 @@ fn limits() -> [ActorKey; 4] {
 }
 
 fn is_outside_model(key: &ActorKey) -> bool {
-    limits().contains(key) || key.actor_type == invoices::TYPE || tasks::TYPES.contains(&&*key.actor_type)
+    // A silo takes a job that has ended off the list of paused ones.
+    key.actor_type == "quark.control"
+        || limits().contains(key)
+        || key.actor_type == invoices::TYPE
+        || tasks::TYPES.contains(&&*key.actor_type)
 }
 
 /// Those outside of the model have a number that no actor has.
