@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import subprocess
 import sys
 
@@ -9,7 +10,7 @@ import pytest
 
 import quark
 from quark.admin import Admin, _check
-from support import until
+from support import eventually, until
 
 DAY = 86_400
 effects = []
@@ -139,6 +140,31 @@ async def approval() -> None:
     await quark.until("go", timeout=DAY)
 
 
+async def test_edits_of_a_job_that_waits_in_a_race_are_reported(quark_cluster):
+    edit = None
+
+    @quark.task
+    async def renewing() -> None:
+        for month in range(12):
+            await quark.step(f"{'debit' if edit == 'step' else 'charge'} {month}", effect, "charge")
+            await quark.race(
+                f"{'round' if edit == 'race' else 'month'} {month}",
+                quark.until("halt" if edit == "losing wait" else "stop"),
+                quark.step("other" if edit == "losing step" else "review", approval),
+                quark.sleep("other" if edit == "winner" else "renewal", 3600),
+            )
+
+    async with quark_cluster.silo("old", tasks=[renewing]):
+        await renewing.astart()
+        await quark_cluster.advance(minutes=150)
+    assert await check(tasks=[renewing]) == (1, [], [])
+    steps = {"step": "debit 0", "race": "round 0", "losing wait": "month 2/halt", "losing step": "month 2/other"}
+    for edit in steps:
+        assert found(await check(tasks=[renewing])) == [("new step", 1, steps[edit])]
+    edit = "winner"
+    assert [group[:2] for group in found(await check(tasks=[renewing]))] == [("held", 1)]
+
+
 async def after_a_plain_race() -> None:
     waits = [asyncio.create_task(wait) for wait in (quark.sleep("short", 1), quark.sleep("long", 3600))]
     await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
@@ -153,6 +179,7 @@ WAITS = {
     "backoff": lambda: quark.step("call", broken).retry(quark.Retry(pauses=(3600, 3600))),
     "child": lambda: quark.step("child", checked_errand).limit(quark.Limit("errands", at_once=1)),
     "branches": lambda: asyncio.gather(quark.sleep("over", 1), approval()),
+    "race": lambda: quark.race("first", quark.sleep("night", DAY), quark.step("outer", approval)),
     "plain race": after_a_plain_race,
 }
 
@@ -186,25 +213,30 @@ async def test_a_job_of_a_killed_worker_is_checked_unless_a_step_may_have_been_r
         effects.append("slow")
         await asyncio.Event().wait()
 
+    async def has_stored_its_wait(job) -> bool:
+        return any(step.name in ("over", "first/stop") for step in await job.steps())
+
     @quark.task
-    async def killed(is_parallel: bool) -> None:
+    async def killed(shape: str) -> None:
         await quark.step(name, effect, name)
-        if is_parallel:
+        if shape == "race":
+            await quark.race("first", quark.until("stop"), quark.step("slow", slow))
+        elif shape == "gather":
             await asyncio.gather(quark.sleep("over", 0), quark.step("slow", slow))
         await quark.sleep("over", 0)
         await quark.step("slow", slow)
 
     effects.clear()
     async with quark_cluster.silo("old", tasks=[killed]):
-        parallel = await killed.astart(is_parallel=True)
-        await until("the first job works", lambda: effects.count("slow") == 1)
-        await killed.astart(is_parallel=False)
-        await until("both work", lambda: effects.count("slow") == 2)
+        jobs = [await killed.astart(shape) for shape in ("race", "gather", "sequence")]
+        await until("all work", lambda: effects.count("slow") == 3)
+        for job in jobs:
+            await eventually(functools.partial(has_stored_its_wait, job))
         quark_cluster.kill("old")
     report = await check(tasks=[killed])
-    assert (report[:2], [(one.jobs, one.example) for one in report.unchecked]) == ((1, []), [(1, parallel.id)])
+    assert (report[:2], [(one.outcome, one.jobs) for one in report.unchecked]) == ((1, []), [("not suspended", 2)])
     name = "debit"
-    assert [group.detail for group in (await check(tasks=[killed])).findings] == ["debit"]
+    assert [(one.example, one.detail) for one in (await check(tasks=[killed])).findings] == [(jobs[-1].id, "debit")]
 
 
 async def test_a_held_job_shows_whether_a_fix_would_release_it(quark_cluster):

@@ -144,6 +144,7 @@ impl Shared {
                 return Err(self.lost_error());
             }
             self.arrive()?;
+            self.stop_dry_run_if_new().await?;
             if self.journal().entries(|all| all.mark(&self.path).is_some() && !all.has_lost(&self.path)) {
                 self.store_mark(Mark::Resumed).await?;
             }

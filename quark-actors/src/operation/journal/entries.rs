@@ -494,9 +494,13 @@ impl Entry {
         self.kind() == EntryKind::Wait && self.count == 1
     }
 
-    /// Returns true for a wait that has begun in the present, and beside no other branch.
+    /// Returns true for a wait of the job itself that has begun in the present, and beside no other branch. An inner wait does not show
+    /// whether it is in a race.
     pub(crate) fn is_sequential_wait(&self) -> bool {
-        self.kind() == EntryKind::Wait && self.aside == 0 && !self.is_renewed_wait()
+        self.kind() == EntryKind::Wait
+            && self.path().depth() == 1
+            && self.aside == 0
+            && !self.is_renewed_wait()
     }
 
     /// Returns true if the job may have something to undo from now on.

@@ -25,7 +25,7 @@ _FINDINGS = {
 }
 _UNCHECKED = {
     "unknown type": "these modules have no such task or actor",
-    "not suspended": "not in a wait at the moment",
+    "not suspended": "not suspended at the moment",
     "undecided": "the replay neither ends nor becomes idle",
 }
 
