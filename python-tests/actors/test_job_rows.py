@@ -222,6 +222,29 @@ async def test_an_imported_job_uses_the_slot_of_a_rate_that_it_was_granted(quark
         assert len(runs) == 2
 
 
+async def test_a_decided_race_shows_its_loser_in_sql_and_stays_decided_in_a_copy(
+    quark_cluster, postgres_url, cluster_name, tmp_path
+):
+    async def review(self):
+        first = await quark.race("review", quark.until("approved"), quark.sleep("deadline", 30))
+        await quark.sleep("pause", DAY)
+        await quark.step("note", work, first.name)
+
+    async with quark_cluster.silo("a", actors=[Order], storage=postgres_url, cluster=cluster_name) as silo:
+        job = await started(silo, review)
+        await quark_cluster.advance(60)
+        await job.signal("approved")
+    with psycopg.connect(postgres_url) as connection:
+        steps = dict(connection.execute("SELECT step, status FROM quark.steps WHERE job = %s", [job.id]).fetchall())
+    assert (steps["review"], steps["review/approved"]) == ("done", "cancelled")
+    export = await asyncio.to_thread(run, "state", "export", "--storage", postgres_url, "--cluster", cluster_name)
+    copy = f"sqlite:{tmp_path}/copy.db"
+    await state(copy, "import", input=export.stdout)
+    async with quark_cluster.silo("b", actors=[Order], storage=copy):
+        await quark_cluster.advance(2 * DAY)
+        assert runs == ["deadline"]
+
+
 async def test_a_person_reads_a_job_in_the_views_of_postgres(quark_cluster, postgres_url, cluster_name):
     async with quark_cluster.silo("a", actors=[Order], storage=postgres_url, cluster=cluster_name) as silo:
         scripts["a"] = lambda self, customer: charge_later(self)

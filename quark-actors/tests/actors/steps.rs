@@ -7,7 +7,7 @@ use quark_actors::host::Options;
 use quark_actors::jobs::{self, JobError, JobStatus, Jobs};
 use quark_actors::messages::{self, Addressee as _, Retry};
 use quark_actors::steps::{
-    Limit, StepFailed, call_step, child_step, current_step, sleep, step, turn_step, until,
+    Limit, StepFailed, call_step, child_step, current_step, race, sleep, step, turn_step, until,
 };
 use quark_actors::storage::{MemoryStore, PARTITIONS, Store};
 use quark_actors::{Beside, Clock, LoopbackNetwork, Result, Silo, Turn, WithActors as _, actor};
@@ -67,6 +67,18 @@ impl Order {
     #[job]
     async fn reserve(&self, job: Beside<Facts>, count: u32) -> Result<u32> {
         turn_step(&job, "take", move |facts| Ok(count + facts.taken)).await
+    }
+
+    /// Returns the errors of races whose branches cannot race.
+    #[job]
+    async fn race_wrongly(&self, job: Beside<Facts>) -> Result<Vec<String>> {
+        let (work, nap) = (|| step(&job, "a", || self.work(0)), || sleep(&job, "a", DAY));
+        let outcomes = [
+            race(&job, "none").await,
+            race(&job, "twice").branch(work(), drop).branch(nap(), drop).await,
+            race(&job, "plain").branch(work(), drop).branch(std::future::pending::<Result<()>>(), drop).await,
+        ];
+        Ok(outcomes.into_iter().filter_map(|outcome| Some(outcome.err()?.to_string())).collect())
     }
 
     #[job]
@@ -310,4 +322,14 @@ async fn a_job_with_too_many_steps_fails_and_is_told_what_to_do() {
     let error = job.result::<()>(None).await.unwrap_err().to_string();
     assert!(error.contains("\"step 100000\"") && error.contains("let a long loop end"), "{error}");
     assert_eq!(job.status().await, Ok(JobStatus::Failed));
+}
+
+#[tokio::test]
+async fn a_race_refuses_branches_that_cannot_race() {
+    let silo = World::new(Clock::for_tests()).silo("a").await;
+    let errors = Order::at(&silo, "7").race_wrongly().await.unwrap();
+    for (position, text) in ["at least one branch", "used twice", "must be one step"].into_iter().enumerate()
+    {
+        assert!(errors[position].contains(text), "{errors:?}");
+    }
 }
