@@ -269,6 +269,57 @@ async def test_an_atomic_task_that_hangs_loses_its_locks_when_it_is_cancelled(db
     assert db.invoices() == [("ann", 0, 2)]
 
 
+@pytest.mark.parametrize("driver", ["Psycopg", "Django"], indirect=True)
+@pytest.mark.parametrize("is_step", [False, True], ids=["task", "step"])
+async def test_an_atomic_thread_that_is_given_up_makes_way_for_the_next_attempt(db, sql, is_step):
+    released, ended, began, started = threading.Event(), threading.Event(), [], []
+
+    @quark.task
+    def mail() -> None: ...
+
+    @sql.atomic
+    def insert() -> None:
+        began.append(True)
+        sql.execute("LOCK invoice")
+        sql.execute(f"INSERT INTO invoice VALUES ('ann', 0, {len(began)})")
+        if len(began) == 1:
+            released.wait()
+            with contextlib.suppress(Exception):
+                started.append(mail.start())
+            ended.set()
+
+    async def in_step() -> None:
+        await quark.step("insert", insert)
+
+    retry = quark.Retry(attempts=4, pauses=(0.01, 0.01))
+    bill = quark.task(name="bill", attempt_timeout=1, grace=0.1, retry=retry)(in_step if is_step else insert)
+    async with db.silo(tasks=[bill, mail]):
+        try:
+            await (await bill.astart()).result(LIMIT)
+        finally:
+            released.set()
+        assert await asyncio.to_thread(ended.wait, LIMIT)
+    assert db.invoices() == [("ann", 0, len(began))] and not started
+
+
+@pytest.mark.parametrize("driver", ["Psycopg"], indirect=True)
+async def test_an_atomic_thread_that_ends_within_the_grace_of_a_stop_commits(db, sql):
+    began = threading.Event()
+
+    @quark.task(grace=LIMIT)
+    @sql.atomic
+    def bill() -> None:
+        sql.execute("INSERT INTO invoice VALUES ('ann', 0, 1)")
+        began.set()
+        time.sleep(1)  # To ask for the stop would cancel it.
+
+    async with db.silo(tasks=[bill]) as silo:
+        await bill.astart()
+        assert await asyncio.to_thread(began.wait, LIMIT)
+        await silo.stop(drain=0.01)
+    assert db.invoices() == [("ann", 0, 1)]
+
+
 @two_drivers
 async def test_the_stack_of_an_atomic_task_has_its_own_line(db, sql):
     def look() -> list:

@@ -167,7 +167,7 @@ def view_of(actor: Any) -> Optional[View]:
 class Turn:
     """A turn that an interleaved method takes. Returned by :meth:`Actor.turn`."""
 
-    __slots__ = ("_actor", "_view", "_wake", "_job", "_proceed", "_is_abandoned", "_is_last", "task", "method", "is_atomic")
+    __slots__ = ("_actor", "_view", "_wake", "_job", "_proceed", "_is_abandoned", "_is_last", "task", "method", "is_atomic", "is_given_up")
 
     def __init__(self, actor: Any, is_last: bool = False, method: Optional[str] = None, is_atomic: bool = False) -> None:
         view = view_of(actor)
@@ -183,6 +183,8 @@ class Turn:
         self.method: Optional[str] = method
         #: It is taken for an atomic function that is no method.
         self.is_atomic: bool = is_atomic
+        #: It has ended, although its code still runs.
+        self.is_given_up: bool = False
         #: The task that waits for the turn; None if a thread does.
         self.task: "Optional[asyncio.Task[Any]]" = None
 
@@ -200,6 +202,12 @@ class Turn:
         """Cancels the method while it has the turn."""
         if self.task is not None and self._job is not None:
             self.task.cancel(reason)
+
+    def give_up(self, error: BaseException) -> None:
+        """Fails the turn while its code hangs, so that the actor can give the next one. That code must end with an error."""
+        job, self._job, self.is_given_up = self._job, None, True
+        if job is not None:
+            self._undo(job, self._actor, error)
 
     def __enter__(self) -> None:
         if has_running_loop():
@@ -286,6 +294,8 @@ class Turn:
         running.set(self._view)
         requests.current.set(self._view.job.request)
         self._view.forget_stored()
+        if job is None:  # It was given up.
+            return None
         if error is not None:
             self._undo(job, actor, error)
             return None

@@ -11,7 +11,7 @@ import functools
 import inspect
 import weakref
 from concurrent.futures import Future, wait
-from typing import Any, AsyncContextManager, Callable, ContextManager, Hashable, Iterator, NamedTuple, Optional, Set, TypeVar, Union, cast
+from typing import Any, AsyncContextManager, Callable, ContextManager, Hashable, Iterator, NamedTuple, NoReturn, Optional, Set, TypeVar, Union, cast
 
 from .. import _quark
 from .._actors.base import Actor
@@ -20,7 +20,7 @@ from .._actors.refusals import own
 from .._actors.retries import final
 from .._workflows.step_levels import is_in_atomic_task, running_job, running_task
 from .._runtime import logging, requests
-from .._runtime.errors import ConflictError, InvalidArgumentError
+from .._runtime.errors import CallCancelledError, ConflictError, InvalidArgumentError
 from .._runtime.owner import running
 from .._values.messages import shortened
 from . import stand_in
@@ -102,7 +102,11 @@ _tasks: Set[Any] = set()
 
 def running_transaction() -> Optional[Running]:
     found = _running.get()
-    return None if found is None or found.has_ended or found.turn is not None and found.turn.actor_id is None else found
+    if found is None or found.has_ended:
+        return None
+    # Code that was given up keeps its broken transaction. Without one, the tasks that it starts would be stored.
+    is_in_turn = found.turn is None or found.turn.actor_id is not None or found.turn.ticket and found.turn.ticket.is_given_up
+    return found if is_in_turn else None
 
 
 def is_left_over() -> bool:
@@ -267,12 +271,25 @@ class _Call:
         most = inspect.getattr_static(type(self._actor), "threads", None)
         threads = _threads.get(runner) or _threads.setdefault(runner, Threads(most if type(most) is int and most > 0 else 32))
         threads.run(functools.partial(contextvars.copy_context().run, self._hold))
-        # A step may still commit after its job is cancelled. In a test cluster, the connection may be the test's own.
-        job = running_job() if is_in_atomic_task() and not stand_in.current() else None
-        while job is not None and not self._breaker.is_tripped and not wait([self._outcome], _CANCELLATION_POLL).done:
-            if job.is_cancelled:
+        # In a test cluster, the connection may be the test's own.
+        job = running_job() if running_task() is not None and not stand_in.current() else None
+        while job is not None and not wait([self._outcome], _CANCELLATION_POLL).done:
+            if job.is_given_up:
+                self._give_up()
+            # A step may still commit after its job is cancelled.
+            if is_in_atomic_task() and not self._breaker.is_tripped and job.is_cancelled:
                 self._breaker.trip()
         return self._result()
+
+    def _give_up(self) -> NoReturn:
+        """Frees the locks and the turn for the next attempt. This thread stays, so that the worker still counts the hung one."""
+        error = CallCancelledError(f"{self._name} was given up, so its transaction is rolled back")
+        self._breaker.trip()
+        if self._joined:
+            self._joined.end((None, error.message))
+        self._turn.ticket.give_up(error)
+        wait([self._outcome])
+        raise error
 
     def _result(self) -> Any:
         if (error := self._outcome.exception()) is None:  # `result` alone overlooks an exception that is falsy.

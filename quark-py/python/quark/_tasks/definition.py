@@ -11,7 +11,7 @@ from .. import _quark
 from .._actors.base import Actor
 from .._actors.encoding import Method, own_method
 from .._actors.interleaving import Turn, job
-from .._actors.retries import Retry, final
+from .._actors.retries import Retry, final, is_final
 from .._runtime.errors import CallCancelledError, InvalidArgumentError
 from .._runtime.owner import running
 from .._runtime.properties import cached_property
@@ -32,6 +32,8 @@ class AttemptPolicy(NamedTuple):
     attempt_timeout: Optional[Seconds] = None
     grace: Optional[Seconds] = None
     if_interrupted: str = "repeat"
+    #: Whether the ``never`` of the task's retry policy covers the end of its `attempt_timeout`.
+    is_timeout_final: bool = False
 
 
 class Definition:
@@ -93,7 +95,7 @@ class Definition:
         members = {
             METHOD: self._mark(run),
             "retry_policy": self._retry,
-            "_quark_attempt_policy": self._attempt_policy,
+            "_quark_attempt_policy": self._attempt_policy._replace(is_timeout_final=self._is_timeout_final()),
             "_quark_task": self.place,
             "_quark_definition": (_module_name(self.function), self.queue),
             "_quark_on_failure": self.on_failure and self.on_failure.name,
@@ -110,11 +112,17 @@ class Definition:
         method.check_types()
         return method
 
+    def _is_timeout_final(self) -> bool:
+        """Asks ``never`` in advance, because code that is given up raises nothing."""
+        if (limit := self._attempt_policy.attempt_timeout) is None:
+            return False
+        return is_final(self._retry, TimeoutError(f"the attempt took longer than attempt_timeout={limit}"), self.name)
+
     def _in_last_turn(self) -> Callable[..., Any]:
         """Returns an atomic function as a job whose end, with its result, is stored in the function's transaction."""
 
         def kept(view: Any, result: object) -> object:
-            if view.job.request.is_abandoned:
+            if view.job.is_cancelled:
                 raise CallCancelledError(f"{self.name} was cancelled, so its transaction is rolled back")
             if problem := view.job.keep_result(functools.partial(self.method.reply, result)):
                 raise final(TypeError(problem.removeprefix("TypeError: ")))
