@@ -533,7 +533,7 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
     """Returns the function that runs the jobs of a class on the event loop of its silo, each in a task of its own."""
     import asyncio
 
-    from .._workflows import stray_branches
+    from .._workflows import stray_branches, stray_threads
     from .._fence.old_asyncio import is_cancelled_from_outside, start_eagerly
     from .async_handlers import _mark_exception_retrieved, has_standard_tasks, schedule
 
@@ -565,6 +565,7 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
         except BaseException as error:
             if runner.is_exit_of_task(error):
                 return runner.fail(job, actor, method, error)
+            stray_threads.watch(error)
             is_on_thread = method is not None and not method.is_async
             # A cancellation is not a failure, but a timed-out deactivation has no caller, so it is logged.
             is_cut_off = job.reason is not None and bool(error.args)

@@ -222,7 +222,7 @@ class Work:
     def run_blocking(self, step: _quark.OpenStep, results: Results, timeout: Optional[float]) -> bytes:
         with self._around(step):
             called = self._call_on_loop(step) if _begins_tasks(self._function) else self._call_on_thread(step)
-            result = self._awaited(called, timeout)
+            result = self._awaited(step, called, timeout)
         return self.encoded(step, result, results)
 
     def _around(self, step: _quark.OpenStep) -> contextlib.AbstractContextManager[None]:
@@ -246,7 +246,7 @@ class Work:
                 raise Unstorable(f"the undo cannot be stored: {problem(error)}") from error
         return data
 
-    def _awaited(self, result: Any, timeout: Optional[float]) -> Any:
+    def _awaited(self, step: _quark.OpenStep, result: Any, timeout: Optional[float]) -> Any:
         """Has the silo's event loop await what a `def` job has got."""
         if not inspect.isawaitable(result):
             return result
@@ -258,6 +258,8 @@ class Work:
             )
         import asyncio
 
+        from .loop_call import LoopCall
+
         level = running_step.get()
 
         async def awaited() -> Any:
@@ -265,7 +267,18 @@ class Work:
             return await asyncio.wait_for(self._without_exit(result), timeout)
 
         with blocked_loop.async_step(loop, self._level.actor.type_name, self._level.actor.id):
-            return asyncio.run_coroutine_threadsafe(awaited(), loop).result()
+            if self.undo is not None:  # Only its outcome tells whether it has taken effect.
+                return asyncio.run_coroutine_threadsafe(awaited(), loop).result()
+            try:
+                return LoopCall(awaited, loop).result(lambda: self._is_job_told() or step.has_lost())
+            except asyncio.CancelledError:
+                step.cancel()
+                raise
+
+    def _is_job_told(self) -> bool:
+        """A thread learns of the end of a drain only by asking. Within the step, that would ask for its timeout too."""
+        request = self._level.job.request
+        return request is None or contextvars.Context().run(lambda: request.is_abandoned)
 
 
 class TurnWork(Work):

@@ -511,6 +511,11 @@ class Step(_Entry[_Result]):
             return result
         except Withdrawn:
             return False
+        except _asynchronous()[0].CancelledError as error:
+            from . import stray_threads
+
+            stray_threads.watch(error)
+            raise
         except Exception as error:
             from . import stray_branches
 
