@@ -81,6 +81,24 @@ def test_numpy_and_the_threads_and_files_of_quark_do_not_prevent_a_fork(monkeypa
         assert job.result(LIMIT), one.text
 
 
+@pytest.mark.parametrize(
+    ("at_import", "is_fork", "warning"),
+    [
+        ("shared = mp.Value('i'), mp.Queue()", True, None),
+        ("lock = open('lock', 'a+'); fcntl.flock(lock, fcntl.LOCK_EX)", True, None),
+        ("shared = mp.Lock(); source = open(__file__)", True, "although forks would share"),
+        ("shared = mp.Value('i'); pair = socket.socketpair()", False, "do not share the objects of multiprocessing"),
+        ("executor = concurrent.futures.ProcessPoolExecutor()", False, "would share a ProcessPoolExecutor"),
+    ],
+    ids=["value and queue", "file lock", "lock and file", "value and socket", "executor"],
+)
+def test_what_an_import_shares_on_purpose_is_shared_or_warned_of(at_import, is_fork, warning):
+    imports = "import concurrent.futures, fcntl, multiprocessing\nmp = multiprocessing.get_context('fork')\n"
+    with worker(imports + at_import) as one:
+        assert in_task(IS_FORK) == is_fork
+        assert warning in one.text if warning else "the processes of the pool" not in one.text
+
+
 def test_a_fork_can_be_chosen_by_hand():
     with worker(NATIVE_THREAD, pool="fork"):
         assert in_task(IS_FORK)
@@ -160,6 +178,36 @@ def test_a_grace_gives_a_replaced_process_more_time_also_if_its_worker_stops():
     with worker(PATIENT, words=["--max-memory", "1MB"]) as one:
         upload.start().result(LIMIT)
         assert one.end(signal.SIGTERM) == 0 and Path("uploaded").exists()
+
+
+ASYNC_STEP = """\
+import asyncio
+
+async def send() -> None:
+    try:
+        pathlib.Path("began").touch()
+        await asyncio.sleep(3600)
+    finally:
+        await asyncio.sleep(0.5)
+        pathlib.Path("aborted").touch()
+
+@quark.task(grace=600)
+def upload() -> None:
+    quark.step("send", send).blocking()
+"""
+
+
+def test_an_async_step_cleans_up_before_its_process_ends():
+    @quark.external_task
+    def upload() -> None: ...
+
+    with worker(ASYNC_STEP):
+        job = upload.start()
+        wait_until(Path("began").exists, "the step")
+        job.cancel()
+        with pytest.raises(quark.JobCancelled):
+            job.result(LIMIT)
+        assert Path("aborted").exists()
 
 
 def test_a_worker_that_adopts_orphans_like_process_1_keeps_no_zombies():

@@ -5,6 +5,8 @@
    because some libraries, such as NumPy's, end theirs for a fork.
 3. An import that listens at a fixed port cannot be repeated. Such a program is forked with a warning, if it has no
    hazards but listening sockets and Python's threads.
+4. An import that shares something on purpose (`sharing`) is forked, with a warning of any hazard. Only Python's
+   threads, sockets and executors outweigh that, and the warning then says what is not shared.
 """
 
 import functools
@@ -17,7 +19,7 @@ from ...._silo import stores
 from ...options import UsageError
 from ..discovery import Program
 from ..logs import log
-from . import child_main, endings, hazards
+from . import child_main, endings, hazards, sharing
 from .child_main import Recipe
 from .keeper import Keeper
 
@@ -49,17 +51,42 @@ def _fork_if_safe(program: Program, recipe: Recipe, own: Set[hazards.Descriptor]
     if not hazards.are_visible():
         raise _UnsafeFork("this system does not show whether a fork is safe")
     gc.collect()  # Closes the files and connections that the import has dropped.
-    shared = sorted(one for one in hazards.descriptors() - own if not one.can_be_shared())
+    found = sharing.Sharing(hazards.descriptors() - own)
+    purpose = found.purpose()
+    try:
+        return _fork_unless_outweighed(program, recipe, found.accidents(), purpose)
+    except _UnsafeFork as reason:
+        if purpose:
+            text = "the processes of the pool do not share %s, because %s (hint: --pool spawn accepts that)"
+            log.warning(text, purpose, reason)
+        raise
+
+
+def _fork_unless_outweighed(
+    program: Program, recipe: Recipe, shared: list[hazards.Descriptor], purpose: Optional[str]
+) -> Keeper:
+    """`shared` is what forks would share by accident, and `purpose` what they are meant to."""
+    if sharing.has_executor():
+        raise _UnsafeFork("forks would share a ProcessPoolExecutor")
     must_fork = bool(shared) and all(one.listens() for one in shared) and _import_needs_its_port(recipe)
-    if not must_fork and (reason := _threads_or_descriptors(shared)):
+    sockets = [one for one in shared if one.target.startswith("socket:")]
+    if not must_fork and (reason := _threads_or_descriptors(sockets)):
         raise _UnsafeFork(reason)
-    if generators := hazards.random_generators():
-        raise _UnsafeFork(f"forks would draw the same numbers from {generators[0]}")
+    hazard = None if must_fork else _threads_or_descriptors(shared)
+    if not hazard and (generators := hazards.random_generators()):
+        hazard = f"forks would draw the same numbers from {generators[0]}"
+    if hazard and not purpose:
+        raise _UnsafeFork(hazard)
     keeper = _fork(program, recipe)
     if threads := hazards.native_threads():
-        keeper.discard()
-        raise _UnsafeFork(f"a native library has started a thread ({threads[0]})")
+        hazard = f"a native library has started a thread ({threads[0]})"
+        if not purpose:
+            keeper.discard()
+            raise _UnsafeFork(hazard)
     _confirmed(keeper)
+    if hazard:
+        text = "the processes of the pool are forks to share %s, although %s (hint: choose --pool fork or --pool spawn)"
+        log.warning(text, purpose, hazard)
     if must_fork:
         log.warning(
             "the import listens at a port and cannot be repeated, so the processes of the pool are forks. They lack "
