@@ -105,6 +105,40 @@ async def test_the_next_attempt_waits_for_the_thread_of_the_last_whose_result_do
         assert (await (await convert.astart()).result(LIMIT), events) == (2, [1, 2])
 
 
+async def test_the_next_attempt_waits_for_all_steps_of_a_gather(silo, gate):
+    events = []
+
+    def upload():
+        events.append("begins")
+        while not (quark.current_job().attempt > 1 or quark.current_request().is_abandoned):
+            gate.wait(0.01)
+        gate.wait(0.3)
+        events.append("ends")
+
+    @quark.task(retry=TWICE, attempt_timeout=1)
+    async def export() -> None:
+        await asyncio.gather(quark.step("upload", upload), quark.step("other", asyncio.sleep, 3600))
+
+    async with silo(tasks=[export]):
+        with pytest.raises(quark.JobFailed, match="TimeoutError"):
+            await (await export.astart()).result(LIMIT)
+    assert events == ["begins", "ends"] * 2
+
+
+async def test_never_covers_an_attempt_timeout(silo):
+    attempts = []
+
+    @quark.task(retry=quark.Retry(attempts=2, pauses=(0.01, 0.01), never=TimeoutError), attempt_timeout=0.5)
+    async def fetch() -> None:
+        attempts.append(quark.current_job().attempt)
+        await asyncio.Event().wait()
+
+    async with silo(tasks=[fetch]):
+        with pytest.raises(quark.JobFailed, match="TimeoutError"):
+            await (await fetch.astart()).result(LIMIT)
+    assert attempts == [1]
+
+
 async def test_an_attempt_counts_neither_its_waits_nor_its_wait_for_a_slot(silo):
     @quark.task
     async def other() -> None:
@@ -183,6 +217,28 @@ async def test_a_job_resumes_without_a_step_that_is_given_up_and_repeats_no_step
         gate.set()
     assert ends == ["StepFailed" if reason == "timeout" else "TimeoutError", "NoneType"]
     assert sorted(events) == ["beside", "hangs"]
+
+
+async def test_a_cancelled_step_that_is_given_up_does_not_begin_in_the_replay_which_is_logged(silo, gate, caplog):
+    events = []
+
+    def hang():
+        events.append("hangs")
+        gate.wait()
+
+    @quark.task(grace=0.1, if_interrupted="fail")
+    async def flow() -> None:
+        loser = asyncio.ensure_future(quark.step("loser", hang))
+        await quark.step("winner", until, "the loser runs", lambda: bool(events))
+        loser.cancel()
+        events.append("outside")
+        await until("the replay", lambda: events.count("outside") == 2)
+
+    async with silo(tasks=[flow]):
+        await (await flow.astart()).result(LIMIT)
+        gate.set()
+        await until("the warning", lambda: "its code outside of steps runs again" in caplog.text)
+    assert events == ["hangs", "outside", "outside"]
 
 
 @pytest.mark.parametrize("has_steps", [False, True])

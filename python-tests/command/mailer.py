@@ -56,3 +56,15 @@ def render() -> None:
     while not quark.current_request().is_abandoned:
         time.sleep(0.05)
     note(f"told {os.getpid()}")
+
+
+@quark.task(if_interrupted="fail")
+def connect() -> None:
+    """Fails when the test lets it."""
+    try:
+        note("connecting")
+        while "go on" not in noted():
+            time.sleep(0.01)
+        raise ConnectionError("the server is busy")
+    finally:
+        note("closed")

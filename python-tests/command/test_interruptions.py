@@ -89,6 +89,25 @@ def test_a_grace_prolongs_a_stop_which_keeps_the_claim_and_uses_up_no_attempt(po
         assert first.process.wait(LIMIT) == 0
 
 
+def test_a_process_without_a_grace_is_told_before_the_end_of_the_drain_time_kills_it():
+    with worker("mailer", "--drain", "0.1", *POOL) as one:
+        mailer.connect.start()
+        wait_until(noted, "the task")
+        one.end(signal.SIGTERM)
+    assert noted() == ["connecting", "closed"]
+
+
+def test_an_error_that_the_stop_may_have_caused_is_an_interruption_with_its_text():
+    with worker("mailer", "-v") as one:
+        job = mailer.connect.start()
+        wait_until(noted, "the task")
+        one.process.send_signal(signal.SIGTERM)
+        one.wait_for("stopping; waiting")
+        note("go on")
+        with pytest.raises(quark.JobFailed, match="Interrupted: .* ConnectionError: the server is busy"):
+            job.result(LIMIT)
+
+
 def test_an_evicted_worker_tells_its_copy_of_a_task_to_stop(redis_url, monkeypatch):
     monkeypatch.setenv("QUARK_STORAGE", redis_url)
     # Two others can confirm that it is silent, without a wait for its row to expire.

@@ -32,6 +32,7 @@ impl FromStr for IfInterrupted {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AttemptPolicy {
     timeout: Option<Duration>,
+    is_timeout_final: bool,
     grace: Option<Duration>,
     if_interrupted: IfInterrupted,
 }
@@ -47,6 +48,11 @@ impl AttemptPolicy {
         }
         self.timeout = Some(finite("attempt_timeout", timeout)?);
         Ok(())
+    }
+
+    /// Says that the task's `never`, which only its host can apply, covers the error of that limit.
+    pub fn set_timeout_final(&mut self, is_final: bool) {
+        self.is_timeout_final = is_final;
     }
 
     /// Sets the time from telling code to stop to giving it up.
@@ -65,6 +71,10 @@ impl AttemptPolicy {
 
     pub(crate) fn timeout(self) -> Option<Duration> {
         self.timeout
+    }
+
+    pub(crate) fn is_timeout_final(self) -> bool {
+        self.is_timeout_final
     }
 
     /// Returns the grace, if one is set.

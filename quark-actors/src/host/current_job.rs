@@ -64,7 +64,7 @@ impl CurrentJob {
         match code.newest_step().and_then(|step| step.upgrade()) {
             // Nobody knows whether that step has taken effect.
             _ if code.runs_step_with_undo() => {
-                job.report(Event::Failed(error.with_retry_advice(RetryAdvice::Crash)))
+                job.report(Event::Failed(error.with_retry_advice(RetryAdvice::Crash)));
             }
             Some(step) if is_repeated && !job.may_be_due_to_stop(&error) => step.fail(error).await,
             _ => job.report(Event::Failed(error)),

@@ -182,10 +182,16 @@ impl Delivery {
     // ---- The run -------------------------------------------------------------------------------------------------
 
     pub(crate) fn report(&self, mut event: Event) {
-        if matches!(&event, Event::Failed(error) | Event::Rejected(error) if self.may_be_due_to_stop(error)) {
+        if let Event::Failed(error) | Event::Rejected(error) = &event
+            && self.may_be_due_to_stop(error)
+        {
             self.report(Event::Interrupted(Interruption::Stop));
-            self.report(Event::Cancelled);
-            event = Event::Abandoned;
+            event = if self.context.operations().attempt_policy.fails_if_interrupted() && self.has_begun() {
+                Event::Failed(Interruption::failure_in_stop(error))
+            } else {
+                self.report(Event::Cancelled);
+                Event::Abandoned
+            };
         }
         if let Some(journal) = self.journal.as_ref().filter(|_| !self.is_cancelled()) {
             if let Some(reason) = self.misfit_of(journal, &event) {

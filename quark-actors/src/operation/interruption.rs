@@ -47,8 +47,18 @@ impl Interruption {
         Error::new(ErrorKind::HandlerFailed, message).with_retry_advice(RetryAdvice::Never)
     }
 
+    /// Returns an error that counts as a stop, and keeps the text of the failure which that stop may have caused.
+    pub(super) fn failure_in_stop(error: &Error) -> Error {
+        Error::new(
+            ErrorKind::NotRunning,
+            format!("its worker was stopping when it failed with {}", error.message()),
+        )
+    }
+
     /// Returns the error of an attempt that has outlasted its time.
     pub(super) fn timeout_error(policy: AttemptPolicy) -> Error {
-        Error::new(ErrorKind::Timeout, format!("TimeoutError: {}", Self::AttemptTimeout.cause(policy)))
+        let error =
+            Error::new(ErrorKind::Timeout, format!("TimeoutError: {}", Self::AttemptTimeout.cause(policy)));
+        if policy.is_timeout_final() { error.with_retry_advice(RetryAdvice::Never) } else { error }
     }
 }

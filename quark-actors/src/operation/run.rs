@@ -431,9 +431,8 @@ impl Run {
     fn interrupted(&mut self, how: Interruption, event: &Event, cx: &Context<'_>) -> Option<State> {
         let error = match event {
             _ if self.decided.is_some() || self.hold.is_some() => return None,
-            _ if !self.policy.fails_if_interrupted() => {
-                (how == Interruption::AttemptTimeout).then(|| Interruption::timeout_error(self.policy))?
-            }
+            _ if !self.policy.fails_if_interrupted() => (how == Interruption::AttemptTimeout)
+                .then(|| cx.retry.judge(Interruption::timeout_error(self.policy)))?,
             Event::Failed(error) if self.state == State::Running => how.final_error(self.policy, Some(error)),
             _ => how.final_error(self.policy, None),
         };

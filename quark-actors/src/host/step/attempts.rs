@@ -134,10 +134,17 @@ impl Shared {
         // An error means that the run has ended meanwhile.
         let _ = match report {
             Some(report) => self.store_report(report, began).await,
-            None => self.mark_if_lost().await.map(|()| self.note_cancellation()),
+            None => self.store_loss().await,
         };
         self.job().leave();
         self.journal().set_activity(self.number, Activity::Halted);
+    }
+
+    /// Keeps the replay from beginning a loser again.
+    async fn store_loss(&self) -> Result<()> {
+        self.mark_if_lost().await?;
+        self.note_cancellation();
+        self.steps.store().mark_cancelled().await
     }
 
     fn close_attempt(&self, report: &Report) {

@@ -289,7 +289,7 @@ impl Shared {
                     "\"{}\" is a race, but was stored as another step; give the race a new name, and if_past",
                     self.path
                 ))
-                .await?
+                .await?;
             }
             (winner, _) if !has_started => {
                 if winner.is_none() {

@@ -66,6 +66,7 @@ impl PortableJob {
     pub(crate) fn make_due(&mut self) {
         let mut history = self.progress.history.clone();
         history.forget_troubles();
+        history.interruption = None;
         (history.claim, history.has_steps, history.keys_until) = (None, true, None);
         self.progress = JobProgress { is_paused: false, ..self.progress.due(JobStatus::Waiting, &history) };
     }

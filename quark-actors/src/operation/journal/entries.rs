@@ -625,7 +625,7 @@ impl Entries {
             (EntryKind::Mark, None) => self.trail.reopen(path.clone(), aside),
             _ if entry.is_renewed_wait() => self.trail.reopen(path.clone(), aside),
             (Wait | Call | Attempt | Outcome | Begun | Asked | Decided, _) => {
-                self.trail.work(path.clone(), aside)
+                self.trail.work(path.clone(), aside);
             }
             _ => {}
         }

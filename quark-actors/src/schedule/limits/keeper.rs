@@ -280,7 +280,7 @@ impl Keeper {
         match &places {
             Ok(_) => _ = damaged.remove(id),
             Err(error) if damaged.insert(id.clone()) => {
-                tracing::error!(target: quark_core::HANDLER, "{}", error.message())
+                tracing::error!(target: quark_core::HANDLER, "{}", error.message());
             }
             Err(_) => {}
         }

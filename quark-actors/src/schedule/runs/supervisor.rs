@@ -135,7 +135,10 @@ impl<'a> Supervisor<'a> {
             _ if hang.reason == StopReason::EndOfDrain => {}
             Some(log) => log.code_given_up(hang),
             None => {
-                self.warn(hang, "a cancelled job has not ended, and is given up; the next run may overlap it")
+                self.warn(
+                    hang,
+                    "a cancelled job has not ended, and is given up; the next run may overlap it",
+                );
             }
         }
     }

@@ -55,9 +55,12 @@ impl<'a> TaskLog<'a> {
         self.run.read(|run| run.history().has_steps)
     }
 
-    fn fails_as_interrupted(&self) -> bool {
+    fn must_not_repeat(&self) -> bool {
         self.run.context().operations().attempt_policy.fails_if_interrupted()
-            && self.run.read(|run| run.history().interruption.is_some())
+    }
+
+    fn fails_as_interrupted(&self) -> bool {
+        self.must_not_repeat() && self.run.read(|run| run.history().interruption.is_some())
     }
 
     pub(crate) fn begins(&self) {
@@ -133,9 +136,13 @@ impl<'a> TaskLog<'a> {
             (Ending::Released, _) if self.run.read(Run::was_withdrawn) => {
                 self.warn("could not begin here, and is left to the next free worker");
             }
-            (Ending::Released, _) if !self.run.has_begun() || self.run.code().has_cut_off_step() => {}
-// The next run only ends the job, and says so.
-(Ending::Released, Some(_)) if self.fails_as_interrupted() => {}
+            (Ending::Released, _) if !self.run.has_begun() => {}
+            // The next run only ends the job, and says so.
+            (Ending::Released, Some(_)) if self.fails_as_interrupted() => {}
+            (Ending::Released, None) if self.has_steps() && self.must_not_repeat() => {
+                self.warn("resumes after its completed steps; its code outside of steps runs again");
+            }
+            (Ending::Released, _) if self.run.code().has_cut_off_step() => {}
             (Ending::Released, Some(error)) => {
                 self.warn(&format!("failed, and runs again to finish its steps with an undo: {error}"));
             }

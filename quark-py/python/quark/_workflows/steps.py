@@ -363,7 +363,7 @@ class Step(_Entry[_Result]):
 
     def timeout(self, seconds: Seconds) -> "Self":
         """Limits each attempt. A function on a thread cannot be interrupted, so it delays the next attempt until it
-        returns. A child has it as its own timeout.
+        returns or its ``grace`` is over. A child has it as its own timeout.
         """
         self._check_is_new()
         self._plan.timeout = _quark.waiting_time("timeout", seconds)
@@ -466,7 +466,7 @@ class Step(_Entry[_Result]):
                 try:
                     await _end_of(attempt)
                 except asyncio.CancelledError:
-                    if level.job.is_cancelled and not attempt.done():
+                    if level.job.is_given_up and not attempt.done():
                         raise
             report = None if attempt.cancelled() else attempt.result()
             if isinstance(report, bytes) or isinstance(report, tuple) and report[2]:

@@ -2,6 +2,7 @@
 
 import contextlib
 import threading
+import time
 from collections.abc import Iterable
 from typing import Any, Callable, Optional
 
@@ -9,6 +10,9 @@ from .... import _quark
 from ...._host.lifecycle import Job, Runner
 from ...._runtime.errors import QuarkError
 from .messages import Ending
+
+#: The seconds in which code without a grace, as at the end of a drain, can still run its `finally` blocks.
+_LAST_WORD = 0.5
 
 
 class _Ticket:
@@ -37,6 +41,7 @@ class Attempt:
         #: Taken by the report of the child or by its death, whichever comes first.
         self._outcome = threading.Lock()
         self._knows_of_stop = False
+        self._kill_at: Optional[float] = None
 
     def take_turn(self, job: Job) -> Job:
         ticket: Any = _Ticket()
@@ -62,9 +67,10 @@ class Attempt:
             return False
         return not self._knows_of_stop and self._ending is None
 
-    @property
-    def is_given_up(self) -> bool:
-        return self._job.is_given_up
+    def must_be_killed(self, *, was_interrupted: bool) -> bool:
+        if self._kill_at is None and self._job.is_given_up:
+            self._kill_at = time.monotonic() + (0 if was_interrupted else _LAST_WORD)
+        return self._kill_at is not None and time.monotonic() >= self._kill_at
 
     def report(self, ending: Optional[Ending]) -> bool:
         """Returns whether the run will end as the child asks."""

@@ -207,7 +207,9 @@ class Child:
     def _look(self, told: Optional[Attempt]) -> Optional[Attempt]:
         """Returns the attempt if it is told to stop. Until the next look, it may learn that from a step."""
         attempt = self._attempt if self._is_running else None
-        if time.monotonic() > self._kill_at or (attempt is not None and attempt.is_given_up):
+        if time.monotonic() > self._kill_at or (
+            attempt and attempt.must_be_killed(was_interrupted=self._is_interrupted)
+        ):
             self._is_interrupted = True
             self._leash.kill()
         if attempt is None or self._is_interrupted or not attempt.needs_interruption():
