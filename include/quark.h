@@ -1036,7 +1036,7 @@ bool quark_turn_needs_explicit_refusal(const quark_turn_t *turn);
 bool quark_turn_drops_result(const quark_turn_t *turn);
 
 /**
- * Returns whether this run of a job was cancelled, by `quark_turn_cancel_jobs`, a move or a stop. It gets no more
+ * Returns whether this run of a job was cancelled, by `quark_turn_cancel_jobs`, a time limit, a move or a stop. It gets no more
  * turns, its further calls fail with `QUARK_CANCELLED`, and it should end soon, in any way. Also true in a step
  * whose timeout has passed, or whose result nobody wants because its race is lost or its group has failed; that result is not
  * stored. In a step with an undo it is true after its timeout, and after its job's cancellation, whose undos then include it.

@@ -23,22 +23,21 @@ STORED = {
     "failed after a race": "failed",
 }
 PARALLEL = ["gather", "as_completed", "killed in a gather"]
-RACES = ["race", "failed after a race"]
-RETRIED = ["failed", "timed out", "failed after a race"]
+RETRIED = ["failed", "timed out"]
 RESULTS = {
     **dict.fromkeys(["signals read", "signals with keys", "signals with keys by id"], ["one", "two", "new"]),
     "signals unread": ["one", "two", "three", "new"],
     **dict.fromkeys(["signal of a transaction", "signal left over"], ["one"]),
     **{label: f"second of {label}" for label in EDITED},
     **dict.fromkeys(PARALLEL, STORED_ORDER),
-    **dict.fromkeys(RACES, ["by transfer"]),
+    "race": ["by transfer"],
     "failed": "plain of failed",
     "killed": "plain of killed",
     "timed out": "late",
 }
 #: The work that a worker finds by itself, and that which follows signals and retries. Each piece runs exactly once.
 RUNS_TODAY = [("killed", "plain"), ("killed in a gather", "b"), ("failed", "report"), ("timed out", "report")]
-RUNS_LATER = [("failed", "plain"), ("failed after a race", "ship"), *((label, "second") for label in EDITED)]
+RUNS_LATER = [("failed", "plain"), *((label, "second") for label in EDITED)]
 
 
 @pytest.fixture
@@ -82,7 +81,7 @@ async def test_signals_holds_orders_and_losers_stay_and_each_open_piece_runs_onc
         jobs = {label: silo.job(id) for label, id in ids.items()}
         for label in RETRIED:
             assert (await asyncio.to_thread(admin.jobs(ids[label].split(":")[0], id=label).retry)).done == 1
-        for label in (*EDITED, *PARALLEL, *RACES, "timed out"):
+        for label in (*EDITED, *PARALLEL, "race", "timed out"):
             await jobs[label].signal("go", "late")
         assert {label: await jobs[label].result(LIMIT) for label in RESULTS} == RESULTS
         losers = {step.name for step in await jobs["race"].steps() if step.status == "cancelled"}

@@ -67,4 +67,4 @@ def connect() -> None:
             time.sleep(0.01)
         raise ConnectionError("the server is busy")
     finally:
-        note("closed")
+        note("disconnected")

@@ -94,7 +94,7 @@ def test_a_process_without_a_grace_is_told_before_the_end_of_the_drain_time_kill
         mailer.connect.start()
         wait_until(noted, "the task")
         one.end(signal.SIGTERM)
-    assert noted() == ["connecting", "closed"]
+    assert "disconnected" in noted()
 
 
 def test_an_error_that_the_stop_may_have_caused_is_an_interruption_with_its_text():

@@ -14,11 +14,13 @@ import asyncio
 import logging
 import os
 import threading
+import time
 from typing import Any, Callable, Optional
 
 from ...._host.lifecycle import Job, Runner
 from ...._runtime.logging import warn_once
 from ...._silo import environment
+from .attempt import LAST_WORD
 from .child import Child
 from .keeper import Keeper
 from .messages import Welcome
@@ -122,8 +124,9 @@ class Pool:
         with self._lock:
             self._is_closed = True
             idle, busy, self._idle = self._idle + self._retired, list(self._busy), []
+        end = time.monotonic() + LAST_WORD
         for child in busy:
-            child.kill()
+            child.kill(after=end - time.monotonic())
         for child in idle:
             child.retire(self._grace)
         for child in idle:

@@ -12,7 +12,7 @@ from ...._runtime.errors import QuarkError
 from .messages import Ending
 
 #: The seconds in which code without a grace, as at the end of a drain, can still run its `finally` blocks.
-_LAST_WORD = 0.5
+LAST_WORD = 0.5
 
 
 class _Ticket:
@@ -69,7 +69,7 @@ class Attempt:
 
     def must_be_killed(self, *, was_interrupted: bool) -> bool:
         if self._kill_at is None and self._job.is_given_up:
-            self._kill_at = time.monotonic() + (0 if was_interrupted else _LAST_WORD)
+            self._kill_at = time.monotonic() + (0 if was_interrupted else LAST_WORD)
         return self._kill_at is not None and time.monotonic() >= self._kill_at
 
     def report(self, ending: Optional[Ending]) -> bool:

@@ -102,9 +102,9 @@ class Child:
         self._kill_at = min(self._kill_at, time.monotonic() + max(grace, _LAST_WAIT))
         self._channel.interrupt()
 
-    def kill(self) -> str:
+    def kill(self, *, after: float = 0) -> str:
         """Returns how it has ended."""
-        if not self.has_ended:
+        if not self._ended.wait(after):
             self._leash.kill()
         return self.wait()
 
