@@ -149,6 +149,7 @@ async def test_edits_of_a_job_that_waits_in_a_race_are_reported(quark_cluster):
             await quark.step(f"{'debit' if edit == 'step' else 'charge'} {month}", effect, "charge")
             await quark.race(
                 f"{'round' if edit == 'race' else 'month'} {month}",
+                *([quark.until("further")] if edit == "further wait" else []),
                 quark.until("halt" if edit == "losing wait" else "stop"),
                 quark.step("other" if edit == "losing step" else "review", approval),
                 quark.sleep("other" if edit == "winner" else "renewal", 3600),
@@ -161,6 +162,8 @@ async def test_edits_of_a_job_that_waits_in_a_race_are_reported(quark_cluster):
     steps = {"step": "debit 0", "race": "round 0", "losing wait": "month 2/halt", "losing step": "month 2/other"}
     for edit in steps:
         assert found(await check(tasks=[renewing])) == [("new step", 1, steps[edit])]
+    edit = "further wait"
+    assert await check(tasks=[renewing]) == (1, [], [])
     edit = "winner"
     assert [group[:2] for group in found(await check(tasks=[renewing]))] == [("held", 1)]
 

@@ -328,6 +328,52 @@ async def test_a_race_is_one_sequential_step_of_a_strict_job(cluster, edit):
         assert runs == [] and "restore" in (await job.info()).error
 
 
+@pytest.mark.parametrize("is_strict", [True, False])
+async def test_a_renamed_branch_of_an_undecided_race_holds_a_strict_job_and_warns_in_any_other(
+    quark_cluster, caplog, is_strict
+):
+    async def by_card():
+        await step("charge")
+        await quark.until("confirmed")
+
+    @quark.task(strict=is_strict)
+    async def pay():
+        await quark.race("payment", quark.step(name, by_card), quark.until("transfer"))
+
+    name = "card"
+    async with quark_cluster.silo("a", tasks=[pay]):
+        job = await pay.astart()
+        await quark_cluster.advance(DAY)
+        name = "by card"
+        await job.signal("confirmed")
+        await quark_cluster.advance(1)
+        if is_strict:
+            assert 'may repeat "payment/card/charge"' in (await job.info()).error
+            name = "card"
+            await quark_cluster.advance(DAY)
+        else:
+            await until("the warning", lambda: 'may repeat "payment/card/charge"' in caplog.text)
+        await job.result(LIMIT)
+    assert runs == ["charge"] * (1 if is_strict else 2)
+
+
+@pytest.mark.parametrize("has_undo", [True, False])
+async def test_a_child_that_has_succeeded_and_lost_is_compensated_or_named(cluster, caplog, has_undo):
+    async def book():
+        child = quark.step("child", races_child, 1)
+        await (child.undo(races_refund, "child") if has_undo else child)
+        await quark.until("never")
+
+    async def script():
+        await quark.race("hedge", quark.step("book", book), quark.sleep("deadline", 2 * DAY))
+
+    job = await start(script)
+    await cluster.advance(3 * DAY)
+    await job.result(LIMIT)
+    await until("either", lambda: runs or "nothing reverses its effects" in caplog.text)
+    assert (runs, "nothing reverses" in caplog.text) == (["refund child"] * has_undo, not has_undo)
+
+
 async def test_a_retry_skips_a_signal_that_has_failed_its_race(cluster):
     async def script():
         return (await quark.race("r", quark.until("price").returns(int), quark.sleep("deadline", DAY))).value

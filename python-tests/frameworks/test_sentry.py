@@ -1,4 +1,4 @@
-"""The recipe of docs/PYTHON.md."""
+"""The recipe of docs/PYTHON.md, and jobs under Sentry's task factory."""
 
 import re
 
@@ -37,3 +37,32 @@ assert [event["exception"]["values"][0]["type"] for event in events] == ["Lookup
 
 def test_methods_run_and_only_failures_reach_sentry():
     ends_well(PROGRAM)
+
+
+WAITING_AGENT = """
+import asyncio, quark, sentry_sdk
+from quark._fence.waiting_tasks import owns_its_branches
+from sentry_sdk.integrations.asyncio import AsyncioIntegration
+
+owns_its_branches(__name__)  # As Pydantic AI does, which waits in this way.
+
+class Nowhere(sentry_sdk.Transport):
+    def capture_envelope(self, envelope): ...
+
+@quark.task
+async def agent():
+    await asyncio.wait([asyncio.create_task(one) for one in (quark.until("approved"), asyncio.Event().wait())])
+
+async def main():
+    sentry_sdk.init(transport=Nowhere(), default_integrations=False, integrations=[AsyncioIntegration()])
+    async with quark.Silo(membership="memory://sentry", storage="memory://sentry", tasks=[agent]):
+        job = await agent.astart()
+        while await job.status() != "waiting":
+            await asyncio.sleep(0.05)
+
+asyncio.run(asyncio.wait_for(main(), 20))
+"""
+
+
+def test_an_agent_whose_tasks_sentry_wraps_is_suspended():
+    ends_well(WAITING_AGENT)

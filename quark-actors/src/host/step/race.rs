@@ -11,7 +11,7 @@ use quark_core::{BoxFuture, Caller, Error, ErrorKind, Result};
 use super::{Next, Report, Round, Shared, Step};
 use crate::host::step_plan::{StepKind, StepPlan};
 use crate::operation::job::{JobId, undos_for_one_commit, verdicts};
-use crate::operation::journal::{Entry, EntryKind, InRace, Journal, Mark, Standing, StepPath};
+use crate::operation::journal::{Entry, EntryKind, Goal, InRace, Journal, Mark, Standing, StepPath};
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::JobCondition;
 
@@ -144,7 +144,9 @@ impl Shared {
                 return Err(self.lost_error());
             }
             self.arrive()?;
-            self.stop_dry_run_if_new().await?;
+            if !self.journal().entries(|all| all.has(&self.path) || all.has_inner_steps(&self.path)) {
+                self.admit_new_branch().await?;
+            }
             if self.journal().entries(|all| all.mark(&self.path).is_some() && !all.has_lost(&self.path)) {
                 self.store_mark(Mark::Resumed).await?;
             }
@@ -155,6 +157,29 @@ impl Shared {
             self.win().await?;
         }
         next
+    }
+
+    /// A branch that comes in the place of a stored one may only be renamed, and would then repeat its steps. A further wait does no harm.
+    async fn admit_new_branch(&self) -> Result<()> {
+        let (journal, job) = (self.journal(), self.job());
+        let is_wait = matches!(self.plan.goal(), Goal::Deadline | Goal::Condition | Goal::Signal { .. });
+        match journal.orphan_of(&self.path.outer()) {
+            None if is_wait => return Ok(()),
+            Some(orphan) if !is_wait && journal.entries(|all| all.wait(&orphan).is_none()) => {
+                let problem = format!(
+                    "the new branch \"{}\" may repeat \"{orphan}\", whose branch is gone; keep the names of branches while jobs are in their race",
+                    self.path
+                );
+                if job.is_strict() {
+                    return self.hold(problem).await;
+                }
+                if job.context().is_first_warning(&format!("branches of {}", job.work().method())) {
+                    tracing::warn!(target: quark_core::HANDLER, id = %job.stored_job().id(), "{problem}");
+                }
+            }
+            _ => {}
+        }
+        self.stop_dry_run_if_new().await
     }
 
     /// Has the code of an attempt told to stop when its branch is closed.
@@ -352,18 +377,28 @@ impl Shared {
         }
     }
 
+    fn warn_of_lasting_child(&self, step: &StepPath) {
+        let job = self.job();
+        if job.context().is_first_warning(&format!("lost child of {}", job.work().method())) {
+            tracing::warn!(target: quark_core::HANDLER, id = %job.stored_job().id(), %step,
+                "a child has succeeded but lost its race, and nothing reverses its effects; if it has any, give its step a compensation");
+        }
+    }
+
     /// Stores what follows from the last entries of the losers, whose code has ended.
     async fn clear_up(&self, winner: &StepPath) -> Result<()> {
         let (journal, store, job) = (self.journal(), self.steps.store(), self.job().stored_job());
         journal.decided_within(&self.path).await;
-        let (children, with_slots, entries, undos) = journal.leftovers(winner, |losers| {
+        let (children, with_slots, entries, undos, lasting) = journal.leftovers(winner, |losers| {
             (
                 losers.children(),
                 losers.with_slots(),
                 [losers.returned_signals(), losers.given_up()].concat(),
                 losers.undos(),
+                losers.lasting_child(),
             )
         });
+        lasting.inspect(|step| self.warn_of_lasting_child(step));
         with_slots.iter().for_each(|step| store.free_place(step, None));
         entries.into_iter().for_each(|entry| store.add(entry, Vec::new()));
         if !children.is_empty() {

@@ -163,7 +163,7 @@ impl JobRecord {
     pub(crate) fn warn_of_unread_signals(&self) {
         if !self.unread_signals.is_empty() {
             tracing::warn!(target: quark_core::HANDLER, id = self.id, status = self.status().as_str(), signals = ?self.unread_signals,
-                "a job has ended with signals that no wait has read");
+                "a job has ended with signals that no wait has read; a successor gets only those that were awaited with signal=");
         }
     }
 }

@@ -32,6 +32,15 @@ impl<'a> Leftovers<'a> {
         open.filter_map(|step| self.entries.get(step, EntryKind::Begun)?.child()).collect()
     }
 
+    /// Returns a step without an undo whose child has succeeded. Such a child sends no undos of its own either.
+    pub(crate) fn lasting_child(&self) -> Option<StepPath> {
+        let is_lasting = |step: &&StepPath| {
+            self.entries.delivered(step).is_some_and(|end| end.outcome().is_ok())
+                && !self.entries.get(step, EntryKind::Begun).is_some_and(Entry::promises_undo)
+        };
+        self.steps().find(is_lasting).cloned()
+    }
+
     /// Returns the steps that have a slot of a limit, or have asked for one.
     pub(crate) fn with_slots(&self) -> Vec<StepPath> {
         self.steps().filter(|step| self.entries.place_of(step).is_some()).cloned().collect()

@@ -169,6 +169,16 @@ impl Races {
         self.open.get(race).into_iter().flat_map(|race| &race.branches).map(|branch| &branch.path)
     }
 
+    /// Iterates over the stored steps of a race that are within none of its branches, as after a deploy.
+    pub(super) fn orphans<'a>(
+        &'a self,
+        race: &'a StepPath,
+        entries: &'a Entries,
+    ) -> impl Iterator<Item = &'a StepPath> {
+        let branches: BTreeSet<_> = self.branches(race).collect();
+        entries.within(race).filter(move |step| !step.with_outer_paths().any(|path| branches.contains(&path)))
+    }
+
     /// Returns the number of the innermost branch that a step is, or is within.
     pub(super) fn branch_around(&self, step: &StepPath) -> Option<u64> {
         self.around(step).last().map(|branch| branch.number)

@@ -134,6 +134,7 @@ impl<'a> Supervisor<'a> {
             // The end of the run says that a stop has interrupted it.
             _ if hang.reason == StopReason::EndOfDrain => {}
             Some(log) => log.code_given_up(hang),
+            None if hang.step.is_some() => self.warn(hang, "a step has not ended when it was told to, and is given up; its job is replayed beside it, so its code outside of steps runs again"),
             None => {
                 self.warn(
                     hang,

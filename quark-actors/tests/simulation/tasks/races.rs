@@ -126,7 +126,7 @@ impl Starter<'_> {
         let work = |shortest| {
             self.book.add(|piece| {
                 (piece.is_task, piece.fails_once, piece.shortest) =
-                    (false, one_in(4), up_to(millis(shortest)))
+                    (false, one_in(4), up_to(millis(shortest)));
             })
         };
         Payment {

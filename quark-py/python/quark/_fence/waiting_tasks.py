@@ -155,7 +155,8 @@ def _coroutines_of(task: "asyncio.Task[Any]") -> Iterator[Any]:
 
 def _frames_of(task: "asyncio.Task[Any]") -> list[types.FrameType]:
     names = ("cr_frame", "ag_frame", "gi_frame")
-    return [frame for one in _coroutines_of(task) for name in names if (frame := getattr(one, name, None))]
+    frames = [frame for one in _coroutines_of(task) for name in names if (frame := getattr(one, name, None))]
+    return [frame for frame in frames if not _module_of(frame).startswith("sentry_sdk.")]  # It wraps each task.
 
 
 def _values_of(coroutine: Any) -> list[Any]:

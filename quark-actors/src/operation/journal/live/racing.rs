@@ -142,6 +142,12 @@ impl Journal {
         self.lock().racing.races.branches(race).count()
     }
 
+    /// Returns the first of the [orphans](Races::orphans) of a race that is no wait, or else any.
+    pub(crate) fn orphan_of(&self, race: &StepPath) -> Option<StepPath> {
+        let Inner { racing, entries, .. } = &*self.lock();
+        racing.races.orphans(race, entries).min_by_key(|step| entries.wait(step).is_some()).cloned()
+    }
+
     /// Returns the position of the stored winner among the branches that this run has given the race.
     pub(crate) fn position_of_winner(&self, race: &StepPath) -> Option<usize> {
         let inner = self.lock();
