@@ -24,6 +24,7 @@ __all__ = [
     "storage_text",
     "Caller",
     "Catalog",
+    "Check",
     "CancelHandle",
     "Collection",
     "Collections",

@@ -63,7 +63,7 @@ class Definition:
         self.on_failure: Any = None if on_failure is None else _checked_handler(on_failure)
         self._attempt_policy = attempt_policy or AttemptPolicy()
         #: The seconds of its ``grace``, if that is set.
-        self.grace = _quark.check_attempt_policy(self._attempt_policy)
+        self.grace: Optional[float] = _quark.check_attempt_policy(self._attempt_policy)
         #: The text and the zone of a ``@quark.cron`` above ``@quark.task``.
         self.cron: Optional[tuple[str, Optional[str]]] = None
         #: Its :class:`Task` without options.

@@ -1,5 +1,8 @@
 """Handles of jobs: start one, wait for its result in any process, look at its steps, or cancel it."""
 
+# The annotations with `List` and `Tuple` are released, and a program can compare them at run time.
+# ruff: noqa: UP006, UP035
+
 import functools
 from collections.abc import AsyncIterator, Awaitable, Iterator
 from datetime import datetime, timezone
@@ -8,9 +11,11 @@ from typing import (
     Any,
     Callable,
     Generic,
+    List,
     Literal,
     NamedTuple,
     Optional,
+    Tuple,
     TypeVar,
     overload,
 )
@@ -58,7 +63,7 @@ class JobInfo(NamedTuple):
     #: The id of the job that has started it as a step.
     parent: Optional[str]
     #: The steps with an undo that may have taken effect, and were not undone.
-    doubts: tuple[str, ...]
+    doubts: Tuple[str, ...]
     #: While it waits: the name of the step or wait, or ``its next attempt``.
     waits_for: Optional[str] = None
     #: While it or one of its steps pauses after a failure, which is then the ``error``: the time of the next attempt.
@@ -71,7 +76,7 @@ class JobInfo(NamedTuple):
     #: Whether it is ``cancelled`` because it has not ended within its timeout.
     has_timed_out: bool = False
     #: The names of the signals that no wait has read, as of the end of its last run.
-    unread_signals: tuple[str, ...] = ()
+    unread_signals: Tuple[str, ...] = ()
 
 
 class StepInfo(NamedTuple):
@@ -209,7 +214,7 @@ class JobHandle(NamesJob, Generic[_Result]):
         answer: Awaitable[JobInfo] = asked(self._is_awaited, self._find().info, job_info)
         return answer
 
-    def steps(self) -> Awaitable[list[StepInfo]]:
+    def steps(self) -> Awaitable[List[StepInfo]]:
         """Returns the steps and waits that the job has stored, in the order of their first entries."""
         answer: Awaitable[list[StepInfo]] = asked(self._is_awaited, self._find().steps, step_infos)
         return answer

@@ -95,7 +95,7 @@ class Level:
         self._races: Optional[Races] = None
         #: For each signal, the task of a wait that `asyncio.wait` has left pending.
         self.open_losers: dict[str, asyncio.Task[Any]] = {}
-        self.unawaited = Unawaited()
+        self.unawaited: Unawaited = Unawaited()
         #: The names of the steps that have begun.
         self.begun: set[str] = set()
         #: Gets the name of each that is about to begin, and may raise to prevent that.

@@ -15,6 +15,7 @@ from typing import (
     TYPE_CHECKING,
     Any,
     Callable,
+    Generic,
     Literal,
     NoReturn,
     Optional,
@@ -141,7 +142,7 @@ def _listen(job: Level) -> None:
             loop.call_soon_threadsafe(watch, job, loop, witness, context=contextvars.Context())
 
 
-class _Entry(Coroutine[Any, Any, _Result]):
+class _Entry(Coroutine[Any, Any, _Result], Generic[_Result]):
     """A coroutine that begins when it is first awaited, so that options can be chained to it."""
 
     _is_wait = False
