@@ -31,9 +31,8 @@ impl EarlyAnswer {
     /// Answers with an error, unless the request was answered before.
     pub fn fail(self, error: Error) {
         let head = self.0.head().take();
-        if let Some(mut head) = head {
-            head.set_result(Err(error));
-            self.0.route.answer(head);
+        if let Some(head) = head {
+            self.0.route.sink.clone().fail_early(self.0.route.token, head, error);
         }
     }
 }

@@ -39,6 +39,11 @@ impl ReplySink for NoCaller {
         }
     }
 
+    /// An envelope would drop the error's reason.
+    fn fail_early(self: Arc<Self>, _token: u64, _head: Box<Envelope>, error: Error) {
+        (self.on_error)(error);
+    }
+
     fn metrics(&self) -> &Arc<SiloMetrics> {
         &self.metrics
     }

@@ -22,6 +22,11 @@ pub(crate) trait ReplySink: Send + Sync {
     fn metrics(&self) -> &Arc<SiloMetrics>;
     /// Takes the response to the request received with this token.
     fn answer(self: Arc<Self>, token: u64, response: Box<Envelope>);
+    /// Answers with an error in the handler's place.
+    fn fail_early(self: Arc<Self>, token: u64, mut head: Box<Envelope>, error: Error) {
+        head.set_result(Err(error));
+        self.answer(token, head);
+    }
     /// Returns true if the caller sends returned requests again.
     fn takes_returns(&self) -> bool;
     /// Returns true if TLS is used and the other end has no certificate.
