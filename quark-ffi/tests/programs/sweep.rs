@@ -373,8 +373,10 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         }
         (_, "steps") => "lend_steps()",
         ("uint32_t", "cost") => "2",
-        ("quark_turn_t *", _) if function.name == "quark_turn_hold" => "lend_job()",
-        ("int32_t", "choice") => "QUARK_IF_PAST_SKIP",
+        ("quark_turn_t *", _) if ["quark_turn_hold", "quark_turn_race"].contains(&&*function.name) => {
+            "lend_job()"
+        }
+        ("int32_t", "choice" | "if_past") => "QUARK_IF_PAST_SKIP",
         ("quark_step_t *", _) if function.name == "quark_step_set_signal" => "make_wait_for_signal()",
         ("quark_step_t *", _) => "make_step()",
         ("const quark_letter_t *", _)
