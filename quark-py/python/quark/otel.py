@@ -272,12 +272,14 @@ def _begin_request(tracer: Tracer, request: Request, is_known: bool = True) -> N
     if not is_known:
         attributes.update({"rpc.method": "_OTHER", "rpc.method_original": attributes["rpc.method"]})
     caller = _PROPAGATOR.extract({"traceparent": request.traceparent, "tracestate": request.tracestate})
+    # Read before the clock, so that a pause between the two cannot put the span before its parent.
+    waited = request._waited_ns()
     span = tracer.start_span(
         attributes["rpc.method"] if is_known else "quark",
         caller,
         SpanKind.CONSUMER if request._is_enqueued else SpanKind.SERVER,
         attributes,
-        start_time=time.time_ns() - request._waited_ns(),
+        start_time=time.time_ns() - waited,
     )
     _served.set(span)
     # Never detached, because each request has a context of its own.
