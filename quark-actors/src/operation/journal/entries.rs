@@ -8,8 +8,8 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, Result};
 
+use super::finish::Finish;
 use super::losers::Losers;
-use super::order::Finish;
 use super::past::{Aside, End, Front, Past, Trail};
 use super::path::StepPath;
 use super::signals::{Misfit, Route, Signal, Signals, name_in};

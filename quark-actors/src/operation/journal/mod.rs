@@ -14,6 +14,7 @@
 
 mod departure;
 mod entries;
+mod finish;
 mod idleness;
 mod leftovers;
 mod live;

@@ -15,10 +15,10 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use self::branches::BranchOrder;
-pub(super) use self::finishes::Finish;
 use self::finishes::Finishes;
 use self::waits::{EarlySteps, Milestone, Milestones, Precedent};
 use super::entries::{Entries, Entry, EntryKind, Mark};
+use super::finish::Finish;
 use super::open_steps::OpenSteps;
 use super::path::StepPath;
 

@@ -3,7 +3,8 @@
 use std::time::SystemTime;
 
 use super::{Inner, Journal};
-use crate::operation::journal::order::{Finish, Order};
+use crate::operation::journal::finish::Finish;
+use crate::operation::journal::order::Order;
 use crate::operation::journal::path::StepPath;
 use crate::storage::to_millis;
 

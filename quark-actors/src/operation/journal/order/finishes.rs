@@ -9,24 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::operation::journal::finish::Finish;
 use crate::operation::journal::path::StepPath;
-
-/// When a step has finished, in Unix microseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Finish {
-    Outcome(i64),
-    Sleep(i64),
-}
-
-impl Finish {
-    /// That of an outcome that went to the store before its race began.
-    pub(super) const EARLIEST: Self = Self::Outcome(0);
-
-    pub(crate) fn time(self) -> i64 {
-        let (Self::Outcome(time) | Self::Sleep(time)) = self;
-        time
-    }
-}
 
 /// The level, the time of the finish, and the step. Names decide a tie, because steps may begin in another order in each run.
 type Place = (u64, i64, StepPath, u64);
