@@ -95,6 +95,11 @@ fn time(time_ms: u64) -> Result<Duration> {
     TaskSettings::check_time("time_ms", Duration::from_millis(time_ms))
 }
 
+/// Calls a setter that checks its time itself, and names the argument in its error.
+fn with_time(time_ms: u64, set: impl FnOnce(Duration) -> Result<()>) -> Result<()> {
+    set(Duration::from_millis(time_ms)).map_err(|error| Error::invalid("time_ms", time_ms, error.message()))
+}
+
 /// Replaces the policy of a task, which by default makes five attempts, with pauses that double from 10 s. The numbers are
 /// those of `quark_config_set_actor_retry_policy`.
 #[unsafe(no_mangle)]
@@ -134,7 +139,7 @@ pub unsafe extern "C" fn quark_config_set_task_attempt_timeout_ms(
     name: *const c_char,
     time_ms: u64,
 ) -> quark_status_t {
-    let change = |task: &mut TaskSettings| task.attempt_policy().set_timeout(Duration::from_millis(time_ms));
+    let change = |task: &mut TaskSettings| with_time(time_ms, |time| task.attempt_policy().set_timeout(time));
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
     unsafe { set(config, "task_attempt_timeout", name, change) }
 }
@@ -147,7 +152,7 @@ pub unsafe extern "C" fn quark_config_set_task_grace_ms(
     name: *const c_char,
     time_ms: u64,
 ) -> quark_status_t {
-    let change = |task: &mut TaskSettings| task.attempt_policy().set_grace(Duration::from_millis(time_ms));
+    let change = |task: &mut TaskSettings| with_time(time_ms, |time| task.attempt_policy().set_grace(time));
     // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
     unsafe { set(config, "task_grace", name, change) }
 }
@@ -165,11 +170,7 @@ pub unsafe extern "C" fn quark_config_set_task_if_interrupted(
             QUARK_IF_INTERRUPTED_REPEAT => IfInterrupted::Repeat,
             QUARK_IF_INTERRUPTED_FAIL => IfInterrupted::Fail,
             _ => {
-                return Err(Error::invalid(
-                    "if_interrupted",
-                    choice,
-                    "must be a QUARK_IF_INTERRUPTED_... constant",
-                ));
+                return Err(Error::invalid("choice", choice, "must be a QUARK_IF_INTERRUPTED_... constant"));
             }
         });
         Ok(())

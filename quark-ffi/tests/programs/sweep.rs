@@ -376,7 +376,9 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("quark_turn_t *", _) if ["quark_turn_hold", "quark_turn_race"].contains(&&*function.name) => {
             "lend_job()"
         }
-        ("int32_t", "choice" | "if_past") => "QUARK_IF_PAST_SKIP",
+        ("int32_t", "choice") => "QUARK_IF_PAST_SKIP",
+        // The thread of the sweep counts as a branch of its job, in which a choice would hold that.
+        ("int32_t", "if_past") => "0",
         ("quark_step_t *", _) if function.name == "quark_step_set_signal" => "make_wait_for_signal()",
         ("quark_step_t *", _) => "make_step()",
         ("const quark_letter_t *", _)
