@@ -87,21 +87,25 @@ impl FaultTestCluster {
 
 #[tokio::test(start_paused = true)]
 async fn row_2_a_silo_that_comes_back_while_rows_are_lost_serves_only_when_it_knows_the_new_silos() {
-    let mut cluster = FaultTestCluster::of(&["a", "b", "c"], 0).await;
-    let away = cluster.remove("a");
-    away.process.set_stopped(true);
-    cluster.wait_for_views(&["b", "c"]).await;
-    cluster.start("d", 4, 0).await;
-    cluster.wait_for_views(&["b", "c", "d"]).await;
-    cluster.store.lose_messages();
-    cluster.store.lose_rows();
-    away.process.set_stopped(false);
-    let began = Instant::now();
-    while !away.serves() {
-        assert!(began.elapsed() < LIMIT, "it does not serve again");
-        tokio::time::sleep(Duration::from_millis(1)).await;
+    // The seed decides when the next heartbeat of the new silo comes.
+    for seed in 0..100 {
+        fastrand::seed(seed);
+        let mut cluster = FaultTestCluster::of(&["a", "b", "c"], 0).await;
+        let away = cluster.remove("a");
+        away.process.set_stopped(true);
+        cluster.wait_for_views(&["b", "c"]).await;
+        cluster.start("d", 4, 0).await;
+        cluster.wait_for_views(&["b", "c", "d"]).await;
+        cluster.store.lose_messages();
+        cluster.store.lose_rows();
+        away.process.set_stopped(false);
+        let began = Instant::now();
+        while !away.serves() {
+            assert!(began.elapsed() < LIMIT, "it does not serve again");
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        assert!(away.visible_silos().iter().any(|(other, _)| *other == id("d")), "seed {seed}");
     }
-    assert!(away.visible_silos().iter().any(|(other, _)| *other == id("d")));
 }
 
 #[tokio::test(start_paused = true)]

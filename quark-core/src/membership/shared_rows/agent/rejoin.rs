@@ -4,6 +4,7 @@
 use tokio::time::Instant;
 
 use super::Agent;
+use super::row_reads::MAX_REREAD_PAUSE;
 use crate::membership::shared_rows::silo_id_claim::{ClaimError, claim};
 use crate::membership::shared_rows::store::StoreBackend;
 use crate::membership::shared_rows::store_error::StoreError;
@@ -22,7 +23,9 @@ impl<V: StoreBackend> Agent<V> {
         }
         // Otherwise it would take over the work of live silos that have joined during its absence.
         if let Some(store) = self.connection.store.clone().filter(|_| !self.monitor.detector.is_evicted()) {
-            self.read_rows_before_serving(&store, Instant::now() + self.config.start_timeout).await?;
+            // The last read must follow the timeout, because by default the next heartbeat of a silo can take as long.
+            let deadline = Instant::now() + self.config.start_timeout + MAX_REREAD_PAUSE;
+            self.read_rows_before_serving(&store, deadline).await?;
             self.is_newcomer = false;
         }
         self.apply_actions().await;

@@ -15,6 +15,9 @@ use crate::telemetry::MEMBERSHIP;
 use crate::types::backoff::Backoff;
 use crate::types::names::SiloId;
 
+/// The longest pause before lost rows are read again. The last read may come this long before the deadline.
+pub(super) const MAX_REREAD_PAUSE: Duration = Duration::from_secs(1);
+
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum RowPresence {
     Present,
@@ -31,7 +34,7 @@ impl<V: StoreBackend> Agent<V> {
         store: &V::Store,
         deadline: Instant,
     ) -> Result<(), StoreError> {
-        let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+        let mut backoff = Backoff::new(Duration::from_millis(50), MAX_REREAD_PAUSE);
         loop {
             let mut evicted = self.read_all_rows(store).await?;
             evicted.retain(|(id, _)| !self.monitor.detector.is_member(id));
