@@ -27,7 +27,7 @@
  *     quark_bytes_t *reply = NULL;
  *     quark_silo_call(silo, "Account", "ann", "deposit", QUARK_BYTES("20"), 0, &reply, &error);
  *
- * docs/C.md has a whole program. After the rules below, this header has these sections:
+ * docs/languages/c.md has a whole program. After the rules below, this header has these sections:
  *
  * - Actor types
  * - Tasks
@@ -100,7 +100,7 @@
 
 /**
  * The `method_name` of a letter that starts a task by its name: `{"welcome", NULL, QUARK_TASK, QUARK_BYTES("[\"Ann\"]")}`. Such a
- * letter goes wherever that of a job does. Its arguments are JSON. See docs/TASKS.md.
+ * letter goes wherever that of a job does. Its arguments are JSON. See docs/languages/tasks.md.
  */
 #define QUARK_TASK "quark.task"
 
@@ -382,7 +382,7 @@ quark_status_t quark_config_set_actor_threads(quark_config_t *config,
  * Sets the store for the states, reminders, messages and keys of actors:
  * `postgresql://USER@HOST/DATABASE` or `redis://HOST` (in any form that `quark_config_set_membership` accepts),
  * `sqlite:PATH`, or `memory://NAME` for tests. Without a store, states live in memory and move with their actors. All silos of a
- * cluster need the same store. See docs/STATE.md.
+ * cluster need the same store. See docs/actors/state.md.
  */
 quark_status_t quark_config_set_storage(quark_config_t *config,
                                         const char *url);
@@ -924,7 +924,7 @@ typedef struct {
 /**
  * Sends a message or starts a job, as a part of this turn, activation or deactivation: it is stored with it, or not
  * at all, and then takes effect once. Messages to one actor are handled in the order of their sending. Never blocks.
- * See docs/MESSAGES.md.
+ * See docs/actors/messages.md.
  *
  * `on_error` may be NULL. It is sent if the message is refused or given up, instead of setting that aside. Its method
  * gets the error from `quark_turn_cause`.
@@ -1106,7 +1106,7 @@ bool quark_turn_is_loan(const quark_turn_t *turn);
  * Calls an actor like `quark_silo_call`, so that the call takes effect once. Quark repeats it after crashes and
  * outages of the store, until `timeout_ms` has passed. The actor remembers its reply or refusal, and gives it to
  * later calls of the method with the same `idempotency_key`: 1 to 1,024 bytes without control characters. With
- * NULL, Quark makes a key that lasts for this call. See docs/IDEMPOTENCY.md.
+ * NULL, Quark makes a key that lasts for this call. See docs/reference/idempotency.md.
  *
  * Errors: any status code. `QUARK_INVALID_ARGUMENT` for a handler, for an actor without a store, and for a key that
  * was used with other arguments.
@@ -1303,7 +1303,7 @@ quark_status_t quark_step_set_timeout_ms(quark_step_t *step,
 
 /**
  * Says what a step or a wait does if it is new, and the job has not yet come to the newest one that it has stored: a
- * `QUARK_IF_PAST_...` constant. Without it, such a step holds a strict job and runs in any other; see docs/VERSIONING.md.
+ * `QUARK_IF_PAST_...` constant. Without it, such a step holds a strict job and runs in any other; see docs/reference/versioning.md.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`.
  */
@@ -1373,7 +1373,7 @@ void quark_step_free(quark_step_t *step);
 
 /**
  * Takes a step or a wait: returns the outcome that the job has stored under its name, or runs it and stores that first.
- * See docs/JOBS.md. `turn` is that of a job or, for an inner step, that of a step's function. Frees `step`, also if it
+ * See docs/reference/jobs.md. `turn` is that of a job or, for an inner step, that of a step's function. Frees `step`, also if it
  * fails. Blocks; functions and conditions run on this thread. `result` may be NULL. That of a wait whose time has run out
  * is empty.
  *
@@ -1475,7 +1475,7 @@ quark_status_t quark_turn_first_step(quark_turn_t *turn,
                                      quark_error_t **error);
 
 /**
- * Lets `count` steps, waits and children race, within a step with this `name`, and frees them all. See docs/RACES.md. It
+ * Lets `count` steps, waits and children race, within a step with this `name`, and frees them all. See docs/workflows/races.md. It
  * blocks as `quark_turn_all_steps` does. The earliest event wins, and that decision is stored. `winner` gets its place in
  * the list, and `result` its result, which you own. Both may be NULL.
  *
@@ -1500,7 +1500,7 @@ quark_status_t quark_turn_race(quark_turn_t *turn,
 
 /**
  * The jobs of a cluster. Its functions block, and any thread may call them. A job is named by its id, a text that any
- * process can use. See docs/JOBS.md.
+ * process can use. See docs/reference/jobs.md.
  */
 typedef struct quark_jobs_t quark_jobs_t;
 
@@ -1689,7 +1689,7 @@ const char *quark_error_job_status(const quark_error_t *error);
 /**
  * Adds an entry to the actor's log `name`, as a part of this turn, activation or deactivation: it is stored with it,
  * or not at all. `value` is copied, and `schema`, the version of its structure, is stored with it; use 1 at first.
- * `position` gets the entry's position, from 0, and may be NULL. Never blocks. See docs/COLLECTIONS.md.
+ * `position` gets the entry's position, from 0, and may be NULL. Never blocks. See docs/actors/collections.md.
  *
  * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job (see `quark_turn_ask`), without a store that
  * keeps logs and maps, and for the name of a map; `QUARK_PAYLOAD_TOO_LARGE` for a value beyond `max_state`, and after
@@ -2064,7 +2064,7 @@ void quark_config_free(quark_config_t *config);
 
 /**
  * Changes the settings whose environment variables are set, such as `QUARK_MEMBERSHIP`;
- * docs/CONFIGURATION.md lists them. `QUARK_SILO_ID` applies only if the config has no id. Setters that are
+ * docs/reference/settings.md lists them. `QUARK_SILO_ID` applies only if the config has no id. Setters that are
  * called later take precedence.
  */
 quark_status_t quark_config_from_env(quark_config_t *config);
@@ -2196,7 +2196,7 @@ uint64_t quark_silo_view_version(const quark_silo_t *silo);
 
 /**
  * Gets the metrics of the silo in the Prometheus text format, to be freed with `quark_bytes_free`. Never
- * blocks. See docs/MONITORING.md.
+ * blocks. See docs/operating/monitoring.md.
  */
 quark_status_t quark_silo_metrics(const quark_silo_t *silo, quark_bytes_t **text, quark_error_t **error);
 
@@ -2761,9 +2761,9 @@ void quark_string_free(char *string);
 /**
  * Sets how silos find each other. Required for everything but a transport. One of:
  *
- * - `redis://[user:password@]host[:port][/db]`, also `rediss`, `redis+sentinel` and `redis+cluster`; see docs/REDIS.md
+ * - `redis://[user:password@]host[:port][/db]`, also `rediss`, `redis+sentinel` and `redis+cluster`; see docs/operating/redis.md
  * - `gossip://bind-host:port?seed=host:port&seed=...`
- * - `postgresql://user:password@host:port/database`: see docs/POSTGRES.md
+ * - `postgresql://user:password@host:port/database`: see docs/operating/postgres.md
  * - `static://id@host:port,id@host:port`: the other silos, possibly none
  * - `memory://name`: silos in this process, for tests
  *
@@ -2833,14 +2833,14 @@ quark_status_t quark_config_set_advertise(quark_config_t *config, const char *en
 
 /**
  * Sets the endpoint of an HTTP server for probes, metrics and the cluster's status page, for example
- * `127.0.0.1:9464`. It has no TLS. Default none. See docs/MONITORING.md.
+ * `127.0.0.1:9464`. It has no TLS. Default none. See docs/operating/monitoring.md.
  */
 quark_status_t quark_config_set_http(quark_config_t *config, const char *endpoint);
 
 /**
  * Sets the protocols for listening and dialling: "http2" (the default), "http3" or "http2+http3". HTTP/3
  * requires `quark_config_set_tls` and listens on the UDP port with the same number as the TCP port. Two
- * silos use HTTP/3 if both support it, else HTTP/2; see docs/TRANSPORT.md.
+ * silos use HTTP/3 if both support it, else HTTP/2; see docs/cluster/transports.md.
  */
 quark_status_t quark_config_set_transport(quark_config_t *config, const char *transport);
 

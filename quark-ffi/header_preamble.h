@@ -18,7 +18,7 @@
  *     quark_bytes_t *reply = NULL;
  *     quark_silo_call(silo, "Account", "ann", "deposit", QUARK_BYTES("20"), 0, &reply, &error);
  *
- * docs/C.md has a whole program. After the rules below, this header has these sections:
+ * docs/languages/c.md has a whole program. After the rules below, this header has these sections:
  *
  * @sections
  *
@@ -78,7 +78,7 @@
 
 /**
  * The `method_name` of a letter that starts a task by its name: `{"welcome", NULL, QUARK_TASK, QUARK_BYTES("[\"Ann\"]")}`. Such a
- * letter goes wherever that of a job does. Its arguments are JSON. See docs/TASKS.md.
+ * letter goes wherever that of a job does. Its arguments are JSON. See docs/languages/tasks.md.
  */
 #define QUARK_TASK "quark.task"
 

@@ -1,4 +1,4 @@
-/* A silo that calls its own echo handler. docs/C.md shows how to build programs. */
+/* A silo that calls its own echo handler. docs/languages/c.md shows how to build programs. */
 #include <quark.h>
 #include <stdio.h>
 

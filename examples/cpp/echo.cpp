@@ -1,4 +1,4 @@
-// A silo that calls its own echo handler. docs/CPP.md shows how to build programs.
+// A silo that calls its own echo handler. docs/languages/cpp.md shows how to build programs.
 #include <iostream>
 #include <quark.hpp>
 

@@ -1,4 +1,4 @@
-"""A job that runs a LangGraph graph, one superstep in each step. See docs/AGENTS.md."""
+"""A job that runs a LangGraph graph, one superstep in each step. See docs/workflows/agents.md."""
 
 import asyncio
 from typing import Optional, TypedDict

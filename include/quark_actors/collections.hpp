@@ -1,5 +1,5 @@
 /// @file
-/// Logs and maps: state that can grow; see docs/COLLECTIONS.md. A part of quark_actors.hpp.
+/// Logs and maps: state that can grow; see docs/actors/collections.md. A part of quark_actors.hpp.
 ///
 /// They are constants of an actor class: `static constexpr quark::Log<Line> lines{"lines"};`. Their functions take the actor
 /// first: `*this` in its methods and hooks, or for reads the Beside of an interleaved method or a job. Writes never block, and are

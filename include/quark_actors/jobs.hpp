@@ -1,5 +1,5 @@
 /// @file
-/// Handles of jobs, from outside of turns; see docs/JOBS.md. A part of quark_actors.hpp.
+/// Handles of jobs, from outside of turns; see docs/reference/jobs.md. A part of quark_actors.hpp.
 #ifndef QUARK_ACTORS_JOBS_HPP
 #define QUARK_ACTORS_JOBS_HPP
 

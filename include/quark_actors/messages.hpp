@@ -1,5 +1,5 @@
 /// @file
-/// Messages and jobs, which take effect once; see docs/MESSAGES.md. A part of quark_actors.hpp.
+/// Messages and jobs, which take effect once; see docs/actors/messages.md. A part of quark_actors.hpp.
 #ifndef QUARK_ACTORS_MESSAGES_HPP
 #define QUARK_ACTORS_MESSAGES_HPP
 

@@ -1,5 +1,5 @@
 /// @file
-/// Steps, children and waits side by side; see docs/CPP.md. A part of quark_actors.hpp.
+/// Steps, children and waits side by side; see docs/languages/cpp.md. A part of quark_actors.hpp.
 #ifndef QUARK_ACTORS_STEP_GROUP_HPP
 #define QUARK_ACTORS_STEP_GROUP_HPP
 

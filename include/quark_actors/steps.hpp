@@ -1,5 +1,5 @@
 /// @file
-/// Steps and waits, with which a job goes on where it was; see docs/JOBS.md. A part of quark_actors.hpp.
+/// Steps and waits, with which a job goes on where it was; see docs/reference/jobs.md. A part of quark_actors.hpp.
 #ifndef QUARK_ACTORS_STEPS_HPP
 #define QUARK_ACTORS_STEPS_HPP
 

@@ -1,5 +1,5 @@
 /// @file
-/// Tasks: functions with a name, which any worker with a free slot runs; see docs/TASKS.md. A part of quark_actors.hpp.
+/// Tasks: functions with a name, which any worker with a free slot runs; see docs/languages/tasks.md. A part of quark_actors.hpp.
 #ifndef QUARK_ACTORS_TASKS_HPP
 #define QUARK_ACTORS_TASKS_HPP
 

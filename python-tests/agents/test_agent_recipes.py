@@ -1,4 +1,4 @@
-"""The plain loop of docs/AGENTS.md and the example for LangGraph, through kills and stops."""
+"""The plain loop of docs/workflows/agents.md and the example for LangGraph, through kills and stops."""
 
 import asyncio
 import re
@@ -13,7 +13,7 @@ from support import LIMIT, ROOT
 
 pytestmark = pytest.mark.one_python
 
-(LOOP,) = re.findall(r"name=loop -->\n```python\n(.*?)^asyncio\.run", (ROOT / "docs" / "AGENTS.md").read_text(), re.S | re.M)
+(LOOP,) = re.findall(r"name=loop -->\n```python\n(.*?)^asyncio\.run", (ROOT / "docs/workflows/agents.md").read_text(), re.S | re.M)
 SOURCES = {"loop": LOOP, "graph": (ROOT / "examples" / "graph" / "writer.py").read_text()}
 
 

@@ -1,4 +1,4 @@
-"""The code of docs/HANDLERS.md that ``ci-checks readme`` cannot run."""
+"""The code of docs/cluster/handlers.md that ``ci-checks readme`` cannot run."""
 
 import os
 import re
@@ -25,8 +25,8 @@ def block(page, word):
     [
         ("README.md", "quark_request_reply", "greeter.c"),
         ("README.md", 'silo.call("Greeter"', "greeter.py"),
-        ("docs/HANDLERS.md", "quark_config_set_handler_for", "greeter.c"),
-        ("docs/HANDLERS.md", "async def greet", "greeter.py"),
+        ("docs/cluster/handlers.md", "quark_config_set_handler_for", "greeter.c"),
+        ("docs/cluster/handlers.md", "async def greet", "greeter.py"),
     ],
 )
 def test_an_excerpt_is_the_code_of_the_example(page, word, file):
@@ -43,7 +43,9 @@ def test_the_fixture_starts_redis_in_docker_and_removes_it(tmp_path):
     image = f"quark-handlers-page-{os.getpid()}"
     create_image(image)
     # This machine's Redis stands in for the image, so that nothing is pulled.
-    code = block("docs/HANDLERS.md", "@pytest.fixture").replace('"redis:7"', f'"--volume=/usr:/usr:ro", "{image}"')
+    code = block("docs/cluster/handlers.md", "@pytest.fixture").replace(
+        '"redis:7"', f'"--volume=/usr:/usr:ro", "{image}"'
+    )
     (tmp_path / "test_page.py").write_text(code)
     try:
         ran = subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=tmp_path, capture_output=True, text=True)

@@ -1,4 +1,4 @@
-"""The application of docs/DJANGO.md, with its tests."""
+"""The application of docs/frameworks/django.md, with its tests."""
 
 import re
 import subprocess
@@ -11,7 +11,7 @@ from support import LIMIT, ROOT
 
 pytestmark = pytest.mark.one_python
 
-FILES = re.findall(r"```python\n# (shop/\w+\.py)(?:, continued)?\n(.*?)```", (ROOT / "docs" / "DJANGO.md").read_text(), re.DOTALL)
+FILES = re.findall(r"```python\n# (shop/\w+\.py)(?:, continued)?\n(.*?)```", (ROOT / "docs/frameworks/django.md").read_text(), re.DOTALL)
 
 
 def test_the_tests_of_the_page_pass(tmp_path, postgres_url, cluster_name):

@@ -1,11 +1,13 @@
-"""The recipe of docs/PYTHON.md, and jobs under Sentry's task factory."""
+"""The recipe of docs/languages/python.md, and jobs under Sentry's task factory."""
 
 import re
 
 from support import ROOT, ends_well
 
 [RECIPE] = re.findall(
-    r"```python\n(@contextlib.contextmanager\ndef traced.*?)```", (ROOT / "docs/PYTHON.md").read_text(), re.DOTALL
+    r"```python\n(@contextlib.contextmanager\ndef traced.*?)```",
+    (ROOT / "docs/languages/python.md").read_text(),
+    re.DOTALL,
 )
 
 PROGRAM = f"""

@@ -1,4 +1,4 @@
-"""The application of docs/SQLALCHEMY.md."""
+"""The application of docs/frameworks/fastapi.md."""
 
 import re
 
@@ -8,7 +8,7 @@ from support import ROOT, ends_well, own_postgres
 
 pytestmark = pytest.mark.one_python
 
-APPLICATION, WORKERS = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "SQLALCHEMY.md").read_text(), re.DOTALL)
+APPLICATION, WORKERS = re.findall(r"```python\n(.*?)```", (ROOT / "docs/frameworks/fastapi.md").read_text(), re.DOTALL)
 CUSTOMERS = """
 import asyncio, httpx, sqlalchemy
 

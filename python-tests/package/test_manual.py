@@ -1,4 +1,4 @@
-"""Compares docs/CONFIGURATION.md and docs/CLI.md with the code, and checks the links and examples of all pages."""
+"""Compares docs/reference/settings.md and docs/reference/commands.md with the code, and checks the links and examples of all pages."""
 
 import inspect
 import os
@@ -52,7 +52,7 @@ def compare(what: str, on_the_page: Iterable[str], in_the_code: Iterable[str]) -
 
 # Settings
 
-CONFIGURATION = sections("docs/CONFIGURATION.md")
+CONFIGURATION = sections("docs/reference/settings.md")
 #: The sections with settings of silos.
 OF_SILOS = ("Identity", "Handlers", "Network", "Limits", "Membership")
 
@@ -120,7 +120,7 @@ def test_the_page_has_the_settings_of_c() -> None:
     times = {setting.name for setting in settings(*OF_SILOS) if setting.is_time}
     page = {f"{name}_ms" if name in times else name for name in names("C")}
     of_actors = {name for name in existing if name.startswith("actor_")}
-    of_tasks = {name for name in existing if name.startswith("task_")}  # docs/TASKS.md has their options.
+    of_tasks = {name for name in existing if name.startswith("task_")}  # docs/reference/tasks.md has their options.
     compare("quark_config_set_…", with_exceptions(page, "label", "placement_callback"), {*existing} - of_actors - of_tasks)
     found = {name.replace("actor_", "").replace("_ms", "") for name in of_actors}
     found -= {"job", "parameter", "unordered", "log", "map"}  # They describe methods and collections.
@@ -328,7 +328,7 @@ def test_the_docstring_of_silos_has_every_parameter() -> None:
 
 # The command
 
-CLI = sections("docs/CLI.md")
+CLI = sections("docs/reference/commands.md")
 COMMON = "Common options"
 
 
@@ -367,7 +367,7 @@ def test_the_page_has_all_exit_codes() -> None:
 
 # All pages
 
-PAGES = sorted(str(page.relative_to(ROOT)) for folder in (".", "docs", "dev") for page in (ROOT / folder).glob("*.md"))
+PAGES = sorted(str(page.relative_to(ROOT)) for folder in (".", "docs/**", "dev") for page in ROOT.glob(f"{folder}/*.md"))
 
 
 def anchors(path: str) -> Set[str]:
@@ -396,5 +396,5 @@ def test_each_complete_program_is_marked_to_be_run(page: str) -> None:
 
 
 def test_the_index_has_every_page() -> None:
-    listed = re.findall(r"\((docs/\w+\.md)\)", sections("README.md")["Documentation"])
+    listed = re.findall(r"\((docs/[\w/-]+\.md)\)", sections("README.md")["Documentation"])
     compare("README.md", listed, [page for page in PAGES if page.startswith("docs/")])

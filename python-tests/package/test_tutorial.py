@@ -1,4 +1,4 @@
-"""Follows the README's first task, docs/TUTORIAL.md and docs/FLASK.md as a reader does: in one shell, in an empty folder, with the installed package.
+"""Follows the README's first task, docs/tutorial.md and docs/frameworks/flask.md as a reader does: in one shell, in an empty folder, with the installed package.
 
 A comment before each block says what the reader does. ``<!-- step: file NAME -->`` saves it, and ``append NAME`` adds it to
 that file. ``<!-- step: console -->`` types its commands, whose output must follow; three dots stand for any text. ``console soon``
@@ -31,7 +31,7 @@ from containers import compose_program, create_image
 from support import ROOT, postgres_program
 from time_limits import keep_waiting
 
-PAGE = (ROOT / "docs" / "TUTORIAL.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs/tutorial.md").read_text(encoding="utf-8")
 STEP = re.compile(r"^<!-- step: (\w+) ?(\S*) -->\n```\w*\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 ON_THE_HOST, IN_CONTAINERS = map(STEP.findall, PAGE.split("\n## 6. Two containers\n"))
 #: What the page leaves out: records of the log, and the shell's words about its jobs.
@@ -164,7 +164,7 @@ def steps_of(page: str) -> List[Tuple[str, str, str]]:
 
 
 @pytest.mark.one_python
-@pytest.mark.parametrize("page", ["README.md", "docs/FLASK.md"])
+@pytest.mark.parametrize("page", ["README.md", "docs/frameworks/flask.md"])
 def test_each_step_of_another_page_prints_what_that_shows(folder: Path, page: str) -> None:
     steps = [step for step in steps_of(page) if step[0] != "cell"]
     assert steps
@@ -173,7 +173,7 @@ def test_each_step_of_another_page_prints_what_that_shows(folder: Path, page: st
 
 async def test_the_cell_of_a_notebook_runs_again_after_an_edit(folder: Path, monkeypatch, capsys) -> None:
     monkeypatch.chdir(folder)
-    [cell] = (block for kind, _, block in steps_of("docs/FLASK.md") if kind == "cell")
+    [cell] = (block for kind, _, block in steps_of("docs/frameworks/flask.md") if kind == "cell")
     notebook = {"__name__": "__main__"}
     for number, source in enumerate([cell, cell.replace("+", "*")]):
         await eval(compile(source, f"<cell {number}>", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), notebook)

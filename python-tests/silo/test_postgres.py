@@ -45,7 +45,7 @@ async def test_the_query_of_the_manual_finds_the_devices_that_are_offline(postgr
             await silo.actor(devices.Device, name).report(20.0)
         while not any([state.is_silent async for _, state in silo.states(devices.Device)]):
             pass
-    [query, of_jobs] = re.findall(r"```sql\n(SELECT.*?)```", (ROOT / "docs" / "POSTGRES.md").read_text(), re.DOTALL)
+    [query, of_jobs] = re.findall(r"```sql\n(SELECT.*?)```", (ROOT / "docs/operating/postgres.md").read_text(), re.DOTALL)
     schema = subprocess.check_output([sys.executable, "-m", "quark", "schema"], text=True)
     psql = [postgres_program("psql"), "--no-psqlrc", "-qtA", "--set=ON_ERROR_STOP=1", postgres_url]
     found = subprocess.check_output(psql, input=schema + (query + of_jobs).replace("'quark'", f"'{cluster_name}'"), text=True)

@@ -1,6 +1,6 @@
 //! Checks the delivery rules against the ledgers of a run. No I/O or clocks.
 //!
-//! Each call must end once, in time, and with a result that docs/ERRORS.md allows. The delivery status that it reports
+//! Each call must end once, in time, and with a result that docs/reference/errors.md allows. The delivery status that it reports
 //! must agree with the handlers' ledgers. Calls from one sender to one actor must start in the order in which
 //! they were made. `rules/actors.rs` checks further rules.
 
@@ -301,7 +301,7 @@ impl Checker<'_> {
     }
 }
 
-/// Returns `true` if docs/ERRORS.md allows this result, and the calls of these programs can cause it.
+/// Returns `true` if docs/reference/errors.md allows this result, and the calls of these programs can cause it.
 fn is_allowed(outcome: &str, delivered: Delivered) -> bool {
     use Delivered::{No, Unknown, Unsaid, Yes};
     matches!(

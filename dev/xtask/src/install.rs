@@ -18,8 +18,8 @@ const TEMPLATES: [(&str, &str); 5] = [
     ("quark-ffi/cmake/QuarkTargets.cmake.in", "lib/cmake/Quark/QuarkTargets.cmake"),
 ];
 
-/// Files that are installed unchanged, except for links in Markdown pages.
-const FILES: [(&str, &str); 85] = [
+/// Files that are installed unchanged, except for links in Markdown pages. The manual is installed with them.
+const FILES: &[(&str, &str)] = &[
     ("include/quark.h", "include/quark.h"),
     ("include/quark.hpp", "include/quark.hpp"),
     ("include/quark/bytes.hpp", "include/quark/bytes.hpp"),
@@ -58,45 +58,6 @@ const FILES: [(&str, &str); 85] = [
     ("include/quark_json.hpp", "include/quark_json.hpp"),
     ("include/quark_otel.hpp", "include/quark_otel.hpp"),
     ("quark-ffi/cmake/CMakeLists.txt", "CMakeLists.txt"),
-    ("docs/ACTORS.md", "share/doc/quark/ACTORS.md"),
-    ("docs/C.md", "share/doc/quark/C.md"),
-    ("docs/CHOOSING.md", "share/doc/quark/CHOOSING.md"),
-    ("docs/CLUSTER.md", "share/doc/quark/CLUSTER.md"),
-    ("docs/COLLECTIONS.md", "share/doc/quark/COLLECTIONS.md"),
-    ("docs/CONCEPTS.md", "share/doc/quark/CONCEPTS.md"),
-    ("docs/CONCURRENCY.md", "share/doc/quark/CONCURRENCY.md"),
-    ("docs/CONFIGURATION.md", "share/doc/quark/CONFIGURATION.md"),
-    ("docs/CPP.md", "share/doc/quark/CPP.md"),
-    ("docs/CRON.md", "share/doc/quark/CRON.md"),
-    ("docs/ERRORS.md", "share/doc/quark/ERRORS.md"),
-    ("docs/FAILURES.md", "share/doc/quark/FAILURES.md"),
-    ("docs/GLOSSARY.md", "share/doc/quark/GLOSSARY.md"),
-    ("docs/HANDLERS.md", "share/doc/quark/HANDLERS.md"),
-    ("docs/IDEMPOTENCY.md", "share/doc/quark/IDEMPOTENCY.md"),
-    ("docs/INCIDENTS.md", "share/doc/quark/INCIDENTS.md"),
-    ("docs/JOBS.md", "share/doc/quark/JOBS.md"),
-    ("docs/MEMBERSHIP.md", "share/doc/quark/MEMBERSHIP.md"),
-    ("docs/MESSAGES.md", "share/doc/quark/MESSAGES.md"),
-    ("docs/OPERATIONS.md", "share/doc/quark/OPERATIONS.md"),
-    ("docs/PLACEMENT.md", "share/doc/quark/PLACEMENT.md"),
-    ("docs/POSTGRES.md", "share/doc/quark/POSTGRES.md"),
-    ("docs/REDIS.md", "share/doc/quark/REDIS.md"),
-    ("docs/REMINDERS.md", "share/doc/quark/REMINDERS.md"),
-    ("docs/RETRIES.md", "share/doc/quark/RETRIES.md"),
-    ("docs/RACES.md", "share/doc/quark/RACES.md"),
-    ("docs/SAGAS.md", "share/doc/quark/SAGAS.md"),
-    ("docs/STATE.md", "share/doc/quark/STATE.md"),
-    ("docs/STORES.md", "share/doc/quark/STORES.md"),
-    ("docs/STREAMING.md", "share/doc/quark/STREAMING.md"),
-    ("docs/ATTEMPTS.md", "share/doc/quark/ATTEMPTS.md"),
-    ("docs/TASKS.md", "share/doc/quark/TASKS.md"),
-    ("docs/TESTING.md", "share/doc/quark/TESTING.md"),
-    ("docs/THROTTLING.md", "share/doc/quark/THROTTLING.md"),
-    ("docs/TRANSPORT.md", "share/doc/quark/TRANSPORT.md"),
-    ("docs/VERSIONING.md", "share/doc/quark/VERSIONING.md"),
-    ("docs/job.svg", "share/doc/quark/job.svg"),
-    ("docs/move.svg", "share/doc/quark/move.svg"),
-    ("docs/turn.svg", "share/doc/quark/turn.svg"),
     ("CHANGELOG.md", "share/doc/quark/CHANGELOG.md"),
     ("SECURITY.md", "share/doc/quark/SECURITY.md"),
     ("examples/c/echo.c", "share/doc/quark/examples/c/echo.c"),
@@ -110,10 +71,14 @@ const FILES: [(&str, &str); 85] = [
 /// Creates the folder `tree` from the libraries in `built`.
 pub(crate) fn install(built: &Path, tree: &Path) -> Result<()> {
     let _ = fs::remove_dir_all(tree);
-    for (from, to) in FILES {
+    let manual = crate::files::of_the_manual()?;
+    let places: Vec<String> = manual.iter().map(|file| file.replacen("docs", "share/doc/quark", 1)).collect();
+    let mut files = FILES.to_vec();
+    files.extend(manual.iter().zip(&places).map(|(from, to)| (from.as_str(), to.as_str())));
+    for &(from, to) in &files {
         make_folder_of(&tree.join(to))?;
         if from.ends_with(".md") {
-            let text = markdown_links::moved(&read(&root().join(from))?, from, to, &FILES);
+            let text = markdown_links::moved(&read(&root().join(from))?, from, to, &files);
             fs::write(tree.join(to), text).map_err(|e| at(&tree.join(to), &e))?;
         } else {
             copy(&root().join(from), &tree.join(to))?;

@@ -1,4 +1,4 @@
-//! Lints Python files with ruff and checks their format. `ruff.toml` has the rules, and lists the older files that are exempt.
+//! Lints Python files with ruff and checks their format. `ruff.toml` has the rules, and `dev/ruff-exempt.toml` lists the older files that are exempt.
 
 use crate::files;
 use crate::process::{self, Failure, Result, root, step};
@@ -6,6 +6,8 @@ use crate::python::{Needs, Venv};
 
 /// The last commit before this check. Only its files may be exempt.
 const BEFORE_RUFF: &str = "87e925f3";
+
+const EXEMPT: &str = "dev/ruff-exempt.toml";
 
 pub(crate) fn check() -> Result<()> {
     let program = Venv::ready(Needs::Ruff)?.program("ruff");
@@ -20,7 +22,7 @@ pub(crate) fn check() -> Result<()> {
 }
 
 fn check_exemptions() -> Result<()> {
-    let settings = files::text(&root().join("ruff.toml"))?;
+    let settings = files::text(&root().join(EXEMPT))?;
     // A shallow clone lacks the commit. There, only the files that are gone are noticed.
     let listed =
         process::run_quietly(process::command("git").args(["ls-tree", "-r", "--name-only", BEFORE_RUFF]));
@@ -31,14 +33,14 @@ fn check_exemptions() -> Result<()> {
     if wrong.is_empty() {
         return Ok(());
     }
-    Err(Failure::new(format!("ruff.toml exempts files that are gone or new: {}", wrong.join(", ")))
+    Err(Failure::new(format!("{EXEMPT} exempts files that are gone or new: {}", wrong.join(", ")))
         .hint("remove them from its list"))
 }
 
-/// The entries of `extend-exclude`, without the build folder.
+/// The entries of `extend-exclude`, as paths from the root of the repository.
 fn exempt(settings: &str) -> impl Iterator<Item = &str> {
     let list = settings.lines().skip_while(|line| !line.starts_with("extend-exclude"));
-    list.filter_map(|line| line.split('"').nth(1)).filter(|entry| *entry != "target")
+    list.filter_map(|line| line.split('"').nth(1)).map(|entry| entry.trim_start_matches("../"))
 }
 
 #[cfg(test)]
@@ -46,8 +48,9 @@ mod tests {
     use super::exempt;
 
     #[test]
-    fn each_exclusion_but_the_build_folder_is_an_exemption() {
-        let settings = "include = [\"*.py\"]\nextend-exclude = [\n  \"target\",\n  # Old.\n  \"a/b.py\",\n  \"c/*\",\n]\n";
+    fn each_exclusion_is_an_exemption() {
+        let settings =
+            "include = [\"*.py\"]\nextend-exclude = [\n  # Old.\n  \"../a/b.py\",\n  \"../c/*\",\n]\n";
         assert_eq!(exempt(settings).collect::<Vec<_>>(), ["a/b.py", "c/*"]);
     }
 }

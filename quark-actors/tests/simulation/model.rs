@@ -27,7 +27,7 @@ pub(crate) struct Model {
     limit: Numbers,
     has_job_timeouts: bool,
     has_deploys: bool,
-    /// An actor can become idle in the pause after its failures, when no hook reports that. REMINDERS.md: "Timers do not keep an
+    /// An actor can become idle in the pause after its failures, when no hook reports that. docs/actors/reminders.md: "Timers do not keep an
     /// actor from being idle".
     has_idle_ends: bool,
     silos: BTreeMap<SiloId, Silo>,
@@ -85,7 +85,7 @@ pub(crate) struct Actor {
     /// The tokens that replies have shown.
     pub(crate) tokens: BTreeSet<u64>,
     /// Only the weaker promises hold: the store was set back, or took a write that only a tombstone could have kept out.
-    /// CONCEPTS.md has the condition "a store that keeps what it has confirmed".
+    /// docs/reference/guarantees.md has the condition "a store that keeps what it has confirmed".
     pub(crate) is_weakened: bool,
     /// A write that its silo had settled as not stored has landed in a store that was set back.
     pub(crate) has_revived_write: bool,
@@ -264,7 +264,7 @@ impl Model {
         self.actors[actor].objects.iter().any(|id| self.turn(*id).has_ended && !has_succeeded(*id))
     }
 
-    /// Returns the actors whose timer must tick again. REMINDERS.md: "After a failure, an actor with timers starts again by itself,
+    /// Returns the actors whose timer must tick again. docs/actors/reminders.md: "After a failure, an actor with timers starts again by itself,
     /// except with `on_failure="stop"`."
     pub(crate) fn awaited_timers(&self) -> impl Iterator<Item = usize> {
         let is_promised = self.is_undisturbed() && self.on_failure != OnFailure::Stop && !self.has_idle_ends;
@@ -298,7 +298,7 @@ impl Model {
         matches!(cause, Cause::Call(_)) && self.turn(object).is_deactivated
     }
 
-    /// CONCEPTS.md: "a silo that starts after the last one was killed does not know of it, although a commit of that one may still
+    /// docs/reference/guarantees.md: "a silo that starts after the last one was killed does not know of it, although a commit of that one may still
     /// reach the store".
     pub(crate) fn is_of_earlier_cluster(&self, write: &Write) -> bool {
         write.sent < self.emptied && self.silo(write.silo).has_crashed

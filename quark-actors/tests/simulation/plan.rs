@@ -337,14 +337,14 @@ impl Plan {
         if features.contains(&Feature::Flow) {
             features.extend([Feature::Job, Feature::MessageFromOutside]);
         }
-        // CONCEPTS.md promises reminders if "the actor has a store".
+        // docs/reference/guarantees.md promises reminders if "the actor has a store".
         if storage == Storage::None {
             use Feature::{CancelledReminder, QuietReminder, Reminder, RepeatingReminder, SaveEvery};
             for needs_store in [SaveEvery, Reminder, RepeatingReminder, CancelledReminder, QuietReminder] {
                 features.remove(&needs_store);
             }
         }
-        // STATE.md: "A type cannot also have `save_every`."
+        // docs/actors/state.md: "A type cannot also have `save_every`."
         if storage == Storage::None || features.contains(&Feature::SaveEvery) {
             features.remove(&Feature::OverlapSaves);
         }
@@ -381,7 +381,7 @@ impl Plan {
             _ => !counts_runs && one_in(odds(*fault)),
         };
         let faults: Vec<_> = Fault::ALL.iter().copied().filter(occurs).collect();
-        // MESSAGES.md: "Without a store, or with one of your own, `enqueue` and keys are `INVALID_ARGUMENT`", and "Messages and
+        // docs/actors/messages.md: "Without a store, or with one of your own, `enqueue` and keys are `INVALID_ARGUMENT`", and "Messages and
         // keys are as safe as their store." The simulated store is set back for one record, without its queues and items.
         if !matches!(storage, Storage::Commits { .. }) || faults.contains(&Fault::SetBack) {
             features.retain(|feature| !operations.contains(feature));
@@ -389,7 +389,7 @@ impl Plan {
         if !features.contains(&Feature::Flow) {
             features.retain(|it| ![Feature::LongWait, Feature::Haste, Feature::Edges].contains(it));
         }
-        // IDEMPOTENCY.md: a key that Quark makes is kept "a little beyond the call's deadline. So a turn that ends more than 30 s
+        // docs/reference/idempotency.md: a key that Quark makes is kept "a little beyond the call's deadline. So a turn that ends more than 30 s
         // after the deadline is not stored". That is measured on the store's clock.
         if faults.contains(&Fault::ClockJump) {
             features.remove(&Feature::MadeKey);

@@ -186,7 +186,7 @@ impl Follower {
                         .into_iter()
                         .find(|(_, it)| it.entry(position) == Some(change))
                         .map(|(life, _)| life);
-                    // COLLECTIONS.md: with `last`, it begins "with up to 50 entries that exist". So its first ones may be gone.
+                    // docs/actors/collections.md: with `last`, it begins "with up to 50 entries that exist". So its first ones may be gone.
                     let is_gone = |(_, it): &(_, Shelves)| Some(it.start) > next || Some(it.end()) <= next;
                     let may_skip = life.is_none()
                         && start == Start::Last(3)
@@ -212,7 +212,7 @@ impl Follower {
             let ended = follow.await;
             let ((next, life), history) = (*shared.lock().unwrap(), history());
             let (next, life) = (next.unwrap_or(0), life.unwrap_or(history[0].0));
-            // CONCEPTS.md: where two silos run an actor, "Calls that only read may get an old state". So may a follower's first.
+            // docs/reference/guarantees.md: where two silos run an actor, "Calls that only read may get an old state". So may a follower's first.
             let shown = run.ask(|model| since(model, actor, if model.is_split() { 0 } else { began }));
             let was_deleted = shown.iter().any(|(other, _)| *other != life);
             run.count(if ended.is_ok() { Situation::FollowedDeletion } else { Situation::FollowedGap });

@@ -243,7 +243,7 @@ async fn a_role_without_the_right_to_create_uses_the_tables_of_an_administrator(
     for _ in 0..2 {
         server.sql(&postgres_schema()).unwrap();
     }
-    let manual = include_str!("../../../docs/POSTGRES.md");
+    let manual = include_str!("../../../docs/operating/postgres.md");
     let grants: Vec<_> =
         manual.lines().filter(|line| line.starts_with("GRANT ") && line.ends_with(" TO shop;")).collect();
     for grant in grants {

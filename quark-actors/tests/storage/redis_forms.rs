@@ -1,4 +1,4 @@
-//! The store in all deployments of Redis, and with the rights in docs/REDIS.md.
+//! The store in all deployments of Redis, and with the rights in docs/operating/redis.md.
 
 use std::time::Duration;
 
@@ -183,10 +183,11 @@ async fn a_batch_waits_for_the_replicas_once_also_when_it_is_repeated() {
 
 /// Returns the words of the documented ACL line.
 fn documented() -> Vec<String> {
-    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/REDIS.md");
-    let docs = std::fs::read_to_string(docs).expect("docs/REDIS.md is readable");
+    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operating/redis.md");
+    let docs = std::fs::read_to_string(docs).expect("docs/operating/redis.md is readable");
     let start = "ACL SETUSER quark-states ";
-    let line = docs.lines().find(|line| line.starts_with(start)).expect("docs/REDIS.md has the ACL line");
+    let line =
+        docs.lines().find(|line| line.starts_with(start)).expect("docs/operating/redis.md has the ACL line");
     line.replace(">PASSWORD", ">canary-s3cret").split(' ').map(str::to_owned).collect()
 }
 
@@ -210,7 +211,7 @@ async fn the_documented_rights_suffice_and_a_missing_one_is_named() {
         server.tell("DEL quark:store").await;
         let failure = check_all_rules(&*store(&url)).await.unwrap_err();
         assert!(
-            failure.contains(&format!("'{command}'")) && failure.contains("docs/REDIS.md"),
+            failure.contains(&format!("'{command}'")) && failure.contains("docs/operating/redis.md"),
             "{command}: {failure}"
         );
         server.tell(&format!("ACL SETUSER {} +{command}", words[2])).await;

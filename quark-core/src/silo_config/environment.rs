@@ -100,7 +100,7 @@ pub fn settings_from_env() -> Result<Vec<(&'static str, Setting)>> {
 
 impl SiloConfig {
     /// Creates a configuration from environment variables such as `QUARK_SILO_ID` and `QUARK_MEMBERSHIP`;
-    /// docs/CONFIGURATION.md lists them. Other settings have their defaults, and a missing id is generated.
+    /// docs/reference/settings.md lists them. Other settings have their defaults, and a missing id is generated.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` naming the variable that cannot be used.

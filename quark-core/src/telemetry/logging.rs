@@ -1,6 +1,6 @@
 //! Log targets, the log level of health changes, and the rate limit for repeated messages.
 //!
-//! Events go through `tracing` with the targets below, which docs/OPERATIONS.md explains. Without a subscriber, an
+//! Events go through `tracing` with the targets below, which docs/operating/monitoring.md explains. Without a subscriber, an
 //! event costs one load and one branch.
 
 use std::sync::Mutex;

@@ -147,7 +147,7 @@ async fn gossip_that_ended_by_an_error_begins_again_and_health_says_so_meanwhile
     assert_eq!(a.incarnation(), life, "other silos see no new incarnation");
 }
 
-/// Tests the maximum documented in docs/CLUSTER.md: 64,000 bytes of names, each of which takes 41 bytes more than
+/// Tests the maximum documented in docs/cluster/forming.md: 64,000 bytes of names, each of which takes 41 bytes more than
 /// its id.
 #[tokio::test]
 async fn a_cluster_takes_as_many_silos_as_a_datagram_names_and_refuses_the_next() {

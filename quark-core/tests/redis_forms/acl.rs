@@ -1,4 +1,4 @@
-//! The ACL rules documented in docs/REDIS.md suffice, and each of them is needed.
+//! The ACL rules documented in docs/operating/redis.md suffice, and each of them is needed.
 
 use quark_core::ErrorKind;
 
@@ -8,10 +8,11 @@ use crate::support::{Cluster, info, listener, sees};
 
 /// Returns the words of the documented ACL line for this user.
 fn documented(user: &str) -> Vec<String> {
-    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/REDIS.md");
-    let docs = std::fs::read_to_string(docs).expect("docs/REDIS.md is readable");
+    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operating/redis.md");
+    let docs = std::fs::read_to_string(docs).expect("docs/operating/redis.md is readable");
     let start = format!("ACL SETUSER {user} ");
-    let line = docs.lines().find(|line| line.starts_with(&start)).expect("docs/REDIS.md has the ACL line");
+    let line =
+        docs.lines().find(|line| line.starts_with(&start)).expect("docs/operating/redis.md has the ACL line");
     line.split(' ').map(str::to_owned).collect()
 }
 
@@ -117,7 +118,7 @@ async fn row_15_a_start_names_the_command_that_the_user_lacks() {
         let error = refused_at_once(at(&cluster, &server)).await;
         let named = format!("NOPERM this user has no permissions to run the '{command}' command");
         assert!(
-            error.message().contains(&named) && error.message().contains("docs/REDIS.md"),
+            error.message().contains(&named) && error.message().contains("docs/operating/redis.md"),
             "{command}: {error}"
         );
     }

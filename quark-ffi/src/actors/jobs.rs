@@ -19,7 +19,7 @@ use crate::calls::client::quark_client_t;
 use crate::calls::silo::quark_silo_t;
 
 /// The jobs of a cluster. Its functions block, and any thread may call them. A job is named by its id, a text that any
-/// process can use. See docs/JOBS.md.
+/// process can use. See docs/reference/jobs.md.
 pub struct quark_jobs_t(Caller, Arc<CallbackHost>);
 
 /// Gets a job as JSON, which is valid until it returns. Returns false to end the list.

@@ -113,7 +113,7 @@ pub(crate) unsafe fn read(
 
 /// Sends a message or starts a job, as a part of this turn, activation or deactivation: it is stored with it, or not
 /// at all, and then takes effect once. Messages to one actor are handled in the order of their sending. Never blocks.
-/// See docs/MESSAGES.md.
+/// See docs/actors/messages.md.
 ///
 /// `on_error` may be NULL. It is sent if the message is refused or given up, instead of setting that aside. Its method
 /// gets the error from `quark_turn_cause`.

@@ -40,7 +40,7 @@ fn race(level: &Level, plan: StepPlan, plans: Plans) -> Result<Option<(usize, By
     won.transpose()
 }
 
-/// Lets `count` steps, waits and children race, within a step with this `name`, and frees them all. See docs/RACES.md. It
+/// Lets `count` steps, waits and children race, within a step with this `name`, and frees them all. See docs/workflows/races.md. It
 /// blocks as `quark_turn_all_steps` does. The earliest event wins, and that decision is stored. `winner` gets its place in
 /// the list, and `result` its result, which you own. Both may be NULL.
 ///

@@ -17,7 +17,7 @@ use crate::callbacks::items::{quark_items_fn, quark_items_t};
 
 /// Adds an entry to the actor's log `name`, as a part of this turn, activation or deactivation: it is stored with it,
 /// or not at all. `value` is copied, and `schema`, the version of its structure, is stored with it; use 1 at first.
-/// `position` gets the entry's position, from 0, and may be NULL. Never blocks. See docs/COLLECTIONS.md.
+/// `position` gets the entry's position, from 0, and may be NULL. Never blocks. See docs/actors/collections.md.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job (see `quark_turn_ask`), without a store that
 /// keeps logs and maps, and for the name of a map; `QUARK_PAYLOAD_TOO_LARGE` for a value beyond `max_state`, and after

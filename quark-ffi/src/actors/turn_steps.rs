@@ -314,7 +314,7 @@ fn report(attempt: &Attempt, outcome: Result<Bytes>) -> Result<Report> {
 }
 
 /// Takes a step or a wait: returns the outcome that the job has stored under its name, or runs it and stores that first.
-/// See docs/JOBS.md. `turn` is that of a job or, for an inner step, that of a step's function. Frees `step`, also if it
+/// See docs/reference/jobs.md. `turn` is that of a job or, for an inner step, that of a step's function. Frees `step`, also if it
 /// fails. Blocks; functions and conditions run on this thread. `result` may be NULL. That of a wait whose time has run out
 /// is empty.
 ///

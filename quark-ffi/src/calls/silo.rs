@@ -242,7 +242,7 @@ pub unsafe extern "C" fn quark_silo_view_version(silo: *const quark_silo_t) -> u
 }
 
 /// Gets the metrics of the silo in the Prometheus text format, to be freed with `quark_bytes_free`. Never
-/// blocks. See docs/MONITORING.md.
+/// blocks. See docs/operating/monitoring.md.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_metrics(
     silo: *const quark_silo_t,

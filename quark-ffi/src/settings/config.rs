@@ -196,7 +196,7 @@ pub unsafe extern "C" fn quark_config_free(config: *mut quark_config_t) {
 }
 
 /// Changes the settings whose environment variables are set, such as `QUARK_MEMBERSHIP`;
-/// docs/CONFIGURATION.md lists them. `QUARK_SILO_ID` applies only if the config has no id. Setters that are
+/// docs/reference/settings.md lists them. `QUARK_SILO_ID` applies only if the config has no id. Setters that are
 /// called later take precedence.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_from_env(config: *mut quark_config_t) -> quark_status_t {

@@ -10,9 +10,9 @@ use crate::settings::config::{apply_setting, apply_setting_for, duration, quark_
 
 /// Sets how silos find each other. Required for everything but a transport. One of:
 ///
-/// - `redis://[user:password@]host[:port][/db]`, also `rediss`, `redis+sentinel` and `redis+cluster`; see docs/REDIS.md
+/// - `redis://[user:password@]host[:port][/db]`, also `rediss`, `redis+sentinel` and `redis+cluster`; see docs/operating/redis.md
 /// - `gossip://bind-host:port?seed=host:port&seed=...`
-/// - `postgresql://user:password@host:port/database`: see docs/POSTGRES.md
+/// - `postgresql://user:password@host:port/database`: see docs/operating/postgres.md
 /// - `static://id@host:port,id@host:port`: the other silos, possibly none
 /// - `memory://name`: silos in this process, for tests
 ///

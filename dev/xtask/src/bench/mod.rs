@@ -36,7 +36,7 @@ pub(crate) use table::thousands;
 use crate::args::Args;
 use crate::process::{self, Failure, Result, target};
 
-const PAGE: &str = "docs/SPEED.md";
+const PAGE: &str = "docs/reference/speed.md";
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
     let [quick, publishing, last, list, growth, jobs, released, copies] =
@@ -137,5 +137,5 @@ fn publish_all(part: &str, tables: &[Table], results: &Results) -> Result<()> {
     for table in tables.iter().filter(|table| table.title() != contents::GOALS) {
         publish::tables_of(PAGE, table.title(), &table.markdown(results).unwrap_or_default())?;
     }
-    if part == "costs" { publish::write("docs/speed.svg", &chart::transfers(results)) } else { Ok(()) }
+    if part == "costs" { publish::write("docs/images/speed.svg", &chart::transfers(results)) } else { Ok(()) }
 }

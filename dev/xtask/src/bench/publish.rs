@@ -1,4 +1,4 @@
-//! Writes results into the repository: tables between marks in docs/SPEED.md and other pages, and charts.
+//! Writes results into the repository: tables between marks in docs/reference/speed.md and other pages, and charts.
 
 use std::fs;
 

@@ -7,7 +7,7 @@ use std::fs;
 
 use crate::process::{self, Failure, Result, step};
 use crate::python::{Needs, Profile, Venv};
-use crate::{json_headers, postgres, redis};
+use crate::{files, json_headers, postgres, redis};
 use extract::Example;
 
 pub(crate) fn check() -> Result<()> {
@@ -52,12 +52,6 @@ const README: &str = "README.md";
 
 /// The README, followed by the pages in docs/.
 fn pages() -> Result<Vec<String>> {
-    let unreadable = |e: std::io::Error| Failure::new(format!("docs: {e}"));
-    let mut docs = Vec::new();
-    for entry in fs::read_dir(process::root().join("docs")).map_err(unreadable)? {
-        let name = entry.map_err(unreadable)?.file_name().to_string_lossy().into_owned();
-        docs.extend(name.ends_with(".md").then(|| format!("docs/{name}")));
-    }
-    docs.sort();
+    let docs = files::of_the_manual()?.into_iter().filter(|file| file.ends_with(".md"));
     Ok([README.to_owned()].into_iter().chain(docs).collect())
 }

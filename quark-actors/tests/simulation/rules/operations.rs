@@ -12,7 +12,7 @@ use crate::ledger::{Author, LetterId, Queued, is_certain};
 use crate::model::{Model, Verdict};
 use crate::runs::{Ending, Work};
 
-/// RETRIES.md: a message is given up if it "was running in five crashes of its silo in a row".
+/// docs/reference/retries.md: a message is given up if it "was running in five crashes of its silo in a row".
 pub(super) const CRASHES: usize = 5;
 
 /// Returns the effects of the entries that a write adds to the state.
@@ -157,7 +157,7 @@ pub(super) fn take_effect_once(model: &Model, event: &Event) -> Option<String> {
         let mut runs = model.runs().of(Work::Job(id));
         let has_returned = runs.clone().any(|run| run.ending == Some(Ending::Returned));
         let is_done = ended.contains(&id) || letter.turns.iter().any(leaves_no_entry) || has_returned;
-        // JOBS.md: "A turn that deletes the actor is the last one, too."
+        // docs/reference/jobs.md: "A turn that deletes the actor is the last one, too."
         let is_dropped = may_delete(model, write) && (is_own(model, queued) || runs.next().is_some())
             || letter.is_job && cancels_jobs(model, write)
             || queued.is_dismissed;
@@ -171,7 +171,7 @@ pub(super) fn given_up_for_a_reason(model: &Model, event: &Event) -> Option<Stri
     let (ledger, stored) = (model.ledger(), &model.actor(write.actor).stored);
     let has_seen_all =
         |turn: &TurnId| stored.state.as_ref().is_none_or(|state| model.turn(*turn).began_with.extends(state));
-    // MESSAGES.md: "Silos that do not see each other take each other's runs for crashed".
+    // docs/actors/messages.md: "Silos that do not see each other take each other's runs for crashed".
     let may_have_crashed = model.has_strangers() || model.crashed_silos() >= CRASHES;
     let wronged = ledger.waiting().filter(|queued| gives_up(model, write, queued.letter)).find(|queued| {
         let (id, letter) = (queued.letter, &ledger.letters[&queued.letter]);
@@ -323,7 +323,7 @@ pub(super) fn keys_take_effect_once(model: &Model, event: &Event) -> Option<Stri
 
 pub(super) fn keyed_calls_outlast_faults(model: &Model, event: &Event) -> Option<String> {
     let Event::Answered { result: Err(error), is_patient: true, .. } = event else { return None };
-    // IDEMPOTENCY.md: "Failures are not remembered", and "`save()` is an error in it".
+    // docs/reference/idempotency.md: "Failures are not remembered", and "`save()` is an error in it".
     let is_its_own = error.kind() == ErrorKind::HandlerFailed || error.message().starts_with("save()");
     let has_undos = |actor| model.may_refuse_deletion(actor, Duration::ZERO);
     let is_its_own = is_its_own

@@ -60,11 +60,11 @@ pub(super) fn may_be_lost(model: &Model, offer: &Offer) -> bool {
     let turn = model.turn(offer.turn);
     let actor = model.actor(turn.actor);
     let is_deleted = model.deletions(turn.actor).any(|deletion| deletion.id >= offer.id);
-    // CONCEPTS.md: "The one that saves later loses its changes since its last save".
+    // docs/reference/guarantees.md: "The one that saves later loses its changes since its last save".
     let has_rival =
         model.is_split() && actor.writers.iter().any(|writer| turn.is_loan || *writer != turn.silo);
     let is_hook = matches!(turn.cause, Cause::Deactivation(_));
-    // STATE.md: "A crash loses the changes since the last save", and "If the store is away, they are stored later, unless the
+    // docs/actors/state.md: "A crash loses the changes since the last save", and "If the store is away, they are stored later, unless the
     // actor leaves its silo."
     let could_not_store = model.keepers(turn).any(|(_, silo)| {
         silo.has_crashed || (silo.troubled > turn.object && (silo.may_have_lost_actors || is_hook))

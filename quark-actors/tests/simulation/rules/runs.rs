@@ -57,7 +57,7 @@ impl<'a> Start<'a> {
         self.model.runs().upsets_since(since).any(is_it)
     }
 
-    /// Returns true if this silo may have got the actor without a hand-over from `other`. CONCEPTS.md: actors "run in one place
+    /// Returns true if this silo may have got the actor without a hand-over from `other`. docs/reference/guarantees.md: actors "run in one place
     /// at a time" if "silos join, leave or restart as planned, and see each other. Another silo runs the type".
     pub(super) fn may_be_rival_of(self, other: SiloId, since: Duration) -> bool {
         let is_third_crash = |upset| matches!(upset, Upset::Crash(silo) if silo != other);
@@ -65,12 +65,12 @@ impl<'a> Start<'a> {
             || self.silo != other && (self.model.silo(other).was_last || self.has_seen(since, is_third_crash))
     }
 
-    /// MESSAGES.md: "After a crash a method may run again".
+    /// docs/actors/messages.md: "After a crash a method may run again".
     pub(super) fn follows_crash_or_split(self, earlier: &MethodRun) -> bool {
         self.model.silo(earlier.silo).has_crashed || self.may_be_rival_of(earlier.silo, earlier.began)
     }
 
-    /// MESSAGES.md: "Several that wait may be stored together, and all run again if that fails." STATE.md: "If a save fails, so
+    /// docs/actors/messages.md: "Several that wait may be stored together, and all run again if that fails." docs/actors/state.md: "If a save fails, so
     /// do all turns that have built on it … Quark repeats messages and calls with a key."
     pub(super) fn follows_trouble(self, other: SiloId, since: Duration) -> bool {
         self.has_seen(since, |upset| match upset {
@@ -85,7 +85,7 @@ impl<'a> Start<'a> {
     fn follows_fault(self, earlier: &MethodRun) -> bool {
         self.follows_crash_or_split(earlier)
             || self.follows_trouble(earlier.silo, earlier.began)
-            // CONCEPTS.md has the condition that "the store keeps what it has confirmed".
+            // docs/reference/guarantees.md has the condition that "the store keeps what it has confirmed".
             || self.model.actor(self.actor).is_weakened
     }
 
@@ -95,13 +95,13 @@ impl<'a> Start<'a> {
             || self.has_seen(earlier.began, |upset| upset == Upset::NewView)
     }
 
-    /// RETRIES.md: "While the last silos of a type stop, calls find no silo, so a failure at that time does not count".
+    /// docs/reference/retries.md: "While the last silos of a type stop, calls find no silo, so a failure at that time does not count".
     pub(super) fn may_follow_last_stop(self, earlier: &MethodRun) -> bool {
         let silo = self.model.silo(earlier.silo);
         silo.is_leaving && self.silo != earlier.silo && silo.has_been_among_the_last
     }
 
-    /// JOBS.md: "A cancellation, `delete()`, a suspension, a move and a stop interrupt the code of a job". But "a move or a stop lets a `def` job
+    /// docs/reference/jobs.md: "A cancellation, `delete()`, a suspension, a move and a stop interrupt the code of a job". But "a move or a stop lets a `def` job
     /// that has begun no step run to its end".
     fn may_follow_cancellation(self, earlier: &MethodRun) -> bool {
         let is_deletion = |upset| upset == Upset::Deletion(self.actor);

@@ -48,7 +48,7 @@ fn may_be_unrecorded(start: Start<'_>, earlier: &MethodRun) -> bool {
     start.follows_crash_or_split(earlier)
 }
 
-/// Returns true if a turn may have been taken and not stored. STATE.md: "If a save fails, so do all turns that have built on it".
+/// Returns true if a turn may have been taken and not stored. docs/actors/state.md: "If a save fails, so do all turns that have built on it".
 fn may_have_lost_turn(start: Start<'_>, step: &Step, earlier: &MethodRun) -> bool {
     matches!(step.plan.kind, Kind::Turn { .. }) && start.follows_trouble(earlier.silo, earlier.began)
 }
@@ -62,9 +62,9 @@ pub(super) fn once_without_an_excuse(model: &Model, event: &Event) -> Option<Str
         Ending::Failed | Ending::Interrupted | Ending::RetryLater(_) => true,
         // Only the innermost steps are waited for. Another rule asks why the run of the job was cancelled.
         Ending::Cancelled if matches!(step.plan.kind, Kind::Outer(_)) => true,
-        // JOBS.md: "An `async` step that your code cancels has no outcome". Another rule asks whether it stays cancelled.
+        // docs/reference/jobs.md: "An `async` step that your code cancels has no outcome". Another rule asks whether it stays cancelled.
         Ending::Dropped if step.plan.undo.is_none() => true,
-        // RUST.md, of a step with an undo: "Such a step that your code drops runs again before the job ends". Quark holds errors back
+        // docs/languages/rust.md, of a step with an undo: "Such a step that your code drops runs again before the job ends". Quark holds errors back
         // for it, but cannot help if the code keeps one for later, as a `join` within a race does.
         Ending::Dropped if step.was_dropped_later => true,
         _ => may_be_unrecorded(start, previous) || may_have_lost_turn(start, step, previous),

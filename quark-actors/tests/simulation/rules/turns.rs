@@ -93,7 +93,7 @@ pub(super) fn no_lost_update(model: &Model, event: &Event) -> Option<String> {
             false if matches!(turn.cause, Cause::Deactivation(_)) => false,
             false => is_own && offer.kind == OfferKind::Success && offer.verdict != Verdict::Denied,
         };
-        // CONCEPTS.md: a commit can "reach the store after its successor has started". That start fails, and its last hook has what
+        // docs/reference/guarantees.md: a commit can "reach the store after its successor has started". That start fails, and its last hook has what
         // it has read. The start itself was checked against what was stored by then.
         let has_overtaken_start = matches!(cause, Some(Cause::Deactivation(EndReason::Failed)))
             && !model.turn(object).has_answered

@@ -151,7 +151,7 @@ impl From<&DbError> for PostgresError {
             (_, "28P01") => (Cause::Setup, "; the user or the password is wrong"),
             (_, "42501") => (
                 Cause::Forbidden,
-                "; docs/POSTGRES.md lists the rights, and how an administrator creates the tables",
+                "; docs/operating/postgres.md lists the rights, and how an administrator creates the tables",
             ),
             // PgBouncer has one code for all its errors.
             (_, "08P01")

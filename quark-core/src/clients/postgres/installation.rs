@@ -106,7 +106,7 @@ impl Installation {
         let Some(row) = rows.first() else { return Ok(()) };
         Err(setup(format!(
             "has the publication {:?} FOR ALL TABLES, whose subscribers would stop at Quark's new tables, so they were not \
-             created; docs/POSTGRES.md says under \"Logical replication\" how to create them",
+             created; docs/operating/postgres.md says under \"Logical replication\" how to create them",
             row.try_get::<_, &str>(0)?
         )))
     }
@@ -120,7 +120,9 @@ impl Installation {
         let lacking = self.read(connection, LACKING_RIGHTS, &[&tables, &sequences, &functions]).await?;
         let Some(row) = lacking.first() else { return Ok(()) };
         let (right, object): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
-        Err(setup(format!("the role lacks the right {right} on {object}; docs/POSTGRES.md lists the rights")))
+        Err(setup(format!(
+            "the role lacks the right {right} on {object}; docs/operating/postgres.md lists the rights"
+        )))
     }
 
     async fn read(&self, connection: &Connection, sql: &str, values: &[&dyn Parameter]) -> Result<Vec<Row>> {

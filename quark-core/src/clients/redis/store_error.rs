@@ -106,7 +106,7 @@ impl StoreError {
 const PERMANENT_MESSAGES: [&str; 4] = ["AUTH", "DB index", "unknown command", "cluster support disabled"];
 
 pub(crate) const PERMISSION_ADVICE: &str =
-    "; docs/REDIS.md has the ACL line of a user that may do all that is needed";
+    "; docs/operating/redis.md has the ACL line of a user that may do all that is needed";
 
 const UNEXPECTED_RESPONSE: &str = "an answer of another kind than expected; is this a Redis, and are the cluster's keys used by nothing else?";
 

@@ -286,7 +286,7 @@ impl PostgresUrl {
             }
             (None, ..) if IGNORED.split(' ').any(|ignored| ignored == plain) => Ok(()),
             (None, ..) => {
-                Err(format!("unknown option {}; docs/POSTGRES.md lists the options", shortened(&spelled)))
+                Err(format!("unknown option {}; docs/operating/postgres.md lists the options", shortened(&spelled)))
             }
         }
     }
