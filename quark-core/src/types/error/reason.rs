@@ -17,6 +17,8 @@ pub enum Reason {
     UnknownMethod,
     /// A silo knows no calls with a key.
     KeysUnsupported,
+    /// A task has not begun by the time of its `expires`.
+    Expired,
 }
 
 impl Reason {
@@ -24,7 +26,7 @@ impl Reason {
     #[must_use]
     pub fn from_number(number: i32) -> Option<Self> {
         use Reason::*;
-        [JobTimeout, TurnTimeout, NoTimeLeft, ExpiredWrite, UnknownMethod, KeysUnsupported]
+        [JobTimeout, TurnTimeout, NoTimeLeft, ExpiredWrite, UnknownMethod, KeysUnsupported, Expired]
             .into_iter()
             .find(|reason| *reason as i32 == number)
     }
