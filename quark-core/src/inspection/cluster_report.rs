@@ -58,6 +58,8 @@ impl ClusterReport {
 /// A problem that needs an operator's attention.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct ClusterProblem {
+    /// The page has one line for all problems of a kind.
+    pub(super) kind: &'static str,
     pub(super) silo: Option<String>,
     /// The actor that it names, as in `Cart/ann`.
     pub(super) actor: Option<String>,
@@ -71,8 +73,8 @@ pub(super) struct ClusterProblem {
 
 impl ClusterProblem {
     /// Creates a problem that belongs to no silo.
-    pub(super) fn new(text: String) -> Self {
-        Self { silo: None, actor: None, is_unhealthy: false, text, error: None }
+    pub(super) fn new(kind: &'static str, text: String) -> Self {
+        Self { kind, silo: None, actor: None, is_unhealthy: false, text, error: None }
     }
 }
 

@@ -172,9 +172,10 @@ impl LastPoll {
             && part == "membership store"
             && caller.id().is_client()
         {
-            report
-                .problems
-                .push(ClusterProblem::new(format!("the list of silos may be out of date: {reason}")));
+            report.problems.push(ClusterProblem::new(
+                "membership",
+                format!("the list of silos may be out of date: {reason}"),
+            ));
         }
         let answered = || self.silos.values().filter(|(at, _)| *at == now).map(|(_, answer)| answer);
         report.trend = Trend::of(answered().map(|answer| &answer.history[..]));

@@ -26,6 +26,7 @@ pub(super) fn find(reported: Vec<JobTrouble>) -> Vec<ClusterProblem> {
 
 fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
     let JobTrouble { actor_type, count, job, actor_id, cause } = trouble;
+    let kind = cause.reason();
     let others =
         if count > 1 { format!(" (one of {count} such jobs of {actor_type})") } else { String::new() };
     let (text, error) = match cause {
@@ -87,7 +88,7 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
         JobCause::NoWorker | JobCause::Unknown => return None,
     };
     let actor = (!job.is_empty()).then(|| format!("{actor_type}/{actor_id}"));
-    Some(ClusterProblem { actor, error, ..ClusterProblem::new(text) })
+    Some(ClusterProblem { actor, error, ..ClusterProblem::new(kind, text) })
 }
 
 fn time(seconds: f64) -> String {

@@ -31,8 +31,8 @@ pub(super) fn find(
     let old = (age >= OLD && is_run && waiting > 0).then(|| {
         format!("{}, the oldest for {:.0} min; see `{list}`", some(waiting, "waits", "wait"), age / 60.0)
     });
-    let texts = [aside, unrun, old].into_iter().flatten();
-    texts.map(ClusterProblem::new)
+    let texts = [("deadletters", aside), ("noworker", unrun), ("oldmessages", old)];
+    texts.into_iter().filter_map(|(kind, text)| Some(ClusterProblem::new(kind, text?)))
 }
 
 #[cfg(test)]

@@ -91,7 +91,7 @@ impl Evidence<'_> {
         for (text, ids) in by_text {
             if ids.len() > MAX_EQUAL_LINES {
                 let text = format!("each of {} silos, such as {}, {text}", ids.len(), ids[0]);
-                problems.push(ClusterProblem { is_unhealthy: true, ..ClusterProblem::new(text) });
+                problems.push(ClusterProblem { is_unhealthy: true, ..ClusterProblem::new("health", text) });
             } else {
                 problems.extend(ids.into_iter().map(|id| silo_problem(id, true, text.clone())));
             }
@@ -124,7 +124,8 @@ fn lost_silos(events: &[EventSummary], time: f64) -> BTreeSet<String> {
 }
 
 fn silo_problem(silo: &str, is_unhealthy: bool, text: String) -> ClusterProblem {
-    ClusterProblem { silo: Some(silo.to_owned()), is_unhealthy, ..ClusterProblem::new(text) }
+    let kind = if is_unhealthy { "health" } else { "load" };
+    ClusterProblem { silo: Some(silo.to_owned()), is_unhealthy, ..ClusterProblem::new(kind, text) }
 }
 
 fn health_problem(silo: &SiloSummary) -> Option<String> {
@@ -162,7 +163,7 @@ fn many_behind_database(silos: &[SiloSummary]) -> Option<ClusterProblem> {
     let text = || {
         format!("the links of {count} silos go through the database; give so many silos listen and advertise")
     };
-    (count >= MANY_BEHIND_DATABASE).then(|| ClusterProblem::new(text()))
+    (count >= MANY_BEHIND_DATABASE).then(|| ClusterProblem::new("links", text()))
 }
 
 /// Reports the silos whose view differs from that of most others.

@@ -94,7 +94,7 @@ impl Finding<'_> {
             silo: Some(self.silos[0].to_owned()).filter(|_| self.silos.len() == 1),
             actor: (*actors > 0).then_some(actor),
             error: Some(error.clone()),
-            ..ClusterProblem::new(text)
+            ..ClusterProblem::new(if activity == "loop" { "blocked" } else { "failing" }, text)
         }
     }
 
