@@ -10,7 +10,9 @@ pub(super) fn find(reported: Vec<JobTrouble>) -> Vec<ClusterProblem> {
     let mut merged = BTreeMap::<_, JobTrouble>::new();
     for trouble in reported {
         let subject = match &trouble.cause {
-            JobCause::Limit { name } | JobCause::Skipped { method: name, .. } => name.clone(),
+            JobCause::Limit { name } | JobCause::Queue { name } | JobCause::Skipped { method: name, .. } => {
+                name.clone()
+            }
             _ => String::new(),
         };
         merged
@@ -64,6 +66,13 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
             let reason =
                 format!("all {max_jobs} slots of a worker are taken, and none has become free for a while");
             (format!("{count} or more jobs of {actor_type} wait, because {reason}"), None)
+        }
+        JobCause::Queue { name } => {
+            let (jobs, wait) = if count == 1 { ("job", "waits") } else { ("jobs", "wait") };
+            (
+                format!("{count} {jobs} of {actor_type} {wait} in the queue {name:?}, which no worker takes"),
+                None,
+            )
         }
         JobCause::Suspects => {
             let reason = "they were running when workers crashed; `--pool process` contains a crash";

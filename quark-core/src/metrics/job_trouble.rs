@@ -50,6 +50,8 @@ pub enum JobCause {
     },
     /// No silo runs their type.
     NoWorker,
+    /// Workers have their task, but none of these takes this queue.
+    Queue { name: String },
     /// They were running in crashes, and so run one at a time.
     Suspects,
     /// A growing number waits for this limit.
@@ -73,7 +75,7 @@ impl JobCause {
             Self::PausedType => "pausedtype",
             Self::Skipped { .. } => "skipped",
             Self::Places { .. } => "places",
-            Self::NoWorker => "noworker",
+            Self::NoWorker | Self::Queue { .. } => "noworker",
             Self::Suspects => "suspects",
             Self::Limit { .. } => "limit",
             Self::Slow { .. } => "slow",

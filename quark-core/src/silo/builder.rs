@@ -221,6 +221,19 @@ impl SiloBuilder {
         self
     }
 
+    /// Has the silo take only the jobs of these queues. By default, it takes those of all. A job is in the queue that its start names, or
+    /// else in that of its task.
+    pub fn queues(mut self, queues: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        for queue in queues {
+            let queue: String = queue.into();
+            if let Err(error) = check_name("queue", &queue, MAX_ACTOR_NAME_BYTES) {
+                return self.refuse(error);
+            }
+            self.tasks.add_queue(queue);
+        }
+        self
+    }
+
     /// Returns true if it has been told of a task. Not a stable interface.
     #[doc(hidden)]
     #[must_use]

@@ -90,7 +90,7 @@ impl SiloBuilder {
         }
         info.zone = config.zone;
         info.labels = config.labels;
-        info.tasks = self.tasks;
+        info.tasks = self.tasks.clone();
         info.transports = config.transport.transport;
         let address_check = config.advertise.is_some().then(|| AddressCheck::begin(&router));
         let http = serve_http(&router, config.http.as_ref()).await?;
@@ -116,6 +116,7 @@ impl SiloBuilder {
         }
         tracing::info!(target: SILO, silo = %router.engine().local(), %endpoint, "started");
         let caller = Caller(router);
+        crate::host::set_own_tasks(&caller, self.tasks);
         self.before_requests.into_iter().for_each(|work| work(&caller));
         Ok(Silo { caller, endpoint, http })
     }

@@ -51,6 +51,9 @@ pub struct TaskDefinitions {
     since: u64,
     /// Many tasks share a definition, and the row must stay small.
     groups: Vec<Group>,
+    /// The queues whose jobs the silo takes; empty for all. Silos up to 0.4.0 announce only the tasks of their queues instead.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    queues: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +89,22 @@ impl TaskDefinitions {
     #[must_use]
     pub fn since(&self) -> u64 {
         self.since
+    }
+
+    /// Returns the queues whose jobs the silo takes. Without any, it takes those of all.
+    #[must_use]
+    pub fn queues(&self) -> &BTreeSet<String> {
+        &self.queues
+    }
+
+    /// Returns true if the silo takes the jobs of this queue, as far as it has their tasks.
+    #[must_use]
+    pub fn takes(&self, queue: &str) -> bool {
+        self.queues.is_empty() || self.queues.contains(queue)
+    }
+
+    pub(crate) fn add_queue(&mut self, queue: String) {
+        self.queues.insert(queue);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
