@@ -81,16 +81,10 @@ pub fn silo_data<T: Default + Send + Sync + 'static>(caller: &crate::Caller) -> 
     caller.0.host_data()
 }
 
-type OwnTasks = std::sync::OnceLock<crate::TaskDefinitions>;
-
 /// Returns the tasks and the queues of this silo. Its row in a view may lack them, because gossip has little room.
 #[must_use]
 pub fn own_tasks(caller: &crate::Caller) -> crate::TaskDefinitions {
-    silo_data::<OwnTasks>(caller).get().cloned().unwrap_or_default()
-}
-
-pub(crate) fn set_own_tasks(caller: &crate::Caller, tasks: crate::TaskDefinitions) {
-    silo_data::<OwnTasks>(caller).get_or_init(|| tasks);
+    silo_data::<std::sync::OnceLock<crate::TaskDefinitions>>(caller).get().cloned().unwrap_or_default()
 }
 
 /// Returns true from the moment at which a silo was suspended, cut off or evicted, until it knows that it is a member.

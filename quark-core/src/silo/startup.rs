@@ -116,7 +116,7 @@ impl SiloBuilder {
         }
         tracing::info!(target: SILO, silo = %router.engine().local(), %endpoint, "started");
         let caller = Caller(router);
-        crate::host::set_own_tasks(&caller, self.tasks);
+        caller.0.host_data::<std::sync::OnceLock<_>>().get_or_init(|| self.tasks);
         self.before_requests.into_iter().for_each(|work| work(&caller));
         Ok(Silo { caller, endpoint, http })
     }
