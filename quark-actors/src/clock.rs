@@ -30,6 +30,7 @@ struct TestClock {
     dry_run: Option<Arc<DryRun>>,
     /// It has stood still for a job with a journal.
     has_run_job: AtomicBool,
+    skips_schedules: AtomicBool,
     /// The jobs for which it has stood still in vain, because they were not known to be idle.
     waited_for: Mutex<HashSet<u128>>,
 }
@@ -106,6 +107,25 @@ impl Clock {
                 return self.settled().await;
             }
         }
+    }
+
+    /// Moves a test clock on at once, and waits for nothing. For the bindings; not a stable interface.
+    #[doc(hidden)]
+    pub fn jump(&self, by: Duration) {
+        self.move_to(self.instant() + by.min(Self::MAX_ADVANCE));
+        self.wake_pollers(None);
+    }
+
+    /// Sets whether schedules leave out the times that a test clock reaches. For the bindings; not a stable interface.
+    #[doc(hidden)]
+    pub fn skip_schedules(&self, skips: bool) {
+        if let Some(test_clock) = &self.0 {
+            test_clock.skips_schedules.store(skips, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn skips_schedules(&self) -> bool {
+        self.0.as_ref().is_some_and(|test_clock| test_clock.skips_schedules.load(Ordering::Relaxed))
     }
 
     /// Makes all scanners poll one partition or, with `None`, all. Returns false for the system clock, which does

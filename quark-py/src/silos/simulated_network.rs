@@ -97,6 +97,17 @@ impl Network {
         })
     }
 
+    /// Moves the clock on, and waits for nothing.
+    fn jump(&self, seconds: &Bound<'_, PyAny>) -> PyResult<()> {
+        self.simulated.clock.jump(args::time_span("seconds", seconds)?);
+        Ok(())
+    }
+
+    /// Sets whether schedules leave out the times that the clock reaches.
+    fn skip_schedules(&self, skips: bool) {
+        self.simulated.clock.skip_schedules(skips);
+    }
+
     /// Waits for the messages and jobs in the store of one of these hosts; see `quark.testing.Cluster.settle`.
     fn settle_messages<'py>(
         &self,
