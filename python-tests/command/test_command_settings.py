@@ -40,6 +40,7 @@ for name, value in dict(QUARK_STORAGE=URL, QUARK_CLUSTER=CLUSTER).items():
         os.environ[name] = value
 """
 OVERWRITE = "os.environ.update(QUARK_STORAGE=URL, QUARK_CLUSTER=CLUSTER)"
+CONFIGURE = "quark.configure(storage=URL, cluster=CLUSTER)"
 DJANGO = """
 import django, django.conf
 DATABASES = {{"default": {database!r}}}
@@ -85,6 +86,7 @@ def web_app(folder, env=PLAIN, code="print(app.pid.start().result())"):
         (".env", OF_PROGRAM),
         ("module", OF_PROGRAM),
         ("lifespan", "a lifespan"),
+        ("configure", "quark.configure"),
         ("Django", "Django's settings"),
     ],
 )
@@ -97,7 +99,8 @@ def test_workers_in_two_folders_and_a_web_app_share_a_server(way, reason, folder
         "HOST": url.hostname,
         "PORT": url.port,
     }
-    naming = {".env": DOTENV, "module": OVERWRITE, "Django": DJANGO.format(database=database)}.get(way, "")
+    naming = {".env": DOTENV, "module": OVERWRITE, "Django": DJANGO.format(database=database), "configure": CONFIGURE}
+    naming = naming.get(way, "")
     words = {"option": ["app", "--storage", postgres_url, "--cluster", cluster_name], "lifespan": ["app:lifespan"]}.get(
         way, ["app"]
     )

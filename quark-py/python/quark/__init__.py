@@ -110,6 +110,7 @@ __all__ = [
     "__version__",
     "blocking",
     "call",
+    "configure",
     "cron",
     "current_job",
     "current_request",
@@ -149,6 +150,7 @@ if TYPE_CHECKING:
     from ._workflows.step_options import RESULT, Limit
     from ._workflows.steps import Step, Wait, sleep, step, until
     from ._actors.times import cron
+    from ._configure import configure
     from ._silo.asyncio_api import Client, Membership, Silo, Transport
     from ._tasks.current import CurrentJob, current_job
     from ._tasks.external import external_task
@@ -169,6 +171,7 @@ else:
         **dict.fromkeys(("Step", "Wait", "sleep", "step", "until"), "_workflows.steps"),
         **dict.fromkeys(("RESULT", "Limit"), "_workflows.step_options"),
         **dict.fromkeys(("JobHandle", "JobInfo", "Jobs", "StepInfo", "last_job", "start"), "_workflows.jobs"),
+        "configure": "_configure",
         "cron": "_actors.times",
         "enqueue": "_actors.messages",
         "ref": "_workflows.references",

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from typing import List, Optional
 
 from .._quark import Jobs, Parts, variable
+from .._runtime import configuration
 from .._silo import local_cluster
 from ..blocking import Client
 from . import arguments, output, stores, tasks
@@ -68,7 +69,7 @@ def run(options: Options) -> int:
     try:
         options.url()
     except UsageError as error:
-        options.storage = variable("QUARK_STORAGE")
+        options.storage = configuration.value("storage")
         if not (options.storage or local_cluster.storage()):
             raise
         if not options.task:

@@ -18,7 +18,17 @@ BROKEN_PIPE = 141
 def run(argv: Optional[Sequence[str]]) -> int:
     """Runs a command and returns its exit code."""
     words = sys.argv[1:] if argv is None else argv
-    return run_with(lambda: parse(words), words)
+    return run_with(lambda: _parse_with_app(words), words)
+
+
+def _parse_with_app(words: Sequence[str]) -> Options:
+    options = parse(words)
+    if options.app is None:
+        return options
+    from . import app
+
+    app.load(options)
+    return parse(words)  # The defaults of the options are now those of the application.
 
 
 def run_with(parsed: Callable[[], Options], words: Sequence[str] = ()) -> int:

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterator
 from typing import Any, Callable
 
-from .. import _quark
+from .._runtime import configuration
 from .._silo import stores as task_stores
 from ..admin import CheckReport, JobGroup
 from ..admin._check import check, starts_in_memory
@@ -32,7 +32,7 @@ _UNCHECKED = {
 
 def run(options: Options, modules: list[str]) -> int:
     """Returns 1 if a job would do anything but wait as before."""
-    defaults = {"storage": _quark.variable("QUARK_STORAGE"), "cluster": _quark.variable("QUARK_CLUSTER") or "quark"}
+    defaults = {"storage": configuration.value("storage"), "cluster": configuration.cluster()}
     left_to_program = [name for name, default in defaults.items() if getattr(options, name) == default]
     try:
         with starts_in_memory("import"):
@@ -62,10 +62,11 @@ async def _check(options: Options, program: discovery.Program, left_to_program: 
 
 
 def _setting(name: str, of_silo: dict[str, Any]) -> Any:
-    """Returns what the program names in a lifespan, a variable or its framework, as for a worker."""
+    """Returns what the program names, as for a worker."""
     framework = task_stores.framework
-    named = of_silo.get(name) or _quark.variable(f"QUARK_{name.upper()}")
-    return named or (framework and framework.variables().get(name))
+    of_lifespan = configuration.Choice(of_silo[name], "a lifespan") if of_silo.get(name) else None
+    named = configuration.resolve(name, lambda: of_lifespan)
+    return named.value if named else framework and framework.variables().get(name)
 
 
 @contextlib.contextmanager

@@ -7,6 +7,7 @@ import re
 from typing import TYPE_CHECKING, Any, Callable, List, NoReturn, Optional, Sequence, Tuple, Type
 
 from .._quark import variable
+from .._runtime import configuration
 from .._runtime.types import Tls
 from . import output
 
@@ -33,6 +34,7 @@ class Options(argparse.Namespace):
 
     command: str
     run: Callable[["Options"], int]
+    app: Optional[str] = None
     membership: Optional[str]
     cluster: str
     start_timeout: Optional[float]
@@ -100,7 +102,7 @@ class Options(argparse.Namespace):
         if not self.membership:
             from .._silo import environment, local_cluster
 
-            runs, storage = local_cluster.runs(), getattr(self, "storage", None) or variable("QUARK_STORAGE")
+            runs, storage = local_cluster.runs(), getattr(self, "storage", None) or configuration.value("storage")
             if not runs and storage is not None and environment.is_server(storage):
                 self.membership = storage
                 return storage
@@ -193,6 +195,8 @@ def parse(argv: Sequence[str]) -> Options:
         command = _command(name)
         parser = Parser(f"quark {name}", command.DESCRIPTION)
         command.add_options(parser)
+        if name != "run" and parser.get_default("cluster") is not None:
+            parser.add_argument("--app", metavar="MODULE", help="a module that names the store, with quark.configure")
         parser.set_defaults(command=name, run=command.run)
         return _unmarked(parser.parse_intermixed_args(_marked(argv[1:]), Options()))
     about = "".join(f"\n  quark {name:9} {_command(name).HELP}" for name in COMMANDS)
@@ -235,7 +239,7 @@ def add_cluster(sub: argparse.ArgumentParser, default: Optional[str] = None) -> 
     sub.add_argument(
         "--cluster",
         metavar="NAME",
-        default=variable("QUARK_CLUSTER") or "quark",
+        default=configuration.cluster(),
         help="the cluster's name (default: quark)",
     )
     sub.add_argument(

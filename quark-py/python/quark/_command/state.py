@@ -8,6 +8,7 @@ import time
 from typing import Callable, Tuple
 
 from .. import _quark
+from .._runtime import configuration
 from .._runtime.errors import QuarkError
 from . import output, stores
 from .options import Options
@@ -58,7 +59,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument(
         "--cluster",
         metavar="NAME",
-        default=_quark.variable("QUARK_CLUSTER") or "quark",
+        default=configuration.cluster(),
         help="the cluster's name (default: quark)",
     )
     sub.add_argument("--replace", action="store_true", help="let an import replace what exists")

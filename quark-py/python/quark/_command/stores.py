@@ -5,6 +5,7 @@ import os
 from typing import TYPE_CHECKING
 
 from .. import _quark
+from .._runtime import configuration
 from .._silo import local_cluster
 from . import output
 from .options import Options
@@ -18,7 +19,7 @@ def add_option(sub: argparse.ArgumentParser) -> None:
     sub.add_argument(
         "--storage",
         metavar="URL",
-        default=_quark.variable("QUARK_STORAGE"),
+        default=configuration.value("storage"),
         help="postgresql://USER@HOST/DATABASE, sqlite:PATH or redis://HOST, as the silos have it (default: QUARK_STORAGE)",
     )
 
@@ -31,7 +32,7 @@ def opened(options: Options, may_be_new: bool = False) -> _quark.Store:
             options.cluster = next((run.cluster for run in local_cluster.all_runs()), options.cluster)
     if options.storage is None:
         hint = "" if local_cluster.FOLDER.exists() else "; no `quark run` has a store in this folder"
-        raise options.refused(f"--storage URL is missing, and QUARK_STORAGE is not set{hint}")
+        raise options.refused(f"--storage URL is missing, and QUARK_STORAGE is not set{hint}; --app MODULE takes the store from your code")
     if options.storage.startswith("memory:"):
         raise options.refused("memory:// is within one process")
     scheme, _, path = options.storage.partition(":")

@@ -11,7 +11,7 @@ from .. import _quark
 from .._host import handlers as _handlers
 from .._host.placement import Placement
 from .._quark import Request
-from .._runtime import process, requests
+from .._runtime import configuration, logging, process, requests
 from .._runtime.around import Around, Surroundings
 from .._runtime.blocked_loop import AsyncWork
 from .._runtime.errors import InvalidArgumentError, QuarkError
@@ -456,11 +456,15 @@ class SiloBase(Base):
         self._native = _quark.SiloOrClient(silo_id, options, native_handlers, native_actors)
         self._context.network = self._native.network
         if isinstance(storage, str):
+            configuration.check_slashes(storage)
             self._context.store = process.stores[self._native] = storage, cluster
             process.types[self._native] = {name for name, *_ in native_actors}
             stand_in.set_store(self._native.network, (storage, cluster))
         on_loop = {name for name, _, needs_loop, _ in native_actors if needs_loop}
         task_names = {name for name, *_, settings in native_actors if "task" in settings}
+        if task_names and stand_in.store_of(self._native.network) is None and configuration.has_eager_setting():
+            text = "`eager` is set, so the application runs its tasks itself, and this worker gets none of them; turn it off in production"
+            logging.logger("quark.handler").warning(text)
         self._async_work = AsyncWork(self._native, tasks=on_loop & task_names, actors=on_loop - task_names)
         process.silos_and_clients.add(self._native)
 

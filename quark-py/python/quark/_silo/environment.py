@@ -4,6 +4,7 @@ import os
 from typing import Any, Dict, Iterable
 
 from .. import _quark
+from .._runtime import configuration
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Tls
 from . import local_cluster
@@ -39,7 +40,7 @@ def client_options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any
     found = _options(given, names)
     # QUARK_HTTP is meant for a silo on the same machine.
     found = {name: value for name, value in found.items() if name in given or name != "http"}
-    if "membership" not in found and not local_cluster.runs() and is_server(url := _quark.variable("QUARK_STORAGE")):
+    if "membership" not in found and not local_cluster.runs() and is_server(url := configuration.value("storage")):
         found["membership"] = url
     if "membership" not in found:
         raise InvalidArgumentError(f"membership is missing, and QUARK_MEMBERSHIP is not set{_local_run()}")
@@ -62,6 +63,7 @@ def _local_run() -> str:
 def _options(given: Dict[str, Any], names: Iterable[str]) -> Dict[str, Any]:
     """Reads the options in ``names`` from the environment, and merges in ``given``, which takes precedence."""
     found: Dict[str, Any] = {**defaults, **_quark.environment()}
+    found.update({name: value for name in ("storage", "cluster") if (value := configuration.value(name))})
     files = [found.pop(f"tls_{name}", None) for name in ("authority", "certificate", "key")]
     if "tls" not in given and any(files):
         if files[0] is None:

@@ -7,7 +7,8 @@ import time
 from typing import Any, Callable, NamedTuple, Optional, Protocol
 
 from .. import _quark
-from .._runtime import logging, process
+from .._runtime import configuration, logging, process
+from .._runtime.configuration import Choice
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.logging import warn_once
 from .._runtime.requests import running_store
@@ -18,6 +19,7 @@ from . import environment, local_cluster
 
 #: The seconds for which a fork waits until a file of SQLite is closed.
 _CLOSING = 2.0
+_SILO = "the store of this process's silo"
 
 _lock = threading.Lock()
 _open: "dict[Location, _OpenStore]" = {}
@@ -29,6 +31,7 @@ class _OpenStore:
     """Follows a file of SQLite that is deleted and made anew. Unlike a silo, it holds nothing of the old one."""
 
     def __init__(self, url: str, cluster: str) -> None:
+        configuration.check_slashes(url)
         self._jobs = _quark.Jobs.in_store(url, cluster)
         self._file, self._cluster = local_cluster.file_url(url), cluster
         self._inode = self._current_inode()
@@ -118,11 +121,11 @@ def sender() -> Optional[Framework]:
 def location(task: str) -> Location:
     """Returns the first store there is."""
     found = running_store() or stand_in.store_of(stand_in.test_cluster()) or (framework and framework.location())
-    found = found or _of_silos(task) or _of_variables() or _of_folder()
+    found = found or _of_settings(task) or _of_folder()
     if found is None:
         raise InvalidArgumentError(
-            f"{task} has no store to be started in: set QUARK_STORAGE to the URL of a database, or run "
-            "`quark run MODULE` in this folder first; in a test, use the fixture quark_worker"
+            f"{task} has no store to be started in: give the URL of a database to quark.configure(storage=…) or in "
+            "QUARK_STORAGE, or run `quark run MODULE` in this folder first; in a test, use the fixture quark_worker"
         )
     return Location(*found)
 
@@ -134,31 +137,40 @@ def of_cluster(cluster: str) -> Optional[_quark.Jobs]:
     if framework is not None:
         url, name = framework.location() if framework.variables() else (None, None)
     else:
-        url, name = _quark.variable("QUARK_STORAGE"), _quark.variable("QUARK_CLUSTER")
+        url, name = configuration.value("storage"), configuration.value("cluster")
     is_usable = url is not None and not url.startswith("memory:") and (name or cluster) == cluster
     return Location(str(url), cluster).jobs() if is_usable else None
 
 
-def _of_silos(task: str) -> Optional[tuple[str, str]]:
+def _of_settings(task: str) -> Optional[tuple[str, str]]:
     silos = {native: location for native, location in list(process.stores.items()) if native.is_running}
+    # A thread that a test has begun does not know of the test's cluster.
+    is_in_test = any(stand_in.store_of(native.network) for native in silos)
+    chosen = _of_silos(task, silos) if is_in_test else configuration.resolve("storage", lambda: _of_silos(task, silos))
+    if chosen is None or chosen.reason == _SILO:
+        return next(iter(silos.values()), None)
+    found = chosen.value, configuration.cluster()
+    if found in silos.values():
+        return found
+    if chosen.value.startswith("memory:"):
+        raise InvalidArgumentError(
+            f"{chosen.reason}={chosen.value!r}: is within one process, and this one runs no silo"
+        )
+    if any(task in process.types.get(native, ()) for native in silos):
+        text = "%s is started in the store of %s, but this process runs it with another storage or cluster"
+        warn_once(f"other store of {task}", text, task, chosen.reason)
+    _compare_once(*found, chosen.reason)
+    return found
+
+
+def _of_silos(task: str, silos: "dict[_quark.SiloOrClient, tuple[str, str]]") -> Optional[Choice]:
     found = set(silos.values())
     if len(found) > 1:
         problem = "the silos of this process have different stores or clusters"
         raise InvalidArgumentError(f"{task} cannot be started from here: {problem}; start it within an actor or a task")
     if found and not any(task in process.types.get(native, ()) for native in silos):
-        _compare_once(*next(iter(found)), f"the store of this process's silo, which does not run {task}")
-    return next(iter(found), None)
-
-
-def _of_variables() -> Optional[tuple[str, str]]:
-    url = _quark.variable("QUARK_STORAGE")
-    if url is not None and url.startswith("memory:"):
-        raise InvalidArgumentError(f"QUARK_STORAGE={url!r}: is within one process, and this one runs no silo")
-    if url is None:
-        return None
-    found = url, _quark.variable("QUARK_CLUSTER") or "quark"
-    _compare_once(*found, "QUARK_STORAGE")
-    return found
+        _compare_once(*next(iter(found)), f"{_SILO}, which does not run {task}")
+    return next((Choice(url, _SILO) for url, _ in found), None)
 
 
 def _compare_with_folder(url: str, cluster: str, origin: str) -> None:
@@ -181,7 +193,7 @@ def _of_folder() -> Optional[tuple[str, str]]:
         return None
     if not runs:
         _warn_of_no_worker(url.removeprefix("sqlite:"))
-    cluster = _quark.variable("QUARK_CLUSTER") or next((run.cluster for run in runs), "quark")
+    cluster = configuration.value("cluster") or next((run.cluster for run in runs), "quark")
     return "sqlite:" + os.path.abspath(url.removeprefix("sqlite:")), cluster
 
 

@@ -9,6 +9,7 @@ from .._actors import messages
 from .._workflows.jobs import check_is_job
 from .._actors.proxies import Terms, Unconnected, target_of
 from .._workflows.step_levels import running_job, running_task
+from .._runtime import configuration
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.properties import cached_property
 from .._runtime.requests import current, running_cluster
@@ -77,7 +78,7 @@ class Message:
         return hints.statement(self._cluster_name(cluster), self.letter.actor_type if self.is_task else None)
 
     def _cluster_name(self, cluster: Optional[str]) -> str:
-        return self._cluster or running_cluster() or cluster or _quark.variable("QUARK_CLUSTER") or "quark"
+        return self._cluster or running_cluster() or cluster or configuration.cluster()
 
     def _statement(self, letter: messages.Letter, cluster: Optional[str]) -> Statement:
         cluster = self._cluster_name(cluster)

@@ -2,7 +2,7 @@
 
 from typing import Any, Optional
 
-from .. import _quark
+from .._runtime import configuration
 from .._runtime.logging import logger
 from .._runtime.requests import running_cluster
 from .._silo import stores
@@ -62,7 +62,7 @@ def for_connection(to: Any, name: str, value: object, key: Optional[str]) -> tup
     """Returns a signal for a transaction that the application holds itself, and the name of its cluster."""
     receiver = to._quark_receiver(name) if hasattr(to, "_quark_receiver") else Receiver.of_job(job_id_of("to", to))
     signal = Signal(receiver, name, value, key, lambda: stores.location(receiver.actor_type).jobs())
-    return signal, running_cluster() or _quark.variable("QUARK_CLUSTER") or "quark"
+    return signal, running_cluster() or configuration.cluster()
 
 
 def warn_unless(is_found: bool, job: str, name: str) -> None:

@@ -13,6 +13,7 @@ from typing import Any, Optional, Union
 from .. import _quark
 from .._actors.base import Actor
 from .._actors.proxies import Startable, id_text
+from .._runtime import configuration
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import has_running_loop
 from .._silo import stores
@@ -51,7 +52,7 @@ class Admin:
     """
 
     def __init__(self, storage: Optional[str] = None, cluster: Optional[str] = None) -> None:
-        found = stores.location("Admin") if storage is None else (storage, _quark.variable("QUARK_CLUSTER") or "quark")
+        found = stores.location("Admin") if storage is None else (storage, configuration.cluster())
         if not isinstance(found[0], str):
             raise TypeError(f"storage={shortened(storage)}: must be the URL of a store")
         scheme, _, path = found[0].partition(":")

@@ -1,4 +1,4 @@
-"""The options of silos and clients, from the setting ``QUARK``, the environment and ``DATABASES``, in this order."""
+"""The options of silos and clients, from ``quark.configure``, the setting ``QUARK``, the environment and ``DATABASES``, in this order."""
 
 import inspect
 import os
@@ -10,13 +10,14 @@ from django import conf
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections
 
-from .._quark import variable
+from .._runtime import configuration
 from .._runtime.errors import NoSiloError
 from .._silo import local_cluster
 from .._silo.base import ClientBase, SiloBase
 from .._silo.environment import is_server
 
-_NAMES = {"database", "connections", *inspect.signature(SiloBase).parameters} - {"actors", "tasks"}
+_OF_PROJECT = ("database", "connections", "eager")
+_NAMES = {*_OF_PROJECT, *inspect.signature(SiloBase).parameters} - {"actors", "tasks"}
 _OF_COMMANDS = "silo_id membership cluster storage listen advertise http allow_plaintext tls_authority tls_certificate tls_key".split()
 #: Three such workers and their silos leave a third of PostgreSQL's 100 connections to the web servers.
 _CONNECTIONS = 16
@@ -34,25 +35,36 @@ def database() -> str:
 
 def cluster() -> str:
     """Returns the name of the cluster."""
-    return _given().get("cluster") or variable("QUARK_CLUSTER") or "quark"
+    return _named("cluster") or "quark"
+
+
+def is_eager() -> bool:
+    eager = _given().get("eager", False)
+    if not isinstance(eager, bool):
+        raise ImproperlyConfigured(f"QUARK['eager']={eager!r}: must be True or False")
+    return eager
 
 
 def own_options() -> Dict[str, Any]:
     """Returns the options of a silo that the setting has."""
     most_connections(database())
-    return {name: value for name, value in _given().items() if name not in ("database", "connections")}
+    return {name: value for name, value in _given().items() if name not in _OF_PROJECT}
 
 
 def variables() -> Dict[str, str]:
     """Returns the options that commands take from variables, so that their arguments come first, and each worker gets its own."""
-    found = {**_given(), "membership": membership(), "storage": _given().get("storage") or storage()}
+    found = {**_given(), "membership": membership(), "storage": _named("storage") or storage()}
+    if "cluster" in found:
+        found["cluster"] = cluster()
     if "tls" in found:
         found.update({f"tls_{name}": getattr(found["tls"], name, None) for name in ("authority", "certificate", "key")})
     return {name: str(found[name]) for name in _OF_COMMANDS if isinstance(found.get(name), (str, bool, os.PathLike))}
 
 
 def _named(name: str) -> Any:
-    return _given().get(name) or variable(f"QUARK_{name.upper()}")
+    given = _given().get(name)
+    chosen = configuration.resolve(name, lambda: configuration.Choice(given, "QUARK") if given else None)
+    return chosen and chosen.value
 
 
 def storage() -> str:
@@ -75,7 +87,7 @@ def membership() -> Optional[str]:
     """Returns its URL; None for the cluster that ``manage.py quark`` forms in its folder."""
     if _named("membership") or connections[database()].vendor == "postgresql":
         return str(_named("membership") or _database_url("membership"))
-    return storage() if is_server(_given().get("storage") or storage()) else None
+    return storage() if is_server(_named("storage") or storage()) else None
 
 
 def has_one_transaction() -> bool:
@@ -104,7 +116,7 @@ def client_options() -> Dict[str, Any]:
     names = inspect.signature(ClientBase).parameters.keys() - {"http"}
     if (url := membership()) is None and not local_cluster.runs():
         raise NoSiloError("no `manage.py quark` runs in this folder; for one elsewhere, set QUARK['membership']")
-    return {**{name: value for name, value in _given().items() if name in names}, "membership": url or local_cluster.membership(local_cluster.runs())}
+    return {**{name: value for name, value in _given().items() if name in names}, "cluster": cluster(), "membership": url or local_cluster.membership(local_cluster.runs())}
 
 
 def _given() -> Mapping[str, Any]:
@@ -112,7 +124,7 @@ def _given() -> Mapping[str, Any]:
     if not isinstance(given, Mapping):
         raise ImproperlyConfigured(f"QUARK: must be a dict, not {type(given).__name__}")
     for name in given.keys() - _NAMES:
-        raise ImproperlyConfigured(f"QUARK[{name!r}]: is unknown; QUARK takes `database`, `connections`, and the options of quark.Silo except `actors` and `tasks`")
+        raise ImproperlyConfigured(f"QUARK[{name!r}]: is unknown; QUARK takes `database`, `connections`, `eager`, and the options of quark.Silo except `actors` and `tasks`")
     return given
 
 

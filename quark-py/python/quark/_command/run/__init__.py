@@ -23,7 +23,7 @@ Runs a silo with the tasks and actors of a program until Ctrl-C or SIGTERM, then
   quark run shop:Cart       one class or task; the name may also be that of a functools.partial, or of a list
   quark run shop:lifespan   what a function with @contextlib.asynccontextmanager yields; it ends after the silo
 
-Settings come from the options and the variables of Silo.from_env, which the program may set. Without any, the store is
+Settings come from the options, quark.configure, and the variables of Silo.from_env. Without any, the store is
 .quark/states.db, and other programs in this folder find it. With tasks, a store in PostgreSQL or Redis is also the membership,
 unless that is given. With several workers, SIGHUP restarts one after the other."""
 
@@ -56,7 +56,9 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     ):
         sub.add_argument(option, metavar=value, dest=name, default=variable(f"QUARK_{name.upper()}"), help=text)
     add_cluster(sub)
-    sub.set_defaults(cluster=variable("QUARK_CLUSTER") or _Default("quark"))
+    sub.set_defaults(cluster=_Default(variable("QUARK_CLUSTER") or "quark"))
+    if (storage := variable("QUARK_STORAGE")) is not None:
+        sub.set_defaults(storage=_Default(storage))
 
 
 def _size(text: str) -> int:
@@ -84,11 +86,12 @@ def run(options: Options) -> int:
     shared = {name: value for name in _SETTINGS if (value := getattr(options, name)) is not None and not isinstance(value, _Default)}
     if options.allow_plaintext:
         shared["allow_plaintext"] = "true"
-    for name in shared.keys() & NAMES:
+    given = sorted(shared.keys() & NAMES)
+    for name in given:
         environment.provide(name, shared.pop(name), f"--{name}")
     is_supervised = options.reload or options.workers > 1
     with contextlib.ExitStack() as stack:
-        launch = Launch(environment.origins, [], "" if "silo_id" in shared else new_silo_id())
+        launch = Launch(environment.origins, [], "" if "silo_id" in shared else new_silo_id(), options=given)
         if options.membership is None and local_cluster.can_be_joined():
             launch = launch._replace(ports=stack.enter_context(local_cluster.joined(options.cluster, options.workers, options.storage)))
             shared.setdefault("silo_id", f"local-{launch.ports[0]}")

@@ -6,6 +6,7 @@ import importlib
 import inspect
 import logging
 import os
+import pkgutil
 import sys
 from types import ModuleType
 from typing import Any, Callable, Dict, List, Mapping, Sequence
@@ -34,7 +35,7 @@ class Program:
         self._lifespans: Dict[str, Callable[[], Any]] = {}
         for target in targets:
             place, colon, name = target.partition(":")
-            module = _import(place)
+            module = import_module(place)
             if colon and _is_lifespan(getattr(module, name, None)):
                 self._lifespans[target] = getattr(module, name)
             else:
@@ -114,7 +115,8 @@ def _refused(problem: str) -> UsageError:
     return UsageError(output.printable(problem), "quark run")
 
 
-def _import(place: str) -> ModuleType:
+def import_module(place: str) -> ModuleType:
+    """Takes the name of a module, or the path of its file."""
     is_path = place.endswith(".py") or os.sep in place
     name = place
     if is_path:
@@ -187,9 +189,17 @@ def _own(module: ModuleType) -> List[Any]:
     own = defined(module)
     if not own:
         imported = [f"{kind.__module__}:{kind.__name__}" for kind in _classes(module)]
-        hint = f"; to run those that it imports: quark run {' '.join(imported)}" if imported else ""
+        hint = f"; to run those that it imports: quark run {' '.join(imported)}" if imported else _hint_at_submodules(module)
         raise _refused(f"{module.__name__} defines no task, and no subclass of quark.Actor with a public method{hint}")
     return _with_handlers(own)
+
+
+def _hint_at_submodules(package: ModuleType) -> str:
+    inner = [found.name for found in pkgutil.iter_modules(getattr(package, "__path__", []))]
+    usual = [f"{package.__name__}.{name}" for name in inner if name in ("tasks", "jobs", "workflows", "actors")]
+    if usual:
+        return f"; try: quark run {' '.join(usual)}"
+    return f"; name the module that has them, as in {package.__name__}.{inner[-1]}" if inner else ""
 
 
 def _named(module: ModuleType, name: str) -> List[Any]:

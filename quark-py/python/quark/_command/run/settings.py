@@ -1,21 +1,23 @@
 """Chooses the store, the membership and the cluster of a worker, after its import and the start of its lifespans.
 
-1. The first that names a setting decides: a lifespan, a variable that the program has set, an option, a variable
-   of the environment, a framework.
+1. `configuration.resolve` decides. Without ``quark.configure``, the order is: a lifespan, a variable that the program
+   has set, an option, a variable of the environment, a framework.
 2. Defaults come last, so they are no variables yet during the import. A program may then name its own, as
    ``load_dotenv`` does.
 3. The exception is a default store that holds states or open jobs. It stays in use, unless the program overwrites
-   the variable.
+   the variable, or names a store in code.
 4. The default membership follows from the chosen store, because workers that share jobs must know of each other.
 """
 
 import contextlib
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple, Optional
 
 from ... import _quark
 from ..._fence import environ
+from ..._runtime import configuration
+from ..._runtime.configuration import CONFIGURE, Choice
 from ..._runtime.errors import QuarkError
 from ..._silo import environment, local_cluster, stores
 from ..._silo.environment import is_server
@@ -38,11 +40,8 @@ class Launch(NamedTuple):
     other_id: str
     #: The position of this worker among those of the command.
     position: int = 0
-
-
-class _Choice(NamedTuple):
-    value: Any
-    reason: str
+    #: Those of `NAMES` that the command was given.
+    options: Sequence[str] = ()
 
 
 class Settings:
@@ -50,6 +49,7 @@ class Settings:
 
     def __init__(self, launch: Launch, warns: bool) -> None:
         self._launch, self._warns = launch, warns
+        configuration.begin_worker(launch.options)
         self._folder = local_cluster.FOLDER.absolute()  # The program may leave it.
         self._defaults = {"cluster": "quark"} if _variable("cluster") is None else {}
         if launch.ports:
@@ -62,7 +62,7 @@ class Settings:
         self._before = {name: _variable(name) for name in (*NAMES, "silo_id")}
         self._sought: set[str] = set()
         self._framework: dict[str, str] = {}
-        self._choices: dict[str, _Choice] = {}
+        self._choices: dict[str, Choice] = {}
 
     @contextlib.contextmanager
     def loading(self) -> Iterator[None]:
@@ -76,17 +76,17 @@ class Settings:
         self._framework = self._of_web_app() if options["tasks"] else {}
         storage = self._named("storage", options) or self._of_framework("storage")
         membership = self._named("membership", options)
-        if storage is not None and storage.reason == _FRAMEWORK:
+        if storage is not None and storage.reason in (_FRAMEWORK, CONFIGURE):
             membership = membership or self._of_framework("membership")
-        cluster = self._named("cluster", options) or self._of_framework("cluster") or _Choice("quark", _DEFAULT)
-        storage = storage or _Choice(self._defaults.get("storage"), _DEFAULT)
+        cluster = self._named("cluster", options) or self._of_framework("cluster") or Choice("quark", _DEFAULT)
+        storage = storage or Choice(self._defaults.get("storage"), _DEFAULT)
         if isinstance(storage.value, str):
             _quark.storage_text(storage.value)  # Refuses a wrong URL before anything follows from it.
         if membership is None and is_server(storage.value) and (options["tasks"] or not self._launch.ports):
-            membership = _Choice(storage.value, "the default with such a store")
+            membership = Choice(storage.value, "the default with such a store")
         chosen: dict[str, Any] = {}
         if membership is None:
-            membership = _Choice(self._join_folder(storage.value, cluster.value, stack), _DEFAULT)
+            membership = Choice(self._join_folder(storage.value, cluster.value, stack), _DEFAULT)
         elif self._launch.ports:
             elsewhere = local_cluster.Run(cluster.value, [], local_cluster.file_url(storage.value))
             local_cluster.amend(self._folder, self._launch.ports, elsewhere)
@@ -101,6 +101,7 @@ class Settings:
         )
         _export(chosen)
         environment.defaults.update({name: one.value for name, one in choices.items() if isinstance(one.value, str)})
+        configuration.keep_for_worker(environment.defaults)
         return {**chosen, **options, **{name: one.value for name, one in choices.items() if one.value is not None}}
 
     def _of_web_app(self) -> dict[str, str]:
@@ -114,20 +115,20 @@ class Settings:
         finally:
             _export(hidden)
 
-    def _named(self, name: str, options: dict[str, Any]) -> Optional[_Choice]:
-        value, variable = _variable(name), f"QUARK_{name.upper()}"
-        if name in options:
-            return _Choice(options[name], "a lifespan")
-        if value is not None and value != self._before[name]:
-            return _Choice(value, f"{variable}, as the program has set it")
-        return (
-            None
-            if value is None or name in self._defaults
-            else _Choice(value, self._launch.origins.get(name, variable))
-        )
+    def _named(self, name: str, options: dict[str, Any]) -> Optional[Choice]:
+        chosen = configuration.resolve(name, lambda: Choice(options[name], "a lifespan") if name in options else None)
+        if chosen is None:
+            return None
+        if chosen.reason != f"QUARK_{name.upper()}":
+            if options.get(name, chosen.value) != chosen.value and self._warns:
+                log.warning("the %s that a lifespan yields is not used, because %s names one", name, chosen.reason)
+            return chosen
+        if chosen.value != self._before[name]:
+            return Choice(chosen.value, f"{chosen.reason}, as the program has set it")
+        return None if name in self._defaults else Choice(chosen.value, self._launch.origins.get(name, chosen.reason))
 
-    def _of_framework(self, name: str) -> Optional[_Choice]:
-        return _Choice(self._framework[name], _FRAMEWORK) if name in self._framework and not self._keeps_file else None
+    def _of_framework(self, name: str) -> Optional[Choice]:
+        return Choice(self._framework[name], _FRAMEWORK) if name in self._framework and not self._keeps_file else None
 
     def _local_membership(self, others: list[local_cluster.Run]) -> str:
         return local_cluster.membership(others, self._launch.ports[self._launch.position])
@@ -180,7 +181,7 @@ class Settings:
         if self._warns:
             self._warn(storage, cluster.value, self._framework)
 
-    def _warn(self, storage: _Choice, cluster: str, framework: dict[str, str]) -> None:
+    def _warn(self, storage: Choice, cluster: str, framework: dict[str, str]) -> None:
         file, way_out = (
             local_cluster.DEFAULT_STORAGE.removeprefix("sqlite:"),
             "move them with `quark state export` and `import`, or delete the file",
@@ -195,6 +196,12 @@ class Settings:
                     "Tasks that are started in another store do not run here; --storage URL changes to that store now"
                 )
                 log.warning(text, file, " and ".join(sought) or "its store", way_out)
+        elif self._keeps_file and storage.value == local_cluster.DEFAULT_STORAGE:
+            text = (
+                "%s holds states or open jobs, so this worker has set QUARK_STORAGE to it, and %s names it too. "
+                "If your settings have another store, its tasks do not run here; %s"
+            )
+            log.warning(text, file, storage.reason, way_out)
         elif "storage" in self._defaults and not local_cluster.is_same(storage.value, local_cluster.DEFAULT_STORAGE):
             if self._keeps_file or _holds_work(cluster):
                 log.warning("%s holds states or open jobs, which this silo does not see; %s", file, way_out)

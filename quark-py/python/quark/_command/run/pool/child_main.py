@@ -15,7 +15,7 @@ from typing import IO, Any, Callable, NamedTuple, NoReturn, Optional
 
 from ...._host.lifecycle import Runner
 from ...._host.registration import runners_of_tasks
-from ...._runtime import process, requests
+from ...._runtime import configuration, process, requests
 from ...._runtime.around import Surroundings
 from ...._silo import environment, stores
 from .. import discovery, logs, processes
@@ -89,9 +89,11 @@ def _run(load: Callable[[], discovery.Program], queues: list[str], sockets: list
         welcome = link.welcome()
         os.environ.update(welcome.variables)
         environment.defaults.update(welcome.defaults)
+        configuration.begin_worker(())
         if welcome.store is not None:
             process.stores[welcome.silo] = welcome.store
         program = load()
+        configuration.keep_for_worker(welcome.defaults)
         if stores.framework is not None:
             stores.framework.end_queries_with_process()
         with _Silo(welcome, program, queues) as silo:

@@ -1,0 +1,96 @@
+"""What ``quark.configure`` has set, and the order in which every kind of process chooses its store and its cluster.
+
+1. The store of a test, and within a job that of its worker, come before all settings.
+2. A value of ``configure`` comes next. Only an option of the command overrides it.
+3. Then comes what the program names in another way: a lifespan, Django's ``QUARK``, or a silo of the process.
+4. Then comes the variable, and last the default of the kind of process.
+"""
+
+import os
+from collections.abc import Iterable, Mapping
+from typing import Any, Callable, NamedTuple, Optional
+
+from .. import _quark
+from .logging import warn_once
+
+CONFIGURE = "quark.configure"
+_WORKER = "the worker"
+
+
+class Choice(NamedTuple):
+    """The value of a setting, and where it comes from."""
+
+    value: Any
+    reason: str
+
+
+_configured: dict[str, Any] = {}
+#: The options of a worker's command, and from its start on, all that it has chosen.
+_overrides: dict[str, Choice] = {}
+_is_worker = False
+#: Says whether the settings of a framework have ``eager``.
+is_eager_by_default: Callable[[], bool] = lambda: False  # noqa: E731
+
+
+def update(values: Mapping[str, Any]) -> None:
+    """Takes checked arguments of ``configure``. None removes a setting."""
+    _configured.update(values)
+    for name, chosen in _overrides.items():
+        if chosen.reason == _WORKER and values.get(name) not in (None, chosen.value):
+            text = "quark.configure(%s=…) comes too late for this worker; call it while the tasks are imported"
+            warn_once(f"late {name}", text, name)
+
+
+def resolve(name: str, of_program: Callable[[], Optional[Choice]] = lambda: None) -> Optional[Choice]:
+    """Chooses ``storage``, ``cluster`` or ``membership``. Returns None if the default applies."""
+    if _configured.get(name) is not None:
+        return _overrides.get(name) or Choice(_configured[name], CONFIGURE)
+    return of_program() or _of_variable(name)
+
+
+def _of_variable(name: str) -> Optional[Choice]:
+    variable = f"QUARK_{name.upper()}"
+    found = _quark.variable(variable)
+    return None if found is None else Choice(found, variable)
+
+
+def value(name: str) -> Optional[str]:
+    """Returns a setting of a program that has no other way to name it."""
+    chosen = resolve(name)
+    return None if chosen is None else str(chosen.value)
+
+
+def cluster() -> str:
+    return value("cluster") or "quark"
+
+
+def begin_worker(options: Iterable[str]) -> None:
+    """Precedes a worker's import. Its command has put the values of these options into their variables."""
+    global _is_worker
+    _is_worker = True
+    _overrides.update({name: Choice(found.value, f"--{name}") for name in options if (found := _of_variable(name))})
+
+
+def keep_for_worker(chosen: Mapping[str, str]) -> None:
+    """Has all threads use the settings with which their worker runs."""
+    _overrides.update({name: Choice(one, _WORKER) for name, one in chosen.items() if name not in _overrides})
+
+
+def has_eager_setting() -> bool:
+    given = _configured.get("eager")
+    return is_eager_by_default() if given is None else bool(given)
+
+
+def is_eager() -> bool:
+    """Returns whether starts run at once. Those of a worker never do."""
+    return not _is_worker and has_eager_setting()
+
+
+def check_slashes(url: str) -> None:
+    """Warns of a path that SQLAlchemy would take as relative, unless it is plainly meant as absolute."""
+    relative = url.removeprefix("sqlite:///")
+    if relative != url and not relative.startswith("/"):
+        folder = os.path.dirname(path := os.path.normpath(f"/{relative}"))
+        if folder == "/" or not os.path.isdir(folder) or os.path.exists(relative) and os.getcwd() != "/":
+            text = "the store %s is the file %s, unlike in SQLAlchemy; write sqlite:%s for one in this folder"
+            warn_once(url, text, url, path, relative)
