@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use crate::process::{Failure, Result};
+use crate::process::{self, Failure, Result};
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>> {
     fs::read(path).map_err(|e| at(path, &e))
@@ -45,6 +45,11 @@ pub(crate) fn below(folder: &Path) -> Result<Vec<PathBuf>> {
     }
     found.sort();
     Ok(found)
+}
+
+/// Returns the pages and pictures of the manual, as sorted paths from the root of the repository.
+pub(crate) fn of_the_manual() -> Result<Vec<String>> {
+    Ok(below(&process::root().join("docs"))?.iter().map(|file| process::relative(file)).collect())
 }
 
 fn at(path: &Path, error: &std::io::Error) -> Failure {
