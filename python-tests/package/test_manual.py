@@ -392,7 +392,7 @@ def test_the_links_of_a_page_lead_somewhere(page: str) -> None:
 def test_each_complete_program_is_marked_to_be_run(page: str) -> None:
     for before, code in re.findall(r"^(.*)\n```\w*\n((?s:.*?))^```$", text_of(page), re.MULTILINE):
         is_complete = re.search(r"^( *asyncio\.run\(|(async )?fn main\(|int main\(|if __name__ )", code, re.MULTILINE)
-        assert not is_complete or before.startswith(("<!-- run: ", "<!-- step: ")), f"{page}:\n{code}"
+        assert not is_complete or before.startswith(("<!-- run: ", "<!-- continued ", "<!-- step: ")), f"{page}:\n{code}"
 
 
 def test_the_index_has_every_page() -> None:

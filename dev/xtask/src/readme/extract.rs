@@ -4,6 +4,9 @@
 //! Only the language is required. If the next mark is `<!-- output -->`, the block after it is the
 //! expected output, in which three dots match any text.
 //!
+//! The mark `<!-- continued -->` adds its block to the example before it. So a page can build up one program, which
+//! starts only once.
+//!
 //! The language `file` saves a Python program for the `console` blocks of its page. In those blocks, lines that
 //! begin with `$ ` are commands and the rest is expected output.
 
@@ -62,6 +65,13 @@ pub(crate) fn examples(text: &str) -> Result<Vec<Example>> {
             }
             found.last_mut().expect("an example came before").output = Some(output);
             output_may_follow = false;
+        } else if mark == "continued" {
+            let (_, code) = next_block(&mut lines, number)?;
+            let open = found.last_mut().filter(|example| example.output.is_none());
+            let example =
+                open.ok_or_else(|| problem(number, "no example without an output comes before it"))?;
+            example.code.push('\n');
+            example.code += &code;
         } else if let Some(words) = mark.strip_prefix("run:") {
             let mut example = marked(words, number, found.len() + 1)?;
             (example.line, example.code) = next_block(&mut lines, number)?;
@@ -244,6 +254,17 @@ hello
         let all = examples(text).unwrap();
         assert_eq!(all[0].output, None);
         assert_eq!(all[1].output.as_deref(), Some("c\n"));
+    }
+
+    #[test]
+    fn a_continued_block_joins_the_example_before_it() {
+        let more = "<!-- continued -->\n```\nb\n```\n";
+        assert_eq!(only(&format!("<!-- run: pytest -->\n```\na\n```\ntext\n{more}")).code, "a\n\nb\n");
+        assert!(complaint(more).contains("line 1: no example"));
+        assert!(
+            complaint(&format!("<!-- run: console -->\n```\n$ a\n```\n{more}"))
+                .contains("line 5: no example")
+        );
     }
 
     #[test]
