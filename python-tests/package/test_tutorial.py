@@ -1,4 +1,4 @@
-"""Follows the README's first task, docs/tutorial.md and docs/frameworks/flask.md as a reader does: in one shell, in an empty folder, with the installed package.
+"""Follows the README's first task, docs/tutorial.md and other pages as a reader does: in one shell, in an empty folder, with the installed package.
 
 A comment before each block says what the reader does. ``<!-- step: file NAME -->`` saves it, and ``append NAME`` adds it to
 that file. ``<!-- step: console -->`` types its commands, whose output must follow; three dots stand for any text. ``console soon``
@@ -164,7 +164,7 @@ def steps_of(page: str) -> List[Tuple[str, str, str]]:
 
 
 @pytest.mark.one_python
-@pytest.mark.parametrize("page", ["README.md", "docs/frameworks/flask.md"])
+@pytest.mark.parametrize("page", ["README.md", "docs/tasks/start.md", "docs/tasks/workers.md", "docs/frameworks/flask.md"])
 def test_each_step_of_another_page_prints_what_that_shows(folder: Path, page: str) -> None:
     steps = [step for step in steps_of(page) if step[0] != "cell"]
     assert steps
