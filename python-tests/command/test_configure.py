@@ -29,6 +29,8 @@ def test_all_processes_prefer_it_to_the_variables(folder):
         assert web_app(folder, IGNORED).stdout.split() == ["imported", str(worker.process.pid)]
         assert json.loads(run("status", "--json", "--app", "app:app", env=IGNORED).stdout)["cluster"] == "shop"
     assert "done" in run("jobs", "list", "pid", "--status", "done", "--app", "app", env=IGNORED).stdout
+    assert web_app(folder, IGNORED, "app.pid.start()").returncode == 0
+    assert "1 job of pid waits" in run("status", "--app", "app", env=IGNORED).stdout
     assert not (folder / "ignored.db").exists()
 
 

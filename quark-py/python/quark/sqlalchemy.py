@@ -1,6 +1,7 @@
-"""One transaction with your own tables, for SQLAlchemy 2. The silos' ``storage`` must be the same database.
+"""One transaction with your own tables, for SQLAlchemy 2, where the store is the same database of PostgreSQL.
 
 :func:`enqueue`, :func:`start` and :func:`signal` send work from your transaction. :func:`atomic` makes your SQL part of a turn.
+With another database, such as SQLite in development, the work is stored just after the commit.
 """
 
 import contextlib
@@ -12,13 +13,17 @@ from sqlalchemy import Connection, Engine, event, literal_column, select, text
 from sqlalchemy import inspect as inspect_mapped
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
+from . import _sqlalchemy_commits as commits
+from ._runtime import configuration
 from ._runtime.logging import warn_once
 from ._runtime.errors import InvalidArgumentError
 from ._sql import stand_in, turns, writes
 from ._sql.outbox import Message, without_transaction
+from ._sql.signals import Signal
 from ._sql.statements import Statement
 from ._sql.turns import Function
 from ._tasks import signalling
+from ._tasks.pending import Pending
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
@@ -70,7 +75,9 @@ def signal(session: Any, to: object, name: str, value: object = True, *, idempot
 
     ``to`` is a task with an id, a handle, or the id of a job. Returns whether there is such a job that has not ended.
     """
-    return _send(session, *signalling.for_connection(to, name, value, idempotency_key))
+    sent, cluster = signalling.for_connection(to, name, value, idempotency_key)
+    session = _unscoped(session)
+    return (_signal if isinstance(session, (Session, Connection)) else _signal_async)(session, sent, cluster)
 
 
 def atomic(sessions: Any) -> Callable[[Function], Function]:
@@ -79,7 +86,7 @@ def atomic(sessions: Any) -> Callable[[Function], Function]:
     A ``def`` method needs a ``sessionmaker``, an ``async def`` one an ``async_sessionmaker``. For one that the actor has as a
     dependency, give a function: ``@quark.sqlalchemy.atomic(lambda self: self.sessions)``.
     """
-    return turns.decorator("sessions", turns.Source(sessions, _begin, _begin_async))
+    return turns.decorator("sessions", turns.Source(sessions, _begin, _begin_async, can_join=_can_join))
 
 
 def session() -> Any:
@@ -87,21 +94,80 @@ def session() -> Any:
     return turns.given_by(_begin, "quark.sqlalchemy.session")
 
 
-def _send(session: Any, message: Any, *cluster: str) -> Any:
-    if isinstance(session, (Session, scoped_session, Connection)):
-        return message.send(functools.partial(_execute, session), *cluster)
-    session = session() if type(session).__name__ == "async_scoped_session" else session
-    if not inspect.iscoroutinefunction(getattr(session, "run_sync", None)):
+def _unscoped(session: Any) -> Any:
+    """Returns a session or a connection, blocking or not."""
+    session = session() if isinstance(session, scoped_session) or type(session).__name__ == "async_scoped_session" else session
+    if not isinstance(session, (Session, Connection)) and not inspect.iscoroutinefunction(getattr(session, "run_sync", None)):
         raise TypeError(f"session: must be a session or a connection of SQLAlchemy, not {type(session).__name__}")
-    return message.send_async(functools.partial(session.run_sync, _execute), *cluster)
+    return session
+
+
+def _send(session: Any, message: Message) -> Any:
+    session = _unscoped(session)
+    return _send_blocking(session, message) if isinstance(session, (Session, Connection)) else session.run_sync(_send_blocking, message)
+
+
+def _send_blocking(session: Any, message: Message) -> Any:
+    if (pending := _pending(session)) is not None:
+        return pending.add_message(message)
+    job = message.send_in_sql(functools.partial(_execute, session), None)
+    commits.hint_after_commit(_connection_of(session), message)
+    return job
+
+
+def _signal(session: Any, signal: Signal, cluster: str) -> bool:
+    if (pending := _pending(session)) is not None:
+        return pending.add_signal(signal, signal.find(False, pending.started()))
+    return signal.send(functools.partial(_execute, session), cluster)
+
+
+async def _signal_async(session: Any, signal: Signal, cluster: str) -> bool:
+    pending: Optional[Pending] = await session.run_sync(_pending)
+    if pending is not None:
+        return pending.add_signal(signal, await signal.find(True, pending.started()))
+    return await signal.send_async(functools.partial(session.run_sync, _execute), cluster)
+
+
+def _pending(session: Any) -> Optional[Pending]:
+    """Returns what keeps the requests of the transaction; None if they are stored in it."""
+    if stand_in.current() is not None:
+        return commits.pending_of(session, None)
+    if _has_store(connection := _connection_of(session)):
+        return None
+    _check_has_transaction(connection)
+    # A session that has joined the transaction of a connection commits only with that. `eager` is for tests, whose one never does.
+    is_joined = isinstance(getattr(session, "bind", None), Connection) and not configuration.is_eager()
+    return commits.pending_of(connection if is_joined else session, connection)
+
+
+def _connection_of(session: Any) -> Connection:
+    connection: Connection = session if isinstance(session, Connection) else session.connection()
+    return connection
+
+
+def _has_store(bind: Any) -> bool:
+    """Returns whether the transactions of an engine or a connection reach the store."""
+    return bind.dialect.name == "postgresql" and not configuration.names_store_beside_postgres() and not configuration.is_eager()
+
+
+def _can_join(sessions: Any) -> bool:
+    bind = getattr(sessions, "kw", {}).get("bind")
+    return bind is None or _has_store(bind)
+
+
+def _check_has_transaction(connection: Connection) -> None:
+    driver = connection.connection.driver_connection
+    # An application may have turned the transactions of sqlite3 off, to send BEGIN itself.
+    is_sqlite_without = getattr(driver, "in_transaction", None) is False and getattr(driver, "isolation_level", "") is None
+    if is_sqlite_without or getattr(connection.connection.dbapi_connection, "autocommit", False) is True:
+        raise without_transaction('give the engine another isolation_level than "AUTOCOMMIT"')
 
 
 def _execute(session: Any, statement: Statement) -> Any:
-    connection = session if isinstance(session, Connection) else session.connection()
+    connection = _connection_of(session)
     if connection.dialect.name != "postgresql":
         raise InvalidArgumentError(f"session: must be one of PostgreSQL, not of {connection.dialect.name}")
-    if getattr(connection.connection.dbapi_connection, "autocommit", False):
-        raise without_transaction('give the engine another isolation_level than "AUTOCOMMIT"')
+    _check_has_transaction(connection)
     if not isinstance(session, Connection) and turns.running_transaction() is None:
         _note_engines(session, "quark.sent", {connection.engine})
     values = {f"value{number}": value for number, value in enumerate(statement.values, 1)}
@@ -174,6 +240,11 @@ def _flush_and_execute(session: Session, statement: Statement) -> Any:
     return _execute(session, statement)
 
 
+def _flush_and_send(session: Session, message: Message) -> Any:
+    session.flush()
+    return _send_blocking(session, message)
+
+
 def _check_not_lost(session: Session) -> None:
     """A method that has committed by itself has lost nothing, and a further attempt would write its rows again."""
     if not session.info.get("quark.committed"):
@@ -196,7 +267,8 @@ def _begin(sessions: Any) -> Iterator[turns.Open]:
     with sessions.begin() as taken:
         execute, check = functools.partial(_flush_and_execute, taken), functools.partial(_check_not_lost, taken)
         connection = taken.connection()
-        yield turns.Open(taken, execute, check, taken.begin_nested, connection, raw=connection.connection.dbapi_connection)
+        has_store, raw = _has_store(connection), connection.connection.dbapi_connection if connection.dialect.name == "postgresql" else None
+        yield turns.Open(taken, execute, check, taken.begin_nested, connection, raw=raw, sender=functools.partial(_flush_and_send, taken), has_store=has_store)
 
 
 @contextlib.asynccontextmanager
@@ -207,4 +279,4 @@ async def _begin_async(sessions: Any) -> AsyncIterator[turns.Open]:
     async with sessions.begin() as taken:
         connection = (await taken.connection()).sync_connection
         execute, check = functools.partial(taken.run_sync, _flush_and_execute), functools.partial(taken.run_sync, _check_not_lost)
-        yield turns.Open(taken, execute, check, taken.begin_nested, connection, is_async=True)
+        yield turns.Open(taken, execute, check, taken.begin_nested, connection, is_async=True, sender=functools.partial(taken.run_sync, _flush_and_send), has_store=_has_store(connection))

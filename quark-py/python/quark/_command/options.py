@@ -108,11 +108,11 @@ class Options(argparse.Namespace):
                 return storage
             if storage is not None and local_cluster.file_url(storage):
                 runs = runs or local_cluster.runs_of_file(storage)
-            missing = "--membership URL is missing, and QUARK_MEMBERSHIP is not set"
+            advice = "name the store with --app MODULE or QUARK_STORAGE, or give --membership URL if the workers have one"
             if not runs and local_cluster.all_runs():
-                raise self.refused(f"{missing}; the `quark run` in this folder has one from its program")
+                raise self.refused(f"the `quark run` in this folder has its settings from its program; {advice}")
             if not runs:
-                problem = f"no worker runs in this folder; `quark run MODULE` starts one. For workers elsewhere, {missing}"
+                problem = f"no worker runs in this folder; `quark run MODULE` starts one. For workers elsewhere, {advice}"
                 raise NoCluster(problem, f"quark {self.command}")
             if storage is not None and runs[0].storage and not local_cluster.is_same(storage, runs[0].storage):
                 output.warn(f"the worker in this folder has the store {runs[0].storage}, and not the one that you name")

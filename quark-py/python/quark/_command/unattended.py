@@ -3,6 +3,7 @@
 from typing import Any, Optional
 
 from .. import _quark
+from .._runtime import configuration
 from .._runtime.errors import QuarkError
 from .._silo import environment, local_cluster
 from . import output, stores
@@ -12,10 +13,10 @@ _OPEN = ("queued", "running", "waiting")
 
 
 def adopt_local_store(options: Options) -> bool:
-    """Makes `options` name the SQLite file of this folder or of QUARK_STORAGE, and a cluster without silos. Returns
+    """Makes `options` name the SQLite file of the settings or of this folder, and a cluster without silos. Returns
     whether there is such a file.
     """
-    options.storage = local_cluster.file_url(_quark.variable("QUARK_STORAGE") or local_cluster.storage())
+    options.storage = local_cluster.file_url(configuration.value("storage") or local_cluster.storage())
     options.membership = "memory://nobody"
     return options.storage is not None
 
@@ -40,7 +41,7 @@ def problems(options: Options) -> list[dict[str, Any]]:
 def _storage(options: Options) -> Optional[str]:
     """A database that is the membership is usually the store too."""
     is_database = environment.is_server(options.membership) and not str(options.membership).startswith("gossip:")
-    given = getattr(options, "storage", None) or _quark.variable("QUARK_STORAGE")
+    given = getattr(options, "storage", None) or configuration.value("storage")
     return given or (options.membership if is_database else None)
 
 

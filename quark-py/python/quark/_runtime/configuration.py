@@ -48,6 +48,11 @@ def resolve(name: str, of_program: Callable[[], Optional[Choice]] = lambda: None
     return of_program() or _of_variable(name)
 
 
+def names_store_beside_postgres() -> bool:
+    """Returns whether ``configure`` has chosen a store that no transaction of PostgreSQL reaches."""
+    return _configured.get("storage") is not None and not str(value("storage")).startswith("postgres")
+
+
 def _of_variable(name: str) -> Optional[Choice]:
     variable = f"QUARK_{name.upper()}"
     found = _quark.variable(variable)

@@ -75,13 +75,14 @@ class Message:
 
     def hint(self, cluster: Optional[str]) -> Optional[Statement]:
         """Returns what should follow the commit, if anything."""
-        return hints.statement(self._cluster_name(cluster), self.letter.actor_type if self.is_task else None)
+        return hints.statement(self.cluster_name(cluster), self.letter.actor_type if self.is_task else None)
 
-    def _cluster_name(self, cluster: Optional[str]) -> str:
+    def cluster_name(self, cluster: Optional[str]) -> str:
+        """`cluster` counts if neither the reference nor the running code names one."""
         return self._cluster or running_cluster() or cluster or configuration.cluster()
 
     def _statement(self, letter: messages.Letter, cluster: Optional[str]) -> Statement:
-        cluster = self._cluster_name(cluster)
+        cluster = self.cluster_name(cluster)
         if letter.terms is not None:
             common = (*_values_of(letter.terms), self._key, cluster, bytes(letter.payload), letter.traceparent)
             if letter.terms.is_task:

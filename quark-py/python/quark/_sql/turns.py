@@ -60,6 +60,16 @@ class Open(NamedTuple):
     raw: Any = None
     #: Surrounds a `def` method.
     around: Callable[[], ContextManager[None]] = contextlib.nullcontext
+    #: Takes a message in place of `execute`, and returns what its `send` or `send_async` would.
+    sender: Optional[Callable[[Any], Any]] = None
+    #: False if `execute` cannot reach the store.
+    has_store: bool = True
+
+    def send(self, message: Any) -> Any:
+        """Returns the id of the message's job, or an awaitable of that if the transaction `is_async`."""
+        if self.sender is not None:
+            return self.sender(message)
+        return message.send_async(self.execute) if self.is_async else message.send(self.execute)
 
 
 class Source(NamedTuple):
@@ -72,7 +82,7 @@ class Source(NamedTuple):
     #: In place of `begin` on a thread of the application.
     begin_plain: Optional[Callable[[Any], ContextManager[Open]]] = None
     #: Returns False if the store is elsewhere, so that the transaction commits by itself.
-    can_join: Callable[[], bool] = lambda: True
+    can_join: Callable[[Any], bool] = lambda origin: True
 
 
 @dataclasses.dataclass
@@ -394,7 +404,7 @@ class _Call:
     def _join(self) -> Optional[_quark.Transaction]:
         """Returns None in a test cluster, and with any other store than PostgreSQL, where the transaction commits by itself."""
         try:
-            self._joined = None if stand_in.current() or not self._source.can_join() else self._turn.join_transaction()
+            self._joined = None if stand_in.current() or not self._source.can_join(self._origin) else self._turn.join_transaction()
         except ConflictError as moved:
             raise own(moved)
         return self._joined

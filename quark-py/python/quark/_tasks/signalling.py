@@ -25,7 +25,7 @@ def send(signal: Signal, cluster: str) -> bool:
         found = None if framework is None else framework.signal(signal)
         return bool(signal.send_now(False)) if found is None else found
     # A thread cannot use the connection of an `async def`.
-    if not running.open.is_async and stand_in.current() is None and signal.is_possible(running.open.execute):
+    if not running.open.is_async and _has_store(running) and signal.is_possible(running.open.execute):
         return _hurried(running, signal, signal.send(running.open.execute, cluster))
     stand_in.send_held_in_test()
     return _deferred(running, signal, signal.find(False, running.after_commit.started()))
@@ -40,10 +40,14 @@ async def send_async(signal: Signal, cluster: str) -> bool:
         return bool(await signal.send_now(True)) if found is None else found
     if not running.open.is_async:
         return send(signal, cluster)
-    if stand_in.current() is None and await signal.is_possible(running.open.execute):
+    if _has_store(running) and await signal.is_possible(running.open.execute):
         return _hurried(running, signal, await signal.send_async(running.open.execute, cluster))
     stand_in.send_held_in_test()
     return _deferred(running, signal, await signal.find(True, running.after_commit.started()))
+
+
+def _has_store(running: turns.Running) -> bool:
+    return running.open.has_store and stand_in.current() is None
 
 
 def _hurried(running: turns.Running, signal: Signal, is_found: bool) -> bool:

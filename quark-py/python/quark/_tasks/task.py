@@ -129,7 +129,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
                 problem = f"cannot use the transaction of {running.method}, which is an `async def`, from a thread"
                 raise final(RuntimeError(f"{self.__name__}.start() {problem}; use `await {self.__name__}.astart(…)`"))
             framework = running.open.framework
-            id = framework.send(message) if framework else message.send(running.open.execute)
+            id = framework.send(message) if framework else running.open.send(message)
             running.after_commit.note_start(id)
         elif (framework := stores.sender()) is not None:
             id = framework.send(message)
@@ -150,8 +150,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         """Same as :meth:`start` on an event loop."""
         message, location = self._prepared(values, names)
         if (running := turns.running_transaction()) is not None and running.open.framework is None:
-            execute = running.open.execute
-            id = await message.send_async(execute) if running.open.is_async else message.send(execute)
+            id = await running.open.send(message) if running.open.is_async else running.open.send(message)
             running.after_commit.note_start(id)
         elif (framework := stores.sender()) is not None:
             id = await framework.send_async(message)

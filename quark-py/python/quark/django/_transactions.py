@@ -70,7 +70,7 @@ async def astart(
 
 def atomic(method: Function) -> Function:
     """Runs a ``def`` task, step or method of an actor in ``transaction.atomic()``, in which its outcome is stored too."""
-    source = turns.Source(lambda *actor: _settings.database(), _begin, None, _begin_plain, _settings.has_one_transaction)
+    source = turns.Source(lambda *actor: _settings.database(), _begin, None, _begin_plain, lambda alias: _settings.has_one_transaction())
     return turns.atomic(source, method)
 
 

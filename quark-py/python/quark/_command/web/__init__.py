@@ -6,6 +6,7 @@ import re
 from typing import Optional, Union
 
 from ... import _quark
+from ..._runtime import configuration
 from ..._runtime.errors import QuarkError
 from ...blocking import Client
 from .. import stores
@@ -67,6 +68,6 @@ def _store(options: Options) -> Union[_quark.Store, str]:
     try:
         return stores.opened(options)
     except (UsageError, QuarkError) as error:
-        if given != _quark.variable("QUARK_STORAGE"):
+        if given != configuration.value("storage"):
             raise
         return str(error)
