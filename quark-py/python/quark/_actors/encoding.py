@@ -6,7 +6,7 @@ import inspect
 import re
 import sys
 import typing
-from typing import Any, Callable, Dict, List, Mapping, NamedTuple, Optional, Tuple, cast
+from typing import Any, Callable, Dict, FrozenSet, List, Mapping, NamedTuple, Optional, Sequence, Tuple, cast
 
 import msgspec
 
@@ -21,10 +21,11 @@ from .._values.forms import NOTE, NOTE_BYTES
 from .._values.messages import name_of, problem
 from .._values.messages import shortened as shortened
 from .base import Actor, StateT
-from .functions import Member, functions_of
+from .functions import Member, functions_of, plain_signature
 from .interleaving import Function
 from .parameters import EMPTY as EMPTY
 from .parameters import FURTHER, Decode, Encode, Parameters
+from .supplied import Supplied
 
 
 def cached(function: Function) -> Function:
@@ -69,8 +70,10 @@ class Method:
         try:
             hints = typing.get_type_hints(function, include_extras=True)
         except Exception as error:
-            raise TypeError(f"an annotation cannot be resolved: {error}") from error
-        signature, parameters = inspect.signature(function), []
+            if not self._is_task or not isinstance(error, NameError):
+                raise TypeError(f"an annotation cannot be resolved: {error}") from error
+            hints = self._known_hints(function)
+        signature, parameters = plain_signature(function), []
         for parameter in list(signature.parameters.values())[self.member.takes_self :]:
             if parameter.kind in FURTHER and not self._is_task:
                 is_wrapper = "<locals>" in function.__qualname__ and function.__name__ != self.name
@@ -83,6 +86,19 @@ class Method:
             parameters.append(parameter.replace(annotation=hint))
         returned = substituted(hints.get("return", EMPTY), types)
         return signature.replace(parameters=parameters, return_annotation=returned)
+
+    def _known_hints(self, function: Any) -> Dict[str, Any]:
+        """Leaves out the annotations that name what only type checkers import."""
+        signature, hints = plain_signature(function), {}
+        written = {**{name: one.annotation for name, one in signature.parameters.items()}, "return": signature.return_annotation}
+        for name, annotation in written.items():
+            try:
+                hints[name] = EMPTY if annotation is EMPTY else resolved(annotation, inspect.unwrap(function).__module__)
+            except NameError as error:
+                if name == "return" or not self.member.has_foreign_wrapper:
+                    text = "%s: the annotation of %s cannot be resolved (%s), so it arrives as plain data; import the type outside of TYPE_CHECKING"
+                    warn_once(f"annotation of {self.full_name}.{name}", text, self.full_name, "the result" if name == "return" else name, error)
+        return hints
 
     def _converter(self, annotation: Any, role: Role, what: str) -> Converter:
         try:
@@ -111,12 +127,27 @@ class Method:
     @cached_property
     def parameters(self) -> Parameters:
         """Made on first use, with their converters."""
+        return self._parameters(self.signature, None) if self._supplied is None else self._supplied.all()
+
+    def check(self, values: Sequence[Any], names: Mapping[str, Any], unknown: object) -> None:
+        """See `Parameters.check`."""
+        parameters = self.parameters if self._supplied is None else self._supplied.of_call(values, names)
+        parameters.check(values, names, unknown)
+
+    @cached_property
+    def _supplied(self) -> Optional[Supplied]:
+        def can_be_stored(annotation: Any) -> bool:
+            return self._converter(annotation, Role.ARGUMENT, "a parameter").can_be_stored
+
+        return Supplied(self.signature, can_be_stored, self._parameters) if self._is_task and self.member.has_foreign_wrapper else None
+
+    def _parameters(self, signature: inspect.Signature, optional: Optional[FrozenSet[str]]) -> Parameters:
         description = f"the task is {self.full_name}" if self._is_task else f"the method is {self.name}"
 
         def converter(annotation: Any, name: str) -> Converter:
             return self._converter(annotation, Role.ARGUMENT, name)
 
-        return Parameters(self.full_name, description + self.signature_text, self.signature, self.codec, converter)
+        return Parameters(self.full_name, description + self.signature_text, signature, self.codec, converter, optional)
 
     def secret_places(self) -> List[str]:
         """Returns the places of the secrets in its arguments and its result."""
@@ -140,14 +171,14 @@ class Method:
     @cached_property
     def payload(self) -> Encode:
         """Encodes the arguments of a call."""
-        return self.parameters.encoder()
+        return (self._supplied or self.parameters).encoder()
 
     @cached_property
     def arguments(self) -> Decode:
         """Decodes the arguments of a call, or raises ``ArgumentsError`` if they do not fit. Created on first use,
         because callers do not need it.
         """
-        return self.parameters.for_wrappers(self.parameters.decoder(), self.member.wrappers())
+        return self.parameters.for_wrappers((self._supplied or self.parameters).decoder(), self.member.wrappers())
 
     def reply(self, result: Any) -> bytes:
         """Encodes the result of the method."""

@@ -3,6 +3,7 @@
 import collections.abc as abc
 import functools
 import inspect
+import sys
 import typing
 from typing import Any, Callable, Dict, Iterator, List, NamedTuple
 
@@ -42,10 +43,16 @@ class Member(NamedTuple):
         layers = (layer for layer in wrapping if inspect.isfunction(layer) or inspect.isfunction(type(layer).__call__))
         found = []
         for layer in layers:
-            parameters = list(inspect.signature(layer, follow_wrapped=False).parameters.values())
+            parameters = list(plain_signature(layer, follow_wrapped=False).parameters.values())
             names_self = self.takes_self and bool(parameters) and parameters[0].kind < inspect.Parameter.VAR_POSITIONAL
             found.append(inspect.Signature(parameters[names_self:]))
         return found
+
+    @property
+    def has_foreign_wrapper(self) -> bool:
+        """Whether a decorator other than Quark's own wraps the function."""
+        wrapping = (layer for layer in self.layers() if hasattr(layer, "__wrapped__") and not isinstance(layer, (staticmethod, classmethod)))
+        return any(not getattr(layer, "__globals__", {}).get("__name__", "").startswith("quark.") for layer in wrapping)
 
     @property
     def is_job(self) -> bool:
@@ -131,3 +138,12 @@ def _is_function(value: Any) -> bool:
     if isinstance(value, (staticmethod, classmethod, functools.partialmethod, functools.singledispatchmethod)):
         return True
     return callable(value) and hasattr(type(value), "__get__") and not isinstance(value, type)
+
+
+def plain_signature(function: Callable[..., Any], follow_wrapped: bool = True) -> inspect.Signature:
+    """Returns a signature without evaluating its annotations, which may name what only type checkers import."""
+    if sys.version_info >= (3, 14):
+        import annotationlib
+
+        return inspect.signature(function, follow_wrapped=follow_wrapped, annotation_format=annotationlib.Format.STRING)
+    return inspect.signature(function, follow_wrapped=follow_wrapped)

@@ -57,7 +57,11 @@ class Parameters:
         signature: inspect.Signature,
         codec: Codec,
         converter: Callable[[Any, str], Converter],
+        optional: Optional[frozenset[str]] = None,
     ) -> None:
+        """`optional` is given for a decorated task, and names the parameters that its decorator may supply."""
+        self._optional = optional or frozenset()
+        self._missing = "is missing" + ("" if optional is None else "; if a decorator supplies it, give it a default")
         self._full_name, self._description, self._signature, self._codec = full_name, description, signature, codec
         #: All but ``*args`` and ``**kwargs``.
         self._declared: list[_Parameter] = []
@@ -90,7 +94,8 @@ class Parameters:
     def check_types(self) -> None:
         """Reports the parameters whose types are not supported."""
         for parameter in self._declared:
-            parameter.converter.check_types()
+            if parameter.name not in self._optional or parameter.converter.can_be_stored:
+                parameter.converter.check_types()
 
     def spellings(self) -> list[tuple[str, Optional[str], Optional[list[Place]]]]:
         """Returns the name of each parameter, its default as JSON, and the places of its sets. With these, the silo
@@ -171,7 +176,12 @@ class Parameters:
                 raise TypeError(f"{self._full_name}: with encoding='raw' it can take one argument only, by position")
             return self._read_raw
         needs_name = any(one.default is EMPTY for one in self._declared[len(self._by_position) :])
-        if needs_name or self._more_values or not all(one.converter.native for one in self._by_position):
+        if (
+            needs_name
+            or self._optional
+            or self._more_values
+            or not all(one.converter.native for one in self._by_position)
+        ):
             return self._read_each
         # msgspec decodes all positional arguments at once.
         fields = [
@@ -209,6 +219,8 @@ class Parameters:
             written = decode(payload)
             if _fit(written, narrow):
                 return written
+            if not _fit(written, [self._signature]):  # A decorator supplies the rest.
+                return written
             bound = self._signature.bind(*written[0], **written[1])
             bound.apply_defaults()
             by_position = bound.args, {name: value for name, value in bound.kwargs.items() if name in written[1]}
@@ -217,10 +229,22 @@ class Parameters:
 
         return arguments
 
+    def takes(self, values: Sequence[Any], names: Mapping[str, Any]) -> bool:
+        """Returns whether each argument has a parameter, and each required parameter an argument."""
+        try:
+            given = self._signature.bind_partial(*values, **names).arguments
+        except TypeError:
+            return False
+        return all(one.name in given for one in self._declared if self._is_required(one))
+
+    def _is_required(self, parameter: _Parameter) -> bool:
+        return parameter.default is EMPTY and parameter.name not in self._optional
+
     def check(self, values: Sequence[Any], names: Mapping[str, Any], unknown: object) -> None:
         """Raises an error if arguments do not fit. Those that are `unknown` need only have a parameter."""
         try:
-            self._signature.bind(*values, **names)
+            if not self.takes(values, names):
+                self._signature.bind(*values, **names)
         except TypeError as error:
             raise InvalidArgumentError(f"{self._full_name}: {error}; {self._description}") from None
         given = [(self._at(position), value) for position, value in enumerate(values)]
@@ -247,8 +271,8 @@ class Parameters:
             has_name = parameter.name in names and parameter.name in self._by_name
             if has_position and has_name:
                 raise ArgumentsError(f"{self._full_name}: {parameter.name} is given twice")
-            if not has_position and not has_name and parameter.default is EMPTY:
-                raise ArgumentsError(f"{self._full_name}: {parameter.name} is missing")
+            if not has_position and not has_name and self._is_required(parameter):
+                raise ArgumentsError(f"{self._full_name}: {parameter.name} {self._missing}")
         named = {name: self._read(name, self._called(name), content) for name, content in names.items()}
         return [self._read(None, self._at(position), content) for position, content in enumerate(positions)], named
 

@@ -2,7 +2,6 @@
 
 import functools
 import inspect
-import sys
 import weakref
 from numbers import Number
 from typing import Any, Callable, Dict, Iterable, List, Optional, Tuple, Type
@@ -10,7 +9,7 @@ from typing import Any, Callable, Dict, Iterable, List, Optional, Tuple, Type
 from .._actors.base import FREE_NAMES, SETTINGS, Actor, hidden_by_actor
 from .._actors.collections import check_collections, collections_of, values_of
 from .._actors.encoding import Method, State, methods_of, own_method
-from .._actors.functions import functions_of, member_of
+from .._actors.functions import functions_of, member_of, plain_signature
 from .._actors.proxies import id_text
 from .._actors.retries import Retry
 from .._runtime import logging, requests
@@ -87,7 +86,7 @@ def _native_actor(
     if not methods and not crons:
         raise TypeError(f"{kind.__name__} has no methods without a leading _")
     try:
-        _signature(create).bind()
+        plain_signature(create).bind()
     except TypeError as error:
         how = f"pass dependencies as functools.partial({kind.__name__}, …)"
         raise TypeError(f"{kind.__name__}: {error}; {how}") from error
@@ -232,12 +231,3 @@ def _hook(kind: Any, name: str, has_loop: bool) -> Callable[..., Any]:
 
 async def _do_nothing(*arguments: object) -> None:
     """Replaces the default hooks on an event loop, because as `def` functions they would need a thread."""
-
-
-def _signature(function: Callable[..., Any]) -> inspect.Signature:
-    """Returns a signature without evaluating its annotations, which may name what only type checkers import."""
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        return inspect.signature(function, annotation_format=annotationlib.Format.STRING)
-    return inspect.signature(function)

@@ -10,6 +10,7 @@ from typing import Any, Callable, NamedTuple, Optional
 from .. import _quark
 from .._actors.base import Actor
 from .._actors.encoding import Method, own_method
+from .._actors.functions import plain_signature
 from .._actors.interleaving import Turn, job
 from .._actors.retries import Retry, final, is_final
 from .._runtime.errors import CallCancelledError, InvalidArgumentError
@@ -156,7 +157,8 @@ def _module_name(function: Any) -> str:
 def _is_version_of(function: Any, other: Any) -> bool:
     """A file may be imported twice. A notebook runs an edited cell in the same namespace, but under a new file name."""
     new, old = inspect.unwrap(function), inspect.unwrap(other)
-    is_same_place = new.__globals__ is old.__globals__ or new.__code__.co_filename == old.__code__.co_filename
+    files = {os.path.realpath(one.__code__.co_filename) for one in (new, old)}
+    is_same_place = new.__globals__ is old.__globals__ or len(files) == 1
     return bool(is_same_place and function.__qualname__ == other.__qualname__)
 
 
@@ -181,7 +183,7 @@ def _checked_handler(task: Any) -> Any:
     if not hasattr(task, "_quark_plain") or task._quark_plain is not task:
         raise TypeError(f"on_failure={shortened(task)}: must be a function with @quark.task, without using()")
     try:
-        inspect.signature(task._definition.function).bind("id", "error")
+        plain_signature(task._definition.function).bind("id", "error")
     except TypeError:
         raise TypeError(f"on_failure={task.name!r}: must take two arguments, the job's id and its error") from None
     return task

@@ -1,8 +1,8 @@
 """The forms of lists, sets, deques, tuples and dicts."""
 
 import datetime
-from collections import Counter, defaultdict, deque
-from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional, Sequence, Tuple
+from collections import Counter, abc, defaultdict, deque
+from typing import TYPE_CHECKING, Any, Callable, Dict, Iterable, List, Optional, Sequence, Tuple, get_origin
 
 import msgspec
 
@@ -31,7 +31,9 @@ class Items(Form):
 
     def __init__(self, catalog: "Catalog", annotation: Any, cls: Any, item: Form) -> None:
         super().__init__(catalog, annotation, cls)
-        self._item, self.is_native = item, cls in (list, tuple, set, frozenset)
+        self._item, self._is_builtin = item, cls in (list, tuple, set, frozenset)
+        # msgspec takes `Iterable` for a class of the program, and refuses every value.
+        self.is_native = self._is_builtin and (get_origin(annotation) or annotation) is not abc.Iterable
 
     def parts(self) -> Iterable[Form]:
         return [self._item]
@@ -45,7 +47,7 @@ class Items(Form):
         return require(self._is_exact(value, code)) + each
 
     def _is_exact(self, value: str, code: Code) -> str:
-        return f"type({value}) is {code.name(self.cls)}" if self.is_native else "False"
+        return f"type({value}) is {code.name(self.cls)}" if self._is_builtin else "False"
 
     def dump(self, value: Any, writing: Writing) -> Any:
         if not isinstance(value, self.cls) and isinstance(value, (list, tuple, set, frozenset, deque)):

@@ -9,7 +9,7 @@ from . import secrets
 from .catalog import Catalog
 from .codecs import Codec, Decode, RawCodec
 from .comparison import Difference, differences
-from .forms import NOTE_BYTES, Place, Writing, unwrapped
+from .forms import NOTE_BYTES, Place, Unsupported, Writing, unwrapped
 from .messages import Unfit, as_unfit, problem
 from .records import Record
 from .unions import Union
@@ -76,6 +76,12 @@ class Converter:
                 if self._codec.decoder_if_any(form.annotation) is None:
                     raise TypeError(f"{self._subject}: {form.problem}")
                 warn(self._owner, f"{self._subject}: {form.problem}")
+
+    @property
+    def can_be_stored(self) -> bool:
+        """False if no value of the annotation can."""
+        form = unwrapped(self._form)
+        return not all(isinstance(unwrapped(one), Unsupported) for one in (form.members if isinstance(form, Union) else [form]))
 
     @property
     def has_fields(self) -> bool:

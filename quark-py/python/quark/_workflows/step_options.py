@@ -110,7 +110,7 @@ class Undo:
             steps.check_undo(self._letter)
         elif target.method is not None:
             check_takes_messages(target.method)
-            target.method.parameters.check(values, names, RESULT)
+            target.method.check(values, names, RESULT)
 
     def give(self, step: _quark.OpenStep, result: Any) -> None:
         values = [result if value is RESULT else value for value in self._values]

@@ -1,0 +1,63 @@
+"""The parameters of a task that a decorator may supply, such as a session.
+
+A wrapper with ``*args`` and ``**kwargs`` does not show what it adds, so the annotations decide:
+
+1. A start may leave out a parameter that has no annotation, or a type that cannot be stored.
+2. The decorator may insert such parameters at the front, so that the first argument of a start is for a later one. That
+   is assumed if the type cannot be stored, and otherwise if the arguments fit only so.
+"""
+
+import inspect
+import itertools
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Callable
+
+from .parameters import EMPTY, FURTHER, Arguments, Decode, Encode, Parameters
+from .refusals import ArgumentsError
+
+#: Takes a signature, and the names of the parameters that may be left out.
+Create = Callable[[inspect.Signature, frozenset[str]], Parameters]
+
+
+class Supplied:
+    """The ways to read a call of a decorated task."""
+
+    def __init__(self, signature: inspect.Signature, can_be_stored: Callable[[Any], bool], create: Create) -> None:
+        declared = list(signature.parameters.values())
+        required = [one for one in declared if one.default is EMPTY and one.kind not in FURTHER]
+        unstorable = {one.name for one in required if not can_be_stored(one.annotation)}
+        optional = frozenset(one.name for one in required if one.name in unstorable or one.annotation in (EMPTY, Any))
+        most, likely = (_count_leading(signature, names) for names in (optional, unstorable))
+        ways = [create(signature.replace(parameters=declared[first:]), optional) for first in range(most + 1)]
+        self._all, self._ways = ways[0], ways[likely:] + ways[:likely]
+
+    def all(self) -> Parameters:
+        """Returns the parameters of a start that leaves out none at the front."""
+        return self._all
+
+    def of_call(self, values: Sequence[Any], names: Mapping[str, Any]) -> Parameters:
+        return next((way for way in self._ways if way.takes(values, names)), self.all())
+
+    def encoder(self) -> Encode:
+        encoders = {way: way.encoder() for way in self._ways}
+        return lambda values, names: encoders[self.of_call(values, names)](values, names)
+
+    def decoder(self) -> Decode:
+        first, *others = (way.decoder() for way in self._ways)
+
+        def arguments(payload: bytes) -> Arguments:
+            try:
+                return first(payload)
+            except ArgumentsError:
+                for decode in others:
+                    try:
+                        return decode(payload)
+                    except ArgumentsError:
+                        continue
+                raise
+
+        return arguments
+
+
+def _count_leading(signature: inspect.Signature, names: Collection[str]) -> int:
+    return sum(1 for _ in itertools.takewhile(names.__contains__, signature.parameters))
