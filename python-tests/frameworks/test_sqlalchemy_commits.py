@@ -107,7 +107,7 @@ def test_nothing_is_stored_before_the_commit_nor_if_that_fails(app, way):
         with pytest.raises(sqlalchemy.exc.IntegrityError):
             session.commit()
         session.rollback()
-        session.execute(text("SELECT 1"))
+        session.execute(text("INSERT INTO users VALUES (7)"))
         session.commit()
     assert not app.stored(job=job)
 

@@ -19,8 +19,14 @@ def quark_cluster(request: pytest.FixtureRequest) -> "Iterator[Cluster]":
 
 @pytest.fixture
 def quark_worker(quark_cluster: "Cluster") -> "Iterator[Cluster]":
-    """That cluster, with a silo that runs all imported tasks. Each is replayed after each step and wait, as it may be in production."""
-    with quark_cluster.worker():
+    """That cluster, with a worker for all imported tasks and actors. Each job is replayed after each step and wait, as it may be in production.
+
+    Schedules fire only within ``advance``.
+    """
+    from . import _imported_actors
+
+    quark_cluster._hold_schedules()
+    with _imported_actors.running(quark_cluster, quark_cluster._name), quark_cluster.worker():
         yield quark_cluster
 
 
@@ -29,5 +35,6 @@ def quark_django(transactional_db: None, quark_cluster: "Cluster") -> "Iterator[
     """A cluster in which the actors of a Django project run. They see only what is committed, hence pytest-django's ``transactional_db``."""
     from .django._testing import running
 
+    quark_cluster._hold_schedules()
     with running(quark_cluster):
         yield quark_cluster

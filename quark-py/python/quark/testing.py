@@ -10,7 +10,7 @@ network between them can be cut, delayed and reset, and silos can be killed:
                 await b.call("Counter", "1", "get")
 
 The pytest fixture ``quark_cluster`` provides a cluster and closes it at the end of the test. ``quark_worker`` is the same cluster, with a silo
-that runs all tasks.
+that runs all tasks and actors.
 """
 
 import contextlib
@@ -57,6 +57,8 @@ class Cluster:
         self.url: str = f"memory://{name}"
         self._name = name
         self._network = _quark.Network(name, patience, restart_jobs)
+        self._holds_schedules = False
+        clock.networks[name] = self._network
         stand_in.add(name)
 
     def silo(self, silo_id: str, **options: Any) -> "Silo":
@@ -170,9 +172,27 @@ class Cluster:
         total = (span + timedelta(minutes=minutes, hours=hours, days=days)).total_seconds()
         stand_in.send_held(self._name)
         if has_running_loop():
-            return _on_loop(self._network.advance, total)
-        self._network.advance(None, total)
+            return self._advance_on_loop(total)
+        with self._firing_schedules():
+            self._network.advance(None, total)
         return Done()
+
+    async def _advance_on_loop(self, seconds: float) -> None:
+        with self._firing_schedules():
+            await _on_loop(self._network.advance, seconds)
+
+    def _hold_schedules(self) -> None:
+        """Lets schedules fire only within `advance`, so that a test does not depend on the time of day."""
+        self._holds_schedules = True
+        self._network.skip_schedules(True)
+
+    @contextlib.contextmanager
+    def _firing_schedules(self) -> Iterator[None]:
+        self._network.skip_schedules(False)
+        try:
+            yield
+        finally:
+            self._network.skip_schedules(self._holds_schedules)
 
     def settle(self, timeout: Seconds = 30.0) -> "Awaitable[None]":
         """Waits until no message or job is due or running: ``await cluster.settle()``, or without ``await`` in programs
@@ -192,6 +212,7 @@ class Cluster:
         if clock.cluster.get() == self._name:
             clock.cluster.set(None)
         self._network.close()
+        clock.networks.pop(self._name, None)
         store = stand_in.store_of(self._name)
         if store is not None and (stores := sys.modules.get(f"{__package__}._silo.stores")) is not None:
             stores.close(store[0])

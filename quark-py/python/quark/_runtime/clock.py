@@ -9,6 +9,8 @@ from .owner import running
 
 #: The name of the :class:`quark.testing.Cluster` to which the running code belongs. Each has a clock of its own.
 cluster: "contextvars.ContextVar[Optional[str]]" = contextvars.ContextVar("quark_cluster", default=None)
+#: The simulated network of each open test cluster, which moves its clock.
+networks: "dict[str, _quark.Network]" = {}
 
 
 def now() -> datetime:

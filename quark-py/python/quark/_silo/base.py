@@ -462,6 +462,8 @@ class SiloBase(Base):
             stand_in.set_store(self._native.network, (storage, cluster))
         on_loop = {name for name, _, needs_loop, _ in native_actors if needs_loop}
         task_names = {name for name, *_, settings in native_actors if "task" in settings}
+        if len(native_actors) > len(task_names):
+            stand_in.make_room_for_actors(self._native.network)
         if task_names and stand_in.store_of(self._native.network) is None and configuration.has_eager_setting():
             text = "`eager` is set, so the application runs its tasks itself, and this worker gets none of them; turn it off in production"
             logging.logger("quark.handler").warning(text)

@@ -27,6 +27,8 @@ _held: Dict[str, List[Held]] = {}
 _stores: Dict[str, Tuple[str, str]] = {}
 #: The test clusters that also count on threads which their test has not begun, such as those of a server.
 _for_all: List[str] = []
+#: By the name of a test cluster, what stops the actors that its fixture runs.
+_stops: Dict[str, Callable[[], None]] = {}
 
 
 @contextlib.contextmanager
@@ -36,6 +38,21 @@ def for_all_threads(cluster: str) -> Iterator[None]:
         yield
     finally:
         _for_all.remove(cluster)
+
+
+@contextlib.contextmanager
+def before_other_actors(cluster: str, stop: Callable[[], None]) -> Iterator[None]:
+    _stops[cluster] = stop
+    try:
+        yield
+    finally:
+        del _stops[cluster]
+
+
+def make_room_for_actors(cluster: Optional[str]) -> None:
+    """Precedes the start of a silo with actors."""
+    if (stop := _stops.get(cluster or "")) is not None:
+        stop()
 
 
 def test_cluster() -> Optional[str]:

@@ -14,7 +14,7 @@ from .._sql import stand_in, turns, uncommitted
 from .._sql.signals import Receiver, Signal
 from .._workflows.jobs import JobHandle, JobInfo, JobStatus, NamesJob, StepInfo, asked, job_info
 from .._workflows.step_levels import running_task
-from . import signalling
+from . import signalling, skipped_pauses
 from .definition import METHOD
 
 _Result = TypeVar("_Result", covariant=True)
@@ -29,7 +29,9 @@ class TaskHandle(JobHandle[_Result]):
 
     def result(self, timeout: Optional[Seconds] = None) -> Any:
         wait = functools.partial(super().result, timeout)
-        return uncommitted.result(self.id, wait, self._is_awaited) if self._is_uncommitted() else wait()
+        if self._is_uncommitted():
+            return uncommitted.result(self.id, wait, self._is_awaited)
+        return skipped_pauses.result(self._location, self.id, wait, timeout, self._is_awaited)
 
     def status(self) -> Any:
         return self._known("queued") if self._is_uncommitted() else super().status()

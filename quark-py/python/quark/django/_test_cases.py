@@ -135,6 +135,7 @@ class _Test:
     def __init__(self) -> None:
         self._stack = contextlib.ExitStack()
         self._cluster = Cluster(restart_jobs=True)
+        self._cluster._hold_schedules()
         self.name: str = self._cluster._name
         self._stack.callback(self._cluster.close)
         self._stack.enter_context(stand_in.for_all_threads(self.name))
