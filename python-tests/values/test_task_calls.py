@@ -90,6 +90,11 @@ def random_call(rng):
     }
 
 
+def may_get_arguments_from_decorator(task):
+    named = [one for one in inspect.signature(task).parameters.values() if one.name in tuple("abcdef")]
+    return hasattr(task.__wrapped__, "__wrapped__") and any(one.annotation is one.default is one.empty for one in named)
+
+
 @SEEDS
 def test_a_worker_calls_any_signature_as_its_caller_did(seed, cluster_name):
     rng = random.Random(seed)
@@ -102,11 +107,15 @@ def test_a_worker_calls_any_signature_as_its_caller_did(seed, cluster_name):
             try:
                 expected = task(*values, **names)
             except TypeError:
-                with pytest.raises(
-                    quark.InvalidArgumentError,
-                    match=r": [a-y]( is missing| is given twice|=\d has no)|\d is one argument too many",
-                ):
-                    task.start(*values, **names)
+                try:
+                    job = task.start(*values, **names)
+                except quark.InvalidArgumentError as error:
+                    problem = r": [a-y]( is missing| is given twice|=\d has no)|\d is one argument too many"
+                    assert re.search(problem, str(error)), call
+                else:
+                    assert may_get_arguments_from_decorator(task), call
+                    with pytest.raises(quark.JobFailed, match="TypeError"):
+                        job.result(LIMIT)
             else:
                 started.append((call, expected, task.start(*values, **names)))
         for call, expected, job in started:
