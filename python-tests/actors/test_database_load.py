@@ -19,7 +19,7 @@ pytestmark = pytest.mark.one_python
 NAMES = 100
 #: A silo reads the orders of operators once a second, so the server's counters need no clock.
 ORDERS = "read_actor_1"
-READY, HAS_NEW = "ready_tasks_11", "has_new_tasks_11"
+READY, HAS_NEW = "ready_tasks_12", "has_new_tasks_11"
 BUFFERS = "shared_blks_hit + shared_blks_read"
 #: A worker with 8 slots reads 32 tasks ahead, and each name's share is rounded up.
 WINDOW = 2 * (8 + 32)

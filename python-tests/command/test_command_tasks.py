@@ -95,16 +95,15 @@ def test_commands_start_show_and_signal_tasks_and_name_those_without_a_worker():
         late = printed("call", "welcome", "Bob", "--delay", "3600", "--enqueue").strip()
         assert "priority  7" in printed("jobs", "show", job) and "due  " in printed("jobs", "show", late)
         end = time.monotonic() + 2 * LIMIT
-        while "1 job of approve waits, because no silo runs" not in (status := run("status").stdout):
+        while '1 job of approve waits in the queue "billing", which no worker takes' not in (
+            status := run("status").stdout
+        ):
             keep_waiting(end, status)
         assert printed("jobs", "signal", job, "more", "10") == "sent\n"
         with worker("--queue", "billing", "--max-tasks", "1"):
             assert python(f"print(approve.job({job!r}).result())").stdout == "16\n"
             assert "result    16\n" in printed("jobs", "show", job)
         assert "has ended as done" in wrong("jobs", "signal", job, "more", code=2)
-    assert "--queue mail: no task has this queue; they have billing, default" in wrong(
-        "run", "hello", "--queue", "mail", code=2
-    )
 
 
 def test_a_misspelt_value_of_a_signal_is_refused_and_a_misspelt_name_is_told():

@@ -327,10 +327,16 @@ impl Listener {
 
     /// Waits for a hint, unless one has come since the last time. Returns the partitions that were named.
     pub async fn next(&self) -> BTreeSet<u16> {
+        self.next_with_topics().await.1
+    }
+
+    /// The same, but it also returns the hints that have come, without their partitions.
+    pub async fn next_with_topics(&self) -> (Vec<Hint>, BTreeSet<u16>) {
         self.inbox.arrived.notified().await;
         let mut news = locked(&self.inbox.news);
-        news.topics.clear();
-        std::mem::take(&mut news.partitions)
+        let topics =
+            std::mem::take(&mut news.topics).into_iter().map(|topic| Hint { topic, partition: None });
+        (topics.collect(), std::mem::take(&mut news.partitions))
     }
 
     /// Records that a poll has found what this hint should tell of. That is a miss, unless the poll has only overtaken it.

@@ -1,6 +1,6 @@
 //! Brings the stored messages and jobs of one type to its actors on this silo, in [rounds](crate::schedule::runs::round).
 
-use std::sync::atomic::{AtomicI16, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI16, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Once, Weak};
 use std::time::Duration;
 
@@ -59,6 +59,8 @@ pub(crate) struct Dispatcher {
     /// The course of the jobs that wait for a place, during the view with this version.
     queue: Mutex<(u64, Option<Growth>)>,
     waiting_tasks: AtomicUsize,
+    /// It has woken the worker since that has last asked.
+    has_woken_worker: AtomicBool,
     waiters: Waiters,
     clash: ClashWatch,
     alarm: Arc<Alarm>,
@@ -81,6 +83,7 @@ impl Dispatcher {
             active: ActiveRounds::default(),
             newest_read: NewestRead::default(),
             waiting_tasks: AtomicUsize::default(),
+            has_woken_worker: AtomicBool::default(),
             waiters: Waiters::default(),
             clash: ClashWatch::default(),
             alarm,
@@ -168,7 +171,13 @@ impl Dispatcher {
 
     /// Does nothing unless this is the type of a task.
     fn wake_worker(&self, id: &Text) {
+        self.has_woken_worker.store(true, Ordering::Release);
         self.context.task_slots().inspect(|slots| slots.wake(self.context.key(id).partition()));
+    }
+
+    /// Returns true if a job of this task may have become ready since the last call.
+    pub(super) fn take_task_news(&self) -> bool {
+        self.has_woken_worker.swap(false, Ordering::AcqRel)
     }
 
     /// Begins a round that claims a task and runs it. Returns the slot if its id has a round on this silo already.

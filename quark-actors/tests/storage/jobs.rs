@@ -33,6 +33,8 @@ pub(crate) fn new_job(sent: u64) -> NewJob {
         parent: "".into(),
         priority: 0,
         is_task: false,
+        queue: "".into(),
+        fairness_key: "".into(),
     };
     NewJob { start, arguments: "[7]".into(), body: "trace".into(), delayed_until: None }
 }

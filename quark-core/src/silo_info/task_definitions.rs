@@ -51,6 +51,9 @@ pub struct TaskDefinitions {
     since: u64,
     /// Many tasks share a definition, and the row must stay small.
     groups: Vec<Group>,
+    /// The tasks of queues that the silo does not take. It runs only those of their jobs whose starts name one of its queues.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    others: Vec<Group>,
     /// The queues whose jobs the silo takes; empty for all. Silos up to 0.4.0 announce only the tasks of their queues instead.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     queues: BTreeSet<String>,
@@ -68,19 +71,32 @@ impl TaskDefinitions {
     pub fn add(&mut self, name: String, definition: TaskDefinition, time: SystemTime) {
         let micros = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_micros();
         self.since = micros.try_into().unwrap_or(u64::MAX);
-        match self.groups.iter_mut().find(|group| group.definition == definition) {
+        let groups = if self.takes(definition.queue()) { &mut self.groups } else { &mut self.others };
+        match groups.iter_mut().find(|group| group.definition == definition) {
             Some(group) => _ = group.names.insert(name),
-            None => self.groups.push(Group { definition, names: [name].into() }),
+            None => groups.push(Group { definition, names: [name].into() }),
         }
     }
 
-    /// Returns the definition of the task with this name.
+    /// Returns the definition of the task with this name, if the silo takes its queue.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&TaskDefinition> {
         self.groups.iter().find(|group| group.names.contains(name)).map(|group| &group.definition)
     }
 
-    /// Iterates over the names and their definitions.
+    /// Returns the queue of the task with this name, whether the silo takes that or not.
+    #[must_use]
+    pub fn queue_of(&self, name: &str) -> Option<&str> {
+        let group = self.groups.iter().chain(&self.others).find(|group| group.names.contains(name));
+        group.map(|group| group.definition.queue())
+    }
+
+    /// Iterates over the queues of all its tasks. One may come several times.
+    pub fn queues_of_tasks(&self) -> impl Iterator<Item = &str> {
+        self.groups.iter().chain(&self.others).map(|group| group.definition.queue())
+    }
+
+    /// Iterates over the names and the definitions of the tasks whose queues the silo takes.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &TaskDefinition)> {
         self.groups.iter().flat_map(|group| group.names.iter().map(|name| (name.as_str(), &group.definition)))
     }
@@ -105,9 +121,11 @@ impl TaskDefinitions {
 
     pub(crate) fn add_queue(&mut self, queue: String) {
         self.queues.insert(queue);
+        let all = std::mem::take(&mut self.groups).into_iter().chain(std::mem::take(&mut self.others));
+        (self.groups, self.others) = all.partition(|group| self.takes(group.definition.queue()));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.groups.is_empty()
+        self.groups.is_empty() && self.others.is_empty()
     }
 }

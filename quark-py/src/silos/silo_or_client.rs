@@ -77,6 +77,7 @@ pub(crate) struct SiloOrClient {
     /// Maximum size of an actor's state, in bytes.
     max_state: usize,
     max_tasks: usize,
+    queues: Vec<String>,
     tasks: OnceLock<(TaskSlots, TaskThreads)>,
     /// Placement functions.
     policies: Vec<Arc<PythonPolicy>>,
@@ -149,6 +150,7 @@ impl SiloOrClient {
         let (mut threads, mut policies, mut storage, mut custom_store) =
             (DEFAULT_HANDLER_THREADS, Vec::new(), None, None);
         let (mut max_state, mut max_tasks) = (StoreOptions::default().max_state, TaskSlots::DEFAULT);
+        let mut queues = Vec::new();
         for (name, value) in options.iter() {
             let name = args::text("option", &name)?;
             if name == "placement" && !value.is_none() {
@@ -162,6 +164,9 @@ impl SiloOrClient {
             } else if name == "max_tasks" && !value.is_none() {
                 max_tasks =
                     TaskSlots::new(args::number(&name, &value)?, &Clock::default()).or_raise(py)?.count();
+            } else if name == "queues" && !value.is_none() {
+                queues =
+                    value.try_iter()?.map(|queue| args::text("queue", &queue?)).collect::<PyResult<_>>()?;
             } else if !value.is_none() {
                 apply_option(&mut config, &mut threads, &name, &value)?;
             }
@@ -187,6 +192,7 @@ impl SiloOrClient {
             tasks: OnceLock::new(),
             max_state,
             max_tasks,
+            queues,
             policies,
             is_silo,
             has_generated_id,
@@ -244,10 +250,10 @@ impl SiloOrClient {
             .map(|actors| actors.registration(bridge, store.as_ref(), self.max_state, &clock, &tasks));
         let actors = actors.collect::<PyResult<Vec<_>>>()?;
         let (running, caller, bound) = (self.running.clone(), self.caller.clone(), self.endpoint.clone());
-        let is_silo = self.is_silo;
+        let (is_silo, queues) = (self.is_silo, self.queues.clone());
         run(py, bridge, async move {
             let started = if is_silo {
-                let mut builder = Silo::from_config(config);
+                let mut builder = Silo::from_config(config).queues(queues);
                 for (actor_type, handler) in given {
                     builder = builder.raw_handler(actor_type, handler);
                 }

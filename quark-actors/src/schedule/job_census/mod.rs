@@ -128,8 +128,9 @@ impl JobCensus {
         ready.retain(|tasks| !findings.is_paused(&tasks.name));
         findings.add_types_without_silos(&caller.view());
         last.next = Some(Instant::now() + (PAUSE_FACTOR * began.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE));
-        *self.findings() = findings;
         self.ready_tasks().update(ready, &caller.view(), link.estimated_time());
+        findings.troubles.extend(self.ready_tasks().without_workers(&caller.view()));
+        *self.findings() = findings;
         if !is_in_charge() {
             self.forget();
         }

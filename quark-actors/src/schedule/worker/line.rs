@@ -2,24 +2,34 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use foldhash::{HashMap, HashSet};
 use quark_core::Text;
+use quark_core::hints::Hint;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::LONG_PAUSE;
+use super::fair_round::FairRound;
 use super::shares::Share;
 use crate::schedule::dispatcher::Dispatcher;
 use crate::schedule::growth::PATIENCE;
 use crate::schedule::wakeup::Wakeup;
+use crate::storage::hints;
 use crate::storage::jobs::{Demand, FoundTask, JobRow};
 
 #[derive(Default)]
 pub(super) struct Line {
     name: Text,
     dispatcher: Weak<Dispatcher>,
+    /// The worker takes the task's own queue.
+    takes_own_queue: bool,
+    round: FairRound,
+    /// The topic of the hints that tell of its tasks.
+    hint: Option<Hint>,
+    /// When a read has last asked about the name. A hint, and a task that is yet to become due, take that back.
+    asked_at: Option<Instant>,
     /// What the last read has found.
     ready: VecDeque<FoundTask>,
     /// The delayed tasks that it has found due, by number. Each needs a commit to join the order of its id.
@@ -44,9 +54,13 @@ struct Joining {
 }
 
 impl Line {
-    pub(super) fn new(dispatcher: &Arc<Dispatcher>) -> Self {
+    pub(super) fn new(dispatcher: &Arc<Dispatcher>, takes_own_queue: bool, round: FairRound) -> Self {
+        let name = dispatcher.context().name().clone();
         Self {
-            name: dispatcher.context().name().clone(),
+            hint: Some(hints::task(&name)),
+            name,
+            takes_own_queue,
+            round,
             dispatcher: Arc::downgrade(dispatcher),
             ..Self::default()
         }
@@ -63,6 +77,11 @@ impl Line {
     /// Returns the priority of what the last read has left out.
     pub(super) fn backlog(&self) -> Option<i16> {
         self.more
+    }
+
+    /// Returns the priority of what has not begun, whether the last read has found it or not.
+    pub(super) fn rest(&self) -> Option<i16> {
+        self.next_priority().or(self.more)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -94,16 +113,51 @@ impl Line {
         self.more.is_some() && self.ready.is_empty() && self.unread().is_none()
     }
 
+    /// Has the next read ask about the name, if one of these sorted hints tells of it.
+    pub(super) fn hear(&mut self, hints: &[Hint]) {
+        if self.hint.is_some_and(|own| hints.binary_search(&own).is_ok()) {
+            self.ask_again();
+        }
+    }
+
+    /// Has the next read ask about the name.
+    pub(super) fn ask_again(&mut self) {
+        self.asked_at = None;
+    }
+
+    /// Returns true if a read with this share must ask about the name: it has news or its turn, or nothing has asked for `pause`.
+    pub(super) fn needs_read(&mut self, share: Share, now: Instant, pause: Duration) -> bool {
+        let has_news = self.dispatcher.upgrade().is_some_and(|dispatcher| dispatcher.take_task_news());
+        let has_tasks = self.more.is_some() || !self.ready.is_empty() || !self.joining.is_empty();
+        let is_needed = has_news
+            || has_tasks && share.skipped().is_none()
+            || self.asked_at.is_none_or(|asked_at| now >= asked_at + pause);
+        if is_needed {
+            self.asked_at = Some(now);
+        } else {
+            self.share = share;
+        }
+        is_needed
+    }
+
     /// Precedes a read. Without a share, that leaves the name out.
     pub(super) fn demand(&mut self, share: Option<Share>, may_keep: bool) -> Option<Demand> {
         self.busy = self.dispatcher.upgrade().map(|it| it.ids_with_job_rounds()).unwrap_or_default();
         self.taken.retain(|(id, _)| self.busy.contains(id));
+        let may_keep = may_keep && !self.round.has_routed();
         let keeps = share.filter(|share| may_keep && self.more.is_some() && share.skipped().is_none());
         let whole = self.ready.iter().take_while(|task| matches!(task, FoundTask::Whole(_)));
         self.kept = whole.take(keeps.map_or(0, |share| 2 * share.most())).map(|it| it.row().number).collect();
-        self.share = share.unwrap_or_default().beside(self.kept.len());
+        self.share = self.round.limit(share.unwrap_or_default().beside(self.kept.len()));
         let taken = self.taken.iter().map(|(_, number)| number).chain(&self.kept).copied().collect();
-        Some(Demand { name: self.name.clone(), most: self.share.most(), lowest: share?.lowest()?, taken })
+        Some(Demand {
+            name: self.name.clone(),
+            most: self.share.most(),
+            lowest: share?.lowest()?,
+            taken,
+            takes_own_queue: self.takes_own_queue,
+            cursor: self.round.begin_read(),
+        })
     }
 
     /// Takes the due tasks that the read has found.
@@ -113,7 +167,13 @@ impl Line {
         order: impl Fn(&JobRow) -> K,
         is_foreign: impl Fn(&JobRow) -> bool,
     ) {
+        if found.is_empty() && self.ready.is_empty() && self.joining.is_empty() {
+            (self.more, self.begun) = (self.share.skipped(), 0);
+            return self.kept.clear();
+        }
         let Some(dispatcher) = self.dispatcher.upgrade() else { return };
+        self.round.note(&found);
+        self.share = self.round.limit(self.share);
         let has_more = !found.is_empty() && found.len() >= self.share.most();
         let mut kept = std::mem::take(&mut self.kept);
         found.iter().for_each(|task| _ = kept.remove(&task.row().number));
@@ -123,7 +183,15 @@ impl Line {
             // An old task that has just been woken goes before those that were kept.
             tasks.sort_by_key(|task| task.row().number);
         }
-        tasks.sort_by_cached_key(|task| order(task.row()));
+        if self.round.has_routed() {
+            self.round.arrange(&mut tasks, order);
+            // Each queue has had the whole share, so only that many are sure to go before all that the read has left out.
+            let busy =
+                tasks.iter().filter(|task| self.busy.contains(&task.row().id.actor().actor_id)).count();
+            tasks.truncate(self.share.most() + busy.min(self.taken.len()));
+        } else {
+            tasks.sort_by_cached_key(|task| order(task.row()));
+        }
         // What the read has left out may be more urgent than those that were kept.
         while has_more && tasks.pop_if(|task| is_kept(task)).is_some() {}
         self.more =
@@ -158,6 +226,7 @@ impl Line {
             return Some(slot);
         };
         let (id, number) = (task.row().id.actor().actor_id.clone(), task.row().number);
+        self.round.pass(&task.row().start);
         let spare = dispatcher.take_task(task, slot);
         if spare.is_none() {
             self.begun += 1;

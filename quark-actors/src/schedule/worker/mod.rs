@@ -6,22 +6,28 @@
 //! 3. **A worker only takes what has no holder.** The owner of a task's id frees the claim of a silo that has ended.
 //! 4. **It needs no wake-up.** A [hint](hints) only ends its pause, and lets it poll less often.
 //! 5. **It keeps only what it can begin.** A task whose code does not begin is released, and none is claimed until the host answers.
+//! 6. **A worker with queues reads only those.** A job is in the queue that its start names, or else in that of its task.
+//! 7. **Within a name and priority, the fairness keys take turns** ([`FairRound`]).
+//! 8. **A task costs no more among many names.** Beyond [`FEW_NAMES`], a read asks only about the names that have news or their turn.
+//!    It asks about each of the others after a pause that grows with their number.
 
+mod fair_round;
 mod line;
 mod shares;
 
 use std::cmp::Reverse;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use foldhash::HashMap;
 use futures_util::future::OptionFuture;
 use quark_core::hints::{Listener, MERGED_FOR};
-use quark_core::{Caller, Result, host};
+use quark_core::{Caller, Result, TaskDefinitions, Text, host};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use self::fair_round::FairRound;
 use self::line::Line;
 use self::shares::Share;
 use super::controls::KnownOrders;
@@ -44,6 +50,10 @@ const LONG_PAUSE: Duration = Duration::from_secs(1);
 const WINDOW: (usize, usize) = (32, 512);
 /// The most workers for which that is multiplied, because the others take some.
 const RIVALS: usize = 4;
+/// Up to so many names, each read asks about all.
+const FEW_NAMES: usize = 128;
+/// With more, a name without news is left out for this long for each of them, but at most for [`LONG_PAUSE`].
+const PAUSE_PER_NAME: Duration = Duration::from_micros(250);
 
 /// The dispatchers of a silo's tasks.
 #[derive(Default)]
@@ -68,6 +78,7 @@ pub(crate) fn add(dispatcher: &Arc<Dispatcher>, caller: &Caller) {
             slots,
             tasks,
             lines,
+            queues: Vec::new(),
             read_at: None,
             is_idle: false,
             listener,
@@ -87,6 +98,16 @@ pub fn running_tasks(caller: &Caller) -> Vec<(String, usize)> {
     counts.filter(|(_, count)| *count > 0).collect()
 }
 
+/// A queue that no task has may be a typing error.
+fn warn_of_unnamed_queues(own: &TaskDefinitions) {
+    let named: BTreeSet<_> = own.queues_of_tasks().collect();
+    for queue in own.queues().iter().filter(|queue| !named.contains(queue.as_str())) {
+        tracing::warn!(target: quark_core::HANDLER,
+            "no task has the queue {queue:?}, so only the jobs whose starts name it are in it; the tasks have {}",
+            Vec::from_iter(named.iter().copied()).join(", "));
+    }
+}
+
 struct Worker {
     /// That of any task: they share the store, the clock and the stop.
     context: Arc<TypeContext>,
@@ -95,6 +116,8 @@ struct Worker {
     tasks: Arc<Tasks>,
     /// One for each name, the one that has had a task last at the end.
     lines: VecDeque<Line>,
+    /// The queues that it takes; empty for all.
+    queues: Vec<Text>,
     read_at: Option<Instant>,
     /// The last look has read, and has found nothing that is due.
     is_idle: bool,
@@ -126,12 +149,16 @@ impl Worker {
         loop {
             let hint = async {
                 OptionFuture::from(deaf_until.map(sleep_until)).await;
-                self.slots.add_changed(self.listener.next().await);
+                self.listener.next_with_topics().await
             };
             let cause = tokio::select! {
                 biased;
                 _ = alarm.wait() => Cause::Alarm,
-                () = hint => Cause::Hint,
+                (hints, partitions) = hint => {
+                    self.slots.add_changed(partitions);
+                    self.lines.iter_mut().for_each(|line| line.hear(&hints));
+                    Cause::Hint
+                }
                 () = sleep(pause) => Cause::Poll,
             };
             let (work, is_calm) = (alarm.work(), self.listener.is_calm());
@@ -196,27 +223,45 @@ impl Worker {
         4 * next().map(Line::len).sum::<usize>() < next().map(Line::begun).sum() || self.age() > FRESH * 4 / 5
     }
 
-    async fn read(&mut self, occasion: Occasion) -> Result<()> {
+    /// Gives a line to each task that has been added.
+    fn add_lines(&mut self) {
         let added = self.tasks.0.lock().expect("no panic while locked")[self.lines.len()..].to_vec();
-        for dispatcher in added.iter().map_while(Weak::upgrade) {
-            self.listener.follow(hints::task(dispatcher.context().name()));
-            self.lines.push_back(Line::new(&dispatcher));
+        if added.is_empty() {
+            return;
         }
+        let own = host::own_tasks(&self.caller);
+        if self.queues.is_empty() {
+            self.queues = own.queues().iter().map(Into::into).collect();
+            warn_of_unnamed_queues(&own);
+        }
+        for dispatcher in added.iter().map_while(Weak::upgrade) {
+            let (name, round) = (dispatcher.context().name(), FairRound::new(self.slots.count()));
+            self.listener.follow(hints::task(name));
+            let takes_own_queue = own.queue_of(name).is_none_or(|queue| own.takes(queue));
+            self.lines.push_back(Line::new(&dispatcher, takes_own_queue, round));
+        }
+    }
+
+    async fn read(&mut self, occasion: Occasion) -> Result<()> {
+        self.add_lines();
         let (link, workers) =
             (self.context.link()?.clone(), self.caller.view().ring(self.context.name()).len());
         let now = link.now().await?.shown;
         KnownOrders::of(&self.caller).let_run(&self.context).await;
-        let query =
-            ReadyQuery { demands: self.demands(workers), now, changed: self.slots.take_changed(), occasion };
+        let (demands, queues) = (self.demands(workers), self.queues.clone());
+        let query = ReadyQuery { demands, queues, now, changed: self.slots.take_changed(), occasion };
         let (mut due, mut next) = (HashMap::<_, Vec<_>>::default(), None);
         for task in self.keep_slots_filled(link.find_tasks(query)).await? {
             match task.row().due() {
-                Some(time) if time > now => next = next.into_iter().chain([time]).min(),
+                Some(time) if time > now => {
+                    next = next.into_iter().chain([(time, task.row().id.actor().actor_type.clone())]).min();
+                }
                 _ => due.entry(task.row().id.actor().actor_type.clone()).or_default().push(task),
             }
         }
         self.read_at = Some(Instant::now());
-        if let Some(next) = next {
+        if let Some((next, name)) = next {
+            self.lines.iter_mut().filter(|line| *line.name() == name).for_each(Line::ask_again);
             let alarm = self.slots.alarm();
             alarm.set(alarm.now() + next.duration_since(self.context.now()).unwrap_or_default());
         }
@@ -235,6 +280,10 @@ impl Worker {
         }
         self.is_idle =
             !has_found && self.lines.iter().all(|line| line.len() == 0 && line.backlog().is_none());
+        if !has_found && self.lines.iter().any(|line| line.len() == 0 && line.backlog().is_some()) {
+            // Others have taken the backlogs whose turn it was, and those that were skipped may still be there.
+            self.slots.alarm().set(self.slots.alarm().now());
+        }
         // They have had their turn.
         self.lines.make_contiguous().sort_by_key(Line::is_blocked);
         Ok(())
@@ -243,8 +292,12 @@ impl Worker {
     /// Returns what the next read is to bring.
     fn demands(&mut self, workers: usize) -> Vec<Demand> {
         let (rivals, orders) = (workers.clamp(1, RIVALS), KnownOrders::of(&self.caller));
-        let (window, backlogs) =
-            (self.window() * rivals, self.lines.iter().map(Line::backlog).collect::<Vec<_>>());
+        let (window, names) = (self.window() * rivals, self.lines.len());
+        let asks_all = names <= FEW_NAMES || self.is_exact();
+        // Among many names, even one task for each is more than a window.
+        let backlogs: Vec<_> =
+            self.lines.iter().map(if asks_all { Line::backlog } else { Line::rest }).collect();
+        let (now, pause) = (Instant::now(), PAUSE_PER_NAME.mul_f64(names as f64).min(LONG_PAUSE));
         let shares = match self.is_exact() {
             true => vec![Share::whole(window); backlogs.len()],
             false => Share::all(&backlogs, window, rivals),
@@ -252,6 +305,9 @@ impl Worker {
         // Rivals would take some of what is kept, and a claim that fails costs more than a read.
         let may_keep = workers == 1 && !self.is_exact() && self.begun() > 0 && self.age() < 2 * FRESH;
         let demand = |(line, share): (&mut Line, Share)| {
+            if !asks_all && !line.needs_read(share, now, pause) {
+                return None;
+            }
             let may_run = line.can_run() && orders.is_paused(line.name()) == Some(false);
             line.demand(may_run.then_some(share), may_keep)
         };

@@ -1,6 +1,6 @@
 //! Shares out one read among the names of tasks, so that its size does not depend on their number. No I/O or clocks.
 //!
-//! Each read asks about all names, so that an urgent task never waits for the turn of its name.
+//! A read also asks about the backlogs whose turn it is not, so that an urgent task never waits for the turn of its name.
 
 use std::cmp::Reverse;
 
@@ -37,6 +37,10 @@ impl Share {
     /// Returns what is left of it beside the tasks that are kept from the last read.
     pub(super) fn beside(self, kept: usize) -> Self {
         Self { most: self.most.saturating_sub(kept).max(self.most.div_ceil(4)), ..self }
+    }
+
+    pub(super) fn at_most(self, most: usize) -> Self {
+        Self { most: self.most.min(most), ..self }
     }
 
     pub(super) fn most(self) -> usize {

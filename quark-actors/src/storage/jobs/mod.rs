@@ -12,12 +12,16 @@
 //!    order with all else that the commit's actor sends to the job's.
 //! 8. A task that nobody runs is in the index of [workers](JobQuery::Ready), and not in that of [scanners](JobQuery::Due). So a backlog
 //!    costs nothing while it waits.
+//! 9. A task whose start names a queue or a fairness key is [routed](JobStart::is_routed). Such tasks have an index of their own, so no
+//!    read passes over the backlog of another queue or key, and all other tasks cost no more. Workers of 0.4.0 do not find them.
 
 mod change;
 mod entry;
+mod fairness;
 mod id;
 mod query;
 mod ready;
+mod routed;
 mod row;
 mod status;
 mod tables;
@@ -28,12 +32,14 @@ use quark_core::{BoxFuture, Result};
 
 pub use self::change::{JobChange, JobCondition, NewJob};
 pub use self::entry::{EntryKey, StoredEntry};
+pub use self::fairness::KeyCursor;
 pub use self::id::JobId;
 pub(super) use self::query::end_of_prefix;
 pub use self::query::{JobClass, JobCount, JobCursor, JobQuery};
 pub(crate) use self::ready::order_of_tasks;
 pub(super) use self::ready::ready_tasks;
 pub use self::ready::{Demand, Occasion, ReadyCount, ReadyQuery};
+pub(super) use self::routed::{Lane, RoutedIndex};
 pub use self::row::{FoundTask, JobRow, JobStart, JobState, Stage, WholeJob};
 pub use self::status::JobStatus;
 pub(super) use self::tables::{Effect, JobTables};
@@ -78,7 +84,8 @@ pub trait JobStore: Send + Sync {
     /// missing.
     fn count_jobs(&self, with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>>;
 
-    /// Counts the tasks that [wait for a worker](JobRow::waits_for_worker), and are due by `now`. A name may have several counts.
+    /// Counts the tasks that [wait for a worker](JobRow::waits_for_worker), and are due by `now`. A name and queue may have several
+    /// counts.
     fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>>;
 
     /// Returns how far the store is with the jobs of earlier releases. It changes nothing.

@@ -30,7 +30,7 @@ pub enum JobQuery {
         /// The latest time.
         until: SystemTime,
     },
-    /// The tasks that [wait for a worker](JobRow::waits_for_worker). This has no pages, and `most` counts for each name.
+    /// The tasks that [wait for a worker](JobRow::waits_for_worker). This has no pages, and `most` limits that of each demand.
     Ready(ReadyQuery),
     /// The jobs of a class, with the [latest](JobRow::since) first.
     Newest {

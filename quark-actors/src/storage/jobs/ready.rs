@@ -5,15 +5,21 @@ use std::time::SystemTime;
 
 use quark_core::Text;
 
+use super::fairness::KeyCursor;
 use super::row::JobRow;
 use crate::storage::to_millis;
 
 /// Asks for the tasks of each name that are due, in the order of `order_of_tasks`. The answer also has the next task to become due, among
 /// the priorities that this reaches, and may have further such ones.
+///
+/// [Routed](super::JobStart::is_routed) tasks come on top of the others: for each queue, up to [`Demand::most`] that were due at a time, and
+/// as many that are due at once, in the order of the [cursor](Demand::cursor). The worker merges them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadyQuery {
     /// One for each name.
     pub demands: Vec<Demand>,
+    /// Of the tasks whose starts name a queue, it asks for those that name one of these. Without any, it asks for all.
+    pub queues: Vec<Text>,
     /// The latest time that counts as due.
     pub now: SystemTime,
     /// Partitions that have just changed. A store with an index for each may take a second to notice a change of another.
@@ -25,8 +31,25 @@ pub struct ReadyQuery {
 impl ReadyQuery {
     /// Asks for all tasks with these names.
     pub fn of(names: impl IntoIterator<Item = Text>, now: SystemTime, changed: Vec<u16>) -> Self {
-        let demand = |name| Demand { name, most: usize::MAX, lowest: i16::MIN, taken: Vec::new() };
-        Self { demands: names.into_iter().map(demand).collect(), now, changed, occasion: Occasion::News }
+        let demand = |name| Demand {
+            name,
+            most: usize::MAX,
+            lowest: i16::MIN,
+            taken: Vec::new(),
+            takes_own_queue: true,
+            cursor: KeyCursor::default(),
+        };
+        let demands = names.into_iter().map(demand).collect();
+        Self { demands, queues: Vec::new(), now, changed, occasion: Occasion::News }
+    }
+
+    /// Returns true if one of its demands asks for the tasks whose starts name this queue or, if that is empty, none.
+    pub(in crate::storage) fn takes(&self, demand: &Demand, queue: &str) -> bool {
+        if queue.is_empty() {
+            demand.takes_own_queue
+        } else {
+            self.queues.is_empty() || self.queues.iter().any(|own| own.as_str() == queue)
+        }
     }
 }
 
@@ -41,6 +64,10 @@ pub struct Demand {
     pub lowest: i16,
     /// The numbers of those that the worker has already. They may be left out, and otherwise add to `most`.
     pub taken: Vec<u64>,
+    /// The worker takes the task's own queue, and so the jobs whose starts name none.
+    pub takes_own_queue: bool,
+    /// Where the worker stands in its round of the fairness keys.
+    pub cursor: KeyCursor,
 }
 
 impl Demand {
@@ -67,6 +94,8 @@ pub enum Occasion {
 pub struct ReadyCount {
     /// The type.
     pub name: Text,
+    /// The queue that their starts name. If it is empty, they are in that of their task.
+    pub queue: Text,
     /// Their number.
     pub count: u64,
     /// The earliest time from which one could have run, as far as that is known.
@@ -79,8 +108,8 @@ pub(crate) fn order_of_tasks(priority: i16, due: SystemTime) -> impl Ord + Copy 
     (Reverse(priority), due == SystemTime::UNIX_EPOCH, due)
 }
 
-/// Answers a [`ReadyQuery`] for one name from an index by priority and due time. `highest` returns the highest priority up to one,
-/// and `read` the first tasks of a priority whose due times are within two Unix milliseconds.
+/// Returns the tasks of a demand that are not routed, from an index by priority and due time. `highest` returns the highest priority up to
+/// one, and `read` the first tasks of a priority whose due times are within two Unix milliseconds.
 pub(in crate::storage) fn ready_tasks<E>(
     now: SystemTime,
     demand: &Demand,
@@ -90,7 +119,8 @@ pub(in crate::storage) fn ready_tasks<E>(
 ) -> Result<Vec<JobRow>, E> {
     let (now, mut found, mut room, mut limit) =
         (to_millis(now), Vec::new(), demand.room(most), Some(i16::MAX));
-    while room > 0
+    while demand.takes_own_queue
+        && room > 0
         && let Some(priority) = limit.map(&highest).transpose()?.flatten()
         && priority >= demand.lowest
     {

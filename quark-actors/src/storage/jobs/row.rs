@@ -122,6 +122,18 @@ pub struct JobStart {
     pub priority: i16,
     /// It is a task: any worker that has its type may claim it.
     pub is_task: bool,
+    /// The queue that its start has named in place of its task's, or empty. Like the next, it has at most 255 bytes and no control characters.
+    pub queue: Text,
+    /// Workers go round these keys, within a task and priority. Empty counts as one of them.
+    pub fairness_key: Text,
+}
+
+impl JobStart {
+    /// Returns true if it names a queue or a fairness key.
+    #[must_use]
+    pub fn is_routed(&self) -> bool {
+        !self.queue.is_empty() || !self.fairness_key.is_empty()
+    }
 }
 
 /// What the runs of a job change in its row.

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use quark_core::Text;
 
 use crate::storage::jobs::{
-    Demand, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobTables, NewJob, ReadyCount,
-    Stage, StoredEntry, WholeJob, ready_tasks,
+    Demand, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobTables, Lane, NewJob,
+    ReadyCount, RoutedIndex, Stage, StoredEntry, WholeJob, ready_tasks,
 };
 use crate::storage::queues::MessageId;
 use crate::storage::{ActorKey, to_millis};
@@ -21,12 +21,16 @@ pub(super) struct Jobs {
     by_number: BTreeMap<(ActorKey, Stage, u64), JobId>,
     /// By partition, time and number.
     by_due: BTreeMap<(u16, SystemTime, u64), JobId>,
-    /// The tasks that wait for a worker: by name, priority, due time and number.
+    /// The tasks that wait for a worker, and are not routed: by name, priority, due time and number.
     ready: BTreeMap<(Text, i16, i64, u64), JobId>,
+    routed: BTreeMap<RoutedKey, JobId>,
     with_undos: BTreeSet<JobId>,
     /// Numbers the jobs and the entries.
     counter: u64,
 }
+
+/// The name, queue, priority, due time, fairness key and number of a routed task that waits for a worker.
+type RoutedKey = (Text, Text, i16, i64, Text, u64);
 
 struct Job {
     whole: WholeJob,
@@ -43,8 +47,18 @@ fn due_key(row: &JobRow) -> Option<(u16, SystemTime, u64)> {
 }
 
 fn ready_key(row: &JobRow) -> Option<(Text, i16, i64, u64)> {
-    let due = row.due().filter(|_| row.waits_for_worker())?;
+    let due = row.due().filter(|_| row.waits_for_worker() && !row.start.is_routed())?;
     Some((row.id.actor().actor_type.clone(), row.start.priority, to_millis(due), row.number))
+}
+
+fn routed_key(row: &JobRow) -> Option<RoutedKey> {
+    let (start, due) = (&row.start, row.due().filter(|_| row.waits_for_worker() && row.start.is_routed())?);
+    let lane = Lane { name: &row.id.actor().actor_type, queue: &start.queue, priority: start.priority };
+    Some(in_lane(lane, to_millis(due), start.fairness_key.clone(), row.number))
+}
+
+fn in_lane(lane: Lane<'_>, due: i64, key: Text, number: u64) -> RoutedKey {
+    (lane.name.clone(), lane.queue.clone(), lane.priority, due, key, number)
 }
 
 impl Jobs {
@@ -86,7 +100,11 @@ impl Jobs {
                 due.take(most).map(|(_, id)| self.jobs[id].whole.row.clone()).collect()
             }
             JobQuery::Ready(query) => {
-                query.demands.iter().flat_map(|demand| self.ready(demand, query.now, most)).collect()
+                let tasks = |demand| {
+                    let Ok(routed) = self.routed_tasks(query, demand, most);
+                    self.ready(demand, query.now, most).into_iter().chain(routed)
+                };
+                query.demands.iter().flat_map(tasks).collect()
             }
             // Only people ask this, and the stores of tests are small.
             JobQuery::Newest { class, actor_type } => {
@@ -120,11 +138,13 @@ impl Jobs {
     }
 
     pub(super) fn count_ready(&self, now: SystemTime) -> Vec<ReadyCount> {
-        let due = self.ready.iter().filter(|((_, _, due, _), _)| *due <= to_millis(now));
-        let count = |((name, ..), id): (&(Text, _, _, _), _)| ReadyCount {
-            name: name.clone(),
+        let waiting = self.ready.values().chain(self.routed.values()).map(|id| &self.jobs[id].whole.row);
+        let due = waiting.filter(|row| row.due().is_some_and(|due| to_millis(due) <= to_millis(now)));
+        let count = |row: &JobRow| ReadyCount {
+            name: row.id.actor().actor_type.clone(),
+            queue: row.start.queue.clone(),
             count: 1,
-            since: self.jobs[id].whole.row.ready_since(),
+            since: row.ready_since(),
         };
         due.map(count).collect()
     }
@@ -143,6 +163,12 @@ impl Jobs {
         found
     }
 
+    /// Iterates over the routed tasks from one place in the index to before another.
+    fn routed_between(&self, from: RoutedKey, to: RoutedKey) -> impl Iterator<Item = &JobRow> {
+        let ids = self.routed.range(from..).take_while(move |(key, _)| **key < to);
+        ids.map(|(_, id)| &self.jobs[id].whole.row)
+    }
+
     fn rows(&self) -> impl Iterator<Item = &JobRow> {
         self.jobs.values().map(|job| &job.whole.row)
     }
@@ -157,6 +183,7 @@ impl Jobs {
         self.by_number.insert(number_key(row), row.id.clone());
         self.by_due.extend(due_key(row).map(|key| (key, row.id.clone())));
         self.ready.extend(ready_key(row).map(|key| (key, row.id.clone())));
+        self.routed.extend(routed_key(row).map(|key| (key, row.id.clone())));
         if row.state.has_undos && !row.state.status.has_ended() {
             self.with_undos.insert(row.id.clone());
         }
@@ -172,8 +199,52 @@ impl Jobs {
         if let Some(key) = ready_key(&job.whole.row) {
             self.ready.remove(&key);
         }
+        if let Some(key) = routed_key(&job.whole.row) {
+            self.routed.remove(&key);
+        }
         self.with_undos.remove(id);
         Some(job)
+    }
+}
+
+impl RoutedIndex for Jobs {
+    type Error = Infallible;
+
+    fn queue_from(&self, name: &Text, queue: &str) -> Result<Option<Text>, Infallible> {
+        let from = in_lane(Lane { name, queue: &queue.into(), priority: i16::MIN }, 0, Text::default(), 0);
+        Ok(self.routed.range(from..).next().filter(|(key, _)| key.0 == *name).map(|(key, _)| key.1.clone()))
+    }
+
+    fn highest(&self, lane: Lane<'_>) -> Result<Option<i16>, Infallible> {
+        let from = in_lane(Lane { priority: i16::MIN, ..lane }, 0, Text::default(), 0);
+        Ok(self
+            .routed
+            .range(from..in_lane(lane, i64::MAX, Text::default(), 0))
+            .next_back()
+            .map(|(key, _)| key.2))
+    }
+
+    fn timed(&self, lane: Lane<'_>, (from, to): (i64, i64), most: usize) -> Result<Vec<JobRow>, Infallible> {
+        let [from, to] = [from, to.saturating_add(1)].map(|due| in_lane(lane, due, Text::default(), 0));
+        Ok(self.routed_between(from, to).take(most).cloned().collect())
+    }
+
+    fn first_from(&self, lane: Lane<'_>, key: &str) -> Result<Option<JobRow>, Infallible> {
+        Ok(self
+            .routed_between(in_lane(lane, 0, key.into(), 0), in_lane(lane, 1, Text::default(), 0))
+            .next()
+            .cloned())
+    }
+
+    fn of_key(
+        &self,
+        lane: Lane<'_>,
+        key: &Text,
+        skipped: usize,
+        most: usize,
+    ) -> Result<Vec<JobRow>, Infallible> {
+        let [from, to] = [0, u64::MAX].map(|number| in_lane(lane, 0, key.clone(), number));
+        Ok(self.routed_between(from, to).skip(skipped).take(most).cloned().collect())
     }
 }
 

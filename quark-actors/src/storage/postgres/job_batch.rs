@@ -341,9 +341,22 @@ fn add_start(all: &mut Records, actor: &ActorKey, job: &NewJob) {
         &i32::from(start.priority),
         &start.is_task,
         &&job.arguments[..],
-        &&job.body[..],
+        &&body_with_route(job)[..],
         &job.delayed_until.map(to_millis),
     ]);
+}
+
+/// `quark.job_start_10` has no queue and no fairness key, and silos of 0.4.0 need it as it is. So these travel before the body, and the
+/// trigger `route_job` moves them to their columns. In an earlier format they stay there, as a field that all readers skip.
+fn body_with_route(job: &NewJob) -> Cow<'_, [u8]> {
+    /// The field 55 of Protocol Buffers, with a length.
+    const FIELD: [u8; 2] = [0xba, 0x03];
+    if !job.start.is_routed() {
+        return Cow::Borrowed(&job.body[..]);
+    }
+    let route = format!("{}\n{}", job.start.queue, job.start.fairness_key);
+    let length = [(route.len() & 0x7f) as u8 | 0x80, (route.len() >> 7) as u8];
+    [&FIELD[..], &length, route.as_bytes(), &job.body[..]].concat().into()
 }
 
 fn add_state(all: &mut Records, state: &JobState, result: Option<&Bytes>) {

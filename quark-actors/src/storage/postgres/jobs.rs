@@ -8,7 +8,7 @@ use quark_core::postgres::{Access, FromSql, PostgresError, Row};
 use quark_core::{BoxFuture, Result, Text};
 
 use super::lookups::{EntryLookup, JobLookup, StageLookup};
-use super::rows::select;
+use super::rows::{in_any_format, select};
 use super::{Inner, PostgresStore, rows, signed};
 use crate::storage::jobs::{
     Conversion, EntryKey, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart,
@@ -25,8 +25,15 @@ const NEWEST: &str = select!(
 const COUNT: &str = "SELECT type, status AS class, count(*) FROM quark.job
         WHERE status <> '' AND status = ANY (string_to_array($2, ' ')) AND cluster = $1 GROUP BY status, type
     UNION ALL SELECT type, 'problem', count(*) FROM quark.job WHERE is_problem AND cluster = $1 GROUP BY type";
-const COUNT_READY: &str = "SELECT type, count(*), min(greatest(due, sent)) FILTER (WHERE due > 0 OR NOT was_claimed) AS since FROM quark.job
-    WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') GROUP BY type";
+/// Each part has the condition of one index.
+const COUNT_READY: &str = in_any_format!(
+    "SELECT type, queue, count(*), min(greatest(due, sent)) FILTER (WHERE due > 0 OR NOT was_claimed) AS since FROM (
+        SELECT type, queue, due, sent, was_claimed FROM quark.job
+        WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL
+        UNION ALL SELECT type, queue, due, sent, was_claimed FROM quark.job
+        WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL)
+    ) ready GROUP BY type, queue"
+);
 const CONVERSION: &str = r"SELECT format >= 10, EXISTS (SELECT FROM quark.queue WHERE cluster = $1 AND (
         name = 'jobs' OR name = 'events' AND type <> 'quark.limit' OR (name LIKE 'journal-%' OR name LIKE 'ended-%') AND name NOT LIKE '%/%'))
     FROM quark.format WHERE part = 'store'";
@@ -119,7 +126,7 @@ impl JobStore for PostgresStore {
         self.run(|store| async move {
             // The second call waits for the commits that have waited for the first.
             for _ in 0..2 {
-                store.links.write(Access::DurableWrite, "SELECT quark.fence_10()", &[]).await?;
+                store.links.write(Access::DurableWrite, "SELECT quark.fence_12()", &[]).await?;
             }
             Ok(())
         })
@@ -200,6 +207,8 @@ impl<'a> Columns<'a> {
                     .try_into()
                     .map_err(|_| PostgresError::unreadable("priority"))?,
                 is_task: self.get("is_task")?,
+                queue: self.text("queue")?,
+                fairness_key: self.text("fairness_key")?,
             },
             state: self.state()?,
             number: self.number("number")?,
@@ -252,7 +261,12 @@ impl<'a> Columns<'a> {
     }
 
     fn ready_count(&self) -> Result<ReadyCount> {
-        Ok(ReadyCount { name: self.text("type")?, count: self.number("count")?, since: self.time("since")? })
+        Ok(ReadyCount {
+            name: self.text("type")?,
+            queue: self.text("queue")?,
+            count: self.number("count")?,
+            since: self.time("since")?,
+        })
     }
 
     fn get<T: FromSql<'a>>(&self, column: &str) -> Result<T> {

@@ -150,8 +150,10 @@ impl Lookup for QueueLookup {
 pub(super) struct JobLookup(pub(super) Vec<u8>);
 
 impl Lookup for JobLookup {
-    const SQL: &str = "SELECT found.*, nth::int4
-        FROM unnest($2, $3, $4) WITH ORDINALITY q (type, id, job, nth), quark.read_job_10($1, q.type, q.id, q.job) found";
+    const SQL: &str = select!(
+        "unnest($2, $3, $4) WITH ORDINALITY q (a_type, a_id, its_id, nth), quark.read_job_10($1, a_type, a_id, its_id)",
+        ", arguments, body, result, nth::int4"
+    );
     const BYTES: usize = PAGE_BYTES / 16;
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {

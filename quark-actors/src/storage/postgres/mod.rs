@@ -44,6 +44,7 @@ pub(super) static STORE_PART: PostgresPart = PostgresPart {
         (9, include_str!("migrations/3_to_9.sql")),
         (10, include_str!("migrations/9_to_10.sql")),
         (11, include_str!("migrations/10_to_11.sql")),
+        (12, include_str!("migrations/11_to_12.sql")),
     ],
     oldest: 10,
     oldest_for_commands: 10,

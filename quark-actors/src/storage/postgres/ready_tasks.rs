@@ -10,8 +10,8 @@
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
-use quark_core::Result;
 use quark_core::postgres::Row;
+use quark_core::{Result, Text};
 use tokio::time::Instant;
 
 use super::rows::select;
@@ -21,13 +21,14 @@ use crate::storage::to_millis;
 
 /// Small tasks have their values. The `body` of the others is null. Without a task, there is a row that only has the last three columns.
 const READ: &str = select!(
-    "(SELECT index, pg_stat_get_xact_tuples_returned(index), pg_sequence_last_value('quark.numbers'),
-            CASE WHEN $7 THEN quark.has_intake_6($1) OR quark.has_intake_6($1 || ' signals') END
-        FROM to_regclass('quark.job_ready') index OFFSET 0) start (index, before, last_number, has_intake)
-    LEFT JOIN quark.ready_tasks_11($1, $2, $3, $4, $5, $6) ON true,
+    "(SELECT plain, routed, pg_stat_get_xact_tuples_returned(plain) + pg_stat_get_xact_tuples_returned(routed),
+            pg_sequence_last_value('quark.numbers'), CASE WHEN $7 THEN quark.has_intake_6($1) OR quark.has_intake_6($1 || ' signals') END
+        FROM to_regclass('quark.job_ready') plain, to_regclass('quark.job_routed') routed OFFSET 0
+    ) start (plain, routed, before, last_number, has_intake)
+    LEFT JOIN quark.ready_tasks_12($1, $2, $3, $4, $5, $6, $8, $9, $10, $11) ON true,
     LATERAL (SELECT result IS NULL AND octet_length(arguments) + octet_length(body) <= 2048) size (is_small)",
     ", CASE WHEN is_small THEN arguments END AS arguments, CASE WHEN is_small THEN body END AS body,
-    pg_stat_get_xact_tuples_returned(index) - before AS passed, last_number, has_intake"
+    pg_stat_get_xact_tuples_returned(plain) + pg_stat_get_xact_tuples_returned(routed) - before AS passed, last_number, has_intake"
 );
 const HAS_NEW: &str = "SELECT quark.has_new_tasks_11($1, $2, $3), pg_sequence_last_value('quark.numbers')";
 /// A read is slow if it passes over this many entries of the index for nothing.
@@ -64,9 +65,10 @@ impl ReadyTasks {
         *self.intake_seen_empty.lock().expect("no panic while locked")
     }
 
-    /// Returns at most `most` of each name.
+    /// `most` limits that of each demand.
     pub(super) async fn read(&self, store: &Inner, query: &ReadyQuery, most: usize) -> Result<Vec<Row>> {
-        let (ReadyQuery { demands, now, .. }, last) = (query, *self.last());
+        let (now, last, mut demands) = (&query.now, *self.last(), Vec::from_iter(&query.demands));
+        demands.sort_by_key(|demand| !demand.takes_own_queue);
         let names: Vec<_> = demands.iter().map(|demand| demand.name.as_str()).collect();
         if let LastRead::SlowAgain { time, pause, last_number } = last
             && query.occasion != Occasion::News
@@ -85,8 +87,22 @@ impl ReadyTasks {
         let taken: Vec<_> =
             demands.iter().flat_map(|demand| &demand.taken).map(|it| it.cast_signed()).collect();
         let (is_idle, began) = (query.occasion != Occasion::News, Instant::now());
-        let mut found =
-            store.read(READ, &[&names, &mosts, &lowests, &to_millis(*now), &taken, &is_idle]).await?;
+        let owned = demands.partition_point(|demand| demand.takes_own_queue) as i32;
+        let queues: Vec<_> = query.queues.iter().map(Text::as_str).collect();
+        let (mut rounds, mut last_keys) = (Vec::new(), Vec::new());
+        for demand in &demands {
+            for (priority, key) in demand.cursor.iter() {
+                rounds.push(format!("{priority} {}", demand.name));
+                last_keys.push(key);
+            }
+        }
+        let (until, rounds) = (to_millis(*now), Vec::from_iter(rounds.iter().map(String::as_str)));
+        let mut found = store
+            .read(
+                READ,
+                &[&names, &mosts, &lowests, &until, &taken, &is_idle, &owned, &queues, &rounds, &last_keys],
+            )
+            .await?;
         if found.first().is_some_and(|row| matches!(row.try_get("has_intake"), Ok(Some(false)))) {
             *self.intake_seen_empty.lock().expect("no panic while locked") = Some(began);
         }

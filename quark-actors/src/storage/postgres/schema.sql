@@ -19,7 +19,8 @@
 -- `steps`, and the functions `enqueue`, `start`, `start_job`, `start_task`, `signal`, `signal_task` and `state_index`.
 --
 -- The number in a name is the format that has brought it. Silos of two releases share a database, so a function or a type that was
--- released never changes; its successor gets a new name.
+-- released never changes; its successor gets a new name. The exception is `ready_tasks_11`, which has got the new condition of its
+-- index, and still finds all tasks that silos of 0.4.0 can start.
 
 ---------------------------------------------------------------- Tables
 
@@ -73,6 +74,7 @@ CREATE INDEX message_intake ON quark.message (queue, sender, place) WHERE queue 
 -- 'ended'. `version` is the claim of the silo `holder`. `news` counts what others have told the job, and `verdict` is its value when
 -- the job was told to end. Without news that it has not read, the job is `due` when it `wakes`; one that has ended is forgotten then.
 -- A task that nobody runs is found by the workers, in `job_ready`. No job waits behind one that `is_first`, unless that `was_followed`.
+-- A task whose start names a `queue` or a `fairness_key` is *routed*, and is found in `job_routed` instead.
 --
 -- Each claim and each end adds to all indexes. That costs least if their columns come first, if they begin with one that differs from row
 -- to row, and if they do not look for duplicates.
@@ -96,6 +98,7 @@ CREATE TABLE quark.job (
     has_undos bool NOT NULL DEFAULT false,
     method text NOT NULL, encoding text NOT NULL, sender text NOT NULL, parent text, holder text, waits_for text, replaced_by text,
     error text, watched bytea, note bytea, body bytea NOT NULL, arguments bytea NOT NULL, result bytea,
+    queue text COLLATE "C", fairness_key text COLLATE "C",
     PRIMARY KEY (job, cluster, type, id) WITH (deduplicate_items = off)
 ) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
 -- The first two conditions always hold. Only the statements that an index is for have them, so no other can take it.
@@ -105,7 +108,10 @@ CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), num
 CREATE INDEX job_due ON quark.job (part, cluster, due, number) WITH (deduplicate_items = off)
     WHERE due IS NOT NULL AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL);
 CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WITH (deduplicate_items = off)
-    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting');
+    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL;
+CREATE INDEX job_routed ON quark.job (cluster, type, coalesce(queue, ''), priority, due, coalesce(fairness_key, ''), number)
+    WITH (deduplicate_items = off)
+    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
 
 -- `key` is the `key_1` of `kind` and `name`.
 CREATE TABLE quark.entry (
@@ -408,7 +414,7 @@ END $$;
 
 -- Returns up to `mosts` tasks of each name that wait for a worker, are due by `until`, and have at least the priority in `lowests`: by
 -- priority, and first those that were due at a time. It adds the next one to become due, among the priorities that it reaches. The tasks
--- whose numbers are `taken` are left out.
+-- whose numbers are `taken` are left out, and so are the routed ones.
 CREATE OR REPLACE FUNCTION quark.ready_tasks_11(cl text, names text[], mosts int8[], lowests int4[], until int8, taken int8[])
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
@@ -421,11 +427,13 @@ BEGIN
         WITH RECURSIVE heads (type, priority, due, number, most) AS (
             SELECT first.*, w.most FROM unnest(names, mosts, lowests) w (a_type, most, low), LATERAL (
                 SELECT type, priority, due, number FROM quark.job
-                WHERE cluster = cl AND type = w.a_type AND priority >= w.low AND due IS NOT NULL AND is_task AND status IN ('queued', 'waiting')
+                WHERE cluster = cl AND type = w.a_type AND priority >= w.low AND due IS NOT NULL
+                    AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL
                 ORDER BY priority, due, number LIMIT 1) first
             UNION ALL SELECT first.*, heads.most FROM heads, LATERAL (
                 SELECT type, priority, due, number FROM quark.job
-                WHERE cluster = cl AND type = heads.type AND priority > heads.priority AND due IS NOT NULL AND is_task AND status IN ('queued', 'waiting')
+                WHERE cluster = cl AND type = heads.type AND priority > heads.priority AND due IS NOT NULL
+                    AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL
                 ORDER BY priority, due, number LIMIT 1) first)
         SELECT * FROM heads ORDER BY type, priority DESC
     LOOP
@@ -437,29 +445,126 @@ BEGIN
         END IF;
         RETURN QUERY SELECT * FROM quark.job
         WHERE cluster = cl AND type = name AND priority = head.priority AND due BETWEEN greatest(head.due, 1) AND until
-            AND is_task AND status IN ('queued', 'waiting') AND number NOT IN (SELECT unnest(taken))
+            AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL
+            AND number NOT IN (SELECT unnest(taken))
         ORDER BY due, number LIMIT room;
         GET DIAGNOSTICS n = ROW_COUNT;
         room := room - n;
         IF head.due = 0 THEN
             RETURN QUERY SELECT * FROM quark.job
             WHERE cluster = cl AND type = name AND priority = head.priority AND due = 0 AND number >= head.number
-                AND is_task AND status IN ('queued', 'waiting') AND number NOT IN (SELECT unnest(taken))
+                AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL
+                AND number NOT IN (SELECT unnest(taken))
             ORDER BY due, number LIMIT room;
             GET DIAGNOSTICS n = ROW_COUNT;
             room := room - n;
         END IF;
         SELECT type, priority, due, number INTO later FROM quark.job
         WHERE cluster = cl AND type = name AND priority = head.priority AND due > until AND due < next_due
-            AND is_task AND status IN ('queued', 'waiting')
+            AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL
         ORDER BY due, number LIMIT 1;
         IF FOUND THEN next_one := later; next_due := later.due; END IF;
     END LOOP;
     IF next_due < 9223372036854775807 THEN
         RETURN QUERY SELECT * FROM quark.job
         WHERE cluster = cl AND type = next_one.type AND priority = next_one.priority AND due = next_due AND number = next_one.number
-            AND is_task AND status IN ('queued', 'waiting');
+            AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL;
     END IF;
+END $$;
+
+-- The rows of `job_routed`. The planner puts this in the place of each call.
+CREATE OR REPLACE FUNCTION quark.routed_12(cl text) RETURNS SETOF quark.job LANGUAGE sql STABLE AS $$
+    SELECT * FROM quark.job
+    WHERE cluster = cl AND due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL)
+$$;
+
+-- Returns what `ready_tasks_11` does, and the routed tasks on top of that, for each queue by itself. Of a priority, these are the ones that
+-- were due at a time, as many that are due at once, and the next one to become due.
+--
+--   owned      Tasks without a queue are wanted for so many of the first names.
+--   queues     The others are wanted if they have one of these, or if there are none.
+--   rounds     Each is a priority, a space and a name. Its fairness keys go on after the one at its place in `last_keys`.
+CREATE OR REPLACE FUNCTION quark.ready_tasks_12(cl text, names text[], mosts int8[], lowests int4[], until int8, taken int8[], owned int4,
+    queues text[], rounds text[], last_keys text[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$
+DECLARE asked record; its_queue text; its_priority int4; room int8; timed int8; at_once int8;
+BEGIN
+    RETURN QUERY SELECT * FROM quark.ready_tasks_11(cl, names[:owned], mosts[:owned], lowests[:owned], until, taken);
+    PERFORM FROM quark.routed_12(cl) ORDER BY type, coalesce(queue, '') LIMIT 1;
+    IF NOT FOUND THEN RETURN; END IF;
+    FOR asked IN
+        SELECT w.*, first.queue FROM unnest(names, mosts, lowests) WITH ORDINALITY w (name, most, low, nth), LATERAL (
+            SELECT coalesce(queue, '') AS queue FROM quark.routed_12(cl) WHERE type = w.name ORDER BY 1 LIMIT 1) first
+    LOOP
+        its_queue := asked.queue;
+        WHILE its_queue IS NOT NULL LOOP
+            its_priority := 32768;
+            room := CASE WHEN its_queue = '' AND asked.nth <= owned THEN asked.most
+                WHEN its_queue <> '' AND (queues = '{}' OR its_queue = ANY (queues)) THEN asked.most ELSE 0 END;
+            WHILE room > 0 LOOP
+                SELECT priority INTO its_priority FROM quark.routed_12(cl)
+                WHERE type = asked.name AND coalesce(queue, '') = its_queue AND priority < its_priority AND priority >= asked.low
+                ORDER BY priority DESC LIMIT 1;
+                EXIT WHEN NOT FOUND;
+                RETURN QUERY SELECT * FROM quark.routed_12(cl)
+                WHERE type = asked.name AND coalesce(queue, '') = its_queue AND priority = its_priority AND due BETWEEN 1 AND until
+                    AND number NOT IN (SELECT unnest(taken))
+                ORDER BY due, coalesce(fairness_key, ''), number LIMIT room;
+                GET DIAGNOSTICS timed = ROW_COUNT;
+                RETURN QUERY SELECT * FROM quark.tasks_by_key_12(cl, asked.name, its_queue, its_priority,
+                    coalesce(last_keys[array_position(rounds, its_priority || ' ' || asked.name)], ''), room, taken);
+                GET DIAGNOSTICS at_once = ROW_COUNT;
+                room := room - timed - at_once;
+                RETURN QUERY SELECT * FROM quark.routed_12(cl)
+                WHERE type = asked.name AND coalesce(queue, '') = its_queue AND priority = its_priority AND due > until ORDER BY due LIMIT 1;
+            END LOOP;
+            SELECT coalesce(queue, '') INTO its_queue FROM quark.routed_12(cl)
+            WHERE type = asked.name AND coalesce(queue, '') > its_queue ORDER BY 1 LIMIT 1;
+        END LOOP;
+    END LOOP;
+END $$;
+
+-- Returns up to `room` routed tasks that are due at once: one of each fairness key, beginning after `last_key`, and then equal shares of
+-- the room that is left.
+CREATE OR REPLACE FUNCTION quark.tasks_by_key_12(cl text, a_type text, its_queue text, its_priority int4, last_key text, room int8,
+    taken int8[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    task quark.job; low text := last_key || chr(1); has_wrapped bool := false; share int8; n int8; one record;
+    -- The keys that may have more, each with the number of the task that was returned last.
+    keys text[] := '{}'; numbers int8[] := '{}'; next_keys text[]; next_numbers int8[];
+BEGIN
+    WHILE room > 0 LOOP
+        SELECT * INTO task FROM quark.routed_12(cl)
+        WHERE type = a_type AND coalesce(queue, '') = its_queue AND priority = its_priority AND due = 0 AND coalesce(fairness_key, '') >= low
+            AND number <> ALL (taken)
+        ORDER BY coalesce(fairness_key, ''), number LIMIT 1;
+        EXIT WHEN has_wrapped AND (NOT FOUND OR coalesce(task.fairness_key, '') > last_key COLLATE "C");
+        IF FOUND THEN
+            RETURN NEXT task;
+            keys := keys || coalesce(task.fairness_key, ''); numbers := numbers || task.number; room := room - 1;
+            low := coalesce(task.fairness_key, '') || chr(1);
+        ELSE
+            low := ''; has_wrapped := true;
+        END IF;
+    END LOOP;
+    WHILE room > 0 AND cardinality(keys) > 0 LOOP
+        share := greatest(room / cardinality(keys), 1); next_keys := '{}'; next_numbers := '{}';
+        FOR one IN SELECT * FROM unnest(keys, numbers) k (key, after) LIMIT room LOOP
+            n := 0;
+            FOR task IN SELECT * FROM quark.routed_12(cl)
+                WHERE type = a_type AND coalesce(queue, '') = its_queue AND priority = its_priority AND due = 0
+                    AND coalesce(fairness_key, '') = one.key AND number > one.after AND number <> ALL (taken)
+                ORDER BY number LIMIT share
+            LOOP
+                RETURN NEXT task;
+                n := n + 1;
+            END LOOP;
+            room := room - n;
+            IF n = share THEN next_keys := next_keys || one.key; next_numbers := next_numbers || task.number; END IF;
+        END LOOP;
+        keys := next_keys; numbers := next_numbers;
+    END LOOP;
 END $$;
 
 -- Returns true if a task with one of these names is queued, and was started after `since`. It passes over no older ones.
@@ -1191,6 +1296,29 @@ BEGIN
     RETURN is_done;
 END $$;
 
+-- `job_start_10` has no queue and no fairness key. So the body of a routed task arrives behind a field 55 of Protocol Buffers, whose length
+-- takes two bytes, and which has both with a line feed between them. This takes that apart.
+CREATE OR REPLACE FUNCTION quark.split_route_12(given bytea, OUT queue text, OUT fairness_key text, OUT body bytea)
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE size int4 := (get_byte(given, 2) & 127) + (get_byte(given, 3) << 7); route text := convert_from(substr(given, 5, size), 'UTF8');
+BEGIN
+    queue := nullif(split_part(route, E'\n', 1), ''); fairness_key := nullif(split_part(route, E'\n', 2), ''); body := substr(given, 5 + size);
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.route_job_12() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    SELECT * INTO NEW.queue, NEW.fairness_key, NEW.body FROM quark.split_route_12(NEW.body);
+    RETURN NEW;
+END $$;
+
+IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'quark.job'::regclass AND tgname = 'route_job') THEN
+    CREATE TRIGGER route_job BEFORE INSERT ON quark.job FOR EACH ROW WHEN (substr(NEW.body, 1, 2) = '\xba03')
+    EXECUTE FUNCTION quark.route_job_12();
+    ALTER TABLE quark.job ENABLE ALWAYS TRIGGER route_job;
+    -- A deploy may update a program that starts tasks before the first silo.
+    UPDATE quark.job SET (queue, fairness_key, body) = (SELECT * FROM quark.split_route_12(body))
+    WHERE status IN ('queued', 'waiting', 'running') AND substr(body, 1, 2) = '\xba03';
+END IF;
+
 -- Adds an entry to a job that is locked, unless it has the key with at least that number. Returns true if it has added it.
 CREATE OR REPLACE FUNCTION quark.add_entry_10(its_journal int8, e quark.job_entry_10) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
     -- Positions are given out under the lock, so they become visible in order.
@@ -1643,10 +1771,12 @@ BEGIN
             EXECUTE format('GRANT EXECUTE ON FUNCTION quark.start_job, quark.start_task TO %s', role);
         END LOOP;
     END IF;
-    REVOKE EXECUTE ON FUNCTION quark.signal, quark.signal_task FROM PUBLIC;
-    FOR role IN SELECT grantee::regrole::text FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.start_task'::regproc AND grantee <> 0 LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION quark.signal, quark.signal_task TO %s', role);
-    END LOOP;
+    IF to_regproc('quark.store_format_11') IS NULL THEN
+        REVOKE EXECUTE ON FUNCTION quark.signal, quark.signal_task FROM PUBLIC;
+        FOR role IN SELECT grantee::regrole::text FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.start_task'::regproc AND grantee <> 0 LOOP
+            EXECUTE format('GRANT EXECUTE ON FUNCTION quark.signal, quark.signal_task TO %s', role);
+        END LOOP;
+    END IF;
 END;
 
 CREATE OR REPLACE FUNCTION quark.has_intake_6(cl text) RETURNS bool LANGUAGE plpgsql STABLE
@@ -1800,7 +1930,7 @@ IF to_regclass('quark.states') IS NULL THEN
     FROM quark.actor WHERE data IS NOT NULL;
 END IF;
 
--- One row for each step and wait. `quark.jobs` is created by `finish_format_10`. The conditions that always hold let a query use the indexes.
+-- One row for each step and wait. `quark.jobs` is created by `finish_format_12`. The conditions that always hold let a query use the indexes.
 -- A `note` is protobuf. It begins with \xb801 if it has a count: the kind of a mark, or the place of an outcome's undo.
 IF to_regclass('quark.steps') IS NULL THEN
     CREATE VIEW quark.steps AS
@@ -1892,10 +2022,38 @@ IF (SELECT format FROM quark.format WHERE part = 'store') >= 10 AND to_regclass(
     PERFORM quark.finish_format_10();
 END IF;
 
+-- Adds the columns of format 12 to the view that `finish_format_10` has created.
+CREATE OR REPLACE FUNCTION quark.finish_format_12() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+    IF EXISTS (SELECT FROM pg_attribute WHERE attrelid = 'quark.jobs'::regclass AND attname = 'fairness_key') THEN
+        RETURN;
+    END IF;
+    CREATE OR REPLACE VIEW quark.jobs AS
+    SELECT cluster, type, id, quark.job_id_6(type, id, job) AS job, method COLLATE "C", status COLLATE "default",
+        to_timestamp(ended / 1000.0) AS ended, error,
+        CASE WHEN encoding = 'json' THEN quark.json_1(nullif(arguments, '')) END AS arguments,
+        CASE WHEN encoding = 'json' THEN quark.json_1(nullif(result, '')) END AS result,
+        to_timestamp(sent / 1000.0) AS sent, to_timestamp(began / 1000.0) AS began, attempts, parent, waits_for,
+        CASE WHEN status = 'waiting' THEN to_timestamp(wakes / 1000.0) END AS due, holder AS silo, is_task, priority,
+        CASE WHEN is_delayed AND wakes > 0 THEN to_timestamp(wakes / 1000.0) END AS delayed_until, replaced_by, queue, fairness_key
+    FROM quark.job WHERE number > 0 AND status <> '';
+END $$;
+
+-- The successor of `fence_10`.
+CREATE OR REPLACE FUNCTION quark.fence_12() RETURNS void LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET lock_timeout = '4s'
+AS $$ BEGIN
+    PERFORM quark.fence_10();
+    PERFORM quark.finish_format_12();
+END $$;
+
+IF (SELECT format FROM quark.format WHERE part = 'store') >= 10 THEN
+    PERFORM quark.finish_format_12();
+END IF;
+
 -- The signs of the formats, which do nothing. The script of Quark 0.2.0 tries to add each format whose sign is missing.
 DECLARE name text;
 BEGIN
-    FOR number IN 4..11 LOOP
+    FOR number IN 4..12 LOOP
         name := 'store_format_' || number;
         IF to_regproc('quark.' || name) IS NULL THEN
             EXECUTE format('CREATE FUNCTION quark.%I() RETURNS void LANGUAGE sql AS %L', name, '');

@@ -7,7 +7,7 @@
 //!   last                  the last number given to a job
 //!   h:<job>               the head, which has what scripts read: "<number> <is first> <news> <verdict> <sent ms> <version> <status>
 //!                         <is delayed> <was claimed> <has undos> <is problem> <news read> <wakes ms> <retry at ms> <ended ms> <retries>".
-//!                         A flag is 0 or 1, and what is missing is "-". That of a task ends with " <rank>": 50000 less its priority
+//!                         A flag is 0 or 1, and what is missing is "-". That of a task ends with " <rank>"
 //!   b:<job>, s:<job>      the rest of its start and of its state, in Protocol Buffers
 //!   c:<class>:Cart        the number of such jobs
 //! <cluster>:{1a3}:job-index, a sorted set with the score 0
@@ -26,11 +26,16 @@
 //! ```
 //!
 //! In sorted sets, numbers, times and positions have 19 digits.
+//!
+//! `<rank>` is 50000 less the priority. That of a routed task goes on with three digits for each byte of its queue, of a line feed, and of
+//! its fairness key. The scripts of 0.4.0 take only digits there, and no further field. So they keep the index right for such a task, and
+//! their workers leave it alone.
 
 use std::time::SystemTime;
 
 use bytes::Bytes;
 use prost::Message;
+use quark_core::Text;
 
 use super::format;
 use super::mail_format::parse;
@@ -43,7 +48,7 @@ use crate::storage::{ActorKey, from_millis, to_millis};
 
 pub(super) const JOBS: &str = "jobs";
 pub(super) const JOB_INDEX: &str = "job-index";
-/// That of the priority 0. Each rank has five digits.
+/// That of the priority 0. Each priority has five digits.
 const MIDDLE_RANK: i64 = 50_000;
 
 /// Returns `<job>`.
@@ -77,12 +82,41 @@ pub(super) fn due_entry(job: &JobCursor) -> Option<String> {
     Some(format!("t:{:019}:{}", to_millis(job.due?), name(&job.id)))
 }
 
-/// Returns the name, the priority, the due time and the time of the start in an entry `r:`.
-pub(super) fn parse_ready_entry(entry: &str) -> Option<(String, i16, SystemTime, SystemTime)> {
-    let mut fields = entry.strip_prefix("r:")?.split(':');
-    let name = unescape(fields.next()?, ':');
-    let [rank, due, sent] = [(); 3].map(|()| fields.next()?.parse::<i64>().ok());
-    Some((name, (MIDDLE_RANK - rank?).try_into().ok()?, from_millis(due?), from_millis(sent?)))
+/// What the beginning of an entry `r:` says, up to the rank.
+pub(super) struct Rank {
+    pub(super) name: String,
+    pub(super) priority: i16,
+    pub(super) queue: Text,
+    pub(super) fairness_key: Text,
+}
+
+impl Rank {
+    /// Returns `<rank>`.
+    fn digits(start: &JobStart) -> String {
+        let route = if start.is_routed() {
+            format!("{}\n{}", start.queue, start.fairness_key)
+        } else {
+            String::new()
+        };
+        let rank = (MIDDLE_RANK - i64::from(start.priority)).to_string();
+        std::iter::once(rank).chain(route.bytes().map(|byte| format!("{byte:03}"))).collect()
+    }
+
+    pub(super) fn parse(entry: &str) -> Option<Self> {
+        let mut fields = entry.strip_prefix("r:")?.split(':');
+        let (name, (rank, route)) = (unescape(fields.next()?, ':'), fields.next()?.split_at_checked(5)?);
+        let route = String::from_utf8(route.as_bytes().chunks(3).map(parse).collect::<Option<_>>()?).ok()?;
+        let (queue, fairness_key) = route.split_once('\n').unwrap_or_default();
+        let priority = (MIDDLE_RANK - rank.parse::<i64>().ok()?).try_into().ok()?;
+        Some(Self { name, priority, queue: queue.into(), fairness_key: fairness_key.into() })
+    }
+}
+
+/// Returns the rank, the due time and the time of the start in an entry `r:`.
+pub(super) fn parse_ready_entry(entry: &str) -> Option<(Rank, SystemTime, SystemTime)> {
+    let mut times = entry.split(':').skip(3);
+    let [due, sent] = [(); 2].map(|()| times.next()?.parse().ok().map(from_millis));
+    Some((Rank::parse(entry)?, due?, sent?))
 }
 
 /// Returns the end of its entries `n:`, by which jobs of all types are sorted.
@@ -117,6 +151,10 @@ struct StartBody {
     priority: i32,
     #[prost(bool, tag = "6")]
     is_task: bool,
+    #[prost(string, tag = "7")]
+    queue: String,
+    #[prost(string, tag = "8")]
+    fairness_key: String,
 }
 
 /// A field `s:`.
@@ -169,6 +207,8 @@ pub(super) fn start(start: &JobStart) -> Bytes {
         parent: start.parent.to_string(),
         priority: start.priority.into(),
         is_task: start.is_task,
+        queue: start.queue.to_string(),
+        fairness_key: start.fairness_key.to_string(),
     };
     body.encode_to_vec().into()
 }
@@ -200,7 +240,7 @@ pub(super) fn state(state: &JobState) -> [Bytes; 2] {
 /// The same for a job that is started. Only then does the head of a task get its rank.
 pub(super) fn first_state(job: &NewJob) -> [Bytes; 2] {
     let [head, body] = state(&job.state());
-    let rank = job.start.is_task.then(|| format!(" {}", MIDDLE_RANK - i64::from(job.start.priority)));
+    let rank = job.start.is_task.then(|| format!(" {}", Rank::digits(&job.start)));
     [[&head[..], rank.unwrap_or_default().as_bytes()].concat().into(), body]
 }
 
@@ -223,6 +263,8 @@ pub(super) fn parse_row(id: JobId, head: &[u8], start: Bytes, state: Bytes) -> O
             parent: start.parent.into(),
             priority: start.priority.try_into().ok()?,
             is_task: start.is_task,
+            queue: start.queue.into(),
+            fairness_key: start.fairness_key.into(),
         },
         state: JobState {
             version: head.next()?,

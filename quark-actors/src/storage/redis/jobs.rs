@@ -8,7 +8,7 @@ use quark_core::{Error, RedisCommand, RedisValue, Result};
 use tokio::sync::Mutex;
 
 use super::connection::LazyConnection;
-use super::job_format::{self, JOB_INDEX, JOBS};
+use super::job_format::{self, JOB_INDEX, JOBS, Rank};
 use super::listing::{self, items};
 use super::ready_tasks::ReadyTasks;
 use super::script::{Part, Script, Table, text};
@@ -23,7 +23,7 @@ use crate::storage::{ActorKey, MAX_LIST_BYTES, PARTITIONS, from_millis, to_milli
 
 /// The most entries, or jobs of one type, that a script reads, because it stops the server.
 const MAX_PAGE: usize = 1_000;
-/// So many tasks of each name and priority are read from a partition. Few partitions have more of those that are next.
+/// So many tasks of each name and rank are read from a partition. Few partitions have more of those that are next.
 const TASKS_OF_PARTITION: usize = 4;
 
 pub(super) struct Jobs<'a> {
@@ -137,10 +137,11 @@ impl<'a> Jobs<'a> {
 
     pub(super) async fn count_ready(&self, now: SystemTime) -> Result<Vec<ReadyCount>> {
         let parse = |values: &[&Bytes]| {
-            let [name, count, since] = values else { return None };
-            let name = unescape(std::str::from_utf8(name).ok()?, ':').into();
+            let [rank, count, since] = values else { return None };
+            let Rank { name, queue, .. } = Rank::parse(std::str::from_utf8(rank).ok()?)?;
             Some(ReadyCount {
-                name,
+                name: name.into(),
+                queue,
                 count: mail_format::parse(count)?,
                 since: mail_format::parse(since).map(from_millis),
             })
@@ -222,7 +223,7 @@ impl<'a> Jobs<'a> {
                 }
             }
         }
-        Ok(ready.take(&query.demands, query.now, most))
+        Ok(ready.take(query, most))
     }
 
     async fn newest(&self, class: String, after: Option<Place>, most: usize) -> Result<Vec<Place>> {

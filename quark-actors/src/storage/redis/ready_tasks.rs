@@ -6,9 +6,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use foldhash::HashMap;
 
-use super::job_format;
+use super::job_format::{self, Rank};
 use crate::storage::PARTITIONS;
-use crate::storage::jobs::{Demand, order_of_tasks};
+use crate::storage::jobs::{ReadyQuery, order_of_tasks};
 
 /// The time within which each partition has its turn, and the same while hints tell of changes.
 const ROUND: Duration = Duration::from_secs(1);
@@ -30,8 +30,7 @@ struct Partition {
 }
 
 struct Listed {
-    name: String,
-    priority: i16,
+    rank: Rank,
     due: SystemTime,
     sent: SystemTime,
     entry: String,
@@ -61,8 +60,8 @@ impl ReadyTasks {
     /// Takes the first entries `r:` of a partition.
     pub(super) fn set(&mut self, partition: u16, entries: Vec<String>, digest: String) {
         let listed = |entry: String| {
-            let (name, priority, due, sent) = job_format::parse_ready_entry(&entry)?;
-            Some(Listed { name, priority, due, sent, entry })
+            let (rank, due, sent) = job_format::parse_ready_entry(&entry)?;
+            Some(Listed { rank, due, sent, entry })
         };
         if entries.is_empty() {
             self.by_partition.remove(&partition);
@@ -73,16 +72,18 @@ impl ReadyTasks {
     }
 
     /// Returns the entries of the first tasks of each name that are due, and that of the next one of all to become due.
-    pub(super) fn take(&mut self, demands: &[Demand], now: SystemTime, most: usize) -> Vec<(u16, String)> {
+    pub(super) fn take(&mut self, query: &ReadyQuery, most: usize) -> Vec<(u16, String)> {
+        let (demands, now) = (&query.demands, query.now);
         let by_name: HashMap<_, _> =
             demands.iter().enumerate().map(|(at, it)| (it.name.as_str(), at)).collect();
-        let (mut due, mut next) = (vec![Vec::new(); demands.len()], None::<(u16, &Listed)>);
+        let (mut due, mut next) = (vec![Vec::<(u16, &Listed)>::new(); demands.len()], None::<(u16, &Listed)>);
         for (partition, known) in &self.by_partition {
             for task in &known.tasks {
                 let is_wanted = task.due <= now || next.is_none_or(|(_, next)| task.due < next.due);
                 if is_wanted
-                    && let Some(&at) = by_name.get(task.name.as_str())
-                    && task.priority >= demands[at].lowest
+                    && let Some(&at) = by_name.get(task.rank.name.as_str())
+                    && task.rank.priority >= demands[at].lowest
+                    && query.takes(&demands[at], &task.rank.queue)
                 {
                     if task.due <= now {
                         due[at].push((*partition, task));
@@ -93,7 +94,12 @@ impl ReadyTasks {
             }
         }
         for (tasks, demand) in due.iter_mut().zip(demands) {
-            tasks.sort_by_key(|(_, task)| (order_of_tasks(task.priority, task.due), task.sent));
+            tasks.sort_by_key(|(_, task)| (order_of_tasks(task.rank.priority, task.due), task.sent));
+            if tasks.iter().any(|(_, task)| !task.rank.fairness_key.is_empty()) {
+                demand
+                    .cursor
+                    .arrange(tasks, |(_, task)| (task.rank.priority, task.rank.fairness_key.clone()));
+            }
             tasks.truncate(demand.room(most));
             self.stale.extend(tasks.iter().map(|(partition, _)| *partition));
         }

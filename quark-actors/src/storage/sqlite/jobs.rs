@@ -7,11 +7,12 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use quark_core::Text;
 use rusqlite::types::Type;
-use rusqlite::{Connection, OptionalExtension as _, Params, Result, Row, ToSql, params};
+use rusqlite::{CachedStatement, Connection, OptionalExtension as _, Params, Result, Row, ToSql, params};
 
 use crate::storage::jobs::{
     Demand, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart, JobState, JobStatus,
-    JobTables, NewJob, ReadyCount, Stage, StoredEntry, WholeJob, end_of_prefix, ready_tasks,
+    JobTables, Lane, NewJob, ReadyCount, ReadyQuery, RoutedIndex, Stage, StoredEntry, WholeJob,
+    end_of_prefix, ready_tasks,
 };
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{ActorKey, MAX_LIST_BYTES, from_millis, to_millis};
@@ -22,7 +23,7 @@ macro_rules! select {
         concat!(
             "SELECT type, id, job, sender, sent_ms, method, encoding, parent, priority, number, is_first, news, verdict, version, status,
             holder, was_claimed, is_delayed, has_undos, is_problem, news_read, wakes_ms, retry_at_ms, watched, began_ms, ended_ms, attempts,
-            retries, waits_for, error, replaced_by, note, is_task FROM job ",
+            retries, waits_for, error, replaced_by, note, is_task, queue, fairness_key FROM job ",
             $rest
         )
     };
@@ -58,6 +59,24 @@ const READY: &str = select!(
 );
 const HIGHEST: &str = "SELECT max(priority) FROM job INDEXED BY job_ready
     WHERE cluster = ?1 AND type = ?2 AND priority <= ?3 AND ready_ms IS NOT NULL";
+const HAS_ROUTED: &str =
+    "SELECT 1 FROM job INDEXED BY job_routed WHERE cluster = ?1 AND routed_ms IS NOT NULL";
+const QUEUE_FROM: &str = "SELECT queue FROM job INDEXED BY job_routed
+    WHERE cluster = ?1 AND type = ?2 AND queue >= ?3 AND routed_ms IS NOT NULL ORDER BY queue LIMIT 1";
+const HIGHEST_ROUTED: &str = "SELECT max(priority) FROM job INDEXED BY job_routed
+    WHERE cluster = ?1 AND type = ?2 AND queue = ?3 AND priority <= ?4 AND routed_ms IS NOT NULL";
+const TIMED: &str = select!(
+    "INDEXED BY job_routed WHERE cluster = ?1 AND type = ?2 AND queue = ?3 AND priority = ?4 AND routed_ms BETWEEN ?5 AND ?6
+    ORDER BY routed_ms, fairness_key, journal"
+);
+const FROM_KEY: &str = select!(
+    "INDEXED BY job_routed WHERE cluster = ?1 AND type = ?2 AND queue = ?3 AND priority = ?4 AND routed_ms = 0 AND fairness_key >= ?5
+    ORDER BY fairness_key, journal"
+);
+const OF_KEY: &str = select!(
+    "INDEXED BY job_routed WHERE cluster = ?1 AND type = ?2 AND queue = ?3 AND priority = ?4 AND routed_ms = 0 AND fairness_key = ?5
+    ORDER BY journal LIMIT -1 OFFSET ?6"
+);
 const WITH_STATUS: &str = select!(
     "INDEXED BY job_status WHERE cluster = ?1 AND type = ?2 AND (since_ms, id, job) < (?3, ?4, ?5) AND status = ?6
     ORDER BY since_ms DESC, id DESC, job DESC"
@@ -70,8 +89,11 @@ const NEXT_TYPE: &str = "SELECT min(type) FROM job INDEXED BY job_id WHERE clust
 const COUNT: &str =
     "SELECT count(*) FROM job INDEXED BY job_status WHERE cluster = ?1 AND type = ?2 AND status = ?3";
 const COUNT_READY: &str =
-    "SELECT type, count(*), min(max(ready_ms, since_ms)) FILTER (WHERE ready_ms > 0 OR NOT was_claimed)
+    "SELECT type, '', count(*), min(max(ready_ms, since_ms)) FILTER (WHERE ready_ms > 0 OR NOT was_claimed)
     FROM job INDEXED BY job_ready WHERE cluster = ?1 AND ready_ms <= ?2 GROUP BY type";
+const COUNT_ROUTED: &str =
+    "SELECT type, queue, count(*), min(max(routed_ms, since_ms)) FILTER (WHERE routed_ms > 0 OR NOT was_claimed)
+    FROM job INDEXED BY job_routed WHERE cluster = ?1 AND routed_ms <= ?2 GROUP BY type, queue";
 const COUNT_PROBLEMS: &str =
     "SELECT count(*) FROM job INDEXED BY job_problem WHERE cluster = ?1 AND type = ?2 AND is_problem";
 const HAS_UNDOS: &str = "SELECT 1 FROM job INDEXED BY job_order
@@ -82,9 +104,9 @@ const LAST_NUMBER: &str = "SELECT max((
 const PUT: &str = "INSERT INTO job (
         cluster, type, id, job, part, sender, sent_ms, method, encoding, parent, priority, number, is_first, news, verdict, version, status,
         holder, was_claimed, is_delayed, has_undos, is_problem, news_read, wakes_ms, retry_at_ms, watched, began_ms, ended_ms, attempts,
-        retries, waits_for, error, replaced_by, note, stage, due_ms, since_ms, ready_ms, is_task)
+        retries, waits_for, error, replaced_by, note, stage, due_ms, since_ms, ready_ms, is_task, queue, fairness_key)
     VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17, ?18, ?19, ?20, ?21, ?22, ?23, ?24, ?25, ?26, ?27, ?28,
-        ?29, ?30, ?31, ?32, ?33, ?34, ?35, ?36, ?37, ?38, ?39)
+        ?29, ?30, ?31, ?32, ?33, ?34, ?35, ?36, ?37, ?38, ?39, ?40, ?41)
     ON CONFLICT (cluster, type, id, job) DO UPDATE SET (
         number, is_first, news, verdict, version, status, holder, was_claimed, is_delayed, has_undos, is_problem, news_read, wakes_ms,
         retry_at_ms, watched, began_ms, ended_ms, attempts, retries, waits_for, error, replaced_by, note, stage, due_ms, since_ms, ready_ms
@@ -156,12 +178,7 @@ impl<'a> Jobs<'a> {
                 }
             }
             JobQuery::Due { partitions, until } => self.due(partitions, *until, after, most),
-            JobQuery::Ready(query) => Ok(query
-                .demands
-                .iter()
-                .map(|demand| self.ready(demand, query.now, most))
-                .collect::<Result<Vec<_>>>()?
-                .concat()),
+            JobQuery::Ready(query) => self.all_ready(query, most),
             JobQuery::Newest { class, actor_type } => {
                 let types = actor_type.clone().map_or_else(|| self.types(), |one| Ok(vec![one]))?;
                 let mut found = Vec::new();
@@ -224,11 +241,56 @@ impl<'a> Jobs<'a> {
     }
 
     pub(super) fn count_ready(&self, now: SystemTime) -> Result<Vec<ReadyCount>> {
-        let mut statement = self.connection.prepare_cached(COUNT_READY)?;
-        let counts = statement.query_map((self.cluster, to_millis(now)), |row| {
-            Ok(ReadyCount { name: text(row, 0)?, count: unsigned(row, 1)?, since: time(row, 2)? })
-        });
-        counts?.collect()
+        let (_snapshot, mut counts) = (self.connection.unchecked_transaction()?, Vec::new());
+        let count = |row: &Row<'_>| {
+            Ok(ReadyCount {
+                name: text(row, 0)?,
+                queue: text(row, 1)?,
+                count: unsigned(row, 2)?,
+                since: time(row, 3)?,
+            })
+        };
+        for statement in [COUNT_READY].into_iter().chain(self.has_routed()?.then_some(COUNT_ROUTED)) {
+            let mut statement = self.connection.prepare_cached(statement)?;
+            counts.extend(
+                statement.query_map((self.cluster, to_millis(now)), count)?.collect::<Result<Vec<_>>>()?,
+            );
+        }
+        Ok(counts)
+    }
+
+    /// Returns true for a file that only Quark 0.4.0 or an earlier release has written.
+    fn lacks_routes(&self) -> Result<bool> {
+        Ok(!self.connection.column_exists(None, "job", "routed_ms")?)
+    }
+
+    /// Prepares a statement. In a file that [lacks routes](Self::lacks_routes), its rows have empty ones.
+    fn prepare(&self, statement: &str) -> Result<CachedStatement<'a>> {
+        match self.connection.prepare_cached(statement) {
+            Err(_) if self.lacks_routes()? => {
+                self.connection.prepare_cached(&statement.replace("queue, fairness_key FROM", "'', '' FROM"))
+            }
+            prepared => prepared,
+        }
+    }
+
+    /// Returns true if a routed task waits for a worker.
+    fn has_routed(&self) -> Result<bool> {
+        match self.connection.prepare_cached(HAS_ROUTED) {
+            Err(_) if self.lacks_routes()? => Ok(false),
+            prepared => prepared?.exists([self.cluster]),
+        }
+    }
+
+    fn all_ready(&self, query: &ReadyQuery, most: usize) -> Result<Vec<JobRow>> {
+        let (has_routed, mut found) = (self.has_routed()?, Vec::new());
+        for demand in &query.demands {
+            found.extend(self.ready(demand, query.now, most)?);
+            if has_routed {
+                found.extend(self.routed_tasks(query, demand, most)?);
+            }
+        }
+        Ok(found)
     }
 
     fn of_actor(&self, actor: &ActorKey, stage: Stage, after: u64, most: usize) -> Result<Vec<JobRow>> {
@@ -301,7 +363,7 @@ impl<'a> Jobs<'a> {
     }
 
     fn rows(&self, statement: &str, values: impl Params, most: usize) -> Result<Vec<JobRow>> {
-        self.connection.prepare_cached(statement)?.query_map(values, read_row)?.take(most).collect()
+        self.prepare(statement)?.query_map(values, read_row)?.take(most).collect()
     }
 
     /// Reads one row of a statement whose first four values name a job.
@@ -314,7 +376,7 @@ impl<'a> Jobs<'a> {
     ) -> Result<Option<T>> {
         let (of, id, job) = names(id);
         let values = [params![self.cluster, of, id, job], more].concat();
-        self.connection.prepare_cached(statement)?.query_row(&values[..], read).optional()
+        self.prepare(statement)?.query_row(&values[..], read).optional()
     }
 
     /// Runs a statement whose first four values name a job.
@@ -360,8 +422,46 @@ impl<'a> Jobs<'a> {
             to_millis(row.since()),
             millis(row.due().filter(|_| row.waits_for_worker())),
             start.is_task,
+            &*start.queue,
+            &*start.fairness_key,
         ];
         self.execute(PUT, &row.id, values)
+    }
+}
+
+impl RoutedIndex for Jobs<'_> {
+    type Error = rusqlite::Error;
+
+    fn queue_from(&self, name: &Text, queue: &str) -> Result<Option<Text>> {
+        self.prepare(QUEUE_FROM)?
+            .query_row((self.cluster, name.as_str(), queue), |row| text(row, 0))
+            .optional()
+    }
+
+    fn highest(&self, Lane { name, queue, priority }: Lane<'_>) -> Result<Option<i16>> {
+        let values = (self.cluster, name.as_str(), queue.as_str(), priority);
+        self.prepare(HIGHEST_ROUTED)?.query_row(values, |row| row.get(0))
+    }
+
+    fn timed(&self, lane: Lane<'_>, (from, to): (i64, i64), most: usize) -> Result<Vec<JobRow>> {
+        self.rows(
+            TIMED,
+            (self.cluster, lane.name.as_str(), lane.queue.as_str(), lane.priority, from, to),
+            most,
+        )
+    }
+
+    fn first_from(&self, lane: Lane<'_>, key: &str) -> Result<Option<JobRow>> {
+        Ok(self
+            .rows(FROM_KEY, (self.cluster, lane.name.as_str(), lane.queue.as_str(), lane.priority, key), 1)?
+            .pop())
+    }
+
+    fn of_key(&self, lane: Lane<'_>, key: &Text, skipped: usize, most: usize) -> Result<Vec<JobRow>> {
+        let skipped = i64::try_from(skipped).unwrap_or(i64::MAX);
+        let values =
+            (self.cluster, lane.name.as_str(), lane.queue.as_str(), lane.priority, key.as_str(), skipped);
+        self.rows(OF_KEY, values, most)
     }
 }
 
@@ -454,6 +554,8 @@ fn read_row(row: &Row<'_>) -> Result<JobRow> {
             parent: text(row, 7)?,
             priority: row.get(8)?,
             is_task: row.get(32)?,
+            queue: text(row, 33)?,
+            fairness_key: text(row, 34)?,
         },
         number: unsigned(row, 9)?,
         is_first: row.get(10)?,

@@ -158,12 +158,26 @@ CREATE TRIGGER job_deleted AFTER DELETE ON job BEGIN
     DELETE FROM entry WHERE journal = old.journal;
 END";
 
+/// What [routed](crate::storage::jobs::JobStart::is_routed) tasks add to the jobs. Such a task has its time for workers in `routed_ms`, and
+/// no `ready_ms`. Triggers move it there, so that also holds when Quark 0.4.0 writes the row.
+const CREATE_JOB_ROUTED: &str = "ALTER TABLE job ADD COLUMN queue TEXT NOT NULL DEFAULT '';
+ALTER TABLE job ADD COLUMN fairness_key TEXT NOT NULL DEFAULT '';
+ALTER TABLE job ADD COLUMN routed_ms INTEGER;
+CREATE INDEX job_routed ON job (cluster, type, queue, priority, routed_ms, fairness_key) WHERE routed_ms IS NOT NULL;
+CREATE TRIGGER routed_job_changed AFTER UPDATE OF ready_ms ON job WHEN new.queue <> '' OR new.fairness_key <> '' BEGIN
+    UPDATE job SET routed_ms = new.ready_ms, ready_ms = NULL WHERE journal = new.journal;
+END;
+CREATE TRIGGER routed_job_added AFTER INSERT ON job WHEN new.queue <> '' OR new.fairness_key <> '' BEGIN
+    UPDATE job SET ready_ms = new.ready_ms WHERE journal = new.journal;
+END";
+
 /// The tables and indexes that Quark 0.1.0 neither creates nor reads, with their statements.
-pub(super) const ADDITIONS: [(&str, &str); 6] = [
+pub(super) const ADDITIONS: [(&str, &str); 7] = [
     ("mark", CREATE_MARK),
     ("queue", CREATE_QUEUE),
     ("answer", CREATE_ANSWER),
     ("life", CREATE_LIFE),
     ("queue_time", CREATE_QUEUE_TIME),
     ("job", CREATE_JOB),
+    ("job_routed", CREATE_JOB_ROUTED),
 ];

@@ -34,6 +34,7 @@ impl CheckCommits<'_> {
         check.what_another_actor_sends_arrives_in_order().await?;
         check.a_start_can_replace_arguments_and_require_that_no_job_has_come().await?;
         check.tasks_are_found_by_workers_until_one_claims_them().await?;
+        check.routed_tasks_are_found_by_queue_and_key().await?;
         check.jobs_are_found_by_time_and_class().await
     }
 }
@@ -149,6 +150,8 @@ impl CheckJobs<'_> {
             parent: job_of(&actor).to_string().into(),
             priority: -100,
             is_task: true,
+            queue: format!("a: {}", "ä".repeat(126)).into(),
+            fairness_key: format!("%/ {}", "ö".repeat(126)).into(),
         };
         let (arguments, body) = (all_bytes.repeat(4_000).into(), all_bytes.clone());
         let new = NewJob { start: start.clone(), arguments, body, delayed_until: None };
@@ -554,6 +557,96 @@ impl CheckJobs<'_> {
             self.change(task, JobChange::Forget).await?;
         }
         Ok(())
+    }
+
+    async fn routed_tasks_are_found_by_queue_and_key(&self) -> Checked {
+        let actor = self.commits.check.key("-routed", "");
+        // In Redis, only the tasks of one partition have an exact order.
+        let actors = (0..).map(|id| ActorKey::new(actor.actor_type.clone(), id.to_string()));
+        let actors = actors.filter(|other| other.partition() == actor.partition());
+        let tasks = [
+            ("a1", "", "a", 0, None),
+            ("a2", "", "a", 0, None),
+            ("a3", "", "a", 0, None),
+            ("a4", "", "a", 0, None),
+            ("b", "", "b", 0, None),
+            ("ü", "", "ü", 0, None),
+            ("asleep", "", "c", 0, Some(FAR)),
+            ("low", "", "a", -1, None),
+            ("plain", "", "", 1, None),
+            ("big", "big", "", 0, None),
+            ("big-a", "big", "a", 0, None),
+            ("due", "bigger", "a", 0, Some(7)),
+        ];
+        let mut jobs = Vec::new();
+        for ((sent, (label, queue, key, priority, time)), actor) in (1..).zip(tasks).zip(actors) {
+            let (job, (queue, fairness_key)) = (job_of(&actor), (queue.into(), key.into()));
+            let start = JobStart {
+                is_task: true,
+                priority,
+                queue,
+                fairness_key,
+                method: label.into(),
+                ..new_job(sent).start
+            };
+            self.change(
+                &job,
+                JobChange::Start(NewJob { start, delayed_until: time.map(at), ..new_job(sent) }),
+            )
+            .await?;
+            jobs.push(job);
+        }
+        // An empty name stands for the task's own queue.
+        let finds =
+            async |queues: &[&str], (last, most, lowest): (&str, usize, i16), expected: &str| -> Checked {
+                let mut query =
+                    ReadyQuery::of([actor.actor_type.clone()], at(1_000), vec![actor.partition()]);
+                query.queues =
+                    queues.iter().map(|queue| if queue.is_empty() { "own" } else { *queue }.into()).collect();
+                let demand = &mut query.demands[0];
+                (demand.takes_own_queue, demand.most, demand.lowest) =
+                    (queues.is_empty() || queues.contains(&""), most, lowest);
+                demand.cursor.set(0, last.into());
+                let found = done("find_tasks", self.store.find_tasks(query).await)?;
+                let mut labels: Vec<_> = found.iter().map(|task| task.row().start.method.as_str()).collect();
+                labels.sort_unstable();
+                let labels = labels.join(" ");
+                ensure!(
+                    labels == expected,
+                    "{most} tasks of {queues:?} after the key {last:?} are {labels:?} instead of {expected:?}"
+                );
+                Ok(())
+            };
+        finds(&[], ("", 99, i16::MIN), "a1 a2 a3 a4 asleep b big big-a due low plain ü").await?;
+        finds(&[""], ("", 99, 0), "a1 a2 a3 a4 asleep b plain ü").await?;
+        finds(&["big"], ("", 99, i16::MIN), "big big-a").await?;
+        finds(&["bigger", "other"], ("", 99, i16::MIN), "due").await?;
+        self.change(&jobs[8], JobChange::Forget).await?;
+        finds(&[""], ("", 2, i16::MIN), "a1 asleep b").await?;
+        finds(&[""], ("a", 2, i16::MIN), "asleep b ü").await?;
+        finds(&[""], ("b", 2, i16::MIN), "a1 asleep ü").await?;
+        finds(&[""], ("b", 5, i16::MIN), "a1 a2 a3 asleep b ü").await?;
+        finds(&["big"], ("", 1, i16::MIN), "big-a").await?;
+        finds(&["big"], ("a", 1, i16::MIN), "big").await?;
+
+        let mut counts = std::collections::BTreeMap::<_, u64>::new();
+        for count in done("count_ready", self.store.count_ready(at(1_000)).await)? {
+            if count.name == actor.actor_type {
+                *counts.entry(count.queue).or_default() += count.count;
+            }
+        }
+        let expected = [("".into(), 7), ("big".into(), 2), ("bigger".into(), 1)];
+        ensure!(counts == expected.into(), "the ready tasks by queue are {counts:?}");
+
+        self.change(&jobs[9], update(running(1))).await?;
+        self.change(&jobs[10], update(waiting(0))).await?;
+        finds(&["big"], ("", 99, i16::MIN), "").await?;
+        self.change(&jobs[10], tell(key("signal", "go"))).await?;
+        finds(&["big"], ("", 99, i16::MIN), "big-a").await?;
+        for job in &jobs {
+            self.change(job, JobChange::Forget).await?;
+        }
+        finds(&[], ("", 99, i16::MIN), "").await
     }
 
     async fn tasks_are_found_as_they_are_stored(&self, first: &JobId, second: &JobId) -> Checked {

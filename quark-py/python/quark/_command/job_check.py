@@ -46,7 +46,7 @@ def run(options: Options, modules: list[str]) -> int:
 
 async def _check(options: Options, program: discovery.Program, left_to_program: list[str]) -> CheckReport:
     async with contextlib.AsyncExitStack() as lifespans:
-        of_silo = await program.options(lifespans, queues=())
+        of_silo = await program.options(lifespans)
         for name in left_to_program:
             setattr(options, name, _setting(name, of_silo) or getattr(options, name))
         if not isinstance(options.storage, (str, type(None))):

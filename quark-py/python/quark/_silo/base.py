@@ -318,6 +318,7 @@ class SiloBase(Base):
         tasks: "Optional[Iterable[Task[..., Any]]]" = None,
         max_tasks: Optional[int] = None,
         drain: Optional[Seconds] = None,
+        queues: Optional[Iterable[str]] = None,
     ) -> None:
         """Creates a silo; :meth:`start` starts it.
 
@@ -333,6 +334,7 @@ class SiloBase(Base):
                 dependencies to the objects.
             tasks: Functions with :func:`quark.task`, whose jobs the silo claims from the store.
             max_tasks: The number of those that it runs at once, all together (default 8).
+            queues: The queues whose jobs it takes, as with ``quark run --queue``. By default, it takes all.
             drain: The time for which a stop waits for running work, also at the end of a ``with`` block (default 10).
             storage: The store for tasks, and for the states of the actors: ``postgresql://…`` or ``redis://…`` in any form that
                 ``membership`` accepts, ``sqlite:PATH`` for silos on one machine, or a :class:`quark.storage.Store`.
@@ -435,7 +437,10 @@ class SiloBase(Base):
             "storage": storage,
             "max_state": max_state,
             "max_tasks": max_tasks,
+            "queues": queues,
         }
+        if isinstance(queues, str):
+            raise InvalidArgumentError(f"queues={queues!r}: must be a list, as in [{queues!r}]")
         self._context = requests.HandlerContext()
         self._context.cluster = cluster
         self._context.around = None if around is None else Surroundings(around)

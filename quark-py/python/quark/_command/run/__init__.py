@@ -42,7 +42,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("words", metavar="MODULE", nargs="+", help="a module, a file, or MODULE:NAME")
     sub.add_argument("--reload", action="store_true", help="restart when a Python file changes")
     sub.add_argument("--workers", metavar="N", type=count, default=1, help="run N silos, each in a process (default: 1)")
-    sub.add_argument("--queue", metavar="NAME", dest="queues", action="append", default=[], help="run only the tasks of this queue; may be repeated")
+    sub.add_argument("--queue", metavar="NAME", dest="queues", action="append", default=[], help="run only the jobs of this queue; may be repeated")
     sub.add_argument("--max-tasks", metavar="N", type=count, help="the tasks that each process runs at once (default: 8)")
     sub.add_argument("--pool", choices=["thread", "process", "fork", "spawn"], default="thread", help="where `def` tasks run; a process contains a hang, a crash or a leak, and is a fork if that is safe; fork and spawn choose by hand (default: thread)")
     sub.add_argument("--max-memory", metavar="SIZE", type=_size, help="replace a process of the pool that has more after a task, as in 500MB or 2GB")

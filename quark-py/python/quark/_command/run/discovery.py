@@ -42,8 +42,8 @@ class Program:
                 self._actors += [actor for actor in (_named(module, name) if colon else _own(module)) if actor not in self._actors]
             self._modules += [] if colon else [module]
 
-    async def options(self, stack: contextlib.AsyncExitStack, queues: Sequence[str], warns: bool = True) -> Dict[str, Any]:
-        """Enters the lifespans, and returns the options of the silo. With `queues`, it runs only the tasks of those."""
+    async def options(self, stack: contextlib.AsyncExitStack, warns: bool = True) -> Dict[str, Any]:
+        """Enters the lifespans, and returns the options of the silo."""
         options: Dict[str, Any] = {}
         actors = list(self._actors)
         for target, lifespan in self._lifespans.items():
@@ -59,11 +59,7 @@ class Program:
         if warns:
             _warn_of_imported(actors, self._modules)
         tasks = [task for task in actors if isinstance(task, Task)]
-        for queue in sorted(set(queues) - {task.queue for task in tasks}):
-            there = ", ".join(sorted({task.queue for task in tasks})) or "none"
-            raise _refused(f"--queue {queue}: no task has this queue; they have {there}")
-        chosen = [task for task in tasks if not queues or task.queue in queues]
-        return {**options, "actors": [actor for actor in actors if not isinstance(actor, Task)], "tasks": chosen}
+        return {**options, "actors": [actor for actor in actors if not isinstance(actor, Task)], "tasks": tasks}
 
 
 def _is_lifespan(value: Any) -> bool:

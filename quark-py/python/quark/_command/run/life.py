@@ -48,6 +48,12 @@ class Manager(NamedTuple):
     name: str = ""
 
 
+def own_tasks(options: dict[str, Any]) -> list[str]:
+    """Returns the names of the tasks whose queues a silo with these options takes."""
+    queues = options.get("queues")
+    return [task.name for task in options["tasks"] if not queues or task.queue in queues]
+
+
 class Life:
     """Created on the event loop, with the options of the silo."""
 
@@ -56,7 +62,8 @@ class Life:
         self._types = [getattr(actor, "func", actor).type_name for actor in options["actors"]]
         self._storage = options.get("storage") or "memory://"
         self.has_lasting_store = not (isinstance(self._storage, str) and self._storage.startswith("memory:"))
-        self._tasks = [task.name for task in options["tasks"]]
+        self._tasks = own_tasks(options) or [task.name for task in options["tasks"]]
+        self._work = own_tasks(options) or [f"the queue {queue}" for queue in options.get("queues") or ()]
         self.longest_grace: float = max((task._definition.grace or 0 for task in options["tasks"]), default=0)
         self._leave = asyncio.Event()
         self._signalled_at: Optional[float] = None
@@ -176,7 +183,7 @@ class Life:
 
     def _greeting(self) -> list[str]:
         stored = "states" if self._types else "jobs"
-        lines = [f"running {', '.join([*self._types, *self._tasks])}; {stored} are in {_place_of(self._storage)}"]
+        lines = [f"running {', '.join([*self._types, *self._work])}; {stored} are in {_place_of(self._storage)}"]
         if self.silo.http_endpoint:
             lines.append(f"the page is at http://{self.silo.http_endpoint}")
         if local_cluster.runs():

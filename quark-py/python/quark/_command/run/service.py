@@ -12,7 +12,7 @@ from typing import Any, List, NamedTuple, Optional
 from .. import output
 from ..options import UsageError
 from . import discovery, logs, processes
-from .life import Life, Manager
+from .life import Life, Manager, own_tasks
 from .pool import Pool, child_main, hazards, keeper, start_method
 from .settings import Launch, Settings
 
@@ -48,7 +48,7 @@ class Service(NamedTuple):
             with contextlib.ExitStack() as after_loop:
                 of_pool = None
                 if self.pool != "thread":
-                    recipe = child_main.Recipe(self.targets, self.queues, self.verbose, manager.name)
+                    recipe = child_main.Recipe(self.targets, self.verbose, manager.name)
                     of_pool = start_method.start_keeper(self.pool, program, recipe, own)
                     after_loop.callback(of_pool.close)
                 return asyncio.run(self._live(program, settings, of_pool, manager, after_loop))
@@ -61,8 +61,8 @@ class Service(NamedTuple):
     ) -> int:
         async with contextlib.AsyncExitStack() as lifespans:
             with settings.loading():
-                options = await program.options(lifespans, self.queues)
-            given = {name: value for name, value in {"max_tasks": self.max_tasks, "drain": self.drain}.items() if value is not None}
+                options = await program.options(lifespans)
+            given = {name: value for name, value in {"max_tasks": self.max_tasks, "drain": self.drain, "queues": self.queues or None}.items() if value is not None}
             options = {"start_timeout": self.start_timeout, **settings.resolve(options, lifespans), **given}
             life = Life(options, manager)
             with contextlib.ExitStack() as pool:
@@ -92,7 +92,7 @@ class Service(NamedTuple):
             return output.warn(f"--pool {self.pool} has no effect, because it runs only `def` tasks")
         if (monkey := sys.modules.get("gevent.monkey")) is not None and any(map(monkey.is_module_patched, ("socket", "threading"))):
             raise UsageError(f"--pool {self.pool} needs Python's own threads and sockets, which gevent has patched; use --pool thread", "quark run")
-        if outside:
+        if outside := [name for name in own_tasks(options) if name in outside]:
             logs.log.warning("the pool does not contain `async` tasks, nor their steps: %s", ", ".join(outside))
         on_broken = functools.partial(life.give_up, "the keeper of the pool has ended")
         pool = Pool(of_pool, life.silo, options.get("max_tasks") or _DEFAULT_MAX_TASKS, self.max_memory, life.longest_grace, on_broken)

@@ -32,7 +32,6 @@ class Recipe(NamedTuple):
     """What a new interpreter needs to load the worker's program."""
 
     targets: list[str]
-    queues: list[str]
     verbose: int
     #: Begins the worker's lines in the log.
     name: str
@@ -57,7 +56,7 @@ class Recipe(NamedTuple):
 
 def keep(recipe: Recipe, descriptor: int, worker: int) -> NoReturn:
     """Is a keeper in a new interpreter, whose children import the program."""
-    keeper.keep(socket.socket(fileno=descriptor), worker, functools.partial(_run, recipe.load, recipe.queues))
+    keeper.keep(socket.socket(fileno=descriptor), worker, functools.partial(_run, recipe.load))
 
 
 def try_import(recipe: Recipe) -> NoReturn:
@@ -72,17 +71,15 @@ def try_import(recipe: Recipe) -> NoReturn:
         os._exit(code)
 
 
-def run_forked(
-    program: discovery.Program, queues: list[str], files: list[IO[Any]], sockets: list[socket.socket]
-) -> NoReturn:
+def run_forked(program: discovery.Program, files: list[IO[Any]], sockets: list[socket.socket]) -> NoReturn:
     """Is a child that has the program and the open `files` of its worker."""
     endings.skip_inherited_exit_functions(files)
     if "numpy.random" in sys.modules:  # Unlike `random`, it would give all children the same numbers.
         sys.modules["numpy.random"].seed()
-    _run(lambda: program, queues, sockets)
+    _run(lambda: program, sockets)
 
 
-def _run(load: Callable[[], discovery.Program], queues: list[str], sockets: list[socket.socket]) -> NoReturn:
+def _run(load: Callable[[], discovery.Program], sockets: list[socket.socket]) -> NoReturn:
     link = Link(*sockets)
     os.register_at_fork(after_in_child=_after_fork)
     with contextlib.suppress(Broken):
@@ -96,7 +93,7 @@ def _run(load: Callable[[], discovery.Program], queues: list[str], sockets: list
         configuration.keep_for_worker(welcome.defaults)
         if stores.framework is not None:
             stores.framework.end_queries_with_process()
-        with _Silo(welcome, program, queues) as silo:
+        with _Silo(welcome, program) as silo:
             signal.signal(keeper.INTERRUPTION, link.interrupt)
             ending = None
             while True:
@@ -108,16 +105,16 @@ def _run(load: Callable[[], discovery.Program], queues: list[str], sockets: list
 class _Silo:
     """Stands in for the worker's. Its event loop has a thread of its own, and serves lifespans and ``async`` steps."""
 
-    def __init__(self, welcome: Welcome, program: discovery.Program, queues: list[str]) -> None:
+    def __init__(self, welcome: Welcome, program: discovery.Program) -> None:
         self._native, self._loop = welcome.silo, asyncio.new_event_loop()
         self._runners: asyncio.Future[dict[str, Runner]] = self._loop.create_future()
         self._leave = self._loop.create_future()
-        self._life = self._loop.create_task(self._live(welcome, program, queues))
+        self._life = self._loop.create_task(self._live(welcome, program))
         self._thread = threading.Thread(target=self._loop.run_until_complete, args=[self._life], daemon=True)
 
-    async def _live(self, welcome: Welcome, program: discovery.Program, queues: list[str]) -> None:
+    async def _live(self, welcome: Welcome, program: discovery.Program) -> None:
         async with contextlib.AsyncExitStack() as lifespans:
-            options, context = await program.options(lifespans, queues, warns=False), requests.HandlerContext()
+            options, context = await program.options(lifespans, warns=False), requests.HandlerContext()
             context.store, context.cluster = welcome.store, welcome.store and welcome.store[1]
             context.around = options.get("around") and Surroundings(options["around"])
             self._runners.set_result(runners_of_tasks(options["tasks"], context, self))

@@ -120,7 +120,7 @@ def _import_needs_its_port(recipe: Recipe) -> bool:
 def _fork(program: Program, recipe: Recipe) -> Keeper:
     files = endings.buffered_files()
     endings.flush(files)  # Each child would write the content of their buffers again.
-    return Keeper.forked(functools.partial(child_main.run_forked, program, recipe.queues, files))
+    return Keeper.forked(functools.partial(child_main.run_forked, program, files))
 
 
 def _confirmed(forked: Keeper) -> Keeper:
