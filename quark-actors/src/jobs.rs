@@ -55,6 +55,8 @@ use crate::schedule::{JobClient, StoreClient};
 pub use crate::step_failed::JobError;
 use crate::storage::{ActorKey, Store};
 pub use crate::terms::IfExists;
+#[doc(hidden)]
+pub use crate::terms::{OptionKind, OptionValue, StartOptions};
 
 /// For this long after its start, a job cannot have expired, so a wait for its result need not look for it.
 const JUST_STARTED: Duration = Duration::from_secs(1);

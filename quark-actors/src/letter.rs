@@ -1,5 +1,6 @@
 //! A message as its sender writes it, and the form in which it is stored.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use crate::storage::commit::RowChange;
 use crate::storage::jobs::{JobChange, JobId, JobStart, NewJob};
 use crate::storage::queues::{MessageId, Queue, StoredKey, StoredMessage};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
-use crate::terms::{IfExists, TASK_METHOD, Terms, id_made_of, is_made_id, made_id};
+use crate::terms::{IfExists, StartOptions, TASK_METHOD, Terms, id_made_of, is_made_id, made_id};
 use crate::typed_calls::{JSON, encode_stored_arguments};
 
 /// A message that is yet to be enqueued: the receiver, a method and its arguments.
@@ -82,6 +83,11 @@ impl Letter {
         self.with_terms(|terms| terms.set_delay(delay))
     }
 
+    /// The same until a time on the store's clock.
+    pub fn delay_until(self, time: SystemTime) -> Self {
+        self.with_terms(|terms| terms.set_delay_until(time))
+    }
+
     /// Lets a job or a task get a slot before those with a lower priority. From -100 to 100; default 0, and for a child that of its parent.
     pub fn priority(self, priority: i32) -> Self {
         self.with_terms(|terms| terms.priority = Some(priority))
@@ -92,12 +98,52 @@ impl Letter {
         self.with_terms(|terms| terms.set_if_exists(way))
     }
 
+    /// Leaves a task to the workers of this queue, in place of the task's own.
+    pub fn queue(self, queue: impl Into<String>) -> Self {
+        self.with_terms(|terms| terms.queue = Some(queue.into()))
+    }
+
+    /// Has a task end as cancelled if its code has not begun within this time from its start.
+    pub fn expires(self, after: Duration) -> Self {
+        self.with_terms(|terms| terms.set_expires_after(after))
+    }
+
+    /// The same by a time on the store's clock.
+    pub fn expires_at(self, time: SystemTime) -> Self {
+        self.with_terms(|terms| terms.set_expires_at(time))
+    }
+
+    /// Names the tenant of a task. Within a task and a priority, workers go round the keys that have ready jobs.
+    pub fn fairness_key(self, key: impl Into<String>) -> Self {
+        self.with_terms(|terms| terms.fairness_key = Some(key.into()))
+    }
+
+    /// Adds an entry to the [context](crate::messages::Operation::context) of a job or a task, which has at most 4 KiB.
+    pub fn context(self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.with_terms(|terms| _ = terms.context.insert(name.into(), value.into()))
+    }
+
+    /// Adds the options that a host has been given. Not a stable interface.
+    #[doc(hidden)]
+    pub fn options(self, options: &StartOptions) -> Self {
+        self.with_terms(|terms| options.apply(terms))
+    }
+
+    /// Gives the letter of a child or a compensation the context of its job.
+    pub(crate) fn inheriting(self, job: &Body) -> Self {
+        if job.context().is_empty() {
+            self
+        } else {
+            self.with_terms(|terms| terms.inherit_context(job.context()))
+        }
+    }
+
     pub(crate) fn with_terms(mut self, change: impl FnOnce(&mut Terms)) -> Self {
         change(self.terms.get_or_insert_default());
         self
     }
 
-    /// Checks the priority, and that `if_exists` has its id. Whatever sends the letter does so too.
+    /// Checks the options, and that `if_exists` has its id. Whatever sends the letter does so too.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`.
@@ -332,7 +378,7 @@ impl Body {
     /// Returns the change that starts a job without a look at the others. Unless its terms concern none of them, and need no time, it is
     /// an *arrival*: a delayed row that is due at once.
     pub(crate) fn requested(&self, id: &JobId, sender: Queue) -> RowChange {
-        let is_alone = self.is_task() && is_made_id(&id.actor().actor_id) && self.delay().is_zero();
+        let is_alone = self.is_task() && is_made_id(&id.actor().actor_id) && !self.has_delay();
         let start = self.start(sender, SystemTime::UNIX_EPOCH);
         RowChange::job(
             id,
@@ -365,8 +411,28 @@ impl Body {
         self.terms.as_ref().and_then(|terms| terms.priority().try_into().ok()).unwrap_or_default()
     }
 
-    pub(crate) fn delay(&self) -> Duration {
-        self.terms.as_ref().map_or(Duration::ZERO, |terms| terms.delay())
+    pub(crate) fn has_delay(&self) -> bool {
+        self.terms.as_ref().is_some_and(|terms| terms.has_delay())
+    }
+
+    /// Returns the delay of a job that is started at this time.
+    pub(crate) fn delay_from(&self, sent: SystemTime) -> Duration {
+        self.terms.as_ref().map_or(Duration::ZERO, |terms| terms.delay_from(sent))
+    }
+
+    /// Returns the queue that its start has named, or else an empty string.
+    pub(crate) fn queue(&self) -> &str {
+        self.terms.as_ref().map_or("", |terms| terms.queue())
+    }
+
+    /// Returns an empty string for a job without one.
+    pub(crate) fn fairness_key(&self) -> &str {
+        self.terms.as_ref().map_or("", |terms| terms.fairness_key())
+    }
+
+    pub(crate) fn context(&self) -> &BTreeMap<String, String> {
+        static NONE: BTreeMap<String, String> = BTreeMap::new();
+        self.terms.as_ref().map_or(&NONE, |terms| &terms.context)
     }
 
     pub(crate) fn if_exists(&self) -> IfExists {

@@ -207,6 +207,11 @@ impl RetryLater {
     pub fn after(pause: Duration) -> Self {
         Self(pause.min(LONGEST))
     }
+
+    /// The same for a time on the system's clock.
+    pub fn at(time: std::time::SystemTime) -> Self {
+        Self::after(time.duration_since(std::time::SystemTime::now()).unwrap_or_default())
+    }
 }
 
 impl From<RetryLater> for Error {

@@ -219,7 +219,7 @@ impl TypeContext {
         if self.operations.is_job(method) {
             return Ok(true);
         }
-        if body.terms.is_some() {
+        if body.terms.as_ref().is_some_and(|terms| terms.needs_job()) {
             return Err(Error::invalid(
                 "method",
                 method,

@@ -25,7 +25,8 @@ const MAX_DEPTH: usize = 100;
 /// # Errors
 /// `REENTRANT` if it would wait behind the job or one of its ancestors; those of [`Letter::seal`].
 pub(super) fn child_of(job: &Delivery, mut letter: Letter, plan: &StepPlan) -> Result<OutgoingMessage> {
-    let priority = job.work().body().priority();
+    let (priority, fairness_key) = (job.work().body().priority(), job.work().body().fairness_key());
+    letter = letter.inheriting(job.work().body());
     if priority != 0 || plan.retry.is_some() || plan.timeout.is_some() {
         letter = letter.with_terms(|terms| {
             terms.priority.get_or_insert(priority.into());
@@ -38,6 +39,9 @@ pub(super) fn child_of(job: &Delivery, mut letter: Letter, plan: &StepPlan) -> R
         return Err(terms.refusal_of_if_exists(
             "a child is always a job of its own; start it within the function of a step",
         ));
+    }
+    if let Some(terms) = child.body.terms.as_mut().filter(|terms| terms.is_task && !fairness_key.is_empty()) {
+        terms.fairness_key.get_or_insert_with(|| fairness_key.to_owned());
     }
     let own = job.work().body().parent.as_ref();
     let ancestors: Vec<_> =
@@ -81,6 +85,6 @@ pub(super) fn started(
         return (entry, vec![child.body.requested(&id, sender)]);
     }
     let sent =
-        if child.body.delay().is_zero() { SystemTime::UNIX_EPOCH } else { whole_millis(job.context().now()) };
+        if child.body.has_delay() { whole_millis(job.context().now()) } else { SystemTime::UNIX_EPOCH };
     (entry, StoredJob::new(id, sender, sent, *child.body).started())
 }

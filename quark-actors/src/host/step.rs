@@ -187,11 +187,7 @@ impl Step {
     #[must_use]
     pub fn operation(&self) -> Operation {
         let (job, attempts) = (self.0.job(), self.0.history().attempts);
-        Operation::step(
-            job.stored_job().journal().step_id(&self.0.path),
-            attempts,
-            job.operation().was_interrupted,
-        )
+        job.operation().of_step(job.stored_job().journal().step_id(&self.0.path), attempts)
     }
 
     /// Begins the span of the present attempt, if the silo has a tracer.

@@ -194,7 +194,11 @@ impl Steps {
 
     pub(super) fn seal_undo(&self, letter: Letter) -> Result<OutgoingMessage> {
         let (context, actor) = (self.job().context(), self.job().work().actor());
+        let letter = letter.inheriting(self.job().work().body());
         let undo = letter.seal(Some(actor), context.caller().ok_or_else(silo_ended)?)?;
+        if let Some(terms) = undo.body.terms.as_ref().filter(|terms| terms.has_expiry()) {
+            return Err(terms.refusal_of_expires("a compensation must run however late, so it cannot expire"));
+        }
         if undo.to().actor_type == actor.actor_type {
             context.check_message(&undo.body)?;
         }

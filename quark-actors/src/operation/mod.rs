@@ -16,6 +16,7 @@ mod spelling;
 mod stored_work;
 mod watched;
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use md5::{Digest as _, Md5};
@@ -46,6 +47,8 @@ pub struct Operation {
     pub is_own: bool,
     /// For a job and its steps: a crash, a stop or `attempt_timeout` has cut off an earlier run of the job.
     pub was_interrupted: bool,
+    /// For a job and its steps: the [context](crate::messages::Letter::context) of its start, with what it has inherited.
+    pub context: BTreeMap<String, String>,
 }
 
 /// The kind of an [`Operation`].
@@ -81,14 +84,16 @@ impl Operation {
         Self { attempt: attempts.saturating_add(1), ..Self::named(OperationKind::Reminder, &names) }
     }
 
-    pub(crate) fn step(id: Text, attempts: u32, was_interrupted: bool) -> Self {
+    /// Returns the operation of one of this job's steps.
+    pub(crate) fn of_step(&self, id: Text, attempts: u32) -> Self {
         Self {
             id,
             kind: OperationKind::Step,
             attempt: attempts.saturating_add(1),
             cause: None,
             is_own: true,
-            was_interrupted,
+            was_interrupted: self.was_interrupted,
+            context: self.context.clone(),
         }
     }
 
@@ -102,6 +107,7 @@ impl Operation {
             cause: None,
             is_own: kind == OperationKind::Reminder,
             was_interrupted: false,
+            context: BTreeMap::new(),
         }
     }
 

@@ -123,6 +123,7 @@ impl StoredWork {
             cause: self.body().cause.clone().map(Error::from),
             is_own: self.body().is_own,
             was_interrupted: history.was_interrupted,
+            context: self.body().context().clone(),
         }
     }
 

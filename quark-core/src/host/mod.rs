@@ -107,6 +107,14 @@ pub fn on_each_absence<F: FnMut()>(caller: &crate::Caller, mut then: F) -> impl 
     }
 }
 
+/// Checks a name of up to `max` bytes, which was given as this argument.
+///
+/// # Errors
+/// `INVALID_ARGUMENT` if it is empty or longer, or has control characters.
+pub fn check_name(argument: &str, name: &str, max: usize) -> crate::Result<()> {
+    crate::types::names::check_name(argument, name, max)
+}
+
 /// Checks the names of a call.
 ///
 /// # Errors

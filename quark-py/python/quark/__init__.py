@@ -47,6 +47,7 @@ __all__ = [
     "Client",
     "ConflictError",
     "ConnectionLostError",
+    "ContextFilter",
     "CurrentJob",
     "CurrentStep",
     "Enqueued",
@@ -152,6 +153,7 @@ if TYPE_CHECKING:
     from ._actors.times import cron
     from ._configure import configure
     from ._silo.asyncio_api import Client, Membership, Silo, Transport
+    from ._tasks.context import ContextFilter
     from ._tasks.current import CurrentJob, current_job
     from ._tasks.external import external_task
     from ._tasks.handles import BlockingJobHandle
@@ -177,6 +179,7 @@ else:
         "ref": "_workflows.references",
         **dict.fromkeys(("Task", "task"), "_tasks.task"),
         **dict.fromkeys(("CurrentJob", "current_job"), "_tasks.current"),
+        "ContextFilter": "_tasks.context",
         "external_task": "_tasks.external",
         "BlockingJobHandle": "_tasks.handles",
     }

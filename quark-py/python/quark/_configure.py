@@ -16,7 +16,7 @@ def configure(
     storage: Optional[str] = _UNCHANGED,
     cluster: Optional[str] = _UNCHANGED,
     eager: Optional[bool] = _UNCHANGED,
-    context: Optional[Callable[[], Mapping[str, str]]] = _UNCHANGED,
+    context: Optional[Callable[[], Mapping[str, Optional[str]]]] = _UNCHANGED,
 ) -> None:
     """Sets up this process: ``quark.configure(storage=settings.database_url)``.
 
@@ -27,13 +27,17 @@ def configure(
         storage: The URL of the store. Only a test's store and the option ``--storage`` override it.
         cluster: The name that keeps applications in one store apart.
         eager: Each start runs its job in this process until that ends or waits. For tests and development.
-        context: A function whose strings are added to the ``context`` of each start.
+        context: A function whose strings are added to the ``context`` of each start of a task. None is left out.
     """
     given: dict[str, Any] = {"storage": storage, "cluster": cluster, "eager": eager}
     given = {name: value for name, value in given.items() if value is not _UNCHANGED}
     for name, value in given.items():
         if value is not None:
             _check(name, value)
+    if context is not _UNCHANGED:
+        if context is not None and not callable(context):
+            raise TypeError(f"context: must be a function that returns a dict, not {type(context).__name__}")
+        given["context"] = context
     configuration.update(given)
 
 

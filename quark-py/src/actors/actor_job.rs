@@ -238,6 +238,12 @@ impl Job {
         ))
     }
 
+    /// The context of the job's start.
+    #[getter]
+    fn start_context(&self) -> std::collections::BTreeMap<String, String> {
+        self.with(|job| Some(job.operation()?.context.clone())).flatten().unwrap_or_default()
+    }
+
     /// Says that the task runs in a process of the pool.
     fn run_in_process(&self) {
         self.with(CoreJob::current_job).flatten().inspect(CurrentJob::run_in_process);

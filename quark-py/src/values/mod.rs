@@ -9,5 +9,6 @@ pub(crate) mod operations;
 pub(crate) mod ranges;
 pub(crate) mod retry_policy;
 pub(crate) mod ring;
+pub(crate) mod start_options;
 pub(crate) mod times;
 pub(crate) mod views;

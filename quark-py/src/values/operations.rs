@@ -10,6 +10,7 @@ use quark_core::{Call, Caller, Envelope};
 use crate::base::errors::OrRaise as _;
 use crate::base::{args, buffer};
 use crate::values::call_envelopes::{self, CallArguments};
+use crate::values::start_options::Terms;
 
 /// Names a message among the changes of its turn.
 #[pyclass(frozen, module = "quark")]
@@ -27,38 +28,6 @@ impl<'py> FromPyObject<'_, 'py> for LetterFields<'py> {
         let terms = if fields.len() > OF_CALL { fields.get_item(OF_CALL)?.extract()? } else { None };
         Ok(Self(fields.get_slice(0, OF_CALL).extract()?, terms))
     }
-}
-
-/// When a job begins, as `Terms` of Python has it.
-#[derive(FromPyObject)]
-pub(crate) struct Terms<'py> {
-    is_task: bool,
-    delay: Option<Bound<'py, PyAny>>,
-    priority: Option<Bound<'py, PyAny>>,
-    if_exists: Option<Bound<'py, PyAny>>,
-}
-
-impl Terms<'_> {
-    fn apply(&self, mut letter: Letter) -> PyResult<Letter> {
-        if let Some(delay) = &self.delay {
-            letter = letter.delay(args::delay("delay", delay)?);
-        }
-        if let Some(given) = &self.priority {
-            letter = letter.priority(args::number("priority", given)?);
-        }
-        if let Some(way) = &self.if_exists {
-            letter = letter.if_exists(args::text("if_exists", way)?.parse().or_raise(way.py())?);
-        }
-        Ok(letter)
-    }
-}
-
-/// Raises an error for terms that no start would take.
-#[pyfunction]
-#[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
-pub(crate) fn check_terms(py: Python<'_>, terms: Terms<'_>, has_id: bool) -> PyResult<()> {
-    let letter = Letter::encoded_task("", "");
-    terms.apply(if has_id { letter.id("") } else { letter })?.check_terms().or_raise(py)
 }
 
 /// Raises an error for a name under which no task can be stored.
@@ -90,12 +59,12 @@ pub(crate) fn letter(
     let Envelope { actor_type, actor_id, method_name, payload, encoding, .. } = envelope;
     // A program that starts tasks may fork. A thread that releases a Python object then holds a lock that the child needs.
     let payload = buffer::unshared(payload);
-    let letter = match &terms {
-        Some(Terms { is_task: true, .. }) if actor_id.is_empty() => Letter::encoded_task(actor_type, payload),
-        Some(Terms { is_task: true, .. }) => Letter::encoded_task(actor_type, payload).id(actor_id),
-        _ => Letter::encoded((actor_type, actor_id), method_name, payload, encoding),
+    let letter = match terms.as_ref().is_some_and(Terms::is_task) {
+        true if actor_id.is_empty() => Letter::encoded_task(actor_type, payload),
+        true => Letter::encoded_task(actor_type, payload).id(actor_id),
+        false => Letter::encoded((actor_type, actor_id), method_name, payload, encoding),
     };
-    terms.iter().try_fold(letter.in_scope(scope), |letter, terms| terms.apply(letter))
+    terms.iter().try_fold(letter.in_scope(scope), |letter, terms| Ok(letter.options(&terms.options()?)))
 }
 
 /// Creates a call with the given key, or else with one that Quark makes.

@@ -12,6 +12,7 @@ use super::{Next, Report, Round, Shared, Step};
 use crate::host::step_plan::{StepKind, StepPlan};
 use crate::operation::job::{JobId, undos_for_one_commit, verdicts};
 use crate::operation::journal::{Entry, EntryKind, Goal, InRace, Journal, Mark, Standing, StepPath};
+use crate::schedule::runs::old_workers::OldWorkers;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::JobCondition;
 
@@ -44,6 +45,7 @@ impl Step {
     /// # Errors
     /// `INVALID_ARGUMENT` if it has none.
     pub fn start_race(&self) -> Result<()> {
+        self.0.job().context().caller().inspect(|caller| OldWorkers::note_use(caller, "a race"));
         self.0.journal().start_race(&self.0.path, self.0.now())
     }
 

@@ -225,6 +225,7 @@ fn run_again(job: &StoredJob, entries: &Entries, now: SystemTime) -> Rows {
     if let Some(terms) = &mut body.terms {
         let due = job.progress().was_delayed_until.map_or(now, from_millis);
         terms.set_delay(due.duration_since(now).unwrap_or_default());
+        terms.clear_expiry();
     }
     let id = job.journal().id_of("again", &StepPath::default());
     let sender = Some(job.row().start.sender.clone()).filter(Queue::has_undos).unwrap_or(Queue::OUTSIDE);

@@ -339,6 +339,7 @@ impl JobEnd<'_> {
             self.job.journal().id_of(&format!("failure {}", ended.row().state.retries), &StepPath::default());
         let mut terms = Terms::default();
         terms.is_task = true;
+        terms.inherit_context(self.job.body().context());
         let body = Body {
             method: TASK_METHOD.to_owned(),
             arguments: serde_json::to_vec(&[record.id, error]).ok()?.into(),

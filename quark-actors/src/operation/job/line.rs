@@ -7,6 +7,7 @@
 //! 4. **`replace` postpones by at most ten times the longest delay** since its count began.
 //! 5. **A start that has found no such job requires that none has come since.**
 //! 6. **A start whose id somebody knows leaves an *alias***: a row without arguments that leads to the job which runs.
+//! 7. **No start leads to a job that has expired.** It cancels that. `replace` gives a job its own expiry and context.
 
 use std::time::{Duration, SystemTime};
 
@@ -107,7 +108,7 @@ impl Line {
 
     fn start(&mut self, job: &StoredJob, is_known: bool) -> JobId {
         let Some(other) = self.meet(job) else {
-            self.rows.extend(job.started());
+            self.rows.append(job.started_in_line());
             return job.id().clone();
         };
         if is_known {
@@ -121,7 +122,8 @@ impl Line {
 
     /// Applies the terms of an arrival as of the time of its start.
     fn admit(&mut self, arrival: &StoredJob, keep_jobs: Option<Duration>) -> JobId {
-        let (id, start, delay) = (arrival.id(), &arrival.row().start, arrival.body().delay());
+        let (id, start) = (arrival.id(), &arrival.row().start);
+        let delay = arrival.body().delay_from(start.sent);
         self.bytes += arrival.body().arguments.len();
         let Some(other) = self.meet(arrival) else {
             // The clock of its sender may be a little ahead.
@@ -129,6 +131,7 @@ impl Line {
                 if delay.is_zero() { start.sent.min(self.now) } else { (start.sent + delay).min(*NEVER) };
             self.change(id, |progress| {
                 (progress.is_delayed, progress.wakes) = (!delay.is_zero(), Some(to_millis(time)));
+                progress.expires = arrival.expiry();
             });
             return id.clone();
         };
@@ -149,6 +152,7 @@ impl Line {
 
     /// Carries out the `if_exists` of a job. Returns the one that runs in its place.
     fn meet(&mut self, job: &StoredJob) -> Option<JobId> {
+        self.cancel_expired();
         let is_alike = |other: &&StoredJob| {
             let row = other.row();
             matches!(Phase::of(row), Phase::Delayed | Phase::Ordered)
@@ -177,8 +181,21 @@ impl Line {
         Some(other.id().clone())
     }
 
+    fn cancel_expired(&mut self) {
+        for job in std::mem::take(&mut self.jobs) {
+            match job.expired(self.now) {
+                Some(verdict) => {
+                    self.require_version(&job);
+                    self.rows.push(verdict);
+                }
+                None => self.jobs.push(job),
+            }
+        }
+    }
+
     fn replace(&mut self, old: &StoredJob, new: &StoredJob) {
-        let (sent, delay, was) = (new.row().start.sent, new.body().delay(), old.progress());
+        let (sent, was) = (new.row().start.sent, old.progress());
+        let delay = new.body().delay_from(sent);
         let since = was.rescheduled.or(was.retried).map_or(old.row().start.sent, from_millis);
         let wakes = was.wakes.map_or(since, from_millis);
         // A job that is due after that was not put off by such delays. It is being rescheduled, and the count begins anew.
@@ -196,6 +213,7 @@ impl Line {
         self.rows.push(RowChange::job(old.id(), JobChange::Replace(new.body().arguments.clone())));
         self.change(old.id(), |progress| {
             progress.replaced = Some(to_millis(sent));
+            (progress.expires, progress.context) = (new.expiry(), new.body().context().clone());
             progress.rescheduled = Some(to_millis(since));
             progress.longest_delay_ms = Some(longest.as_millis() as u64);
             if is_later || progress.is_delayed {
@@ -214,13 +232,18 @@ impl Line {
         }
     }
 
-    fn change(&mut self, id: &JobId, change: impl FnOnce(&mut JobProgress)) {
-        let Some(place) = self.jobs.iter().position(|job| job.id() == id) else { return };
-        let job = &mut self.jobs[place];
-        if !self.changed.contains(id) {
-            self.changed.push(id.clone());
+    /// Requires the version with which a job was read.
+    fn require_version(&mut self, job: &StoredJob) {
+        if !self.changed.contains(job.id()) {
+            self.changed.push(job.id().clone());
             self.rows.append(job.rows(Vec::new()));
         }
+    }
+
+    fn change(&mut self, id: &JobId, change: impl FnOnce(&mut JobProgress)) {
+        let Some(place) = self.jobs.iter().position(|job| job.id() == id) else { return };
+        self.require_version(&self.jobs[place].clone());
+        let job = &mut self.jobs[place];
         let (mut progress, before) = (job.progress().clone(), Phase::of(job.row()));
         change(&mut progress);
         *job = job.with(progress, new_version(), Bytes::new());

@@ -1,5 +1,6 @@
 //! All that changes in the row of a job. It is stored, so its form is frozen.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use prost::Message;
@@ -100,6 +101,12 @@ pub(crate) struct JobProgress {
     /// The time of the last start that has replaced its arguments.
     #[prost(int64, optional, tag = "32")]
     pub(super) replaced: Option<i64>,
+    /// When a job with a chosen id expires. The starts of that id read only rows, without their terms.
+    #[prost(int64, optional, tag = "33")]
+    pub(super) expires: Option<i64>,
+    /// The context of the last start that has replaced its arguments.
+    #[prost(btree_map = "string, string", tag = "34")]
+    pub(super) context: BTreeMap<String, String>,
 }
 
 /// The time between a failure and the next attempt.

@@ -130,9 +130,10 @@ impl JobRecord {
     /// Returns why the job cannot go on, in words that follow its id.
     pub(crate) fn obstacle_to_retry(&self, is_by_parent: bool) -> Option<String> {
         let (status, parent) = (self.status(), self.body.parent.as_ref());
+        let is_out_of_time = self.has_timed_out() || self.cause().is_some_and(|it| verdicts::is_expired(&it));
         let problem = match parent {
             _ if status != JobStatus::Failed
-                && !self.has_timed_out()
+                && !is_out_of_time
                 && !(status == JobStatus::Cancelled && is_by_parent && parent.is_some()) =>
             {
                 format!("is {}, and only a job that has failed or timed out can be retried", status.as_str())

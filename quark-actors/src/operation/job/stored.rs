@@ -1,7 +1,7 @@
 //! A job as it was read from its row, and the rows that change it. They require that it still has that version.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -25,6 +25,9 @@ use crate::storage::jobs::{
 use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
 use crate::terms::{IfExists, is_made_id};
+
+/// For this long, a worker leaves a job with an unknown option to the others.
+const FOR_LATER_RELEASE: Duration = Duration::from_secs(10);
 
 /// How far a job has come in its line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,8 +70,9 @@ impl StoredJob {
     pub(crate) fn new(id: JobId, sender: Queue, sent: SystemTime, body: Body) -> Self {
         let start = body.start(sender, sent);
         let mut state = JobState::default();
-        if !body.delay().is_zero() {
-            (state.is_delayed, state.wakes) = (true, Some((sent + body.delay()).min(*NEVER)));
+        let delay = body.delay_from(sent);
+        if !delay.is_zero() {
+            (state.is_delayed, state.wakes) = (true, Some((sent + delay).min(*NEVER)));
         }
         let row = JobRow { id, start, state, number: 0, is_first: true, news: 0, verdict: None };
         let progress = JobProgress::of(&row.state).into();
@@ -77,9 +81,12 @@ impl StoredJob {
 
     pub(crate) fn of(WholeJob { row, arguments, body, result }: WholeJob) -> Self {
         let (method, encoding) = (row.start.method.to_string(), row.start.encoding.to_string());
-        let body =
+        let mut body =
             Body::decode(body).map(|rest| Body { method, encoding, arguments, ..rest }).unwrap_or_default();
         let progress = JobProgress::of(&row.state);
+        if progress.replaced.is_some() && *body.context() != progress.context {
+            body.terms.get_or_insert_default().context.clone_from(&progress.context);
+        }
         Self {
             read_up_to: progress.read_up_to,
             progress: progress.into(),
@@ -192,6 +199,28 @@ impl StoredJob {
         if self.progress.replaced.is_some() { IfExists::Replace } else { self.body.if_exists() }
     }
 
+    /// Returns the time by which its code must begin, in Unix milliseconds. A retry has none.
+    pub(super) fn expiry(&self) -> Option<i64> {
+        let own = self.body.terms.as_ref().filter(|_| self.progress.replaced.is_none());
+        let of_start = own.and_then(|terms| terms.expiry_from(self.row.start.sent));
+        self.progress.expires.or(of_start).filter(|_| self.progress.retries == 0)
+    }
+
+    /// Returns true while it has an expiry, and its code has not begun.
+    pub(crate) fn may_expire(&self) -> bool {
+        self.expiry().is_some()
+            && self.history().began.is_none()
+            && !self.is_incomplete()
+            && !self.status().has_ended()
+    }
+
+    /// Returns the change that cancels it if it has expired. That requires its version.
+    pub(crate) fn expired(&self, now: SystemTime) -> Option<RowChange> {
+        let time = self.expiry().map(from_millis);
+        let time = time.filter(|time| *time <= now && self.may_expire() && self.row.verdict.is_none())?;
+        Some(self.journal().news(&Entry::of_verdict(verdicts::expired(time))))
+    }
+
     /// Returns true for a child and for an undo, which stand for nothing but themselves.
     pub(super) fn is_owed(&self) -> bool {
         !self.row.start.parent.is_empty() || self.row.start.sender.has_undos()
@@ -263,6 +292,18 @@ impl StoredJob {
     pub(crate) fn started(&self) -> Vec<RowChange> {
         let start = RowChange::job(self.id(), JobChange::Start(self.new_job()));
         [start].into_iter().chain(self.key().map(|key| RowChange::Key(key.held()))).collect()
+    }
+
+    /// The same with its expiry in its row, where later starts of its id see that. The job must then be absent.
+    pub(super) fn started_in_line(&self) -> Rows {
+        let Some(expires) = self.expiry().filter(|_| self.may_meet_arrivals()) else {
+            return self.started().into();
+        };
+        let mut rows = Rows::new(vec![self.is_absent()], self.started());
+        rows.push(
+            self.update(&JobProgress { expires: Some(expires), ..self.progress().clone() }, new_version()),
+        );
+        rows
     }
 
     /// The same for a job that has had attempts as a message, and must be absent.
@@ -356,6 +397,15 @@ impl StoredJob {
         })
     }
 
+    /// Returns the rows that put off a job with an option of a later release, so that a worker of that release gets it.
+    pub(crate) fn left_to_later_release(&self, now: SystemTime) -> Option<Rows> {
+        let option = self.body.terms.as_ref()?.unknown_option().filter(|_| self.history().claim.is_none())?;
+        let (due, waits_for) =
+            (Some(to_millis(now + FOR_LATER_RELEASE)), format!("a worker that knows the option {option}"));
+        let waiting = self.progress.due(JobStatus::Waiting, self.history());
+        Some(self.replaced(&JobProgress { wakes: due, retry_at: due, waits_for, ..waiting }))
+    }
+
     /// Returns the rows that take the claim from a holder which runs it no more.
     pub(crate) fn released(&self, has_crashed: bool) -> Rows {
         let mut history = self.history().clone();
@@ -383,6 +433,7 @@ impl StoredJob {
             retries_done: retries,
             retried,
             replaced,
+            context: self.progress.context.clone(),
             holds_key_again: key.is_some(),
             ..JobProgress::default()
         };

@@ -1,5 +1,7 @@
 //! The changes with which others end a job, retry it or erase it.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
 use quark_core::host::Reason;
 use quark_core::{Error, ErrorKind};
@@ -10,6 +12,7 @@ use crate::operation::journal::{Dismissal, Entries, Entry, EntryKind, JournalRow
 use crate::storage::commit::RowChange;
 use crate::storage::jobs::{JobChange, JobId};
 use crate::storage::queues::{Queue, StoredMessage};
+use crate::terms::time_text;
 
 /// Returns the error with which a job ends that was cancelled. `how` goes on from "the job".
 pub(crate) fn cancellation(how: &str) -> Error {
@@ -65,6 +68,16 @@ pub(crate) fn timed_out(timeout: std::time::Duration) -> Error {
 
 pub(crate) fn is_timed_out(error: &Error) -> bool {
     error.reason() == Some(Reason::JobTimeout)
+}
+
+/// Returns the verdict of a task whose code has not begun by this time.
+pub(crate) fn expired(time: SystemTime) -> Error {
+    let how = format!("has expired, because it had not begun by {}", time_text(time));
+    cancellation(&how).with_reason(Reason::Expired)
+}
+
+pub(crate) fn is_expired(error: &Error) -> bool {
+    error.reason() == Some(Reason::Expired)
 }
 
 /// Returns why the code of a job with this verdict is to stop.

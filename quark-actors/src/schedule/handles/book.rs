@@ -8,7 +8,7 @@ use crate::operation::job::{Change, JobId, JobRecord, JobStatus, StoredJob};
 use crate::operation::journal::{Entry, Signal};
 use crate::persist::{JobPages, StoreLink};
 use crate::schedule::jobs::lines::{self, Applied};
-use crate::schedule::jobs::{reads, retries, signals};
+use crate::schedule::jobs::{endings, reads, retries, signals};
 use crate::schedule::wakeup::Wake;
 use crate::storage::jobs::{JobClass, JobCursor, JobQuery, Stage};
 use crate::storage::{ActorKey, from_millis, to_millis};
@@ -138,7 +138,10 @@ pub(crate) async fn answer(
         _ => JobId::new(actor.clone(), question.subject.parse()?),
     };
     Ok(match topic {
-        Topic::Outcome if question.is_known => one(reads::load_known(link, &id).await?),
+        Topic::Outcome if question.is_known => match reads::load_known(link, &id).await? {
+            Some(job) => one(Some(endings::unless_expired(link, job, wake).await?)),
+            None => one(None),
+        },
         Topic::Steps => {
             let job = lines::find(link, &id).await?.into_job();
             let steps = steps(link, job.id(), question).await?;
@@ -159,7 +162,7 @@ pub(crate) async fn answer(
             }
         },
         Topic::Retry => one(Some(retry(link, &id, question.is_forced, wake).await?)),
-        _ => one(Some(lines::find(link, &id).await?.into_job())),
+        _ => one(Some(endings::unless_expired(link, lines::find(link, &id).await?.into_job(), wake).await?)),
     })
 }
 

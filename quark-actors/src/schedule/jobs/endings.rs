@@ -1,4 +1,4 @@
-//! Ends a job that has a verdict, without a run.
+//! Ends a job that has a verdict, or has expired, without a run.
 
 use quark_core::Result;
 
@@ -26,6 +26,39 @@ pub(crate) async fn ending(
             JobEnd { context, job, history, entries, outcome, dismissal, news: None, has_successor: false };
         (end.rows(""), end.record())
     }))
+}
+
+/// Cancels a task whose code has not begun in time. Returns false if that does not apply; otherwise the task must be read again.
+pub(crate) async fn expire(link: &StoreLink, job: &StoredJob, wake: Wake<'_>) -> Result<bool> {
+    let Some(verdict) = job.expired(link.now().await?.shown) else { return Ok(false) };
+    if job.may_meet_arrivals() {
+        // If one of them replaces the task or its expiry, the commit fails.
+        lines::take_in(link, job.actor(), wake).await?;
+    }
+    if lines::commit(link, job.actor(), job.rows(vec![verdict]), None, wake).await? {
+        tracing::info!(target: quark_core::HANDLER, id = %job.id(), "a task has expired before it began");
+    }
+    Ok(true)
+}
+
+/// Returns a job as its handle is to see it. No worker may be there to end a task that has expired.
+pub(crate) async fn unless_expired(
+    link: &StoreLink,
+    mut job: StoredJob,
+    wake: Wake<'_>,
+) -> Result<StoredJob> {
+    while job.may_expire() {
+        if StoredJob::ends_at_once(job.row()) {
+            Box::pin(end_cancelled(link, job.id(), wake)).await?;
+            return Ok(reads::load_known(link, job.id()).await?.unwrap_or(job));
+        }
+        if !Box::pin(expire(link, &job, wake)).await? {
+            break;
+        }
+        let Some(changed) = reads::load_known(link, job.id()).await? else { break };
+        job = changed;
+    }
+    Ok(job)
 }
 
 /// Ends a task that was cancelled before its first run, since no worker may be there to. Any other job is left to its silo.

@@ -41,7 +41,7 @@ pub(crate) async fn arrange(
             must_wait = Some(true);
         } else if position < cancelled {
             continue;
-        } else if !message.body().delay().is_zero() || message.body().if_exists() != IfExists::Queue {
+        } else if message.body().has_delay() || message.body().if_exists() != IfExists::Queue {
             // Its terms need the time of this commit, or a look at the other jobs.
             must_wait = Some(true);
         } else if must_wait.is_none() {

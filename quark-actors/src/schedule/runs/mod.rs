@@ -6,6 +6,7 @@ pub(crate) mod cancelled_jobs;
 pub(crate) mod courier;
 pub(crate) mod holders;
 pub(crate) mod journal_store;
+pub(crate) mod old_workers;
 mod rests;
 pub(crate) mod round;
 pub(crate) mod rounds;

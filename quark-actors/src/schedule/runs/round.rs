@@ -13,6 +13,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 use super::courier::{Arrival, Begun, Courier};
+use super::old_workers::OldWorkers;
 use super::rounds::{Kind, Next, Source};
 use super::suspects::Suspects;
 use super::{cancelled_jobs, holders};
@@ -23,7 +24,7 @@ use crate::operation::journal::{Journal, Places};
 use crate::operation::{Ending, QueuedMessage};
 use crate::schedule::controls::KnownOrders;
 use crate::schedule::job_census;
-use crate::schedule::jobs::{erasures, lines, order, pauses, reads, retries};
+use crate::schedule::jobs::{endings, erasures, lines, order, pauses, reads, retries};
 use crate::schedule::wakeup::{NewestRead, Wakeup};
 use crate::storage::jobs::{FoundTask, JobRow};
 use crate::storage::queues::{DueMessages, PageSize, Queue, StoredMessage};
@@ -334,8 +335,15 @@ impl Round<'_> {
         if due > now {
             return Ok(if is_for_workers { Next::Nothing } else { self.at(due, now) });
         }
+        if let Some(option) = job.body().terms.as_ref().and_then(|terms| terms.new_option()) {
+            OldWorkers::note_use(caller, option);
+        }
         if StoredJob::ends_at_once(job.row()) {
             Box::pin(cancelled_jobs::end(&self.courier, &job)).await?;
+        } else if job.may_expire() && Box::pin(self.expire(&job)).await? {
+            // The next job of its id may be ready.
+        } else if let Some(rows) = job.left_to_later_release(now) {
+            self.courier.commit(rows).await?;
         } else if let Some(cause) = job.retried_after() {
             self.courier.commit(Box::pin(retries::carried_out(link, &job, &cause, now)).await?).await?;
             job_census::announce(caller);
@@ -362,6 +370,19 @@ impl Round<'_> {
             return self.run_due_job(job, &Arrival::InTime, slot, work).await;
         }
         Ok(Next::Again)
+    }
+
+    /// Ends a task that has expired. Returns false if it has not.
+    async fn expire(&self, job: &StoredJob) -> Result<bool> {
+        let (link, wake) = (self.courier.link, |to, wakeup| self.courier.wake(to, wakeup));
+        let has_expired = endings::expire(link, job, &wake).await?;
+        if has_expired
+            && let Some(job) = reads::load(link, job.id()).await?
+            && StoredJob::ends_at_once(job.row())
+        {
+            cancelled_jobs::end(&self.courier, &job).await?;
+        }
+        Ok(has_expired)
     }
 
     fn is_type_paused(&self) -> bool {

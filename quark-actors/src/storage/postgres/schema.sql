@@ -16,7 +16,7 @@
 --   turn       A commit that waits for the end of an application's transaction.
 --
 -- Silos write with `commit_10` and `commit_with_jobs_10`. Applications use what has no number in its name: the views `states`, `jobs` and
--- `steps`, and the functions `enqueue`, `start`, `start_job`, `start_task`, `signal`, `signal_task` and `state_index`.
+-- `steps`, and the functions `enqueue`, `start`, `start_job`, `start_task`, `start_task_with`, `signal`, `signal_task` and `state_index`.
 --
 -- The number in a name is the format that has brought it. Silos of two releases share a database, so a function or a type that was
 -- released never changes; its successor gets a new name. The exception is `ready_tasks_11`, which has got the new condition of its

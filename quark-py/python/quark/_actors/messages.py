@@ -12,8 +12,9 @@ from .._values.messages import shortened
 from .encoding import Method, own_method
 from .functions import functions_of
 from .interleaving import View
-from .proxies import Target, Terms, target_of
+from .proxies import Target, target_of
 from .refusals import ArgumentsError
+from .terms import Terms
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec

@@ -2,10 +2,9 @@
 
 import functools
 import inspect
-from typing import TYPE_CHECKING, Any, Callable, Dict, Literal, Mapping, NamedTuple, Optional, Type, TypeVar
+from typing import TYPE_CHECKING, Any, Callable, Dict, Mapping, NamedTuple, Optional, Type, TypeVar
 from uuid import UUID
 
-from .. import _quark
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.parts import AsyncParts, BlockingParts
 from .._runtime.process import has_async_calls, is_async
@@ -17,6 +16,7 @@ from .collections import Log, collections_of, values_of
 from .encoding import Method, cached, checked, methods_of
 from .following import Decode, Entries, as_plain, follow, typed
 from .parameters import Encode, Parameters, untyped
+from .terms import Terms
 
 if TYPE_CHECKING:
     from .base import _Encoding
@@ -26,7 +26,7 @@ ActorT = TypeVar("ActorT", bound=Actor[Any])
 _Key = Dict[str, Any]
 
 
-def id_text(actor_id: ActorId) -> str:
+def id_text(actor_id: ActorId, argument: str = "actor_id") -> str:
     """Returns the id of an actor as text. An int has its digits, and a UUID its usual form with hyphens."""
     if isinstance(actor_id, str):
         return actor_id
@@ -34,7 +34,7 @@ def id_text(actor_id: ActorId) -> str:
         return str(actor_id)
     if isinstance(actor_id, int) and not isinstance(actor_id, bool):
         return str(int(actor_id))  # The text of an IntEnum depends on the version of Python.
-    raise TypeError(f"actor_id={shortened(actor_id)}: must be str, int or UUID, not {type(actor_id).__name__}")
+    raise TypeError(f"{argument}={shortened(actor_id)}: must be str, int or UUID, not {type(actor_id).__name__}")
 
 
 def proxy(
@@ -102,25 +102,6 @@ def _key_options(idempotency_key: Optional[str], retry: bool, one_way: bool) -> 
 def _not_repeatable(key: _Key, what: str, advice: str = "") -> InvalidArgumentError:
     [(name, value)] = key.items()
     return InvalidArgumentError(f"{name}={value!r}: {what} cannot be repeated, because nothing is remembered of it{advice}")
-
-
-IfExists = Literal["queue", "skip", "replace"]
-
-
-class Terms(NamedTuple):
-    """When a job begins, and whether it is a task."""
-
-    is_task: bool = False
-    delay: Optional[Seconds] = None
-    priority: Optional[int] = None
-    if_exists: Optional[IfExists] = None
-
-    def check(self, has_id: bool) -> None:
-        if self[1:] != (None, None, None):
-            _quark.check_terms(self, has_id)
-
-    def __str__(self) -> str:
-        return ", ".join(f"{name}={value!r}" for name, value in zip(self._fields[1:], self[1:]) if value is not None)
 
 
 class Target(NamedTuple):

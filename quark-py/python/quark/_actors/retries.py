@@ -2,13 +2,16 @@
 
 import dataclasses
 import inspect
+from datetime import datetime
 from typing import Any, Callable, List, Optional, Sequence, Tuple, Type, TypeVar, Union
 
 from .. import _quark
 from .._runtime import logging
+from .._runtime.clock import now
 from .._runtime.types import Seconds
 from .._values.messages import shortened
 from .refusals import members_of
+from .times import unix_microseconds
 
 _Classes = Tuple[Type[BaseException], ...]
 _Error = TypeVar("_Error", bound=BaseException)
@@ -57,10 +60,12 @@ class RetryLater(Exception):
     """Asks for the next attempt of a message, a job, a step or a reminder after this many seconds: ``raise quark.RetryLater(after=30)``.
 
     The changes of the turn are dropped, but it has not failed: nothing is logged, and the attempt counts only towards
-    ``give_up_after``. A time below 0.1 s counts as 0.1 s. In a call, this is an exception like any other.
+    ``give_up_after``. ``after`` may also be a ``datetime`` with a zone. A time below 0.1 s counts as 0.1 s. In a call, this is an exception like any other.
     """
 
-    def __init__(self, after: Seconds) -> None:
+    def __init__(self, after: Union[Seconds, datetime]) -> None:
+        if isinstance(after, datetime):
+            after = unix_microseconds("after", after) / 1e6 - now().timestamp()
         #: The pause in seconds.
         self.after: float = _quark.retry_pause(after)
         self.args: Tuple[Any, ...] = (self.after,)  # For pickle.

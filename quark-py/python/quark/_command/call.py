@@ -5,14 +5,13 @@ import json
 import os
 import sys
 import time
-from types import SimpleNamespace
 from typing import List, Optional
 
 from .._quark import Jobs, Parts, variable
 from .._runtime import configuration
 from .._silo import local_cluster
 from ..blocking import Client
-from . import arguments, output, stores, tasks
+from . import arguments, output, start_options, stores, tasks
 from .options import Options, UsageError, add_cluster, count, seconds
 
 HELP = "start a task or call an actor, and print the result"
@@ -50,8 +49,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("--enqueue", action="store_true", help="store a message or a job, instead of calling")
     sub.add_argument("--task", action="store_true", help="TYPE is a task; needed only while no worker runs it")
     sub.add_argument("--id", metavar="ID", dest="task_id", help="the id of a task")
-    sub.add_argument("--delay", metavar="S", type=seconds, help="the delay of a task, as in 30 (seconds), 5m or 2h")
-    sub.add_argument("--priority", metavar="N", type=int, help="the priority of a task, from -100 to 100")
+    start_options.add_to(sub)
     sub.add_argument(
         "--repeat",
         metavar="N",
@@ -91,7 +89,7 @@ def run(options: Options) -> int:
 
 def _check_is_call(options: Options, client: Client) -> None:
     """Refuses what can only be meant for a task, since no worker runs one of this name."""
-    name, has_terms = options.actor_type, (options.task_id, options.delay, options.priority) != (None, None, None)
+    name, has_terms = options.actor_type, options.task_id is not None or bool(start_options.terms(options).options)
     if options.method is not None and not has_terms:
         return
     if not any(silo.actor_types is None or name in silo.actor_types for silo in client.silos()):
@@ -99,7 +97,7 @@ def _check_is_call(options: Options, client: Client) -> None:
         there = f"; the workers run {', '.join(others)}" if others else ", or any other"
         raise options.refused(output.printable(f"no worker runs a task named {name}{there}. With --task, it waits for one"))
     if has_terms:
-        raise options.refused(output.printable(f"--id, --delay and --priority are for tasks, and {name} is a type of actors"))
+        raise options.refused(output.printable(f"--id, --delay, --priority and the like are for tasks, and {name} is a type of actors"))
     missing = "ID, METHOD" if options.actor_id is None else "METHOD"
     raise options.refused(output.printable(f"{name} is a type of actors, so the following arguments are required: {missing}"))
 
@@ -108,7 +106,7 @@ def _run_task(options: Options, jobs: Jobs, client: Optional[Client]) -> int:
     if options.repeat:
         raise options.refused("--repeat does not go with a task")
     options.payload = [word for word in (options.actor_id, options.method, *options.payload) if word is not None]
-    terms = SimpleNamespace(is_task=True, delay=options.delay, priority=options.priority, if_exists=None)
+    terms = start_options.terms(options)
     letter = (options.actor_type, options.task_id or "", "run", _arguments(options, client, "run"), None, None, None, "json", terms)
     job = jobs.start(None, letter, None, options.idempotency_key)
     if options.enqueue:

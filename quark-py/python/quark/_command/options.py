@@ -58,8 +58,7 @@ class Options(argparse.Namespace):
     max_memory: Optional[int]
     task: bool
     task_id: Optional[str]
-    delay: Optional[float]
-    priority: Optional[int]
+    context: Optional[List[Tuple[str, str]]]
     via: Optional[str]
 
     actor_type: str

@@ -69,6 +69,16 @@ def cluster() -> str:
     return value("cluster") or "quark"
 
 
+def context() -> dict[str, str]:
+    """Returns what the function of ``configure`` adds to the context of a start."""
+    if (function := _configured.get("context")) is None:
+        return {}
+    returned = function()
+    if not isinstance(returned, Mapping):
+        raise TypeError(f"context={function!r} of {CONFIGURE}: must return a dict, not {type(returned).__name__}")
+    return {name: text for name, text in returned.items() if text is not None}
+
+
 def begin_worker(options: Iterable[str]) -> None:
     """Precedes a worker's import. Its command has put the values of these options into their variables."""
     global _is_worker

@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from .._actors.base import Actor, StateT, _Encoding
     from .._actors.following import States
     from .._workflows.jobs import JobHandle, Jobs, JobStatus
-    from .._actors.proxies import ActorT, IfExists
+    from .._actors.proxies import ActorT
+    from .._actors.terms import IfExists
     from .._tasks.task import Task
     from ..storage import Store
 

@@ -1,13 +1,14 @@
 """Messages and jobs from a transaction of the application."""
 
 import functools
+import json
 import uuid
 from typing import Any, Callable, Mapping, Optional, Sequence, Tuple
 
 from .. import _quark
 from .._actors import messages
 from .._workflows.jobs import check_is_job
-from .._actors.proxies import Terms, Unconnected, target_of
+from .._actors.proxies import Unconnected, target_of
 from .._workflows.step_levels import running_job, running_task
 from .._runtime import configuration
 from .._runtime.errors import InvalidArgumentError
@@ -20,6 +21,7 @@ _CALL = "SELECT quark.%s({}, {}, {}, key => {}, cluster => {}, encoded => {}, en
 _TERMS = "delay => make_interval(secs => {}), priority => {}, if_exists => {}, key => {}, cluster => {}, encoded => {}, traceparent => {}"
 _START_JOB = f"SELECT quark.start_job({{}}, {{}}, {{}}, encoding => {{}}, {_TERMS})"
 _START_TASK = f"SELECT quark.start_task({{}}, id => {{}}, {_TERMS})"
+_START_WITH = "SELECT quark.start_task_with({}, id => {}, options => CAST(CAST({} AS text) AS jsonb), key => {}, cluster => {}, encoded => {}, traceparent => {})"
 
 
 class Message:
@@ -84,10 +86,13 @@ class Message:
     def _statement(self, letter: messages.Letter, cluster: Optional[str]) -> Statement:
         cluster = self.cluster_name(cluster)
         if letter.terms is not None:
-            common = (*_values_of(letter.terms), self._key, cluster, bytes(letter.payload), letter.traceparent)
-            if letter.terms.is_task:
-                return Statement(_START_TASK, (letter.actor_type, letter.actor_id or None, *common))
-            return Statement(_START_JOB, (*letter[:3], letter.encoding, *common))
+            options = _quark.options_json(letter.terms)
+            released, common = _released_values(json.loads(options)), (self._key, cluster, bytes(letter.payload), letter.traceparent)
+            if not letter.terms.is_task:
+                return Statement(_START_JOB, (*letter[:3], letter.encoding, *(released or ()), *common))
+            if released is None:
+                return Statement(_START_WITH, (letter.actor_type, letter.actor_id or None, options, *common))
+            return Statement(_START_TASK, (letter.actor_type, letter.actor_id or None, *released, *common))
         values = (*letter[:3], self._key, cluster, bytes(letter.payload), letter.encoding, letter.traceparent)
         return Statement(_CALL % ("start" if self._has_handle else "enqueue"), values)
 
@@ -112,9 +117,10 @@ class Message:
         return uuid.uuid4() if self._key is None else uuid.uuid5(uuid.NAMESPACE_OID, repr((self.letter.method, self._key)))
 
 
-def _values_of(terms: Terms) -> Tuple[Optional[float], Optional[int], str]:
-    delay = None if terms.delay is None else _quark.waiting_time("delay", terms.delay)
-    return delay, None if terms.priority is None else int(terms.priority), terms.if_exists or "queue"
+def _released_values(options: "dict[str, Any]") -> Optional[Tuple[Optional[float], Optional[int], str]]:
+    """Returns the options for the functions of 0.4.0, which a schema has before its update too; None if those lack one."""
+    values = options.pop("delay", None), options.pop("priority", None), options.pop("if_exists", "queue")
+    return None if options or isinstance(values[0], str) else values
 
 
 def without_transaction(how: str) -> InvalidArgumentError:

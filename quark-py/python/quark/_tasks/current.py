@@ -30,6 +30,8 @@ class CurrentJob:
     is_last_attempt: bool
     #: Whether a crash, a stop or ``attempt_timeout`` has cut off any earlier run.
     was_interrupted: bool
+    #: The ``context`` of its start, with what it has inherited.
+    context: dict[str, str] = dataclasses.field(default_factory=dict, hash=False)
 
 
 CurrentJob.__module__ = "quark"
@@ -42,11 +44,18 @@ def current_job() -> CurrentJob:
     """
     if (job := _native_job()) is not None and (facts := job.facts()) is not None:
         id, sent, *others = facts
-        return CurrentJob(id, datetime.fromtimestamp(sent, timezone.utc), *others)
+        return CurrentJob(id, datetime.fromtimestamp(sent, timezone.utc), *others, context=dict(job.start_context))
     if (call := direct_call.get()) is None:
         raise RuntimeError("current_job() is available only while a task or a job runs")
     stand_in: CurrentJob = call.job
     return stand_in
+
+
+def running_context() -> dict[str, str]:
+    """Returns the context of the job to which the running code belongs, if there is one."""
+    if (job := _native_job()) is not None:
+        return dict(job.start_context)
+    return {} if (call := direct_call.get()) is None else dict(call.job.context)
 
 
 def _native_job() -> Any:
@@ -58,17 +67,19 @@ def _native_job() -> Any:
 class DirectCall:
     """One call of a task as a plain function."""
 
-    def __init__(self, task: str) -> None:
+    def __init__(self, task: str, context: dict[str, str]) -> None:
         self.operation_id = secrets.token_hex(16)
         id = f"{task}:direct:{self.operation_id}"
-        self.job = CurrentJob(id, now(), priority=0, attempt=1, is_last_attempt=True, was_interrupted=False)
+        self.job = CurrentJob(
+            id, now(), priority=0, attempt=1, is_last_attempt=True, was_interrupted=False, context=context
+        )
 
     @classmethod
-    def make(cls, task: str, function: Callable[[], Any]) -> Any:
+    def make(cls, task: str, context: dict[str, str], function: Callable[[], Any]) -> Any:
         """Calls the function of a task. Within a job, it is a part of that job."""
         if _native_job() is not None:
             return function()
-        call = cls(task)
+        call = cls(task, context)
         with call._entered():
             returned = function()
         return call._around(returned) if inspect.iscoroutine(returned) else returned

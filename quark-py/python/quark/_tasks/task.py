@@ -6,12 +6,15 @@ import functools
 import types
 import typing
 from collections.abc import Coroutine, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, Optional, TypeVar, overload
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, Optional, TypeVar, Union, overload
 
 from .. import _quark
 from .._actors import messages
-from .._actors.proxies import IfExists, Startable, Target, Terms, Unconnected, id_text
+from .._actors.proxies import Startable, Target, Unconnected, id_text
 from .._actors.retries import Retry, final
+from .._actors.terms import IfExists, Terms
+from .._runtime import configuration
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import has_running_loop
 from .._runtime.requests import current
@@ -77,27 +80,36 @@ class Task(Startable, Generic[_Parameters, _Returned]):
 
     def __call__(self, /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> _Returned:
         """Calls the function, here and now."""
-        returned: _Returned = DirectCall.make(self.name, lambda: self._definition.function(*values, **names))
+        context = dict(self._terms.options.get("context", {}))
+        returned: _Returned = DirectCall.make(self.name, context, lambda: self._definition.function(*values, **names))
         return returned
 
     def using(
         self,
         *,
         id: Optional[ActorId] = None,
-        delay: Optional[Seconds] = None,
+        delay: Union[Seconds, datetime, None] = None,
         priority: Optional[int] = None,
         if_exists: Optional[IfExists] = None,
         idempotency_key: Optional[str] = None,
+        queue: Optional[str] = None,
+        expires: Union[Seconds, datetime, None] = None,
+        fairness_key: Optional[ActorId] = None,
+        context: Optional[Mapping[str, str]] = None,
     ) -> "Self":
         """Returns the task with options for its start: ``reindex.using(id=7, delay=5, if_exists="replace").start(7)``.
 
         Args:
             id: The jobs of one task and id run one at a time, in order.
-            delay: The seconds after which the job joins that order.
+            delay: The seconds after which the job joins that order, or a ``datetime`` with a zone.
             priority: From -100 to 100. A higher one gets a slot first. A child has that of its parent.
             if_exists: Needs an id. ``skip`` adds nothing while such a job has not ended. ``replace`` gives one that has
                 not begun the new arguments and time. The default is ``queue``.
             idempotency_key: Further starts with this key add nothing, and return the handle of the first.
+            queue: Only workers of this queue take the job, in place of those of the task's own.
+            expires: The job is cancelled if its code has not begun within these seconds, or by this ``datetime``.
+            fairness_key: Names a tenant. Within a task and a priority, workers go round the keys with ready jobs.
+            context: Strings of up to 4 KiB that the job finds in :func:`current_job`, and that its children inherit.
         """
         if idempotency_key is not None and not isinstance(idempotency_key, str):
             raise TypeError(f"idempotency_key={shortened(idempotency_key)}: must be str")
@@ -106,9 +118,15 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         changed = copy.copy(self)
         changed._id = self._id if id is None else id_text(id)
         changed._key = self._key if idempotency_key is None else idempotency_key
-        given: dict[str, Any] = {"delay": delay, "priority": priority, "if_exists": if_exists}
-        changed._terms = self._terms._replace(**{name: value for name, value in given.items() if value is not None})
-        changed._terms.check(has_id=True)  # A later call may give the id.
+        changed._terms = self._terms.using(
+            delay=delay,
+            priority=priority,
+            if_exists=if_exists,
+            queue=queue,
+            expires=expires,
+            fairness_key=None if fairness_key is None else id_text(fairness_key, "fairness_key"),
+            context=context,
+        )
         return changed
 
     @overload
@@ -215,7 +233,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         if stores.framework is not None:
             values, names = stores.framework.plain(tuple(values)), stores.framework.plain(dict(names))
         message = outbox.Message(self, values, names, has_handle=True)
-        if self._key is None and self._terms.if_exists in (None, "queue"):
+        if self._key is None and self._terms.options.get("if_exists", "queue") == "queue":
             note_effect(f"starts {self.name}")
         return message, stores.location(self.name)
 
@@ -232,11 +250,11 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         return handle if is_awaited else BlockingJobHandle(handle)
 
     def _quark_target(self) -> Target:
-        method, id = self._definition.method, self._id or ""
-        self._terms.check(has_id=bool(id))
-        return Target(
-            Unconnected(None), self.name, id, METHOD, "json", method.payload, method, None, self._key, self._terms
-        )
+        method, id, terms = self._definition.method, self._id or "", self._terms
+        if added := configuration.context():
+            terms = terms.using(context={**added, **terms.options.get("context", {})})
+        terms.check(has_id=bool(id))
+        return Target(Unconnected(None), self.name, id, METHOD, "json", method.payload, method, None, self._key, terms)
 
     def _quark_kind(self) -> type:
         """Returns the class by which a silo runs it."""

@@ -4,7 +4,8 @@ from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any, Optional, TypeVar, Union, overload
 
 from .._actors.base import Actor
-from .._actors.proxies import IfExists, Startable, Target, Terms, Unconnected, proxy, target_of
+from .._actors.proxies import Startable, Target, Unconnected, proxy, target_of
+from .._actors.terms import IfExists, Terms
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import is_async
 from .._runtime.types import ActorId, Seconds
@@ -62,10 +63,9 @@ def ref(
 
 def with_terms(plain: Any, delay: Optional[Seconds], priority: Optional[int], if_exists: Optional[IfExists]) -> Any:
     """Returns a proxy whose jobs start on these terms."""
-    terms = Terms(False, delay, priority, if_exists)
-    if terms == Terms():
+    terms = Terms().using(delay=delay, priority=priority, if_exists=if_exists)
+    if not terms.options:
         return plain
-    terms.check(has_id=True)
     if plain._one_way:
         raise InvalidArgumentError(f"one_way=True: does not go with {terms}; use quark.enqueue")
     return _Jobs(plain, terms)

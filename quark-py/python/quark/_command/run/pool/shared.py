@@ -42,5 +42,5 @@ CLASSES: frozenset[type] = frozenset(
 )
 
 #: The attributes that each run reads, and that do not change during it.
-CONSTANTS_OF_JOB = ("actor_id", "drops_result", "is_job", "object", "request", "state")
+CONSTANTS_OF_JOB = ("actor_id", "drops_result", "is_job", "object", "request", "start_context", "state")
 CONSTANTS_OF_REQUEST = ("method_name", "payload")
