@@ -396,8 +396,8 @@ impl Body {
             parent: self.parent.as_ref().map(|parent| (&parent.job).into()).unwrap_or_default(),
             priority: self.priority(),
             is_task: self.is_task(),
-            queue: Text::default(),
-            fairness_key: Text::default(),
+            queue: self.queue().into(),
+            fairness_key: self.fairness_key().into(),
         }
     }
 

@@ -1668,34 +1668,128 @@ BEGIN
 END $$;
 
 -- A task gets its row at once, so that no bulk holds it up. Only under the lock of its actor can a job join the order of others. So one
--- with an id is delayed, and a worker lets it join. If it `wakes` at 0, that worker first applies its delay and its `if_exists`.
-CREATE OR REPLACE FUNCTION quark.start_task(name text, arguments jsonb DEFAULT '[]', id text DEFAULT NULL, delay interval DEFAULT NULL,
-    priority int4 DEFAULT NULL, if_exists text DEFAULT 'queue', key text DEFAULT NULL, cluster text DEFAULT 'quark',
-    encoded bytea DEFAULT NULL, traceparent text DEFAULT NULL) RETURNS text
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+-- with an id is delayed, and a worker lets it join. If it `wakes` at 0, that worker first applies its delay, its `if_exists` and its
+-- expiry. `more_terms` are the fields of its terms that `terms_10` does not write.
+CREATE OR REPLACE FUNCTION quark.insert_task_12(cl text, its_name text, its_arguments jsonb, given_id text, delay interval, its_priority int4,
+    if_exists text, its_key text, encoded bytea, traceparent text, its_queue text DEFAULT NULL, its_fairness_key text DEFAULT NULL,
+    more_terms bytea DEFAULT NULL, may_expire bool DEFAULT false) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
-    a_id text := coalesce(id, '~' || left(md5(coalesce(key, gen_random_uuid()::text)), 16));
-    hash bytea := decode(md5(convert_to(name || ':' || a_id, 'UTF8')), 'hex');
-    terms bytea := quark.terms_10(true, delay, priority, if_exists);
-    is_alone bool := id IS NULL AND coalesce(delay, '0') = '0';
+    a_id text := coalesce(given_id, '~' || left(md5(coalesce(its_key, gen_random_uuid()::text)), 16));
+    hash bytea := decode(md5(convert_to(its_name || ':' || a_id, 'UTF8')), 'hex');
+    terms bytea := quark.terms_10(true, delay, its_priority, if_exists);
+    is_alone bool := given_id IS NULL AND coalesce(delay, '0') = '0';
     at int8 := quark.now_1();
     sealed record;
 BEGIN
-    PERFORM quark.check_name_6('name', name);
-    IF id IS NULL AND if_exists <> 'queue' THEN
+    PERFORM quark.check_name_6('name', its_name);
+    IF given_id IS NULL AND if_exists <> 'queue' THEN
         RAISE invalid_parameter_value USING MESSAGE = format('if_exists=%L: needs an id', if_exists);
     END IF;
-    sealed := quark.seal_10(true, cluster, name, a_id, 'run', arguments, key, encoded, 'json', traceparent, 221845392000000);
+    -- A message that is written twice is read as one.
+    IF more_terms <> '' THEN terms := terms || quark.field_6(14, more_terms); END IF;
+    sealed := quark.seal_10(true, cl, its_name, a_id, 'run', its_arguments, its_key, encoded, 'json', traceparent, 221845392000000);
     IF sealed.rest IS NOT NULL THEN
         PERFORM quark.check_numbers_11();
         INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task, arguments,
-            body, is_first, is_delayed, stage, wakes)
-        VALUES (nextval('quark.numbers'), nextval('quark.numbers'), sealed.its_id, cluster, name, a_id,
-            get_byte(hash, 3) << 2 | (get_byte(hash, 2) >> 6), 'transactions', at, 'run', 'json', coalesce(priority, 0), true, sealed.payload,
-            sealed.rest || terms, is_alone, NOT is_alone, CASE WHEN is_alone THEN 'ordered' ELSE 'delayed' END,
-            CASE WHEN if_exists = 'queue' AND delay > '0' THEN at + ceil(date_part('epoch', delay) * 1000)::int8 ELSE 0 END);
+            body, is_first, is_delayed, stage, wakes, queue, fairness_key)
+        VALUES (nextval('quark.numbers'), nextval('quark.numbers'), sealed.its_id, cl, its_name, a_id,
+            get_byte(hash, 3) << 2 | (get_byte(hash, 2) >> 6), 'transactions', at, 'run', 'json', coalesce(its_priority, 0), true,
+            sealed.payload, sealed.rest || terms, is_alone, NOT is_alone, CASE WHEN is_alone THEN 'ordered' ELSE 'delayed' END,
+            CASE WHEN if_exists = 'queue' AND delay > '0' AND NOT may_expire THEN at + ceil(date_part('epoch', delay) * 1000)::int8 ELSE 0 END,
+            its_queue, its_fairness_key);
     END IF;
-    RETURN quark.job_id_6(name, a_id, sealed.its_id);
+    RETURN quark.job_id_6(its_name, a_id, sealed.its_id);
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.start_task(name text, arguments jsonb DEFAULT '[]', id text DEFAULT NULL, delay interval DEFAULT NULL,
+    priority int4 DEFAULT NULL, if_exists text DEFAULT 'queue', key text DEFAULT NULL, cluster text DEFAULT 'quark',
+    encoded bytea DEFAULT NULL, traceparent text DEFAULT NULL) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+    RETURN quark.insert_task_12(cluster, name, arguments, id, delay, priority, if_exists, key, encoded, traceparent);
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.refuse_option_12(name text, value jsonb, problem text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+    RAISE invalid_parameter_value USING MESSAGE = format('%s=%s: %s', name, left(value::text, 80), problem);
+END $$;
+
+-- Reads an option that is a number of seconds from the start, or a time. Returns one of them in milliseconds, rounded up.
+CREATE OR REPLACE FUNCTION quark.moment_12(name text, value jsonb, OUT after int8, OUT at int8) LANGUAGE plpgsql AS $$ BEGIN
+    IF jsonb_typeof(value) = 'number' THEN
+        after := ceil(1000 * least(greatest(value::numeric, 0), 3153600000));
+    ELSIF (value #>> '{}') ~ '^\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d(:?\d\d)?)$' THEN
+        at := ceil(1000 * greatest(extract(epoch FROM (value #>> '{}')::timestamptz)::numeric, 0));
+    ELSE
+        PERFORM quark.refuse_option_12(name, value, 'must be a number of seconds, or a time with a time zone');
+    END IF;
+END $$;
+
+-- Returns the fields for the option `context`. Its errors quote no value, which may be personal data.
+CREATE OR REPLACE FUNCTION quark.context_12(context jsonb) RETURNS bytea LANGUAGE plpgsql AS $$
+DECLARE entry record; name bytea; value bytea; fields bytea := ''; size int8 := 0;
+BEGIN
+    IF jsonb_typeof(context) <> 'object' THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('context: must be an object of strings, not %s', jsonb_typeof(context));
+    END IF;
+    FOR entry IN SELECT * FROM jsonb_each(context) LOOP
+        IF jsonb_typeof(entry.value) <> 'string' THEN
+            RAISE invalid_parameter_value USING MESSAGE = format(
+                'context: the entry %s must be a string, not %s', to_json(left(entry.key, 80)), jsonb_typeof(entry.value));
+        END IF;
+        name := convert_to(entry.key, 'UTF8'); value := convert_to(entry.value #>> '{}', 'UTF8');
+        size := size + octet_length(name) + octet_length(value);
+        IF size <= 4096 THEN fields := fields || quark.field_6(12, quark.field_6(1, name) || quark.field_6(2, value)); END IF;
+    END LOOP;
+    IF size > 4096 THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('context: has %s bytes, the limit is 4096', size);
+    END IF;
+    RETURN fields;
+END $$;
+
+-- Starts a task with any options. It has the rules of `Terms::check` in the core, because its caller's transaction must get the error.
+CREATE OR REPLACE FUNCTION quark.start_task_with(name text, arguments jsonb DEFAULT '[]', options jsonb DEFAULT '{}', id text DEFAULT NULL,
+    key text DEFAULT NULL, cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL, traceparent text DEFAULT NULL) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    option text; given jsonb; terms bytea := ''; priority int4;
+    delay_ms int8; delay_until int8; expires_ms int8; expires_at int8;
+BEGIN
+    IF jsonb_typeof(options) <> 'object' THEN
+        PERFORM quark.refuse_option_12('options', options, 'must be an object, as in {"queue": "big"}');
+    END IF;
+    FOR option, given IN SELECT * FROM jsonb_each(options) LOOP
+        IF option NOT IN ('delay', 'priority', 'if_exists', 'queue', 'expires', 'fairness_key', 'context') THEN
+            PERFORM quark.refuse_option_12('option', to_jsonb(option),
+                'is unknown; the options of a start are delay, priority, if_exists, queue, expires, fairness_key, context');
+        END IF;
+        CONTINUE WHEN given = 'null';
+        IF option = 'delay' THEN
+            SELECT * INTO delay_ms, delay_until FROM quark.moment_12(option, given);
+        ELSIF option = 'expires' THEN
+            SELECT * INTO expires_ms, expires_at FROM quark.moment_12(option, given);
+        ELSIF option = 'context' THEN
+            terms := terms || quark.context_12(given);
+        ELSIF option = 'priority' THEN
+            IF given::text !~ '^-?\d{1,9}$' THEN PERFORM quark.refuse_option_12(option, given, 'must be a whole number'); END IF;
+            priority := given::int4;
+        ELSIF jsonb_typeof(given) <> 'string' THEN
+            PERFORM quark.refuse_option_12(option, given, 'must be a string');
+        ELSIF option <> 'if_exists' THEN
+            IF octet_length(options ->> option) NOT BETWEEN 1 AND 255 OR options ->> option ~ '[\u0001-\u001f\u007f-\u009f]' THEN
+                PERFORM quark.refuse_option_12(option, given, 'must have 1 to 255 bytes, and no control characters');
+            END IF;
+            terms := terms || quark.field_6(CASE option WHEN 'queue' THEN 8 ELSE 11 END, convert_to(options ->> option, 'UTF8'));
+        END IF;
+    END LOOP;
+    IF expires_ms = 0 THEN
+        PERFORM quark.refuse_option_12('expires', options -> 'expires', 'must be above 0');
+    ELSIF expires_ms <= delay_ms OR expires_at <= delay_until THEN
+        PERFORM quark.refuse_option_12('expires', options -> 'expires', 'must be later than the end of the delay, or the job could never run');
+    END IF;
+    terms := terms || quark.number_field_10(9, expires_ms) || quark.number_field_10(10, expires_at) || quark.number_field_10(13, delay_until);
+    delay_ms := coalesce(delay_ms, greatest(delay_until - quark.now_1(), 0));
+    RETURN quark.insert_task_12(cluster, name, arguments, id, make_interval(secs => least(delay_ms, 3110400000000) / 1000.0), priority,
+        coalesce(options ->> 'if_exists', 'queue'), key, encoded, traceparent, options ->> 'queue', options ->> 'fairness_key', terms,
+        coalesce(expires_ms, expires_at) IS NOT NULL);
 END $$;
 
 -- Hands in a signal for an open job; without `its_id`, for the oldest one of the actor that is not about to end. Returns false if there is
@@ -1775,6 +1869,14 @@ BEGIN
         REVOKE EXECUTE ON FUNCTION quark.signal, quark.signal_task FROM PUBLIC;
         FOR role IN SELECT grantee::regrole::text FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.start_task'::regproc AND grantee <> 0 LOOP
             EXECUTE format('GRANT EXECUTE ON FUNCTION quark.signal, quark.signal_task TO %s', role);
+        END LOOP;
+    END IF;
+    IF to_regproc('quark.store_format_12') IS NULL THEN
+        REVOKE EXECUTE ON FUNCTION quark.start_task_with FROM PUBLIC;
+        FOR role IN SELECT CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
+            FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.start_task'::regproc
+        LOOP
+            EXECUTE format('GRANT EXECUTE ON FUNCTION quark.start_task_with TO %s', role);
         END LOOP;
     END IF;
 END;
