@@ -24,7 +24,9 @@ fn prose(text: &str, from: &str, to: &str, installed: &[(&str, &str)]) -> String
         let (file, place) =
             target.split_once('#').map_or((target, None), |(file, place)| (file, Some(place)));
         let place = place.map(|place| format!("#{place}")).unwrap_or_default();
-        if file.is_empty() || file.contains("://") {
+        // So may code between backticks: `Log[Line](name="lines")` is Python.
+        let is_code = text[..text.len() - after.len()].matches('`').count() % 2 == 1;
+        if is_code || file.is_empty() || file.contains("://") {
             result += &format!("{before}]({target})");
         } else {
             let wanted = normal(&Path::new(from).with_file_name("").join(file));
@@ -81,6 +83,13 @@ mod tests {
             ```cpp\nf([](int x) {});\n```\n[web](https://example.org/a.md)";
         let expected = "See [the\nheader](../../include/quark.h#L1), [why](SECURITY.md), `that` and [here](#here).\n\
             ```cpp\nf([](int x) {});\n```\n[web](https://example.org/a.md)";
+        assert_eq!(moved(page, "docs/C.md", "share/doc/C.md", &INSTALLED), expected);
+    }
+
+    #[test]
+    fn code_that_looks_like_a_link_stays() {
+        let page = "Write `Log[Line](name=\"lines\")`, as [`this`](x.md) says.";
+        let expected = "Write `Log[Line](name=\"lines\")`, as `this` says.";
         assert_eq!(moved(page, "docs/C.md", "share/doc/C.md", &INSTALLED), expected);
     }
 }
