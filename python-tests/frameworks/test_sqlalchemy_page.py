@@ -1,4 +1,4 @@
-"""The application of docs/frameworks/fastapi.md."""
+"""The application behind FastAPI in docs/reference/transactions.md."""
 
 import re
 
@@ -8,7 +8,8 @@ from support import ROOT, ends_well, own_postgres
 
 pytestmark = pytest.mark.one_python
 
-APPLICATION, WORKERS = re.findall(r"```python\n(.*?)```", (ROOT / "docs/frameworks/fastapi.md").read_text(), re.DOTALL)
+SECTION = (ROOT / "docs/reference/transactions.md").read_text().partition("## Actors behind FastAPI")[2]
+APPLICATION, WORKERS = re.findall(r"```python\n(.*?)```", SECTION, re.DOTALL)[:2]
 CUSTOMERS = """
 import asyncio, httpx, sqlalchemy
 

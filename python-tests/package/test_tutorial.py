@@ -164,7 +164,7 @@ def steps_of(page: str) -> List[Tuple[str, str, str]]:
 
 
 @pytest.mark.one_python
-@pytest.mark.parametrize("page", ["README.md", "docs/tasks/start.md", "docs/tasks/workers.md", "docs/frameworks/flask.md"])
+@pytest.mark.parametrize("page", ["README.md", "docs/tasks/start.md", "docs/tasks/workers.md", "docs/frameworks/flask.md", "docs/frameworks/fastapi.md", "docs/tasks/store.md"])
 def test_each_step_of_another_page_prints_what_that_shows(folder: Path, page: str) -> None:
     steps = [step for step in steps_of(page) if step[0] != "cell"]
     assert steps
