@@ -387,83 +387,118 @@ def test_in_the_tests_of_a_project_tasks_run_only_when_asked(app, is_sqlite, run
     assert ended.returncode == 0 and ("Ran 18 tests" in said or "18 passed" in said), said
 
 
-BACKEND = """
-from django.tasks import task
-from .models import Row
+DATA_MIGRATION = """
+from django.db import migrations
 
-@task
-def add(one, other=0):
-    return (one + other, Row.objects.count())
+def start(apps, editor):
+    from shop.tasks import buy
+    print("started:", buy.start().id)
 
-@task(priority=5, queue_name="mail", takes_context=True)
-async def mail(context):
-    return [context.attempt, context.task_result.id]
-
-@task
-def fail():
-    raise LookupError("no such user")
+class Migration(migrations.Migration):
+    run_before = [("quark", "0001_schema")]
+    operations = [migrations.RunPython(start)]
 """
-PROMISES = """
-import asyncio, contextlib, datetime, time, pytest
+
+
+def test_a_data_migration_starts_a_task_on_a_new_database(app):
+    app.write({"plain/migrations/__init__.py": "", "plain/migrations/0001_data.py": DATA_MIGRATION})
+    ended = app.python("manage.py", "migrate")
+    assert (ended.returncode, ended.stderr) == (0, ""), ended
+    job = ended.stdout.partition("started:")[2].split()[0]
+    assert app.view(f"from shop.tasks import buy; print(buy.job({job!r}).status())") == "queued"
+
+
+EAGER_TASKS = """
+@quark.task
+async def acount() -> None:
+    await Row.objects.acreate(text=f"{await Row.objects.acount()} before")
+
+@quark.task
+def chain() -> None:
+    with transaction.atomic():
+        note.using(delay=60).start("second")
+    Row.objects.create(text="first")
+
+def texts() -> list:
+    return list(Row.objects.order_by("pk").values_list("text", flat=True))
+"""
+EAGER_CHECKS = """
+import contextlib, pytest, quark
 from django.db import transaction
-from django.tasks import TaskResultStatus as Status, default_task_backend, signals
-from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist, TaskResultMismatch
-from django.utils import timezone
-from shop.tasks import Row, add, fail, mail
+from shop.tasks import Row, acount, buy, chain, fail, note, texts
 
-def ended(result):
-    while not result.is_finished:
-        time.sleep(0.02)
-        result.refresh()
-    return result
+def check():
+    with transaction.atomic():
+        with contextlib.suppress(KeyError), transaction.atomic():
+            note.start("rolled back")
+            raise KeyError
+        with transaction.atomic():
+            acount.start()
+        order = buy.using(id=7).start()
+        assert buy.using(id=7).signal("paid", "cash")
+        Row.objects.create(text="own")
+        assert texts() == ["own"]
+    assert texts() == ["own", "1 before"]
+    assert order.result() == "cash"
+    with contextlib.suppress(KeyError), transaction.atomic():
+        note.start("rolled back")
+        raise KeyError
+    chain.start()
+    assert texts()[2:] == ["first", "second"]
+    job = fail.start()
+    with pytest.raises(quark.JobFailed, match="no such user"):
+        job.result()
+"""
+EAGER_TESTS = """
+import quark.django
+from django.test import TestCase, TransactionTestCase
+from .checks import Row, acount, buy, check, fail, note, texts
 
-enqueued = []
-signals.task_enqueued.connect(lambda task_result, **_: enqueued.append(task_result.id), weak=False)
-with transaction.atomic():
-    result = add.enqueue(1, other=2)
-    assert (result.status, add.get_result(result.id).status, enqueued) == (Status.READY, Status.READY, [result.id])
-    with pytest.raises(ValueError, match="not finished"):
-        result.return_value
-    Row.objects.create(text="committed with it")
-assert ended(result).return_value == [3, 1]
-found = default_task_backend.get_result(result.id)
-assert (found.args, found.kwargs, found.attempts, found.task.func) == ([1], {"other": 2}, 1, add.func)
-assert found.enqueued_at <= found.started_at <= found.finished_at
+class InTransaction(TestCase):
+    def test_all(self):
+        check()
 
-with contextlib.suppress(KeyError), transaction.atomic():
-    lost = add.enqueue(0)
-    raise KeyError
-for id in (lost.id, "nonsense"):
-    with pytest.raises(TaskResultDoesNotExist):
-        add.get_result(id)
-with pytest.raises(TaskResultMismatch):
-    fail.get_result(result.id)
+    async def test_async(self):
+        await acount.astart()
+        self.assertEqual(await Row.objects.acount(), 1)
 
-sent = asyncio.run(mail.using(priority=-7).aenqueue())
-assert ended(sent).return_value == [1, sent.id] and mail.get_result(sent.id).task.priority == -7
-[error] = ended(failed := fail.enqueue()).errors
-assert (failed.status, failed.attempts, error.exception_class) == (Status.FAILED, 1, LookupError)
-assert 'raise LookupError("no such user")' in error.traceback
+    def test_the_clock_of_the_test_still_moves(self):
+        job = fail.start()
+        quark.django.settle()
+        quark.django.advance(hours=1, allow_failures=True)
+        self.assertEqual(job.status(), "failed")
+        with self.assertRaisesMessage(quark.InvalidArgumentError, "advance"):
+            buy.start().result()
 
-later = timezone.now() + datetime.timedelta(seconds=1)
-assert ended(add.using(run_after=later).enqueue(0)).started_at >= later - datetime.timedelta(milliseconds=5)
-with pytest.raises(InvalidTask, match="stays in the queue 'default'"):
-    add.using(queue_name="mail").enqueue(0)
-with pytest.raises(TypeError):
-    add.enqueue(later)
+class Committing(TransactionTestCase):
+    def test_all(self):
+        check()
+
+class WithData(TestCase):
+    @classmethod
+    def setUpTestData(cls):
+        note.start("once")
+
+    def test_one(self):
+        note.start("own")
+        self.assertEqual(texts(), ["once", "own"])
+
+    test_two = test_one
 """
 
-if django.VERSION >= (6,):
 
-    @both_databases
-    def test_the_backend_keeps_what_django_promises_of_one(app, is_sqlite):
-        app.write({"shop/tasks.py": BACKEND})
-        app.configure(
-            more="TASKS = {'default': {'BACKEND': 'quark.django.TaskBackend', 'QUEUES': ['default', 'mail']}}"
-        )
-        app.migrate()
-        with app.silo():
-            app.view(PROMISES)
+@both_databases
+def test_with_eager_tasks_run_at_the_commit_in_tests_and_in_development(app, is_sqlite):
+    app.write({"shop/tasks.py": TASKS + EAGER_TASKS, "shop/checks.py": EAGER_CHECKS, "shop/tests.py": EAGER_TESTS})
+    app.configure(eager=True)
+    ended = app.python("manage.py", "test")
+    assert ended.returncode == 0 and "Ran 6 tests" in ended.stderr, ended.stderr
+    app.migrate()
+    app.view("import asyncio; from shop.checks import *; check(); asyncio.run(acount.astart()); assert texts()[4:]")
+    assert not list(app.folder.glob("*-quark.db"))
+    if is_sqlite:
+        with app.silo() as worker:
+            assert "`eager` is set" in worker.text
 
 
 HINTS = """

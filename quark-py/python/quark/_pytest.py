@@ -1,11 +1,18 @@
 """The pytest plugin with the fixtures ``quark_cluster``, ``quark_worker`` and ``quark_django``, loaded by its entry point."""
 
+import sys
 from typing import TYPE_CHECKING, Iterator
 
 import pytest
 
 if TYPE_CHECKING:
     from .testing import Cluster
+
+
+def pytest_runtest_logfinish() -> None:
+    """Drops the jobs that ``eager`` has left waiting, so that the next test does not run them."""
+    if (eager := sys.modules.get(f"{__package__}._tasks.eager")) is not None:
+        eager.reset()
 
 
 @pytest.fixture

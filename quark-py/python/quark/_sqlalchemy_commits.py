@@ -15,6 +15,7 @@ from sqlalchemy.orm import Session, SessionTransaction
 
 from ._runtime.errors import InvalidArgumentError, QuarkError
 from ._sql.outbox import Message
+from ._tasks import eager
 from ._tasks.pending import Pending
 
 #: Keys in the ``info`` of a pooled connection: the hints of its open transaction, and of its committed ones.
@@ -37,13 +38,19 @@ class _Followed:
 
     def store(self) -> None:
         """With an asynchronous driver, the event loop keeps running meanwhile."""
-        if self._run_async is None:
-            self.pending.store()
-        elif self.pending.needs_store():
+        if not self.pending.needs_store():
+            return
+        if self._run_async is not None:
             self._run_async(self._store_on_thread)
+            return
+        self.pending.store()
+        if (runner := eager.runner()) is not None:
+            runner.run(self.pending.eager_jobs())
 
     async def _store_on_thread(self, driver: object) -> None:
         await asyncio.shield(asyncio.to_thread(self.pending.store))
+        if (runner := eager.runner()) is not None:
+            await runner.run_async(self.pending.eager_jobs())
 
 
 _followed: "weakref.WeakKeyDictionary[Union[Session, Connection], _Followed]" = weakref.WeakKeyDictionary()

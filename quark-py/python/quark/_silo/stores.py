@@ -12,7 +12,7 @@ from .._runtime.configuration import Choice
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.logging import warn_once
 from .._runtime.requests import running_store
-from .._sql import stand_in
+from .._sql import eager_store, stand_in
 from .._sql.outbox import Message
 from .._sql.signals import Signal
 from . import environment, local_cluster
@@ -118,10 +118,12 @@ def sender() -> Optional[Framework]:
     return None if framework is None or is_elsewhere and running_store() != framework.location() else framework
 
 
-def location(task: str) -> Location:
-    """Returns the first store there is."""
-    found = running_store() or stand_in.store_of(stand_in.test_cluster()) or (framework and framework.location())
-    found = found or _of_settings(task) or _of_folder()
+def location(task: str, *, may_be_eager: bool = True) -> Location:
+    """Returns the first store there is. That of ``eager`` takes only tasks."""
+    found = running_store() or stand_in.store_of(stand_in.test_cluster())
+    if found is None and may_be_eager and (eager := eager_store.current()) is not None:
+        found = eager.location
+    found = found or (framework and framework.location()) or _of_settings(task) or _of_folder()
     if found is None:
         raise InvalidArgumentError(
             f"{task} has no store to be started in: give the URL of a database to quark.configure(storage=…) or in "

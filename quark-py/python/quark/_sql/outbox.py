@@ -14,7 +14,7 @@ from .._runtime import configuration
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.properties import cached_property
 from .._runtime.requests import current, running_cluster
-from . import hints, stand_in
+from . import eager_store, hints, stand_in
 from .statements import Execute, Statement, explained
 
 _CALL = "SELECT quark.%s({}, {}, {}, key => {}, cluster => {}, encoded => {}, encoding => {}, traceparent => {})"
@@ -51,7 +51,7 @@ class Message:
 
     def send(self, execute: Execute, cluster: Optional[str] = None, after_commit: Optional[Callable[..., object]] = None) -> Any:
         """`cluster` counts if the reference names none. `after_commit` takes a function, and is used only in tests."""
-        if (test := stand_in.current()) is None:
+        if (test := self._stand_in()) is None:
             return self.send_in_sql(execute, cluster)
         (after_commit or (lambda hold: hold()))(functools.partial(stand_in.hold, test, self.held(test)))
         return self.id
@@ -62,12 +62,15 @@ class Message:
         return self.stored_as(sent)
 
     async def send_async(self, execute: Execute) -> Any:
-        if (test := stand_in.current()) is not None:
+        if (test := self._stand_in()) is not None:
             stand_in.hold(test, self.held(test))
             return self.id
         with messages.sending(self.letter) as letter, explained():
             sent = await execute(self._statement(letter, None))
         return self.stored_as(sent)
+
+    def _stand_in(self) -> Optional[str]:
+        return stand_in.current() or (eager_store.for_driver() if self.is_task else None)
 
     def stored_as(self, job: Any) -> Any:
         """Takes the id that the store has given to its job. Returns that if the sender gets a handle."""
@@ -110,7 +113,12 @@ class Message:
     @property
     def id(self) -> Optional[str]:
         """The id of its job before that is stored. As in PostgreSQL, a repeated key gets the same one."""
-        return _quark.job_id(*self.letter[:2], self._number.hex) if self._has_handle else None
+        return self.job_id if self._has_handle else None
+
+    @property
+    def job_id(self) -> str:
+        """The same for a task whose sender gets no handle."""
+        return _quark.job_id(*self.letter[:2], self._number.hex)
 
     @cached_property
     def _number(self) -> uuid.UUID:

@@ -12,7 +12,7 @@ from .. import _quark
 from .._runtime import logging
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._workflows.jobs import asked, job_info, signal_fields
-from . import stand_in
+from . import eager_store, stand_in
 from .statements import Execute, Statement, explained
 
 #: A deploy may update a program before the first worker has updated the schema.
@@ -60,14 +60,14 @@ class Signal:
 
     def send(self, execute: Execute, cluster: str) -> bool:
         """Stores it in a transaction, and returns whether there is a job."""
-        if (test := stand_in.current()) is not None:
+        if (test := stand_in.current() or eager_store.for_driver()) is not None:
             stand_in.send_held(test)
             return self._hold(test, self.find(False, ()))
         with explained():
             return bool(execute(self._statement(cluster)))
 
     async def send_async(self, execute: Execute, cluster: str) -> bool:
-        if (test := stand_in.current()) is not None:
+        if (test := stand_in.current() or eager_store.for_driver()) is not None:
             stand_in.send_held(test)
             return self._hold(test, await self.find(True, ()))
         with explained():

@@ -71,6 +71,11 @@ def add(cluster: str) -> None:
     _held[cluster], _stores[cluster] = [], (f"memory://{cluster}", "quark")
 
 
+def clusters() -> "set[str]":
+    """Returns the names of the open test clusters."""
+    return set(_held)
+
+
 def set_store(cluster: Optional[str], store: Tuple[str, str]) -> None:
     """Does nothing unless this is the name of an open test cluster."""
     if cluster is not None and cluster in _stores:

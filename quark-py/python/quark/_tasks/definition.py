@@ -25,6 +25,8 @@ _NO_LIMIT = 10 * 365 * 86_400
 
 #: The tasks that modules and their classes define, by their names.
 defined: "weakref.WeakValueDictionary[str, Definition]" = weakref.WeakValueDictionary()
+#: Likewise, the tasks that this process has started, also as children.
+started: "weakref.WeakValueDictionary[str, Definition]" = weakref.WeakValueDictionary()
 
 
 class AttemptPolicy(NamedTuple):

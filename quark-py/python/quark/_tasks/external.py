@@ -21,6 +21,8 @@ _Result = TypeVar("_Result")
 class _ExternalTask(Task[Any, Any]):
     """Is started like any task. Workers look for the class ``Task`` itself, and so leave it alone."""
 
+    _quark_has_body = False
+
     def __call__(self, /, *values: Any, **names: Any) -> NoReturn:
         raise self._has_no_body(f'use {self.__name__}.start(…), or quark.step("name", {self.__name__}, …)')
 

@@ -2,7 +2,7 @@
 
 import functools
 from datetime import datetime, timezone
-from typing import Any, Generic, Optional, TypeVar
+from typing import Any, Callable, Generic, Optional, TypeVar
 
 from .. import _quark
 from .._actors.retries import final
@@ -14,10 +14,13 @@ from .._sql import stand_in, turns, uncommitted
 from .._sql.signals import Receiver, Signal
 from .._workflows.jobs import JobHandle, JobInfo, JobStatus, NamesJob, StepInfo, asked, job_info
 from .._workflows.step_levels import running_task
-from . import signalling, skipped_pauses
+from . import eager, signalling, skipped_pauses
 from .definition import METHOD
 
 _Result = TypeVar("_Result", covariant=True)
+
+#: The timeout of a question for the result, in seconds, after ``eager`` has used up that of the caller.
+_LAST_LOOK = 0.5
 
 
 class TaskHandle(JobHandle[_Result]):
@@ -31,14 +34,17 @@ class TaskHandle(JobHandle[_Result]):
         wait = functools.partial(super().result, timeout)
         if self._is_uncommitted():
             return uncommitted.result(self.id, wait, self._is_awaited)
-        return skipped_pauses.result(self._location, self.id, wait, timeout, self._is_awaited)
+        if (runner := eager.runner(self._location)) is None:
+            return skipped_pauses.result(self._location, self.id, wait, timeout, self._is_awaited)
+        work = runner.work_before_result(self.id, timeout)
+        return eager.before(self._is_awaited, work, functools.partial(super().result, timeout and _LAST_LOOK))
 
     def status(self) -> Any:
-        return self._known("queued") if self._is_uncommitted() else super().status()
+        return self._known("queued") if self._is_uncommitted() else self._up_to_date(super().status)
 
     def info(self) -> Any:
         if not self._is_uncommitted():
-            return super().info()
+            return self._up_to_date(super().info)
         return self._known(
             JobInfo(self.id, METHOD, "queued", datetime.now(timezone.utc), None, None, 0, None, None, ())
         )
@@ -48,7 +54,7 @@ class TaskHandle(JobHandle[_Result]):
 
     def cancel(self) -> Any:
         if not self._is_uncommitted():
-            return super().cancel()
+            return eager.after(self._location, self._is_awaited, super().cancel())
         if (running := turns.running_transaction()) is not None and running.open.framework is None:
             running.after_commit.keep(lambda is_awaited: asked(is_awaited, self._find().cancel))
         elif (framework := signalling.running_framework()) is not None:
@@ -66,6 +72,10 @@ class TaskHandle(JobHandle[_Result]):
         if self._is_awaited:
             return awaited()
         signalling.warn_unless(signalling.send(signal, self._location.cluster), self.id, name)
+
+    def _up_to_date(self, ask: Callable[[], Any]) -> Any:
+        runner = eager.runner(self._location)
+        return eager.before(self._is_awaited, runner and runner.work_before_question(self.id), ask)
 
     def _known(self, answer: object) -> Any:
         return asked(self._is_awaited, None, lambda _: answer)

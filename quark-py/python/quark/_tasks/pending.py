@@ -15,6 +15,7 @@ from .._silo import stores
 from .._sql import stand_in
 from .._sql.outbox import Message
 from .._sql.signals import Signal
+from . import eager
 
 
 class _Request:
@@ -41,8 +42,10 @@ class Pending:
         request = _Request(message.id)
         if (test := stand_in.current()) is not None:
             stand_in.hold(test, message.held(test)._replace(holds=lambda: not request.is_rolled_back))
+            if message.is_task and (runner := eager.runner()) is not None and runner.is_in_job():
+                runner.run([message.job_id])
         else:
-            location = stores.location(message.letter.actor_type)
+            location = stores.location(message.letter.actor_type, may_be_eager=message.is_task)
             self._messages.append((request, location._replace(cluster=message.cluster_name(location.cluster)), message))
         self._requests.append(request)
         return message.id
@@ -90,6 +93,10 @@ class Pending:
         for request, signal in self._signals:
             if not request.is_rolled_back:
                 _log_failure(signal.send_after_commit)
+
+    def eager_jobs(self) -> list[str]:
+        """Returns the ids of the jobs that ``eager`` has to run after `store`."""
+        return [one.job_id for request, _, one in self._messages if one.is_task and not request.is_rolled_back]
 
 
 def _store_all(location: stores.Location, messages: list[Message]) -> None:

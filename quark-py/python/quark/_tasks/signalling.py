@@ -9,6 +9,7 @@ from .._silo import stores
 from .._sql import stand_in, turns
 from .._sql.signals import Receiver, Signal
 from .._workflows.jobs import job_id_of
+from . import eager
 
 
 def running_framework() -> Optional[stores.Framework]:
@@ -23,7 +24,7 @@ def send(signal: Signal, cluster: str) -> bool:
     if running is None or running.open.framework is not None:
         framework = running_framework()
         found = None if framework is None else framework.signal(signal)
-        return bool(signal.send_now(False)) if found is None else found
+        return bool(_send_now(signal, is_awaited=False)) if found is None else found
     # A thread cannot use the connection of an `async def`.
     if not running.open.is_async and _has_store(running) and signal.is_possible(running.open.execute):
         return _hurried(running, signal, signal.send(running.open.execute, cluster))
@@ -37,7 +38,7 @@ async def send_async(signal: Signal, cluster: str) -> bool:
     if running is None or running.open.framework is not None:
         framework = running_framework()
         found = None if framework is None else await framework.signal_async(signal)
-        return bool(await signal.send_now(True)) if found is None else found
+        return bool(await _send_now(signal, is_awaited=True)) if found is None else found
     if not running.open.is_async:
         return send(signal, cluster)
     if _has_store(running) and await signal.is_possible(running.open.execute):
@@ -48,6 +49,10 @@ async def send_async(signal: Signal, cluster: str) -> bool:
 
 def _has_store(running: turns.Running) -> bool:
     return running.open.has_store and stand_in.current() is None
+
+
+def _send_now(signal: Signal, is_awaited: bool) -> Any:
+    return eager.after(None, is_awaited, signal.send_now(is_awaited))
 
 
 def _hurried(running: turns.Running, signal: Signal, is_found: bool) -> bool:

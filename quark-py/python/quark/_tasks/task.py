@@ -25,9 +25,9 @@ from .._sql.signals import Receiver, Signal
 from .._values.messages import shortened
 from .._workflows.jobs import JobHandle, asked
 from .._workflows.step_levels import note_effect
-from . import signalling
+from . import eager, signalling
 from .current import DirectCall
-from .definition import METHOD, AttemptPolicy, Definition, defined
+from .definition import METHOD, AttemptPolicy, Definition, defined, started
 from .handles import BlockingJobHandle, TaskHandle
 
 if TYPE_CHECKING:
@@ -51,6 +51,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
     """A function that workers run as a job. Made by :func:`task`. Called directly, it is the plain function."""
 
     __name__: str
+    _quark_has_body = True
 
     if not TYPE_CHECKING:
         __class_getitem__ = classmethod(types.GenericAlias)
@@ -243,7 +244,8 @@ class Task(Startable, Generic[_Parameters, _Returned]):
                 scope = None if turns.is_left_over() else current.get()
                 return location.jobs().start(bridge, letter, scope, self._key)
 
-        return asked(is_awaited, ask, lambda native: message.stored_as(native.id))
+        stored = asked(is_awaited, ask, lambda native: message.stored_as(native.id))
+        return eager.after(location, is_awaited, stored, lambda id: [id])
 
     def _handle(self, location: stores.Location, id: str, is_awaited: bool) -> Any:
         handle: Any = TaskHandle(location, id, self._definition.method.signature.return_annotation, is_awaited)
@@ -254,6 +256,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         if added := configuration.context():
             terms = terms.using(context={**added, **terms.options.get("context", {})})
         terms.check(has_id=bool(id))
+        started[self.name] = self._definition
         return Target(Unconnected(None), self.name, id, METHOD, "json", method.payload, method, None, self._key, terms)
 
     def _quark_kind(self) -> type:

@@ -94,6 +94,12 @@ def transaction_of(connection: Any) -> Optional[str]:
     return connection.savepoint_ids[outer - 1] if outer else ""
 
 
+def outer_savepoint(connection: Any) -> Optional[str]:
+    """Returns the name of the first savepoint that the application has within a ``TestCase``."""
+    outer = blocks_of_test_case(connection)
+    return next(filter(None, connection.savepoint_ids[outer - 1 :]), None) if outer else None
+
+
 def after_each_test(ended: Callable[[], None]) -> None:
     """Django has no hook for the end of a test. pytest-django calls the same method. Only the first call counts."""
     from django import test

@@ -25,7 +25,7 @@ from .._tasks.task import Task, all_tasks
 from . import _connections, _settings
 
 #: The modules of Celery stay out, which may need their broker as soon as they are imported.
-_MENTION = re.compile(rb"quark|django\.tasks|from\s+django\s+import\b.*\btasks\b")
+_MENTION = re.compile(rb"quark|django[._]tasks|from\s+django\s+import\b.*\btasks\b")
 
 
 def _modules(name: str) -> list[str]:
@@ -65,6 +65,15 @@ def warn_of_unloaded() -> None:
         warn_once("unloaded tasks", text, ", ".join(names))
 
 
+def has_task_backend() -> bool:
+    """Returns whether Quark is a backend of ``django.tasks``."""
+    if django.VERSION < (6,) or not getattr(conf.settings, "TASKS", None):
+        return False
+    from ._definitions import first_backend
+
+    return first_backend() is not None
+
+
 def work() -> dict[str, list[Any]]:
     """Returns the actors of the apps' ``actors`` modules, and all tasks that these and the ``tasks`` modules import."""
     actors = [kind for name in _modules("actors") for kind in defined(importlib.import_module(name))]
@@ -73,8 +82,8 @@ def work() -> dict[str, list[Any]]:
         check_crons(module)
     made = (value._quark_plain for module in modules for value in vars(module).values() if type(value) is Task)
     tasks = list({task._definition: task for task in (*all_tasks(), *made)}.values())  # `all_tasks` lacks those of a factory.
-    if django.VERSION >= (6,) and getattr(conf.settings, "TASKS", None):
-        from ._backend import tasks_of
+    if has_task_backend():
+        from ._definitions import tasks_of
 
         tasks += tasks_of(modules)
     return {"actors": list(dict.fromkeys(kind for kind in actors if not isinstance(kind, Task))), "tasks": tasks}
@@ -104,20 +113,30 @@ def _renewed(run: Run) -> "contextlib.AbstractContextManager[None]":
     return _connections.renewed(is_job=run.kind in ("job", "step"))
 
 
+def closed_afterwards(run: Run) -> "contextlib.AbstractContextManager[None]":
+    """Surrounds a run after which no connection stays open."""
+    return _connections.renewed(is_job=run.kind in ("job", "step"), closes_all=True)
+
+
 def silo_options(connections: "Callable[[Run], contextlib.AbstractContextManager[None]]" = _renewed) -> dict[str, Any]:
     """Returns the setting's options, with the actors and tasks. `connections` surrounds each run."""
+    _connections.watch_all_threads()
+    return {**options_without_work(connections), **work()}
+
+
+def options_without_work(connections: "Callable[[Run], contextlib.AbstractContextManager[None]]") -> dict[str, Any]:
+    """Returns the setting's options alone."""
     options = _settings.own_options()
     given = options.get("around", contextlib.nullcontext)
     own = Surroundings(import_string(given) if isinstance(given, str) else given)
     surroundings.between_steps = _connections.between_steps
-    _connections.watch_all_threads()
 
     @contextlib.contextmanager
     def around(run: Run) -> Iterator[None]:
         with connections(run), own.of(run):
             yield
 
-    return {**options, **work(), "around": around}
+    return {**options, "around": around}
 
 
 def options_for_tests(connections: "Callable[[Run], contextlib.AbstractContextManager[None]]") -> dict[str, Any]:

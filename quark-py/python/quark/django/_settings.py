@@ -76,6 +76,11 @@ def storage() -> str:
     return str(_named("storage") or _database_url("storage"))
 
 
+def store_of_worker() -> tuple[str, str]:
+    """Returns the URL and the cluster of ``manage.py quark``, whose options come first."""
+    return configuration.value("storage") or storage(), configuration.cluster()
+
+
 def shares_its_file() -> bool:
     """Returns whether the store is a file of SQLite that Django opens too. Each would then drop the locks of the other."""
     files = [os.path.realpath(one.settings_dict["NAME"]) for one in connections.all() if one.vendor == "sqlite"]

@@ -18,6 +18,7 @@ from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
 from .._silo.asyncio_api import Client
 from .._sql import stand_in
+from .._sql.eager_store import EagerStore
 from ..testing import Cluster
 from . import _connections, _internals, _project, _settings
 
@@ -33,6 +34,8 @@ class _Fate:
         self._connection, self._is_committed = connection, not connection.in_atomic_block
         if connection.in_atomic_block:  # A `SimpleTestCase` may not connect.
             _internals.on_commit(connection, self)
+            if not is_in_test_case(connection):  # Another hook may run what the transaction has started.
+                _internals.put_last_hook_first(connection)
 
     def __call__(self) -> None:
         self._is_committed = True
@@ -68,6 +71,21 @@ def hold(request: Callable[[str], stand_in.Held]) -> None:
 def cluster_name() -> str:
     """Returns the name of the running test's cluster."""
     return stand_in.test_cluster() or _test().name
+
+
+def eager_store() -> Optional[EagerStore]:
+    """Returns the cluster of the running test as the store of ``eager``."""
+    return _test().eager_store if is_in_charge() else None
+
+
+@contextlib.contextmanager
+def running_eagerly() -> Iterator[dict[str, Any]]:
+    """Yields the options of a worker on the test's connections. What it runs is left out of later tests, and of the
+    failures that ``settle()`` raises.
+    """
+    _held.clear()
+    with _test().allowing_failures() as options:
+        yield options
 
 
 def client() -> Optional[Client]:
@@ -137,6 +155,7 @@ class _Test:
         self._cluster = Cluster(restart_jobs=True)
         self._cluster._hold_schedules()
         self.name: str = self._cluster._name
+        self.eager_store = EagerStore(self.name, self._cluster._network)
         self._stack.callback(self._cluster.close)
         self._stack.enter_context(stand_in.for_all_threads(self.name))
         self._connections: list[Any] = []
@@ -154,7 +173,7 @@ class _Test:
             connection.inc_thread_sharing()
             self._stack.callback(connection.dec_thread_sharing)
         lent, executor = self._lent(), SyncToAsync.single_thread_executor
-        executor.submit(lent.__enter__).result()
+        executor.submit(lent.__enter__)  # An `async` test may be on that very thread.
         self._stack.callback(lambda: executor.submit(lent.__exit__, None, None, None).result())
         options = _project.options_for_tests(self._around)
         if options["actors"]:
@@ -202,6 +221,14 @@ class _Test:
             yield
         finally:
             self._sends_after_runs = False
+
+    @contextlib.contextmanager
+    def allowing_failures(self) -> Iterator[dict[str, Any]]:
+        """Yields the options of a worker."""
+        try:
+            yield self._options
+        finally:
+            self._failures.clear()
 
     @functools.cached_property
     def client(self) -> Client:

@@ -6,20 +6,15 @@ from collections.abc import Iterator
 from asgiref.sync import SyncToAsync
 from django.db import connections
 
-from .._runtime.around import Run
 from .._sql import stand_in
 from ..testing import Cluster
-from . import _client, _connections, _project
-
-
-def _closed_afterwards(run: Run) -> "contextlib.AbstractContextManager[None]":
-    return _connections.renewed(is_job=run.kind in ("job", "step"), closes_all=True)
+from . import _client, _project
 
 
 @contextlib.contextmanager
 def running(cluster: Cluster) -> Iterator[None]:
     """Runs a silo on a thread, and lets the project's client call it. No connection stays open, so that the database can be dropped."""
-    options = _project.options_for_tests(_closed_afterwards)
+    options = _project.options_for_tests(_project.closed_afterwards)
     _project.check_has_work(options)
     with contextlib.ExitStack() as stack:
         stack.enter_context(stand_in.for_all_threads(cluster._name))

@@ -13,15 +13,15 @@ from django.utils.functional import Promise
 from .._workflows.step_levels import is_in_atomic_task
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
-from .._silo import local_cluster
+from .._silo import local_cluster, stores
 from .._silo.stores import Location
 from .._sql import stand_in, turns
 from .._sql.outbox import Message
 from .._sql.signals import Signal
 from .._sql.statements import Statement
 from .._sql.turns import Function
-from .._tasks import signalling
-from . import _client, _connections, _internals, _pending, _settings, _test_cases
+from .._tasks import eager, signalling
+from . import _client, _connections, _eager, _internals, _pending, _settings, _test_cases
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -125,7 +125,8 @@ class Django:
                 warn_once(f"signal beside {other.alias}", text, other.alias)
             return None
         execute, is_held = functools.partial(_execute, connection.alias), _is_held(connection)
-        if not is_held and stand_in.current() is None and _settings.has_one_transaction() and signal.is_possible(execute):
+        is_for_server = not is_held and stand_in.current() is None and eager.runner() is None
+        if is_for_server and _settings.has_one_transaction() and signal.is_possible(execute):
             if is_found := signal.send(execute, _settings.cluster()):
                 transaction.on_commit(signal.hurry, connection.alias)
             return is_found
@@ -134,6 +135,7 @@ class Django:
             return False
         if is_held:
             _test_cases.hold(lambda cluster: signal.held(job))
+            _eager.run_at_commit(connection, [])
         else:
             self.after_commit(signal.send_after_commit)
         return True
@@ -155,10 +157,11 @@ class Django:
             transaction.on_commit(work, connection.alias)
         else:
             _pending.keep(connection, work, _store)
+        _eager.run_at_commit(connection, [])
 
     def before_wait(self) -> bool:
         """Runs what a test has started. Returns whether a job that has not ended by now will not end by itself."""
-        if is_testing := _test_cases.is_in_charge():
+        if (is_testing := _test_cases.is_in_charge()) and eager.runner() is None:
             _test_cases.settle(allow_failures=True)
         return is_testing
 
@@ -182,6 +185,8 @@ def _send(message: Message) -> Optional[str]:
         )
     job = _send_on(connection, message)
     _pending.note_start(connection, job)
+    if message.is_task:
+        _eager.run_at_commit(connection, [job or message.job_id])
     return job
 
 
@@ -193,7 +198,7 @@ def _send_on(connection: Any, message: Message) -> Optional[str]:
         job: Optional[str] = message.send_in_sql(execute, _settings.cluster()) if is_for_others else None
         _test_cases.hold(lambda cluster: message.held(cluster, job))
         return job or message.id
-    if stand_in.current() is not None or _settings.has_one_transaction():
+    if stand_in.current() is not None or _settings.has_one_transaction() and not _is_eager(message):
         job = message.send(execute, _settings.cluster(), functools.partial(transaction.on_commit, using=connection.alias))
         if stand_in.current() is None and (connection.in_atomic_block or connection.get_autocommit()):
             transaction.on_commit(functools.partial(_send_hint, connection, message), connection.alias)
@@ -203,6 +208,10 @@ def _send_on(connection: Any, message: Message) -> Optional[str]:
     else:
         transaction.on_commit(functools.partial(_store, [message]), using=connection.alias)
     return message.id
+
+
+def _is_eager(message: Message) -> bool:
+    return message.is_task and eager.runner() is not None
 
 
 def _send_hint(connection: Any, message: Message) -> None:
@@ -223,6 +232,9 @@ def _has_schema(connection: Any) -> bool:
 
 def _store(messages: list[Message]) -> None:
     """Has a store of its own take what a transaction has sent. That tells workers of tasks, but not silos of other work."""
+    if of_eager := [one for one in messages if _is_eager(one)]:
+        stores.location("eager").jobs().store_all([one.request() for one in of_eager])
+        messages = [one for one in messages if not one.is_task]
     if messages:
         Location(_settings.storage(), _settings.cluster()).jobs().store_all([one.request() for one in messages])
     actors = {message.letter[:2] for message in messages if not message.is_task}

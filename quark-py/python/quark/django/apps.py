@@ -1,8 +1,10 @@
 """The app, which brings the command ``manage.py quark`` and a migration, and has tasks started in the project's store."""
 
 from django.apps import AppConfig
+from django.db.models.signals import pre_migrate
 
 from .._silo import stores
+from . import _eager, _schema
 from ._transactions import Django
 
 
@@ -15,3 +17,5 @@ class QuarkConfig(AppConfig):
     def ready(self) -> None:
         """From now on, ``start`` joins Django's transactions."""
         stores.framework = Django()
+        _eager.install()
+        pre_migrate.connect(_schema.before_data_migrations)

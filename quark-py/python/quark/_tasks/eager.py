@@ -1,0 +1,353 @@
+"""Runs the jobs of the setting ``eager``, on a worker that lasts only while a caller waits.
+
+1. A start, a signal or a cancellation returns when no job is due or running. One job runs at a time.
+2. What a job sends is only stored. The caller who waits for that job also waits for this work.
+3. The delay of a start is skipped, unless a task starts itself, directly or through others. That would never end.
+4. ``result()`` also skips the pauses between attempts, and waits for everything else by the real clock.
+5. A caller who comes while another waits gets a worker of its own, and waits only for its own jobs. It may be a thread
+   of the running task. Whoever leaves last runs the rest.
+"""
+
+import contextlib
+import contextvars
+import functools
+import itertools
+import logging
+import threading
+import time
+from collections.abc import Awaitable, Coroutine, Iterable
+from typing import TYPE_CHECKING, Any, Callable, Optional
+
+from .. import _quark
+from .._runtime.errors import HandlerFailedError, InvalidArgumentError, NoSiloError, OverloadedError
+from .._runtime.logging import logger
+from .._runtime.requests import running_store
+from .._runtime.types import Seconds
+from .._silo import stores
+from .._sql import eager_store, stand_in
+from .._sql.eager_store import EagerStore
+from .._workflows.jobs import JobInfo, job_info, step_infos
+from .._workflows.step_levels import running_task
+from . import definition
+
+if TYPE_CHECKING:
+    from .._silo.asyncio_api import Silo
+
+#: Takes further options for the worker.
+Work = Callable[[dict[str, Any]], Coroutine[Any, Any, None]]
+
+#: Begins the id of each worker.
+_WORKER = "quark-eager-"
+_NO_LIMIT = 365 * 86_400
+#: The seconds between two looks at a job that waits.
+_LOOK = 0.01
+#: The seconds after which a worker suspends a task that waits.
+_SUSPENSION = 1.0
+#: A policy may allow any number of attempts.
+_MOST_SKIPPED_PAUSES = 25
+
+
+class Host:
+    """Gives the worker its event loop and its options. A framework has its own."""
+
+    def block(self, work: Work) -> None:
+        """Uses another thread, because this one may have an event loop."""
+        import asyncio
+        from concurrent.futures import Future
+
+        ended: Future[None] = Future()
+
+        def run() -> None:
+            try:
+                ended.set_result(asyncio.run(work({})))
+            except BaseException as error:
+                ended.set_exception(error)
+
+        threading.Thread(target=run, name="quark-eager", daemon=True).start()
+        ended.result()
+
+    async def wait(self, work: Work) -> None:
+        """Uses the caller's event loop, to which the application's connections belong."""
+        await work({})
+
+
+host = Host()
+
+
+class Runner:
+    """Runs the jobs of one store."""
+
+    _numbers = itertools.count(1)
+
+    def __init__(self, store: EagerStore) -> None:
+        self._store, self._location = store, stores.Location(*store.location)
+        self._lock = threading.Lock()
+        self._callers, self._was_joined = 0, False
+        #: The jobs whose delays are yet to be skipped, and the tasks that have started jobs while callers wait.
+        self._new: list[str] = []
+        self._starters: set[Optional[str]] = set()
+        for name in ("quark.silo", "quark.membership"):
+            logging.getLogger(name).addFilter(_is_worth_logging)
+
+    def run(self, jobs: Iterable[str] = ()) -> None:
+        """Runs what is due. `jobs` are those that the caller has started."""
+        if (work := self._work_for(list(jobs))) is not None:
+            host.block(work)
+
+    async def run_async(self, jobs: Iterable[str] = ()) -> None:
+        """The same on an event loop."""
+        if (work := self._work_for(list(jobs))) is not None:
+            await host.wait(work)
+
+    def _work_for(self, jobs: list[str]) -> Optional[Work]:
+        with self._lock:
+            if not self.is_in_job():
+                self._new += jobs
+                _note_tasks_of(jobs)
+                return functools.partial(self._serve, functools.partial(self._rest, jobs))
+            if self._callers and jobs:
+                self._starters.add(running_task())
+                self._new += [job for job in jobs if _quark.actor_of_job(job)[0] not in self._starters]
+        return None
+
+    def is_in_job(self) -> bool:
+        """Returns whether the running code belongs to one of its jobs."""
+        return running_store() == self._location
+
+    def work_before_question(self, job: str) -> Optional[Work]:
+        """Returns what lets a job go on whose wait may have ended meanwhile."""
+        return None if self._callers or self._has_ended(job) else self._work_for([])
+
+    def work_before_result(self, job: str, timeout: Optional[Seconds]) -> Optional[Work]:
+        """Returns what runs a job to its end. The test of a framework moves its own clock, so it waits for nothing."""
+        seconds = _NO_LIMIT if timeout is None else _quark.checked_time("timeout", timeout)
+        end = time.monotonic() + (seconds if eager_store.of_framework() is None else 0)
+        pauses = iter(range(_MOST_SKIPPED_PAUSES))
+
+        async def finish(silo: "Silo", is_first: bool) -> None:
+            import asyncio
+
+            while True:
+                await self._rest([job], silo, is_first)
+                if (pausing := self._pausing(job)) is None:
+                    if self._has_ended(job) or time.monotonic() >= end:
+                        return
+                    await asyncio.sleep(_LOOK)
+                elif not self._end_wait(pausing.id, None) and not self._end_wait(pausing.id, pausing.waits_for):
+                    await asyncio.sleep(_LOOK)
+                elif next(pauses, None) is None:
+                    problem = f"has not ended after {_MOST_SKIPPED_PAUSES} more attempts"
+                    raise InvalidArgumentError(f"the job {job} {problem}, the last with {pausing.error}")
+
+        return None if self.is_in_job() or self._has_ended(job) else functools.partial(self._serve, finish)
+
+    async def _serve(self, rest: "Callable[[Silo, bool], Awaitable[None]]", options: dict[str, Any]) -> None:
+        with self._lock:
+            is_first = not self._callers
+            self._callers, self._was_joined = self._callers + 1, not is_first
+        try:
+            while not await self._serve_known_tasks(rest, is_first, options):
+                pass
+        finally:
+            with self._lock:
+                self._callers -= 1
+                is_rest_left = self._was_joined and not self._callers
+                if not self._callers:
+                    self._starters.clear()
+        if is_rest_left:
+            await self._serve(functools.partial(self._rest, []), options)
+
+    async def _serve_known_tasks(
+        self, rest: "Callable[[Silo, bool], Awaitable[None]]", is_first: bool, options: dict[str, Any]
+    ) -> bool:
+        """Returns False if a job has started a task that this worker lacks."""
+        import asyncio
+
+        from .._silo.asyncio_api import Silo
+
+        if not (tasks := _runnable_tasks()):
+            if definition.started:
+                raise _foreign_work(f"{', '.join(definition.started)} is external")
+            return True
+        url, name = self._location.url, f"{_WORKER}{next(self._numbers)}"
+        silo = Silo(name, membership=url, storage=url, tasks=tasks, max_tasks=1, drain=_NO_LIMIT, **options)
+        # As on a real worker, jobs do not see the context variables of whoever has started them.
+        await contextvars.Context().run(asyncio.ensure_future, silo.start())
+        try:
+            await rest(silo, is_first)
+        except NoSiloError as error:
+            if tasks == _runnable_tasks():
+                await silo.stop()
+                raise _foreign_work(error.message) from None
+            return False
+        finally:
+            await silo.stop()
+        return True
+
+    async def _rest(self, jobs: list[str], silo: "Silo", is_first: bool) -> None:
+        if is_first:
+            return await self._rest_all(silo)
+        import asyncio
+
+        stand_in.send_held(self._store.name)
+        self._skip_delays()
+        while any(map(self._is_due, jobs)):
+            await asyncio.sleep(_LOOK)
+
+    async def _rest_all(self, silo: "Silo") -> None:
+        while True:
+            stand_in.send_held(self._store.name)
+            await self._settle(silo)
+            if not stand_in.has_held(self._store.name) and not self._skip_delays():
+                break
+        if silo._native.running_tasks():
+            # They wait. Unless they are suspended before the stop, each later worker would replay them.
+            self._store.network.jump(_SUSPENSION)
+            await self._settle(silo)
+            if stand_in.has_held(self._store.name) or self._new:  # A short sleep has ended.
+                await self._rest_all(silo)
+
+    async def _settle(self, silo: "Silo") -> None:
+        """A failed job is named each time that all else rests, and was logged. A replay that deviates is named once."""
+        from .._runtime.event_loop import bridge, wait_for
+
+        last: Optional[str] = None
+        while True:
+            problem: Optional[str] = None
+            try:
+                await wait_for(self._store.network.settle_messages(bridge(), [silo._native], _NO_LIMIT))
+            except HandlerFailedError as error:
+                problem = error.message
+            if last not in (None, problem):
+                logger("quark.handler").warning("%s", last)
+            if problem in (None, last):
+                return
+            last = problem
+
+    def _skip_delays(self) -> bool:
+        """Returns whether there was one."""
+        with self._lock:
+            new, self._new = self._new, []
+        not_begun = [info for info in map(self._info, new) if info and info.began is None and info.ended is None]
+        return sum(self._end_wait(info.id, None) for info in not_begun) > 0
+
+    def _end_wait(self, job: str, step: Optional[str]) -> bool:
+        """Returns False if it has no such wait, or a worker still holds it."""
+        with contextlib.suppress(InvalidArgumentError, OverloadedError):
+            _quark.Admin(*self._location).end_wait(job, step)
+            return True
+        return False
+
+    def _info(self, job: str) -> Optional[JobInfo]:
+        """Returns None for a start that was rolled back."""
+        with contextlib.suppress(InvalidArgumentError):
+            return job_info(self._location.jobs().job(job).info(None))
+        return None
+
+    def _has_ended(self, job: str) -> bool:
+        stand_in.send_held_for(job)
+        return (info := self._info(job)) is None or info.ended is not None
+
+    def _is_due(self, job: str) -> bool:
+        """A job that is queued behind another of its id may have to wait for that one's signal."""
+        if (info := self._info(job)) is None or info.status not in ("queued", "running"):
+            return False
+        oldest = self._location.jobs().oldest(None, *_quark.actor_of_job(job))
+        return info.status == "running" or oldest == info.id
+
+    def _pausing(self, job: str) -> Optional[JobInfo]:
+        """Returns the job, or one of its children, if that waits for its next attempt."""
+        if (info := self._info(job)) is None or info.ended is not None:
+            return None
+        if info.retry_at is not None:
+            return info
+        children = (step.child for step in step_infos(self._location.jobs().job(job).steps(None)) if not step.ended)
+        return next(filter(None, map(self._pausing, filter(None, children))), None)
+
+
+@functools.lru_cache(maxsize=1)
+def _runner_of(store: EagerStore) -> Runner:
+    return Runner(store)
+
+
+_creating = threading.Lock()
+
+
+def runner(location: Optional[stores.Location] = None) -> Optional[Runner]:
+    """Returns None unless starts are eager, and go to that location."""
+    store = eager_store.current()
+    if store is None or location not in (None, store.location):
+        return None
+    with _creating:
+        return _runner_of(store)
+
+
+def after(
+    location: Optional[stores.Location],
+    is_awaited: bool,
+    answer: Any,
+    jobs: Callable[[Any], Iterable[str]] = lambda answer: (),
+) -> Any:
+    """Returns the `answer` of a store, or its awaitable, once the work has run. `jobs` finds the new ids in it."""
+    if (found := runner(location)) is None:
+        return answer
+
+    async def awaited() -> Any:
+        value = await answer
+        await found.run_async(jobs(value))
+        return value
+
+    if is_awaited:
+        return awaited()
+    found.run(jobs(answer))
+    return answer
+
+
+def before(is_awaited: bool, work: Optional[Work], ask: Callable[[], Any]) -> Any:
+    """Returns the answer of `ask`, or its awaitable, after that work."""
+    if work is None:
+        return ask()
+
+    async def awaited() -> Any:
+        await host.wait(work)
+        return await ask()
+
+    if is_awaited:
+        return awaited()
+    host.block(work)
+    return ask()
+
+
+def reset() -> None:
+    """Drops all jobs, as at the end of a test."""
+    if (old := eager_store.drop()) is not None:
+        stores.close(old.location[0])
+    definition.started.clear()  # The next test may have other functions with these names.
+
+
+def _note_tasks_of(jobs: list[str]) -> None:
+    """Their starts may have been prepared before the last `reset`."""
+    for name in {_quark.actor_of_job(job)[0] for job in jobs}:
+        if (known := definition.defined.get(name)) is not None:
+            definition.started.setdefault(name, known)
+
+
+def _is_worth_logging(record: logging.LogRecord) -> bool:
+    """A worker would say five times for each start that it comes and goes."""
+    return record.levelno > logging.INFO or f"silo={_WORKER}" not in record.getMessage()
+
+
+def _runnable_tasks() -> list[Any]:
+    """Returns the tasks that this process has started, and those that handle their failures."""
+    tasks = [one.task for one in list(definition.started.values())]
+    for task in tasks:
+        if (handler := task._definition.on_failure) is not None and all(handler.name != one.name for one in tasks):
+            tasks.append(handler)
+    return sorted((task for task in tasks if task._quark_has_body), key=lambda task: str(task.name))
+
+
+def _foreign_work(reason: str) -> NoSiloError:
+    """That work would stay due for ever."""
+    reset()
+    problem = "`eager` runs only the tasks that this program defines, so it has dropped its jobs"
+    return NoSiloError(f"{problem}: {reason}")
