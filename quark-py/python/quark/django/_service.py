@@ -6,6 +6,7 @@ from typing import Any, Dict, Iterator
 import django
 from django.core import checks
 
+from .._command.run import life
 from . import _project, _settings
 
 django.setup()
@@ -21,4 +22,11 @@ _project.check_file(_options)
 @contextlib.contextmanager
 def lifespan() -> Iterator[Dict[str, Any]]:
     """Yields the options that have not come as variables."""
-    yield {name: value for name, value in _options.items() if name not in _settings.variables()}
+    options = {name: value for name, value in _options.items() if name not in _settings.variables()}
+    if _project.has_task_backend():
+        from ._late_tasks import LateTasks
+
+        late = LateTasks(options["tasks"])
+        options["tasks"] = [*options["tasks"], *late.at_start()]
+        life.find_new_tasks = late.new
+    yield options

@@ -32,6 +32,11 @@ _POLL = 0.02
 _CHECK = 1.0
 #: The least time that the tasks and threads of the event loop get after the stop, in seconds.
 _LAST_WAIT = 2.0
+#: A worker that lacks a task waits this many seconds for a moment without jobs. Then it takes no further ones.
+_PATIENCE = 30.0
+
+#: Set by a framework. Returns the tasks that have jobs, and that a new worker would have. It may block.
+find_new_tasks: Optional[Callable[[], list[Any]]] = None
 
 
 class Manager(NamedTuple):
@@ -108,6 +113,7 @@ class Life:
             # One grace is for the tasks that are cut off, and one for the end of the pool's processes.
             self._tell(f"{DRAIN}{self.silo._drain + 2 * self.longest_grace:f} ")
         starting, leaving = asyncio.ensure_future(self._start()), asyncio.ensure_future(self._leave.wait())
+        finding = asyncio.ensure_future(self._replace_for_new_tasks(starting))
         try:
             await asyncio.wait([starting, leaving], return_when=asyncio.FIRST_COMPLETED)
             if starting.done():
@@ -122,8 +128,27 @@ class Life:
                 loop.remove_reader(supervisor)
             starting.cancel()
             leaving.cancel()
+            finding.cancel()
             self._drained_at = time.monotonic() + self.silo._drain
             await self.silo.stop()
+
+    async def _replace_for_new_tasks(self, starting: "asyncio.Future[None]") -> None:
+        """A silo's tasks are fixed at its start. No running job is cut off for this."""
+        if find_new_tasks is None or not self.has_lasting_store:
+            return
+        await asyncio.wait([starting])
+        while not (tasks := await asyncio.to_thread(find_new_tasks)):
+            await asyncio.sleep(_CHECK)
+        text = "%s has jobs, but was not imported at the start, so this worker starts again when its jobs have ended"
+        log.warning(f"{text} (hint: import it in a tasks.py)", ", ".join(task.name for task in tasks))
+        native, end = self.silo._native, time.monotonic() + _PATIENCE
+        while native.running_tasks() and time.monotonic() < end:
+            await asyncio.sleep(_POLL)
+        native.close_tasks()
+        while native.running_tasks():
+            await asyncio.sleep(_POLL)
+        self._has_given_up = True
+        self._leave.set()
 
     def _check_threads(self) -> None:
         """A store in memory would be lost with the process, so then the silo's health must do."""
