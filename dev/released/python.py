@@ -155,7 +155,8 @@ def of_signature(name: str, function: Any) -> Iterator[str]:
 
 def of_class(name: str, kind: type, is_constructed: bool = True) -> Iterator[str]:
     """Yields a class, with the members that it inherits from bases that are not public."""
-    for base in kind.__bases__:
+    hidden = [base for base in kind.__bases__ if is_hidden(base)]
+    for base in dict.fromkeys(base for one in (kind, *hidden) for base in one.__bases__):
         if base is not object and not is_hidden(base):
             yield f"class {name}({base.__name__})"
     if issubclass(kind, enum.Enum):

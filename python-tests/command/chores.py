@@ -303,3 +303,12 @@ def leaves_fork() -> int:
 @quark.task(retry=ONCE)
 def fails_at_length() -> None:
     raise ValueError("x" * 50_000)
+
+
+@quark.task(retry=quark.Retry(attempts=2, pauses=(0.01, 0.01)))
+def resumes() -> None:
+    def page_after(job: quark.CurrentJob) -> None:
+        job.report((job.progress or 0) + 1)
+        raise LookupError(f"no page {job.progress}")
+
+    quark.step("export", lambda: page_after(quark.current_job())).blocking()

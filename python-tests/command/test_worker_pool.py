@@ -8,7 +8,7 @@ import pytest
 
 import chores
 import quark
-from command_for_tests import wrong
+from command_for_tests import printed, wrong
 from support import LIMIT
 from workers import POOL, in_folder, lives, pids, wait_until, worker
 
@@ -32,6 +32,15 @@ def test_a_time_limit_ends_a_task_whatever_it_does():
         assert len(pids()) == 4 and not any(map(lives, pids())), "a job ends after its processes"
         assert chores.noted().count("cleaned up") == 1
         assert chores.pid.start().result(LIMIT) and one.process.poll() is None
+
+
+def test_the_progress_and_the_traceback_of_a_task_leave_its_process():
+    with worker(*POOL, "--max-tasks", "1"):
+        job = chores.resumes.start()
+        with pytest.raises(quark.JobFailed, match="no page 2"):
+            job.result(LIMIT)
+    assert job.info().progress == 2
+    assert "in page_after" in printed("jobs", "show", job.id, "--storage", os.environ["QUARK_STORAGE"])
 
 
 def test_a_cancellation_ends_a_task_whose_output_nobody_reads():

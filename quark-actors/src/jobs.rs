@@ -400,6 +400,18 @@ impl JobHandle {
         Ok(JobInfo::of(&self.record().await?))
     }
 
+    /// Returns its [info](Self::info), and the encoding and the bytes of its arguments. Those are missing if they do not fit into an
+    /// answer, or if an earlier release has not kept or sent them. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn info_with_arguments(&self) -> Result<(JobInfo, Option<(String, Bytes)>)> {
+        let question = Question { wants_arguments: true, ..self.question(Topic::Status) };
+        let job = match self.jobs.client.ask(self.id.actor(), &question, self.jobs.timeout).await {
+            Err(error) if error.kind() == ErrorKind::PayloadTooLarge => self.record().await?,
+            answer => answer?.jobs.pop().unwrap_or_default(),
+        };
+        Ok((JobInfo::of(&job), job.has_arguments.then_some((job.body.encoding, job.body.arguments))))
+    }
+
     /// Returns the steps and waits that the job has stored, in the order of their first entries.
     pub async fn steps(&self) -> Result<Vec<StepInfo>> {
         let (mut job, mut rows, mut after) = (None, Vec::new(), None);

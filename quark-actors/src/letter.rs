@@ -504,13 +504,21 @@ pub(crate) struct StoredError {
 impl StoredError {
     /// Leaves out the middle of a message that is longer than `most` bytes, and says so.
     pub(crate) fn within(mut self, most: usize) -> Self {
-        let text = &self.message;
-        if text.len() > most {
-            let middle = text.floor_char_boundary(most / 2)..text.ceil_char_boundary(text.len() - most / 2);
-            self.message.replace_range(middle.clone(), &format!(" … ({} bytes left out) … ", middle.len()));
-        }
+        self.message = without_middle(self.message, most);
         self
     }
+}
+
+/// The most bytes that a failed job keeps of its error's message, and of its traceback. Every list of jobs reads them.
+pub(crate) const MAX_FAILURE: usize = 16 << 10;
+
+/// Leaves out the middle of a string that is longer than `most` bytes, and says so.
+pub(crate) fn without_middle(mut text: String, most: usize) -> String {
+    if text.len() > most {
+        let middle = text.floor_char_boundary(most / 2)..text.ceil_char_boundary(text.len() - most / 2);
+        text.replace_range(middle.clone(), &format!(" … ({} bytes left out) … ", middle.len()));
+    }
+    text
 }
 
 impl From<&Error> for StoredError {

@@ -24,6 +24,8 @@ pub struct Story {
     pub arguments: Bytes,
     /// Empty if there is none.
     pub result: Bytes,
+    /// The place of its last failure, if its host has told that.
+    pub traceback: Option<String>,
     /// The reason why it cannot be retried.
     pub obstacle: Option<String>,
     /// A retry needs force: it is older than its keys, or has a child that cannot be retried.
@@ -51,13 +53,21 @@ impl Story {
             && retries::check(link, &job, false)
                 .await
                 .is_err_and(|error| error.kind() == ErrorKind::InvalidArgument);
+        let info = JobInfo::of(&record);
+        // A job that has timed out may have failed before.
+        let errors = [
+            info.error.as_deref().unwrap_or_default(),
+            if info.has_timed_out { &record.history.problem } else { "" },
+        ];
+        let traceback = errors.into_iter().find_map(|error| job.reported()?.traceback_of(error));
         Ok(Self {
+            traceback: traceback.map(str::to_owned),
             is_problem: job.row().state.is_problem,
             is_undo: job.row().start.sender.has_undos(),
             priority: job.row().start.priority,
             delayed_until: job.row().state.wakes.filter(|_| Phase::of(job.row()) == Phase::Delayed),
             steps,
-            job: JobInfo::of(&record),
+            job: info,
             encoding: body.encoding.clone(),
             arguments: body.arguments.clone(),
             result: record.outcome().unwrap_or_default(),

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use quark_core::Error;
+use bytes::Bytes;
 use quark_core::host::RetryAdvice;
+use quark_core::{Error, Result};
 
 use crate::operation::code::StopReason;
+use crate::operation::job::Reported;
 use crate::operation::{Delivery, Event, Interruption};
 
 /// One run of a job. Not a stable interface.
@@ -45,6 +47,39 @@ impl CurrentJob {
     #[must_use]
     pub fn is_last_attempt(&self) -> bool {
         self.0.is_last_attempt()
+    }
+
+    /// Keeps a value in JSON as the job's progress, unless a replay repeats an older one. It is stored within about a second, and with
+    /// the end of the run. This never waits.
+    ///
+    /// # Errors
+    /// Those of [`check_progress`](Self::check_progress).
+    pub fn report(&self, json: impl Into<Bytes>) -> Result<()> {
+        let json = json.into();
+        Self::check_progress(&json)?;
+        if let Some(journal) = self.0.journal() {
+            self.0.reports().set_progress(json, journal.replay_position());
+        }
+        Ok(())
+    }
+
+    /// Returns whether a job would take this progress.
+    ///
+    /// # Errors
+    /// `PAYLOAD_TOO_LARGE` above 16 KiB; `INVALID_ARGUMENT` for what is not JSON.
+    pub fn check_progress(json: &[u8]) -> Result<()> {
+        Reported::check_progress(json)
+    }
+
+    /// Returns the JSON that this run or an earlier one has reported last.
+    #[must_use]
+    pub fn progress(&self) -> Option<Bytes> {
+        self.0.reports().progress()
+    }
+
+    /// Keeps the place at which the job's code, or one of its steps, has failed with this message.
+    pub fn note_traceback(&self, error: &str, traceback: String) {
+        self.0.reports().set_traceback(error, traceback);
     }
 
     /// Says that the code has a process of its own. The host interrupts that when the run is cancelled, kills it when the run is given

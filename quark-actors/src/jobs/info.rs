@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use prost::Message as _;
 use quark_core::{Error, Result};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
+use serde_json::value::RawValue;
 
 use crate::operation::job::{JobRecord, JobStatus};
 use crate::operation::journal::{Entries, Entry, EntryKind, Mark, StepPath};
@@ -51,6 +52,14 @@ pub struct JobInfo {
     pub has_timed_out: bool,
     /// The names of the signals that no wait has read, as of the end of its last run.
     pub unread_signals: Vec<String>,
+    /// What it has reported last, in JSON.
+    #[serde(serialize_with = "as_json")]
+    pub progress: Option<String>,
+}
+
+#[expect(clippy::ref_option, reason = "serde passes the field")]
+fn as_json<S: Serializer>(json: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
+    json.as_deref().and_then(|json| serde_json::from_str::<&RawValue>(json).ok()).serialize(serializer)
 }
 
 impl JobInfo {
@@ -63,7 +72,7 @@ impl JobInfo {
     pub(crate) fn of(job: &JobRecord) -> Self {
         let is_waiting = job.status() == JobStatus::Waiting;
         let pause = job.pause.as_ref().filter(|_| is_waiting);
-        let last = Some(pause.map_or(&job.history.problem, |pause| &pause.failure).clone())
+        let last = Some(pause.map_or(job.history.last_failure(), |pause| &pause.failure).to_owned())
             .filter(|last| !last.is_empty() && job.status() != JobStatus::Done);
         Self {
             id: job.id.clone(),
@@ -83,6 +92,7 @@ impl JobInfo {
             run_again_of: Some(job.body.run_again_of.clone()).filter(|id| !id.is_empty()),
             has_timed_out: job.has_timed_out(),
             unread_signals: job.unread_signals.clone(),
+            progress: job.progress.as_ref().map(|json| String::from_utf8_lossy(json).into_owned()),
         }
     }
 }
@@ -96,9 +106,9 @@ pub struct StepInfo {
     /// `running`, `waiting`, `done`, `refused`, `failed` or `undone`; `cancelled` if the job's code has cancelled it, it has lost a race, or it was open when
     /// its job ended; `skipped` if a later run has left it out.
     pub status: &'static str,
-    /// The time of its first entry, in seconds since 1970.
+    /// When its last attempt has begun, or the time of its first entry if that is earlier. In seconds since 1970.
     pub began: f64,
-    /// That of its outcome.
+    /// The time of its outcome.
     pub ended: Option<f64>,
     /// The end of a wait, or the time of the next attempt.
     pub due: Option<f64>,
@@ -182,14 +192,15 @@ impl StepInfo {
             None => "running",
         };
         let error = result.as_ref().and_then(|result| Some(result.as_ref().err()?.message().to_owned()));
+        let last_failure = attempt.map(|attempt| attempt.failures().last_failure().to_owned());
         Self {
             name: path.to_string(),
             status,
-            began: seconds(began),
+            began: seconds(outcome.map_or(began, |outcome| began.min(ended - outcome.took_ms()))),
             ended: outcome.map(|_| ended).or(slept).map(seconds),
             due: due.filter(|_| status == "waiting").map(seconds),
             attempts: attempt.map_or(0, Entry::number),
-            error: error.or_else(|| attempt.map(|attempt| attempt.failures().problem)),
+            error: error.or(last_failure.filter(|last| !last.is_empty())),
             child,
             is_wait: wait.is_some(),
             first_failure: attempt.and_then(|attempt| attempt.failures().first_failure).map(seconds),

@@ -1,5 +1,6 @@
 //! A message or a job on its way through its actor: the [`Run`] that its dispatcher, its actor and its host all report to.
 
+use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
@@ -16,6 +17,7 @@ use super::journal::{
     Departure, Dismissal, Entries, Entry, EntryKind, JOB, Journal, Rest, StepPath, state_digest,
 };
 use super::message::report_given_up;
+use super::reports::Reports;
 use super::run::{Context, Ending, Event, Run, State, is_crash};
 use super::stored_work::StoredWork;
 use super::watched::Watched;
@@ -85,6 +87,7 @@ pub(crate) struct Delivery {
     journal: Option<Arc<Journal>>,
     /// Only a job has it. A thread that outlives the run keeps it.
     code: Option<Arc<JobCode>>,
+    reports: Reports,
     /// What a job waits for, if it is suspended.
     rest: OnceLock<Box<Rest>>,
     result: OnceLock<Result<Bytes>>,
@@ -122,6 +125,7 @@ impl Delivery {
             context,
             due_call: work.due_call().map(Box::new),
             retry: work.retry().map(Box::new),
+            reports: work.job().map(Reports::of).unwrap_or_default(),
             work,
             operation,
             reading,
@@ -161,6 +165,18 @@ impl Delivery {
     /// Returns the row of a job, as this run has claimed it.
     pub(crate) fn stored_job(&self) -> &StoredJob {
         self.work.job().expect("only the code of jobs asks")
+    }
+
+    /// The same with what its code has reported since. Whatever replaces the job's state is made of this.
+    pub(crate) fn job_with_reports(&self) -> Cow<'_, StoredJob> {
+        match self.reports.newest() {
+            None => Cow::Borrowed(self.stored_job()),
+            Some(reported) => Cow::Owned(self.stored_job().clone().with_reported(reported)),
+        }
+    }
+
+    pub(crate) fn reports(&self) -> &Reports {
+        &self.reports
     }
 
     pub(crate) fn operation(&self) -> &Operation {
@@ -319,8 +335,8 @@ impl Delivery {
             self.read(|run| run.failure().is_none() && run.history().crashes == 0 && has_used_key);
         let remark = if may_be_remembered { REMEMBERED } else { "" };
         match (&self.work, &self.journal) {
-            (StoredWork::Job(job), Some(journal)) => {
-                self.rows_of_job(job, journal, &self.shortened(ending), remark)
+            (StoredWork::Job(_), Some(journal)) => {
+                self.rows_of_job(&self.job_with_reports(), journal, &self.shortened(ending), remark)
             }
             (StoredWork::Message(message), _) => {
                 self.read(|run| message.ended(ending, run.history(), remark))
@@ -413,13 +429,14 @@ impl Delivery {
         dismissal: Option<Dismissal>,
         query: impl FnOnce(JobEnd<'_>) -> T,
     ) -> Option<T> {
-        let (job, journal) = self.work.job().zip(self.journal.as_ref())?;
+        let journal = self.journal.as_ref()?;
         let outcome = &match ending {
             Ending::Done => Ok(self.result.get().cloned().and_then(Result::ok).unwrap_or_default()),
             Ending::GivenUp(error) => Err(journal.verdict().unwrap_or_else(|| error.clone())),
             _ => return None,
         };
         let (context, history) = (&*self.context, &self.read(|run| run.history().clone()));
+        let job = &*self.job_with_reports();
         Some(journal.entries(|entries| {
             query(JobEnd {
                 context,
@@ -696,7 +713,10 @@ impl Delivery {
     pub(crate) fn held_after(&self, event: Event) -> Rows {
         let before = self.read(|run| run.history().clone());
         self.report(event);
-        self.read(|run| self.stored_job().held(Some(run.history()).filter(|now| **now != before)))
+        self.read(|run| match run.history() {
+            now if *now == before => self.stored_job().held(None),
+            now => self.job_with_reports().held(Some(now)),
+        })
     }
 
     /// Returns the rows that add an entry to the journal.

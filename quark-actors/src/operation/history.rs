@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use prost::Message;
+use quark_core::host::RetryAdvice;
 use quark_core::{Delivered, Error, ErrorKind};
 
 use super::interruption::Interruption;
@@ -80,6 +81,9 @@ pub(crate) struct History {
     /// How its last run was cut off, until the job may run again.
     #[prost(enumeration = "Interruption", optional, tag = "22")]
     pub(crate) interruption: Option<i32>,
+    /// Its last attempt has asked to run later, so `problem` is no failure.
+    #[prost(bool, tag = "40")]
+    pub(crate) is_postponed: bool,
 }
 
 impl History {
@@ -88,14 +92,20 @@ impl History {
         self.attempts = self.attempts.saturating_add(1);
         self.problem = error.message().chars().take(MAX_PROBLEM).collect();
         self.is_misfit = error.kind() == ErrorKind::InvalidArgument && error.delivered() == Delivered::No;
+        self.is_postponed = matches!(error.retry_advice(), Some(RetryAdvice::After(_)));
         (self.claim, self.is_held) = (None, false);
+    }
+
+    /// Returns the last error; empty if there is none, or if the last attempt has only asked to run later.
+    pub(crate) fn last_failure(&self) -> &str {
+        if self.is_postponed { "" } else { &self.problem }
     }
 
     /// Notes a run that is held. That is no attempt, and brings the job no nearer to being given up.
     pub(crate) fn hold(&mut self, reason: &str, now: SystemTime) {
         let pauses = self.pauses.saturating_add(1);
         self.forget_troubles();
-        self.problem = reason.chars().take(MAX_PROBLEM).collect();
+        (self.problem, self.is_postponed) = (reason.chars().take(MAX_PROBLEM).collect(), false);
         (self.is_held, self.pauses, self.paused_at, self.claim) = (true, pauses, Some(to_millis(now)), None);
     }
 

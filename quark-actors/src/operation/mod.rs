@@ -11,6 +11,7 @@ pub(crate) mod keys;
 mod message;
 mod msgpack;
 mod purpose;
+mod reports;
 mod run;
 mod spelling;
 mod stored_work;

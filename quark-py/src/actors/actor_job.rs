@@ -244,6 +244,30 @@ impl Job {
         self.with(|job| Some(job.operation()?.context.clone())).flatten().unwrap_or_default()
     }
 
+    /// Takes the progress of a `quark.job`, in JSON.
+    fn report(&self, py: Python<'_>, json: &[u8]) -> PyResult<()> {
+        match self.with(CoreJob::current_job).flatten() {
+            Some(job) => job.report(json.to_vec()).or_raise(py),
+            None => Self::check_progress(py, json),
+        }
+    }
+
+    #[staticmethod]
+    fn check_progress(py: Python<'_>, json: &[u8]) -> PyResult<()> {
+        CurrentJob::check_progress(json).or_raise(py)
+    }
+
+    fn progress<'py>(&self, py: Python<'py>) -> Option<Bound<'py, PyBytes>> {
+        self.with(CoreJob::current_job)??.progress().map(|json| PyBytes::new(py, &json))
+    }
+
+    /// Says where a `quark.job`, or one of its steps, has failed with this message.
+    fn note_traceback(&self, error: &str, traceback: String) {
+        if let Some(job) = self.with(CoreJob::current_job).flatten() {
+            job.note_traceback(error, traceback);
+        }
+    }
+
     /// Says that the task runs in a process of the pool.
     fn run_in_process(&self) {
         self.with(CoreJob::current_job).flatten().inspect(CurrentJob::run_in_process);

@@ -44,7 +44,21 @@ pub(crate) fn job_row(py: Python<'_>, job: JobInfo) -> PyResult<Py<PyAny>> {
         PyTuple::new(py, job.unread_signals)?,
     );
     let doubts = PyTuple::new(py, doubts)?;
-    (id, method, status.as_str(), sent, began, ended, attempts, error, parent, doubts, further)
+    let outside_of_tuple = (job.progress,);
+    (
+        id,
+        method,
+        status.as_str(),
+        sent,
+        began,
+        ended,
+        attempts,
+        error,
+        parent,
+        doubts,
+        further,
+        outside_of_tuple,
+    )
         .into_py_any(py)
 }
 
@@ -286,6 +300,16 @@ impl JobHandle {
     fn info<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> Reply<'py> {
         let job = self.0.clone();
         ask(py, bridge, async move { job.info().await }, job_row)
+    }
+
+    /// Returns what `info` does, and the encoding with the arguments or None.
+    #[pyo3(signature = (bridge))]
+    fn info_with_arguments<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> Reply<'py> {
+        let job = self.0.clone();
+        ask(py, bridge, async move { job.info_with_arguments().await }, |py, (info, arguments)| {
+            let arguments = arguments.map(|(encoding, data)| (encoding, PyBytes::new(py, &data)));
+            (job_row(py, info)?, arguments).into_py_any(py)
+        })
     }
 
     #[pyo3(signature = (bridge))]

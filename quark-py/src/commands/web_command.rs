@@ -120,6 +120,7 @@ impl Catalog {
         fields.set_item("steps", steps.collect::<PyResult<Vec<_>>>()?)?;
         fields.set_item("arguments", (&story.encoding, PyBytes::new(py, &story.arguments)))?;
         fields.set_item("result", (&story.encoding, PyBytes::new(py, &story.result)))?;
+        fields.set_item("traceback", story.traceback)?;
         fields.set_item("obstacle", story.obstacle)?;
         fields.set_item("is_too_old", story.is_too_old)?;
         fields.set_item("is_problem", story.is_problem)?;

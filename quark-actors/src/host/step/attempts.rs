@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use quark_core::host::{self, ActorWork, RetryAdvice};
@@ -169,15 +169,16 @@ impl Shared {
         let is_cut_off = matches!(*self.round.lock().expect("no panic while locked"), Round::CutOff);
         let is_logged =
             (is_cut_off || matches!(report, Report::TimedOut)) && TaskLog::of(self.job()).is_some();
+        let took = self.now().duration_since(began).unwrap_or_default();
         let error = match report {
             Report::Value(_) if kind == StepKind::Turn => {
                 "the turn of the step has not stored its result".into()
             }
             Report::Value(value) => match self.check_size(&value) {
-                Ok(()) => return self.end_with(Ok(value)).await,
+                Ok(()) => return self.end_after(took, Ok(value)).await,
                 Err(error) => error,
             },
-            Report::Refused(error) => return self.end_with(Err(error.uncaught())).await,
+            Report::Refused(error) => return self.end_after(took, Err(error.uncaught())).await,
             Report::Failed(error) => self.rules().retry.judge(error),
             Report::TimedOut => {
                 TaskLog::of(self.job()).inspect(|log| log.step_timed_out(&self.path.to_string(), limit));
@@ -220,7 +221,8 @@ impl Shared {
                 self.store(Entry::of_attempt(&self.path, run.history().clone(), *due), Vec::new()).await
             }
             Some(Ending::GivenUp(error)) => {
-                self.end_with(Err(self.failed(error))).await?;
+                let took = self.now().duration_since(began).unwrap_or_default();
+                self.end_after(took, Err(self.failed(error))).await?;
                 self.report(host::report_recovery);
                 Ok(())
             }
@@ -228,7 +230,12 @@ impl Shared {
         }
     }
 
-    pub(super) async fn end_with(&self, outcome: Result<Bytes>) -> Result<()> {
+    /// Stores an outcome that no attempt has brought.
+    pub(super) fn end_with(&self, outcome: Result<Bytes>) -> impl Future<Output = Result<()>> {
+        self.end_after(Duration::ZERO, outcome)
+    }
+
+    async fn end_after(&self, took: Duration, outcome: Result<Bytes>) -> Result<()> {
         // No run comes to the waits within a step that has an outcome, so a crash would leave their signals taken.
         self.journal().signals_given_back().await;
         self.report_recovery();
@@ -236,6 +243,7 @@ impl Shared {
         let number = self.journal().entries(|entries| entries.number(&self.path, EntryKind::Wait));
         let entry = Entry::with_outcome(&self.path, EntryKind::Outcome, outcome).with_number(number);
         let entry = entry
+            .with_duration(took)
             .with_end(self.entry(EntryKind::Wait).map(|_| to_millis(self.now())))
             .for_signal(matches!(self.plan.kind, StepKind::Signal(_)))
             .with_signal(self.plan.signal.as_ref().and_then(|_| self.journal().offered_signal(self.number)));

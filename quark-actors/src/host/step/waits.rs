@@ -150,7 +150,8 @@ impl Shared {
             }
             self.check_is_needed().await?;
             let timer = left.map(|left| self.clock().timer(left));
-            let failure = self.entry(EntryKind::Attempt).map(|attempt| attempt.failures().problem);
+            let failure =
+                self.entry(EntryKind::Attempt).map(|attempt| attempt.failures().last_failure().to_owned());
             let wait = Wait { seen: seen.cloned(), failure, ..self.plan.wait(until) };
             journal.set_activity(self.number, Activity::Waits(wait));
             tokio::select! {

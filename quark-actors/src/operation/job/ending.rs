@@ -12,10 +12,11 @@ use quark_core::{Error, ErrorKind, Result, host};
 
 use super::progress::{JobProgress, new_version};
 use super::record::JobRecord;
+use super::reported::Reported;
 use super::stored::StoredJob;
 use super::verdicts::{self, children_cancelled};
 use crate::job_policy::Retention;
-use crate::letter::{Body, StoredError};
+use crate::letter::{Body, MAX_FAILURE, StoredError};
 use crate::operation::history::History;
 use crate::operation::journal::{Dismissal, Entries, Entry, EntryKind, JournalRows, Retrial, StepPath};
 use crate::operation::message;
@@ -29,9 +30,6 @@ use crate::storage::{ActorKey, NEVER, to_millis};
 use crate::terms::{TASK_METHOD, Terms, id_made_of};
 use crate::type_context::TypeContext;
 use crate::typed_calls::JSON;
-
-/// The most bytes that a failed job keeps of its error's message. Every list of jobs reads them.
-const MAX_FAILURE: usize = 16 << 10;
 
 /// The method that is told of the end, if the actor has it.
 pub(crate) const ON_JOB_END: &str = "on_job_end";
@@ -242,6 +240,9 @@ impl JobEnd<'_> {
             was_delayed_until: job.progress().wakes.filter(|_| job.progress().is_delayed),
             ..job.progress().due(status, &self.final_history())
         };
+        if status == JobStatus::Done {
+            progress.reported = job.reported().and_then(Reported::after_success);
+        }
         let has_timed_out = self.outcome.as_ref().is_err_and(verdicts::is_timed_out);
         let is_owed = job.row().start.sender.has_undos() && self.outcome.is_err();
         let is_alarming = status == JobStatus::Failed || is_owed || has_timed_out && policy.alarms_at_timeout;

@@ -17,6 +17,7 @@ mod place_event;
 mod portable;
 mod progress;
 mod record;
+mod reported;
 mod stored;
 pub(crate) mod verdicts;
 
@@ -29,5 +30,6 @@ pub(crate) use self::place_event::{PlaceEvent, PlaceEventKind, Standing};
 pub(crate) use self::portable::PortableJob;
 pub(crate) use self::progress::JobProgress;
 pub(crate) use self::record::JobRecord;
+pub(crate) use self::reported::Reported;
 pub(crate) use self::stored::{Phase, StoredJob};
 pub use crate::storage::jobs::{JobId, JobStatus};

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use prost::Message;
 
+use super::reported::Reported;
 use crate::letter::StoredError;
 use crate::operation::history::History;
 use crate::operation::journal::Rest;
@@ -71,7 +72,7 @@ pub(crate) struct JobProgress {
     pub(super) is_delayed: bool,
     #[prost(string, tag = "22")]
     pub(super) replaced_by: String,
-    /// While it is suspended.
+    /// While it is suspended, or waits for long in memory.
     #[prost(message, optional, tag = "23")]
     pub(super) step_pause: Option<Pause>,
     /// An operator has paused it. Its times are then only here, and not in the columns.
@@ -107,6 +108,8 @@ pub(crate) struct JobProgress {
     /// The context of the last start that has replaced its arguments.
     #[prost(btree_map = "string, string", tag = "34")]
     pub(super) context: BTreeMap<String, String>,
+    #[prost(message, optional, boxed, tag = "40")]
+    pub(super) reported: Option<Box<Reported>>,
 }
 
 /// The time between a failure and the next attempt.
@@ -114,6 +117,7 @@ pub(crate) struct JobProgress {
 pub(crate) struct Pause {
     #[prost(int64, tag = "1")]
     pub(crate) until: i64,
+    /// Empty if the code has asked for the pause.
     #[prost(string, tag = "2")]
     pub(crate) failure: String,
 }
@@ -145,7 +149,7 @@ impl JobProgress {
         let (history, cause) = (&self.history, self.error.clone().map(quark_core::Error::from));
         let error = match &cause {
             _ if !self.status().has_ended() => {
-                self.step_pause.as_ref().map_or(&history.problem, |pause| &pause.failure)
+                self.step_pause.as_ref().map_or(history.last_failure(), |pause| &pause.failure)
             }
             Some(cause) => cause.message(),
             None => "",
@@ -192,6 +196,12 @@ impl JobProgress {
     /// Returns true if its pause keeps it from being due. A delayed job joins the order first.
     fn is_parked(&self) -> bool {
         self.is_paused && !self.is_delayed && !self.is_incomplete && !self.status().has_ended()
+    }
+
+    /// Returns it with the step that the job waits for, and the pause of that.
+    pub(super) fn waiting_for(self, rest: Option<&Rest>) -> Self {
+        let waits_for = rest.and_then(|rest| rest.step.as_ref()).map(ToString::to_string).unwrap_or_default();
+        Self { waits_for, step_pause: rest.and_then(Pause::of), ..self }
     }
 
     /// Returns that of a job which has not ended, and runs again at once.

@@ -61,14 +61,21 @@ pub(crate) struct JobRecord {
     pub(crate) is_problem: bool,
     #[prost(string, repeated, tag = "33")]
     pub(crate) unread_signals: Vec<String>,
+    /// What it has reported last, in JSON.
+    #[prost(bytes = "bytes", optional, tag = "40")]
+    pub(crate) progress: Option<Bytes>,
+    /// The body has its arguments, as was asked for.
+    #[prost(bool, tag = "41")]
+    pub(crate) has_arguments: bool,
 }
 
 impl JobRecord {
     pub(super) fn new(row: &JobRow, body: Body, progress: &JobProgress, result: Bytes) -> Self {
         let has_ended = row.state.status.has_ended();
+        let waits_in_memory = progress.status() == JobStatus::Running && !progress.waits_for.is_empty();
         Self {
             id: row.id.to_string(),
-            status: progress.status,
+            status: if waits_in_memory { JobStatus::Waiting as i32 } else { progress.status },
             body: Body { key: None, ..body },
             history: progress.history.clone(),
             sent: progress.retried.unwrap_or_else(|| to_millis(row.start.sent)),
@@ -84,9 +91,11 @@ impl JobRecord {
             run_again_as: progress.run_again_as.clone(),
             is_problem: progress.is_problem,
             unread_signals: progress.unread_signals.clone(),
+            progress: progress.reported.as_ref().and_then(|reported| reported.progress().cloned()),
+            has_arguments: false,
             pause: progress
                 .retry_at
-                .map(|until| Pause { until, failure: progress.history.problem.clone() })
+                .map(|until| Pause { until, failure: progress.history.last_failure().to_owned() })
                 .or_else(|| progress.step_pause.clone()),
         }
     }
@@ -102,6 +111,14 @@ impl JobRecord {
     pub(crate) fn shortened(mut self, has_result: bool) -> Self {
         (self.body.arguments, self.body.on_error) = Default::default();
         Self { result: if has_result { self.result } else { Bytes::new() }, ..self }
+    }
+
+    /// Returns it [shortened](Self::shortened), but with its arguments.
+    pub(crate) fn with_arguments(self) -> Self {
+        let arguments = self.body.arguments.clone();
+        let mut record = self.shortened(false);
+        (record.body.arguments, record.has_arguments) = (arguments, true);
+        record
     }
 
     pub(crate) fn cause(&self) -> Option<Error> {

@@ -8,8 +8,9 @@ use prost::Message as _;
 use quark_core::Error;
 
 use super::cause::cause_of;
-use super::progress::{JobProgress, Pause, new_version};
+use super::progress::{JobProgress, new_version};
 use super::record::JobRecord;
+use super::reported::Reported;
 use super::verdicts::{self, cancellation};
 use crate::job_policy::JobPolicy;
 use crate::letter::{Body, Parent, StartKey};
@@ -118,6 +119,12 @@ impl StoredJob {
         self
     }
 
+    /// Returns it with what its running code has reported.
+    pub(crate) fn with_reported(mut self, reported: Box<Reported>) -> Self {
+        self.progress.reported = Some(reported);
+        self
+    }
+
     // ---- Queries -------------------------------------------------------------------------------------------------
 
     pub(crate) fn id(&self) -> &JobId {
@@ -150,6 +157,10 @@ impl StoredJob {
 
     pub(super) fn progress(&self) -> &JobProgress {
         &self.progress
+    }
+
+    pub(crate) fn reported(&self) -> Option<&Reported> {
+        self.progress.reported.as_deref()
     }
 
     pub(super) fn result(&self) -> &Bytes {
@@ -360,6 +371,12 @@ impl StoredJob {
         self.rows(history.map(update).into_iter().collect())
     }
 
+    /// The same for a commit that only informs people. `rest` is what the run waits for in memory.
+    pub(crate) fn shown_running(&self, history: &History, rest: Option<&Rest>) -> Rows {
+        let progress = self.progress.due(JobStatus::Running, history).waiting_for(rest);
+        self.rows(vec![self.update(&progress, self.row.state.version)])
+    }
+
     /// Returns the rows that end a run, but not the job. `rest` is what a suspension waits for.
     pub(crate) fn interrupted(
         &self,
@@ -377,15 +394,9 @@ impl StoredJob {
                 let waits_for = if history.is_held { "a rollback or a fix" } else { "its next attempt" };
                 JobProgress { wakes: due, retry_at: due, waits_for: waits_for.to_owned(), ..waiting() }
             }
-            Ending::Suspended(due) => JobProgress {
-                wakes: (*due < *NEVER).then(|| to_millis(*due)),
-                waits_for: rest
-                    .and_then(|rest| rest.step.as_ref())
-                    .map(ToString::to_string)
-                    .unwrap_or_default(),
-                step_pause: rest.and_then(Pause::of),
-                ..waiting()
-            },
+            Ending::Suspended(due) => {
+                JobProgress { wakes: (*due < *NEVER).then(|| to_millis(*due)), ..waiting().waiting_for(rest) }
+            }
             _ => self.progress.due(JobStatus::Queued, history),
         };
         self.replaced(&JobProgress {
@@ -435,6 +446,7 @@ impl StoredJob {
             replaced,
             context: self.progress.context.clone(),
             holds_key_again: key.is_some(),
+            reported: self.progress.reported.clone(),
             ..JobProgress::default()
         };
         let mut rows = self.replaced(&progress.due(JobStatus::Queued, &history));

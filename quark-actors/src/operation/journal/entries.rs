@@ -211,6 +211,9 @@ pub(crate) struct Entry {
     /// The ids of the jobs that its run had started by then with the job's own task and id.
     #[prost(string, repeated, tag = "42")]
     successors: Vec<String>,
+    /// For the outcome of a function or a call: how long its last attempt has run, in milliseconds.
+    #[prost(uint32, tag = "43")]
+    took: u32,
 }
 
 impl Entry {
@@ -322,6 +325,14 @@ impl Entry {
 
     pub(crate) fn of_undone_loser(step: &StepPath, race: &StepPath) -> Self {
         Self { other: race.as_str().to_owned(), ..Self::new(step, EntryKind::Undone, None) }
+    }
+
+    pub(crate) fn with_duration(self, took: Duration) -> Self {
+        Self { took: took.as_millis().try_into().unwrap_or(u32::MAX), ..self }
+    }
+
+    pub(crate) fn took_ms(&self) -> i64 {
+        self.took.into()
     }
 
     pub(super) fn with_reached(self, time: Option<SystemTime>) -> Self {

@@ -367,6 +367,9 @@ impl Journal {
             }
             // A loser that has stored nothing is no new step.
             inner.way.reach(&path, inner.entries.has(&path) || inner.entries.has_lost(&path));
+            if inner.entries.has_ended(&path) {
+                inner.way.replay_outcome(number);
+            }
             inner.stopwatches.open(number, level.step(), Instant::now());
             Ok((number, path))
         })
@@ -436,6 +439,7 @@ impl Journal {
         let had_signal = self.change(|inner| {
             let ended = inner.open.end(step);
             inner.note_ended(ended);
+            inner.way.end_step(step);
             inner.stopwatches.close(step, Instant::now());
             inner.signal_claims.end(step, &mut inner.open)
         });

@@ -30,8 +30,34 @@ pub(crate) struct Cancellation {
     pub(crate) open_for: Duration,
 }
 
+/// How far the job's own code has come in one run.
+#[derive(Clone, Copy)]
+pub(crate) struct ReplayPosition {
+    steps_begun: u64,
+    has_stored_steps_ahead: bool,
+    has_diverged: bool,
+}
+
+impl ReplayPosition {
+    /// Leaves out inner steps, because a replay does not come to those of a step that has ended.
+    pub(crate) fn steps_begun(self) -> u64 {
+        self.steps_begun
+    }
+
+    /// Returns true if the code here has run before the code at which an earlier run had begun so many steps, or is that code again.
+    pub(crate) fn repeats_code_before(self, steps_begun: u64) -> bool {
+        !self.has_diverged
+            && (self.steps_begun < steps_begun
+                || self.steps_begun == steps_begun && self.has_stored_steps_ahead)
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Way {
+    /// The number of steps that the job's own code has begun.
+    outermost: u64,
+    /// The numbers of the open steps whose outcomes an earlier run has stored.
+    replayed: BTreeSet<u64>,
     /// The stored steps that the run has not come to.
     ahead: BTreeSet<StepPath>,
     /// The number of stored steps that it has come to.
@@ -70,6 +96,7 @@ impl Way {
     pub(super) fn reach(&mut self, path: &StepPath, is_stored: bool) {
         self.ahead.remove(path);
         self.passed += usize::from(is_stored);
+        self.outermost += u64::from(path.depth() == 1);
         self.has_diverged |= !is_stored && path.depth() > 0 && !self.is_repeated(path);
         // The job itself is no step.
         self.has_begun |= path.depth() > 0;
@@ -99,6 +126,23 @@ impl Way {
     /// Returns true while the code of the job, or of this step, is on its way to a stored step. After a new one, nobody knows that.
     pub(super) fn is_repeated(&self, outer: &StepPath) -> bool {
         !self.has_diverged && self.ahead.range(outer..).next().is_some_and(|first| outer.contains(first))
+    }
+
+    pub(super) fn replay_outcome(&mut self, step: u64) {
+        self.replayed.insert(step);
+    }
+
+    pub(super) fn end_step(&mut self, step: u64) {
+        self.replayed.remove(&step);
+    }
+
+    pub(super) fn position(&self) -> ReplayPosition {
+        let has_stored_steps_ahead = !self.ahead.is_empty() || !self.replayed.is_empty();
+        ReplayPosition {
+            steps_begun: self.outermost,
+            has_stored_steps_ahead,
+            has_diverged: self.has_diverged,
+        }
     }
 
     pub(super) fn give_failure(&mut self, path: StepPath) {

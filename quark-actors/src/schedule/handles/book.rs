@@ -61,6 +61,9 @@ pub(crate) struct Question {
     pub(crate) actor_id: String,
     #[prost(message, optional, tag = "9")]
     pub(crate) signal: Option<Signal>,
+    /// For a status. Silos up to 0.4.0 answer without them.
+    #[prost(bool, tag = "40")]
+    pub(crate) wants_arguments: bool,
 }
 
 /// Clients send it back as they have got it. Those of Quark 0.2.0 would drop a further field.
@@ -124,8 +127,11 @@ pub(crate) async fn answer(
 ) -> Result<Answer> {
     let (topic, has_result) = (question.topic(), question.topic() == Topic::Outcome);
     let one = |job: Option<StoredJob>| {
-        let jobs = job.map(|job| job.record().shortened(has_result)).into_iter().collect();
-        Answer { jobs, ..Answer::default() }
+        let record = |job: StoredJob| match question.wants_arguments && !job.may_lack_arguments() {
+            true => job.record().with_arguments(),
+            false => job.record().shortened(has_result),
+        };
+        Answer { jobs: job.map(record).into_iter().collect(), ..Answer::default() }
     };
     let id = match topic {
         Topic::Last => return Ok(one(last(link, actor, &question.subject).await?)),

@@ -7,6 +7,7 @@ use tokio::time::{sleep, timeout};
 
 use super::journal_store::JournalStore;
 use super::rests::Rests;
+use super::row_updates::RowUpdates;
 use super::strangers::Strangers;
 use super::supervisor::Supervisor;
 use super::{stalled_replay, suspects};
@@ -51,6 +52,7 @@ impl Attendant<'_> {
     pub(crate) async fn attend(&self, permit: Option<OwnedSemaphorePermit>) {
         let (job, acquitted, supervisor) = (self.job(), Notify::new(), Supervisor::new(self.store));
         let rests = Rests::new(self.store, self.link, self.make_room, &acquitted);
+        let row_updates = RowUpdates::new(self.store, self.link);
         let probation = async {
             if let Some(_permit) = permit {
                 tokio::select! {
@@ -85,7 +87,8 @@ impl Attendant<'_> {
                 self.check_job(),
                 self.mark_cancelled_steps(),
                 self.watch_replay(),
-                rests.attend()
+                rests.attend(),
+                row_updates.attend()
             );
         };
         let mut watch = std::pin::pin!(watch);

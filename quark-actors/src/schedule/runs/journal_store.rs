@@ -117,7 +117,8 @@ impl JournalStore {
     }
 
     async fn store_history(&self) -> Result<()> {
-        self.commit(self.job.read(|run| self.row().held(Some(run.history())))).await
+        let rows = self.job.read(|run| self.job.job_with_reports().held(Some(run.history())));
+        self.commit(rows).await
     }
 
     /// Stores an entry, and `changes` with it. That goes on if nobody waits for it.

@@ -10,6 +10,7 @@ pub(crate) mod old_workers;
 mod rests;
 pub(crate) mod round;
 pub(crate) mod rounds;
+mod row_updates;
 mod stalled_replay;
 pub(crate) mod strangers;
 mod successors;

@@ -171,8 +171,10 @@ impl<'a> TaskLog<'a> {
         };
         if record.is_problem && record.has_failed() && self.run.read(Run::has_returned_late) {
             tracing::error!(target: TASK, "{name} {what}, and then returned; if it has done its work, use quark jobs dismiss {id}");
-        } else if record.is_problem && record.has_failed() {
+        } else if record.is_problem && record.has_failed() && record.obstacle_to_retry(false).is_none() {
             tracing::error!(target: TASK, "{name} {what}; retry it with quark jobs retry {id}");
+        } else if record.is_problem && record.has_failed() {
+            tracing::error!(target: TASK, "{name} {what}, and cannot be retried; quark jobs show {id} says what to do");
         } else if record.is_problem {
             tracing::error!(target: TASK, "{}", self.line(&what));
         } else if record.has_failed() {

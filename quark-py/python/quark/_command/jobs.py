@@ -211,8 +211,9 @@ def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: dict[
     values = {name: output.value_text(story[name][0], story[name][1], longest) for name in ("arguments", "result")}
     due = story["delayed_until"] and datetime.fromtimestamp(story["delayed_until"], timezone.utc)
     terms = {name: value for name, value in (("priority", story["priority"]), ("due", due)) if value}
+    further = {"progress": job.progress, "traceback": story["traceback"]}
     if options.json:
-        output.print_json([{**job._asdict(), **terms, **values, "steps": [step._asdict() for step in steps]}])
+        output.print_json([{**job._asdict(), **terms, **values, **further, "steps": [step._asdict() for step in steps]}])
         return
     facts = {**job._asdict(), **terms, "doubts": ", ".join(job.doubts), **values}
     facts["unread_signals"] = ", ".join(job.unread_signals)
@@ -220,6 +221,8 @@ def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: dict[
     for name, value in facts.items():
         if value:
             print(f"{name:<9} {output.printable(time_text(value) if isinstance(value, datetime) else str(value))}")
+    if story["traceback"]:
+        print(f"\n{output.printable_lines(story['traceback'].rstrip())}")
     if steps:
         print()
         headings = ("STEP", "STATUS", "BEGAN", "ENDED", "DUE", "FAILURES", "CHILD OR ERROR")

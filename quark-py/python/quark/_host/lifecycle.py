@@ -24,6 +24,7 @@ from .._runtime.parts import send_all, send_all_blocking
 from .._runtime.process import Done, has_running_loop
 from .._runtime.requests import current
 from .._runtime.signals import is_own_exit
+from .._runtime.tracebacks import traceback_text
 
 if TYPE_CHECKING:
     import asyncio
@@ -96,6 +97,8 @@ class Job(Protocol):
         """Precedes the code of a task. Returns False if that must not run."""
     def facts(self) -> Optional[Tuple[str, float, int, int, bool, bool]]:
         """Returns the fields of a `quark.CurrentJob`; None outside of a running job."""
+    def note_traceback(self, error: str, traceback: str) -> None:
+        """Says where a `quark.job`, or one of its steps, has failed with this message."""
     def run_in_process(self) -> None:
         """Says that the task runs in a process of the pool."""
     def process_ended(self, how: str) -> None:
@@ -400,6 +403,8 @@ class Runner:
         if method is not None and not method.is_interleaved:
             changed = self.undo_turn(actor) or is_left_running
         if log and not is_refusal and not job.is_cancelled:
+            if job.is_job:
+                job.note_traceback(message, traceback_text(error))
             what = f"timer {job.timer}" if job.timer else "start" if job.reason is None else "end"
             step: object = job.request or f"the {what} of {self.actor_type} {job.actor_id!r}"
             if job.is_job and job.request is not None and self._is_task:

@@ -97,12 +97,12 @@ def log_failure(name: str, what: str, error: BaseException, text: str, *argument
             _period_start = now
         count = _failures[kind] = _failures.get(kind, 0) + 1
     if count <= _MAX_PER_SECOND:
-        _log(name, text, *arguments, exc_info=(type(error), error, _from_program(error.__traceback__)))
+        _log(name, text, *arguments, exc_info=(type(error), error, from_program(error.__traceback__)))
     else:
         _report_at = _period_start + 1
 
 
-def _from_program(trace: Optional[TracebackType]) -> Optional[TracebackType]:
+def from_program(trace: Optional[TracebackType]) -> Optional[TracebackType]:
     """Leaves out the frames that lead to the program's code, unless the error is Quark's alone."""
     own = trace
     while own is not None and str(own.tb_frame.f_globals.get("__name__")).partition(".")[0] in ("quark", "asyncio"):

@@ -8,11 +8,27 @@ import weakref
 from collections.abc import Iterator
 from datetime import datetime, timezone
 from types import CoroutineType
-from typing import Any, Callable
+from typing import Any, Callable, Optional
 
+from .. import _quark
 from .._actors.interleaving import View
 from .._runtime.clock import now
 from .._runtime.owner import direct_call, running
+from .._workflows import progress
+
+
+class _DirectReports:
+    """Keeps the progress of a direct call, as the native job does that of a run."""
+
+    def __init__(self) -> None:
+        self._json: Optional[bytes] = None
+
+    def report(self, json: bytes) -> None:
+        _quark.Job.check_progress(json)
+        self._json = json
+
+    def progress(self) -> Optional[bytes]:
+        return self._json
 
 
 @dataclasses.dataclass(frozen=True)
@@ -33,6 +49,26 @@ class CurrentJob:
     #: The ``context`` of its start, with what it has inherited.
     context: dict[str, str] = dataclasses.field(default_factory=dict, hash=False)
 
+    def report(self, value: object) -> None:
+        """Sets the job's progress, which anyone reads as ``info().progress``, and the next attempt as :attr:`progress`.
+
+        The value is anything that can be stored as JSON, of at most 16 KiB. The page draws ``{"done": 3, "total": 9}``
+        as a bar. This never waits: the newest value is stored once a second, and whenever the job is suspended or ends.
+        """
+        self._reports().report(progress.encoded(value))
+
+    @property
+    def progress(self) -> Any:
+        """What this attempt or an earlier one has reported last, as plain data; None before the first report."""
+        return progress.decoded(self._reports().progress())
+
+    def _reports(self) -> Any:
+        """They are no field, so that the job can be compared, logged and passed to ``dataclasses.asdict``."""
+        return vars(self).get("_native") or vars(self).setdefault("_native", _DirectReports())
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {field.name: getattr(self, field.name) for field in dataclasses.fields(self)}
+
 
 CurrentJob.__module__ = "quark"
 
@@ -44,7 +80,9 @@ def current_job() -> CurrentJob:
     """
     if (job := _native_job()) is not None and (facts := job.facts()) is not None:
         id, sent, *others = facts
-        return CurrentJob(id, datetime.fromtimestamp(sent, timezone.utc), *others, context=dict(job.start_context))
+        current = CurrentJob(id, datetime.fromtimestamp(sent, timezone.utc), *others, context=dict(job.start_context))
+        vars(current)["_native"] = job
+        return current
     if (call := direct_call.get()) is None:
         raise RuntimeError("current_job() is available only while a task or a job runs")
     stand_in: CurrentJob = call.job

@@ -123,10 +123,11 @@ class BlockingJobHandle(NamesJob, Generic[_Result]):
 
     def status(self) -> JobStatus:
         """See :meth:`JobHandle.status`."""
-        return self.info().status
+        status: JobStatus = self._handle.status()
+        return status
 
     def info(self) -> JobInfo:
-        """Returns the status with the job's times, attempts and error."""
+        """Returns the status with the job's times, attempts, error, progress and arguments."""
         info: JobInfo = self._handle.info()
         return info
 

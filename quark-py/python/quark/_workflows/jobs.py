@@ -33,6 +33,7 @@ from .._runtime.requests import current
 from .._runtime.types import Seconds
 from .._values.codecs import CODECS
 from .._values.messages import problem, shortened
+from . import progress
 from .step_levels import note_effect
 
 if TYPE_CHECKING:
@@ -46,8 +47,15 @@ _Other = TypeVar("_Other")
 JobStatus = Literal["queued", "running", "waiting", "done", "refused", "failed", "cancelled"]
 
 
-class JobInfo(NamedTuple):
-    """A job at one moment. Times are those of the store."""
+class Arguments(NamedTuple):
+    """The arguments of a job as its start has written them, as plain data such as dicts and lists."""
+
+    args: tuple[Any, ...]
+    kwargs: dict[str, Any]
+
+
+class _JobFields(NamedTuple):
+    """The released tuple, which programs unpack and compare. So it gets no further field."""
 
     id: str
     method: str
@@ -79,6 +87,33 @@ class JobInfo(NamedTuple):
     unread_signals: Tuple[str, ...] = ()
 
 
+class JobInfo(_JobFields):
+    """A job at one moment. Times are those of the store. Its properties are no part of the tuple, or of a pickle."""
+
+    _progress: Optional[str] = None
+    #: The encoding, and the bytes.
+    _arguments: Optional[tuple[str, bytes]] = None
+
+    @property
+    def progress(self) -> Any:
+        """What it has last passed to :meth:`CurrentJob.report`, as plain data; None if it has reported nothing."""
+        return progress.decoded(self._progress)
+
+    @property
+    def arguments(self) -> Optional[Arguments]:
+        """Its arguments, as in ``args, kwargs = info.arguments``. Only ``info()`` has them, and lists have None."""
+        if self._arguments is None:
+            return None
+        encoding, data = self._arguments
+        if not data or encoding == "raw":
+            return Arguments((data,) if data else (), {})
+        given = CODECS[encoding or "json"].plain(data)
+        return Arguments(tuple(given), {}) if isinstance(given, list) else Arguments(tuple(given.pop("", ())), given)
+
+    def __getstate__(self) -> None:
+        """Earlier versions could not load a pickle with more than the tuple."""
+
+
 class StepInfo(NamedTuple):
     """A step or a wait that a job has stored. A function without an undo has none while its first attempt runs."""
 
@@ -87,6 +122,7 @@ class StepInfo(NamedTuple):
     #: ``running``, ``waiting``, ``done``, ``refused``, ``failed`` or ``undone``; ``cancelled`` if the job's code has
     #: cancelled it, or it was open when its job ended; ``skipped`` if a later run has left it out.
     status: str
+    #: When its last attempt has begun, or when it was first stored if that is earlier.
     began: datetime
     ended: Optional[datetime]
     #: The end of a wait, or the time of the next attempt.
@@ -107,7 +143,15 @@ def _times(seconds: Any) -> Any:
 
 def job_info(row: Any) -> JobInfo:
     waits_for, retry_at, *of_operators = row[10]
-    return JobInfo._make([*row[:3], *_times(row[3:6]), *row[6:10], waits_for, *_times([retry_at]), *of_operators])
+    info = JobInfo._make([*row[:3], *_times(row[3:6]), *row[6:10], waits_for, *_times([retry_at]), *of_operators])
+    [info._progress] = row[11]
+    return info
+
+
+def _with_arguments(answer: Any) -> JobInfo:
+    info = job_info(answer[0])
+    info._arguments = answer[1]
+    return info
 
 
 def step_infos(rows: Any) -> list[StepInfo]:
@@ -210,8 +254,8 @@ class JobHandle(NamesJob, Generic[_Result]):
         return answer
 
     def info(self) -> Awaitable[JobInfo]:
-        """Returns the status with the job's times, attempts and error."""
-        answer: Awaitable[JobInfo] = asked(self._is_awaited, self._find().info, job_info)
+        """Returns the status with the job's times, attempts, error, progress and arguments."""
+        answer: Awaitable[JobInfo] = asked(self._is_awaited, self._find().info_with_arguments, _with_arguments)
         return answer
 
     def steps(self) -> Awaitable[List[StepInfo]]:

@@ -34,6 +34,7 @@ from .._runtime.errors import CallCancelledError, ConflictError, HandlerFailedEr
 from .._runtime.logging import warn_once
 from .._runtime.owner import running, running_step
 from .._runtime.process import has_running_loop
+from .._runtime.tracebacks import traceback_text
 from .._runtime.types import Seconds
 from .._values.messages import shortened
 from .step_levels import (
@@ -533,6 +534,7 @@ class Step(_Entry[_Result]):
         if isinstance(error, Unstorable):
             message = requests.describe(TypeError(str(error)))
         if not level.job.is_cancelled:
+            level.job.note_traceback(message, traceback_text(raised))
             name = level.step and level.step.name
             logging.log_failure(
                 "quark.handler", runner.actor_type, raised, "the step %r of %r failed", name, level.job.request

@@ -7,7 +7,7 @@ use super::{Inner, Journal};
 use crate::operation::journal::entries::{Entry, EntryKind, Mark};
 use crate::operation::journal::open_steps::{Arrival, Level};
 use crate::operation::journal::path::StepPath;
-use crate::operation::journal::way::{Cancellation, LOOK};
+use crate::operation::journal::way::{Cancellation, LOOK, ReplayPosition};
 
 /// The most steps that one run marks as skipped.
 const MAX_SKIPPED: usize = 1_000;
@@ -185,6 +185,10 @@ impl Journal {
     pub(crate) fn is_replaying(&self, level: Level) -> bool {
         let inner = self.lock();
         inner.open.path_of(level).is_some_and(|path| inner.way.is_repeated(path))
+    }
+
+    pub(crate) fn replay_position(&self) -> ReplayPosition {
+        self.lock().way.position()
     }
 
     /// Returns the number of stored steps that the run has come to.
