@@ -33,7 +33,7 @@ async def info_when(job, holds):
     return (await eventually(look))[0]
 
 
-async def test_progress_is_seen_while_the_job_runs_by_its_next_attempt_and_after_its_end(silo, each_store):  # noqa: F811
+async def test_progress_is_seen_while_the_job_runs_by_its_next_attempt_and_after_its_end(silo, each_store):
     is_seen = asyncio.Event()
 
     @quark.task(retry=TWICE)

@@ -312,3 +312,9 @@ def resumes() -> None:
         raise LookupError(f"no page {job.progress}")
 
     quark.step("export", lambda: page_after(quark.current_job())).blocking()
+
+
+@quark.task(timeout=0.5)
+async def is_refunded() -> None:
+    await quark.step("charge", lambda: None).undo(pid)
+    await quark.until("approved")

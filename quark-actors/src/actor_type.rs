@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use quark_core::host::{self, CallKey};
-use quark_core::metrics::{JobTrouble, MetricSet};
+use quark_core::metrics::{JobTrouble, MetricSet, WorkerLoad};
 use quark_core::{BoxFuture, Caller, Error, ErrorKind, Handler, Request, Result, SiloBuilder, Text};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -21,6 +21,7 @@ use crate::schedule::handles::book;
 use crate::schedule::messages::intake;
 use crate::schedule::reminders::declared_crons::{self, DECLARE, DECLARED};
 use crate::schedule::runs::holders;
+use crate::schedule::task_queues::TaskQueues;
 use crate::schedule::{REMIND, RESUME, WAKE, Wakeup, job_requests, scanner, worker};
 use crate::settings::OperationOptions;
 use crate::storage::health::StoreHealth;
@@ -90,6 +91,7 @@ impl<H: Host> ActorType<H> {
             directory.begin(caller);
             directory.runner().dispatcher().follow_orders(caller);
             controls::declare_secrets(&context, context.operations().secrets.clone());
+            TaskQueues::declare(&context, caller);
             worker::add(directory.runner().dispatcher(), caller);
             declared_crons::keep(&context, caller);
         })
@@ -228,6 +230,10 @@ impl<H: Host> Handler for ActorType<H> {
 
     fn job_troubles(&self) -> Vec<JobTrouble> {
         self.0.runner().dispatcher().job_troubles()
+    }
+
+    fn worker_load(&self) -> Option<WorkerLoad> {
+        self.0.runner().dispatcher().worker_load()
     }
 
     fn may_have_method(&self, method: &str) -> bool {

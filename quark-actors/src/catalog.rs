@@ -11,6 +11,7 @@ mod least;
 mod schedules;
 mod selection;
 mod story;
+mod throughput;
 mod totals;
 mod undos;
 
@@ -23,13 +24,15 @@ use quark_core::{Caller, Error, Result};
 use tokio::time::Instant;
 
 pub use self::actions::Action;
-pub use self::admin::Admin;
+pub use self::admin::{Admin, ReadyJobs};
 pub use self::check::{Check, CheckBatch, CheckedJob};
 pub use self::job_search::{FoundJobs, JobSearch};
 use self::least::Least;
 pub use self::schedules::Schedule;
 pub use self::selection::{Filter, Selected, Selection};
 pub use self::story::Story;
+pub use self::throughput::Chart;
+use self::throughput::Throughput;
 pub use self::totals::Totals;
 use crate::jobs::JobId;
 use crate::messages::ListedMessage;
@@ -53,9 +56,8 @@ const PAGE: usize = 1_000;
 const REUSE: u32 = 5;
 /// The same for those of the jobs that have ended, of which a store may keep many more.
 const REUSE_OF_ENDED: u32 = 100;
-/// However fast the store counts those, it need not count more than this many a second, unless their counts get older than [`STALE`].
+/// However fast the store counts those, it need not count more than this many a second. So a large store bears no more than a small one.
 const ENDED_PER_SECOND: u64 = 4_000;
-const STALE: Duration = Duration::from_secs(60);
 const FRESH: Duration = Duration::from_secs(1);
 
 /// The jobs of a store, and its queues as they were when each partition was last read.
@@ -65,6 +67,7 @@ pub struct Catalog {
     /// The queues with messages, by partition.
     partitions: Arc<Mutex<Vec<Arc<Vec<QueueSummary>>>>>,
     counts: Arc<tokio::sync::Mutex<Option<Counts>>>,
+    throughput: Arc<tokio::sync::Mutex<Throughput>>,
 }
 
 struct Counts {
@@ -103,7 +106,12 @@ impl Catalog {
     #[must_use]
     pub fn of(store: &Arc<dyn Store>) -> Self {
         let partitions = Arc::new(Mutex::new(vec![Arc::default(); PARTITIONS.into()]));
-        Self { link: StoreLink::for_tool(store), partitions, counts: Arc::default() }
+        Self {
+            link: StoreLink::for_tool(store),
+            partitions,
+            counts: Arc::default(),
+            throughput: Arc::default(),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Arc<Vec<QueueSummary>>>> {
@@ -156,6 +164,11 @@ impl Catalog {
         Ok(all)
     }
 
+    /// Returns the jobs that were done or have failed in each minute of this span before now, at most a day.
+    pub async fn chart(&self, span: Duration) -> Result<Chart> {
+        self.throughput.lock().await.chart(&self.link, span).await
+    }
+
     /// Returns the newest jobs that fit.
     pub async fn find_jobs(&self, search: &JobSearch, most: usize) -> Result<FoundJobs> {
         search.run(&self.link, &self.job_counts().await?, most).await
@@ -180,7 +193,7 @@ impl Catalog {
             last.ended_until
         } else {
             let ended: u64 = jobs.iter().filter(|count| has_ended(count)).map(|it| it.count).sum();
-            reused(REUSE_OF_ENDED).max(began + STALE.min(Duration::from_secs(ended / ENDED_PER_SECOND)))
+            reused(REUSE_OF_ENDED).max(began + Duration::from_secs(ended / ENDED_PER_SECOND))
         };
         *counts = Some(Counts { jobs: jobs.clone(), until: reused(REUSE), ended_until });
         Ok(jobs)

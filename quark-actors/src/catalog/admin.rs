@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future::try_join_all;
 use quark_core::{Result, Text, host};
+use serde::Serialize;
 
 use super::actions::{Action, Batch};
 use super::check::Check;
@@ -16,11 +19,25 @@ use crate::persist::StoreLink;
 use crate::schedule::LimitUsage;
 use crate::schedule::controls::{self, Orders, Secrets};
 use crate::schedule::jobs::forgetting::{self, Erasure};
-use crate::schedule::jobs::{conversion, pauses};
+use crate::schedule::jobs::{conversion, pauses, reads};
+use crate::schedule::task_queues::TaskQueues;
 use crate::storage::{ActorKey, Store, to_millis};
 
 /// The time that a silo's read of the orders may take.
 const READING: Duration = Duration::from_millis(250);
+/// The number of jobs whose arguments are read at a time.
+const ARGUMENTS_AT_ONCE: usize = 64;
+
+/// Some jobs of one task that only wait for a worker.
+#[derive(Serialize)]
+pub struct ReadyJobs {
+    task: String,
+    /// The queue that their starts have named; empty for that of their task.
+    queue: String,
+    count: u64,
+    /// The seconds for which the oldest has waited, if that is known.
+    waited: Option<f64>,
+}
 
 /// The jobs, schedules and limits of a store.
 #[derive(Clone)]
@@ -55,6 +72,37 @@ impl Admin {
     /// Begins to check the suspended jobs against a program that has these types and tasks.
     pub async fn check(&self, types: BTreeSet<String>) -> Result<Check> {
         Ok(Check::new(self.store.clone(), self.link().await?.clone(), types))
+    }
+
+    /// Counts the jobs that only wait for a worker. Those of a task that is paused wait for more.
+    pub async fn ready(&self) -> Result<Vec<ReadyJobs>> {
+        let link = self.link().await?;
+        let (now, paused) = (link.now().await?.shown, controls::read::<Orders>(link).await?.paused);
+        let counts =
+            link.count_ready(now).await?.into_iter().filter(|ready| !paused.contains_key(&*ready.name));
+        Ok(Vec::from_iter(counts.map(|ready| ReadyJobs {
+            task: ready.name.to_string(),
+            queue: ready.queue.to_string(),
+            count: ready.count,
+            waited: ready.since.map(|since| now.duration_since(since).unwrap_or_default().as_secs_f64()),
+        })))
+    }
+
+    /// Returns the queues of the tasks that are not in the default one, as workers have last stored them.
+    pub async fn task_queues(&self) -> Result<BTreeMap<String, String>> {
+        Ok(controls::read::<TaskQueues>(&self.link).await?.into_map())
+    }
+
+    /// Returns the encoding and the arguments of each job; `None` for one that is gone.
+    pub async fn arguments(&self, jobs: &[JobId]) -> Result<Vec<Option<(String, Bytes)>>> {
+        let mut all = Vec::new();
+        for some in jobs.chunks(ARGUMENTS_AT_ONCE) {
+            let found =
+                try_join_all(some.iter().map(|id| reads::load(&self.link, id)).collect::<Vec<_>>()).await?;
+            let bodies = found.iter().map(|job| Some(job.as_ref()?.body()));
+            all.extend(bodies.map(|body| body.map(|body| (body.encoding.clone(), body.arguments.clone()))));
+        }
+        Ok(all)
     }
 
     /// Finds jobs.

@@ -1,6 +1,6 @@
 //! Reads all jobs that fit a filter, page by page.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use crate::jobs::{JobId, JobInfo, JobStatus};
 use crate::operation::job::StoredJob;
 use crate::persist::{JobPages, StoreLink};
 use crate::schedule::jobs::{conversion, reads};
+use crate::schedule::task_queues::DEFAULT_QUEUE;
 use crate::storage::jobs::{JobClass, JobCursor, JobQuery, JobRow, Stage};
 use crate::storage::queues::MessageId;
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
@@ -29,6 +30,10 @@ pub struct Filter {
     pub is_whole_id: bool,
     /// The method.
     pub method: String,
+    /// The queue of a task's job: the one that its start has named, or else that of its task.
+    pub queue: String,
+    /// For that: the queues of the tasks that are not in the default one.
+    pub task_queues: BTreeMap<String, String>,
     /// Any of these; none for all.
     pub statuses: Vec<JobStatus>,
     /// It has failed or left an undo in doubt, and is not dismissed.
@@ -50,10 +55,18 @@ impl Filter {
         let (state, id) = (&row.state, &row.id.actor().actor_id);
         (if self.is_whole_id { *id == self.id_prefix } else { id.starts_with(&self.id_prefix) })
             && (self.method.is_empty() || row.start.method == self.method)
+            && (self.queue.is_empty() || row.start.is_task && self.queue_of(row) == self.queue)
             && (self.statuses.is_empty() || self.statuses.contains(&state.status))
             && (!self.only_problems || state.is_problem)
             && self.times.contains(&to_millis(row.since()))
             && (self.error.is_empty() || state.error.to_lowercase().contains(&self.error.to_lowercase()))
+    }
+
+    fn queue_of<'a>(&'a self, row: &'a JobRow) -> &'a str {
+        match &*row.start.queue {
+            "" => self.task_queues.get(&*row.id.actor().actor_type).map_or(DEFAULT_QUEUE, String::as_str),
+            named => named,
+        }
     }
 
     fn queries(&self) -> VecDeque<(JobQuery, Option<JobCursor>)> {

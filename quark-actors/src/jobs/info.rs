@@ -55,6 +55,8 @@ pub struct JobInfo {
     /// What it has reported last, in JSON.
     #[serde(serialize_with = "as_json")]
     pub progress: Option<String>,
+    /// The queue that its start has named in place of that of its task.
+    pub queue: Option<String>,
 }
 
 #[expect(clippy::ref_option, reason = "serde passes the field")]
@@ -92,6 +94,7 @@ impl JobInfo {
             run_again_of: Some(job.body.run_again_of.clone()).filter(|id| !id.is_empty()),
             has_timed_out: job.has_timed_out(),
             unread_signals: job.unread_signals.clone(),
+            queue: Some(job.queue.clone()).filter(|queue| !queue.is_empty()),
             progress: job.progress.as_ref().map(|json| String::from_utf8_lossy(json).into_owned()),
         }
     }

@@ -1,5 +1,6 @@
 //! Carries out the reads and commits of one actor type's writers.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -16,8 +17,8 @@ use crate::storage::commit::{
     Commit, Condition, Found, FoundWithKeys, Outcome, RecordChange, RowChange, StateChange, TransactionStore,
 };
 use crate::storage::jobs::{
-    FoundTask, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, ReadyQuery, StoredEntry,
-    WholeJob,
+    FoundTask, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, MinuteCounts, ReadyCount,
+    ReadyQuery, StoredEntry, WholeJob,
 };
 use crate::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueSummary, StoredKey, StoredMessage,
@@ -327,6 +328,15 @@ impl StoreLink {
 
     pub(crate) async fn count_jobs(&self, with_ended: bool) -> Result<Vec<JobCount>> {
         self.committer.read_jobs("list_jobs", |store| store.count_jobs(with_ended)).await
+    }
+
+    /// See [`JobStore::count_by_minute`].
+    pub(crate) async fn count_by_minute(
+        &self,
+        status: JobStatus,
+        times: Range<i64>,
+    ) -> Result<Option<MinuteCounts>> {
+        self.committer.read_jobs("list_jobs", |store| store.count_by_minute(status, times)).await
     }
 
     pub(crate) async fn maintain(&self, partitions: Vec<u16>) {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use foldhash::HashSet;
 use futures_util::FutureExt as _;
 use prost::Message as _;
-use quark_core::metrics::{JobCause, JobTrouble};
+use quark_core::metrics::{JobCause, JobTrouble, RunningTask, WorkerLoad};
 use quark_core::{Caller, Delivered, Request, Result, Text, host};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -507,6 +507,27 @@ impl Dispatcher {
             .into_iter()
             .flatten()
             .collect()
+    }
+
+    /// Returns `None` unless the type is a task. A run that only waits has no slot, and is left out.
+    pub(crate) fn worker_load(&self) -> Option<WorkerLoad> {
+        let (slots, jobs) = (self.context.task_slots()?, self.active.jobs());
+        let working = jobs.iter().filter(|job| {
+            job.has_begun()
+                && !job.is_given_up()
+                && job.journal().is_some_and(|journal| !journal.is_resting())
+        });
+        let jobs = working.map(|job| RunningTask {
+            id: job.stored_job().id().to_string(),
+            task: self.context.name().to_string(),
+            queue: job.stored_job().row().start.queue.to_string(),
+            seconds: job.time_taken().as_secs_f64(),
+        });
+        Some(WorkerLoad {
+            slots: slots.count(),
+            busy: slots.count().saturating_sub(slots.free()),
+            jobs: jobs.collect(),
+        })
     }
 
     fn trouble(&self, count: u64, cause: JobCause) -> JobTrouble {

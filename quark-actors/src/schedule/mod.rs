@@ -22,6 +22,7 @@ pub(crate) mod reminders;
 pub(crate) mod runs;
 pub(crate) mod scanner;
 mod task_clash;
+pub(crate) mod task_queues;
 mod wakeup;
 pub(crate) mod worker;
 

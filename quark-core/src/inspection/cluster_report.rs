@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::history::Trend;
 use super::redaction::error_without_values;
 use super::silo_report::{MethodReport, SiloReport};
+use super::workers::Workers;
 use crate::metrics::{BOUNDS, Backlog, Ending, QueueBacklog};
 use crate::silo_info::{SiloInfo, SiloStatus};
 
@@ -35,6 +36,8 @@ pub(super) struct ClusterReport {
     /// The most urgent of their queues.
     pub(super) queues: Vec<QueueBacklog>,
     pub(super) trend: Trend,
+    #[serde(flatten)]
+    pub(super) workers: Workers,
 }
 
 impl ClusterReport {

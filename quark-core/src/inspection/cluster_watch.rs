@@ -122,7 +122,7 @@ impl LastPoll {
         let has_machines =
             view.silos().zip(view.silos().skip(1)).any(|(one, next)| one.machine != next.machine);
         for (silo, answer) in view.silos().zip(answers) {
-            let mut row = SiloSummary::of(silo);
+            let (mut row, mut worker) = (SiloSummary::of(silo), None);
             row.through_database = silo.relay.is_some() && (has_machines || silo.is_on_other_loopback());
             match answer {
                 None => {}
@@ -147,9 +147,11 @@ impl LastPoll {
                     }
                     report.queues.append(&mut answer.queues);
                     jobs.append(&mut answer.jobs);
+                    worker = answer.worker.take();
                     self.silos.insert(silo.silo_id.clone(), (now, answer));
                 }
             }
+            report.workers.add(silo, worker);
             report.silos.push(row);
         }
         let ClusterReport { silos, events, actors, .. } = &report;

@@ -19,6 +19,7 @@ mod redaction;
 mod request_handler;
 mod silo_report;
 mod work_problems;
+mod workers;
 
 pub(crate) use self::address_check::AddressCheck;
 pub use self::cluster_watch::ClusterWatch;

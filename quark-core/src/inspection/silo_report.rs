@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::history::{History, Sample};
+use super::workers::WorkerReport;
 use crate::caller::Caller;
 use crate::membership::View;
 use crate::metrics::{Backlog, JobTrouble, QueueBacklog};
@@ -54,6 +55,7 @@ pub(super) struct SiloReport {
     pub(super) messages: BTreeMap<String, Backlog>,
     pub(super) queues: Vec<QueueBacklog>,
     pub(super) jobs: Vec<JobTrouble>,
+    pub(super) worker: Option<WorkerReport>,
 }
 
 /// The requests of a silo since its start.
@@ -202,6 +204,7 @@ impl SiloReport {
             messages: handlers().flat_map(|(_, entry)| entry.handler.backlogs()).collect(),
             queues: handlers().flat_map(|(_, entry)| entry.handler.queue_backlogs()).collect(),
             jobs: job_troubles(router),
+            worker: WorkerReport::of(caller),
         }
     }
 }

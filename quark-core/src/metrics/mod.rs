@@ -8,6 +8,7 @@ mod durations;
 mod histogram;
 mod job_trouble;
 mod prometheus;
+mod worker_load;
 
 #[doc(hidden)]
 pub use self::backlog::{Backlog, QueueBacklog};
@@ -17,6 +18,8 @@ pub use self::histogram::{BOUNDS, Histogram};
 #[doc(hidden)]
 pub use self::job_trouble::{JobCause, JobTrouble};
 pub use self::prometheus::{CONTENT_TYPE, to_text};
+#[doc(hidden)]
+pub use self::worker_load::{RunningTask, WorkerLoad};
 
 /// The description of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

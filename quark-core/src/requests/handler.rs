@@ -6,7 +6,7 @@ use std::pin::Pin;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use crate::metrics::{Backlog, JobTrouble, MetricSet, QueueBacklog};
+use crate::metrics::{Backlog, JobTrouble, MetricSet, QueueBacklog, WorkerLoad};
 use crate::requests::request::Request;
 use crate::types::envelope::Text;
 
@@ -56,6 +56,12 @@ pub trait Handler: Send + Sync + 'static {
     #[doc(hidden)]
     fn job_troubles(&self) -> Vec<JobTrouble> {
         Vec::new()
+    }
+
+    /// For a task: returns the slots that it shares with the others, and its own running jobs. Not a stable interface.
+    #[doc(hidden)]
+    fn worker_load(&self) -> Option<WorkerLoad> {
+        None
     }
 
     /// Returns false for a method that the handler is known not to have. Not a stable interface.

@@ -27,6 +27,8 @@ struct Conditions {
     id_prefix: String,
     is_whole_id: bool,
     method: String,
+    queue: String,
+    task_queues: BTreeMap<String, String>,
     statuses: Vec<String>,
     only_problems: bool,
     times: (i64, i64),
@@ -82,6 +84,8 @@ impl Admin {
             id_prefix: conditions.id_prefix,
             is_whole_id: conditions.is_whole_id,
             method: conditions.method,
+            queue: conditions.queue,
+            task_queues: conditions.task_queues,
             only_problems: conditions.only_problems,
             error: conditions.error,
             cause: conditions.cause,
@@ -89,6 +93,29 @@ impl Admin {
             must_be_complete: conditions.must_be_complete,
         };
         Ok(Selection(Arc::new(self.0.select(filter).into())))
+    }
+
+    /// Returns JSON.
+    fn ready(&self, py: Python<'_>) -> PyResult<String> {
+        self.run(py, |admin| async move { Ok(json(&admin.ready().await?)) })
+    }
+
+    fn task_queues(&self, py: Python<'_>) -> PyResult<BTreeMap<String, String>> {
+        self.run(py, |admin| async move { admin.task_queues().await })
+    }
+
+    /// Returns the encoding and the arguments of each job; they are empty for one that is gone.
+    fn arguments<'py>(
+        &self,
+        py: Python<'py>,
+        jobs: Vec<String>,
+    ) -> PyResult<Vec<(String, Bound<'py, PyBytes>)>> {
+        let jobs = jobs.into_iter().map(|id| id.parse()).collect::<Result<Vec<JobId>>>().or_raise(py)?;
+        let found = self.run(py, |admin| async move { admin.arguments(&jobs).await })?.into_iter();
+        Ok(found
+            .map(Option::unwrap_or_default)
+            .map(|(encoding, data)| (encoding, PyBytes::new(py, &data)))
+            .collect())
     }
 
     /// Returns for each job why it was skipped, or None.

@@ -1,15 +1,16 @@
 //! `quark._quark.Catalog`: the jobs and messages of a store, for the command `quark web`.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict};
 use quark_actors::catalog::{self, Actors, JobSearch, Totals};
-use quark_actors::jobs::{JobId, JobInfo, StepInfo};
+use quark_actors::jobs::{JobId, StepInfo};
 use quark_actors::storage::ActorKey;
 use quark_actors::storage::queues::{Queue, QueueSummary};
 
+use crate::actors::jobs::job_row;
 use crate::base::errors::OrRaise as _;
 use crate::commands::messages_command::{Row, row};
 use crate::commands::state_command::Store;
@@ -22,6 +23,7 @@ type QueueKey = (i64, String, String, String);
 /// A time in Unix milliseconds, and the id of the job's message.
 type JobKey = (i64, String);
 type Counts = BTreeMap<&'static str, u64>;
+type FoundJobs = (Vec<Py<PyAny>>, Counts, bool, Option<JobKey>);
 
 fn to_actors((actor_type, id, is_whole): ActorsRow) -> Actors {
     Actors { actor_type, id, is_whole }
@@ -85,7 +87,14 @@ impl Catalog {
         Ok(totals.into_iter().map(|(actor_type, totals)| (actor_type, counts(&totals))).collect())
     }
 
-    /// Returns jobs as JSON, the counts, whether those are too low, and the `before` of the next page. `status` may also be empty, or `problem`.
+    /// Returns JSON.
+    fn chart(&self, py: Python<'_>, seconds: u64) -> PyResult<String> {
+        let catalog = self.0.clone();
+        let chart = Store::run(py, async move { catalog.chart(Duration::from_secs(seconds)).await })?;
+        Ok(serde_json::to_string(&chart).unwrap_or_default())
+    }
+
+    /// Returns the rows of jobs, the counts, whether those are too low, and the `before` of the next page. `status` may also be empty, or `problem`.
     fn jobs(
         &self,
         py: Python<'_>,
@@ -94,7 +103,7 @@ impl Catalog {
         times: (i64, i64),
         before: Option<JobKey>,
         most: usize,
-    ) -> PyResult<(Vec<String>, Counts, bool, Option<JobKey>)> {
+    ) -> PyResult<FoundJobs> {
         let only_problems = status == "problem";
         let search = JobSearch {
             actors: to_actors(actors),
@@ -109,11 +118,12 @@ impl Catalog {
         let catalog = self.0.clone();
         let found = Store::run(py, async move { catalog.find_jobs(&search, most).await })?;
         let next = found.next.map(|(time, id)| (time, id.to_string()));
-        Ok((found.jobs.iter().map(JobInfo::to_json).collect(), counts(&found.totals), found.is_partial, next))
+        let jobs = found.jobs.into_iter().map(|job| job_row(py, job)).collect::<PyResult<_>>()?;
+        Ok((jobs, counts(&found.totals), found.is_partial, next))
     }
 
-    /// Returns the job as JSON, and further fields. Values are pairs of an encoding and bytes.
-    fn story<'py>(&self, py: Python<'py>, id: &str) -> PyResult<(String, Bound<'py, PyDict>)> {
+    /// Returns the row of the job, and further fields. Values are pairs of an encoding and bytes.
+    fn story<'py>(&self, py: Python<'py>, id: &str) -> PyResult<(Py<PyAny>, Bound<'py, PyDict>)> {
         let (catalog, id) = (self.0.clone(), id.parse::<JobId>().or_raise(py)?);
         let (story, fields) = (Store::run(py, async move { catalog.story(id).await })?, PyDict::new(py));
         let steps = story.steps.into_iter().map(|step| step_fields(py, step));
@@ -127,7 +137,7 @@ impl Catalog {
         fields.set_item("is_undo", story.is_undo)?;
         fields.set_item("priority", story.priority)?;
         fields.set_item("delayed_until", story.delayed_until.map(|time| millis(time) as f64 / 1e3))?;
-        Ok((story.job.to_json(), fields))
+        Ok((job_row(py, story.job)?, fields))
     }
 
     /// Returns the queues that have waited longest, with their lengths.

@@ -67,6 +67,9 @@ pub(crate) struct JobRecord {
     /// The body has its arguments, as was asked for.
     #[prost(bool, tag = "41")]
     pub(crate) has_arguments: bool,
+    /// The one that its start has named, or empty. The body of a listed job lacks it.
+    #[prost(string, tag = "42")]
+    pub(crate) queue: String,
 }
 
 impl JobRecord {
@@ -93,6 +96,7 @@ impl JobRecord {
             unread_signals: progress.unread_signals.clone(),
             progress: progress.reported.as_ref().and_then(|reported| reported.progress().cloned()),
             has_arguments: false,
+            queue: row.start.queue.to_string(),
             pause: progress
                 .retry_at
                 .map(|until| Pause { until, failure: progress.history.last_failure().to_owned() })

@@ -66,17 +66,16 @@ pub(crate) fn shown(name: &str) -> &str {
     name.strip_prefix(PREFIX).unwrap_or(name)
 }
 
-/// Returns the change that notes the beginning of a run, if the reminder is a declared one.
+/// Returns the change that notes the beginning of a run, if the reminder repeats.
 pub(crate) fn note_of_run(name: &str, now: SystemTime, next: Option<SystemTime>) -> Option<RowChange> {
-    let next = next.filter(|_| name.starts_with(PREFIX))?;
+    let next = next?;
     let body = to_millis(now).to_string().into();
     Some(RowChange::Key(StoredKey { name: run_key(name), until: next + RUN_LIFETIME, body }))
 }
 
-/// Reads that.
+/// Returns when the last run of a reminder has begun, if that was noted.
 pub(crate) async fn last_run(link: &StoreLink, actor: &ActorKey, name: &str) -> Result<Option<SystemTime>> {
-    let key =
-        if name.starts_with(PREFIX) { link.load_key(actor.clone(), run_key(name)).await? } else { None };
+    let key = link.load_key(actor.clone(), run_key(name)).await?;
     Ok(key.and_then(|key| String::from_utf8_lossy(&key.body).parse().ok()).map(from_millis))
 }
 

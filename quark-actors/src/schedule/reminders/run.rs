@@ -113,7 +113,8 @@ impl ReminderRun {
         if std::mem::replace(&mut reminder.crashes, crashes) != crashes && !amend(reminder.clone()).await? {
             return Ok(None);
         }
-        if let Some(link) = context.link().ok().filter(|link| link.has_queues())
+        // The note costs a commit, which would double those of a million actors that each have an interval.
+        if let Some(link) = context.link().ok().filter(|link| link.has_queues() && cron.is_some())
             && let Some(note) = declared_crons::note_of_run(&name, now, next)
         {
             drop(link.commit_rows(actor.clone(), vec![note].into()).await);

@@ -26,6 +26,7 @@ mod row;
 mod status;
 mod tables;
 
+use std::ops::Range;
 use std::time::SystemTime;
 
 use quark_core::{BoxFuture, Result};
@@ -45,6 +46,12 @@ pub use self::status::JobStatus;
 pub(super) use self::tables::{Effect, JobTables};
 use super::ActorKey;
 use super::queues::MessageId;
+
+/// In milliseconds.
+pub(crate) const MINUTE: i64 = 60_000;
+
+/// The beginning of each minute in Unix milliseconds, and a number of jobs. A minute may come several times.
+pub type MinuteCounts = Vec<(i64, u64)>;
 
 /// The part of a store that keeps jobs.
 pub trait JobStore: Send + Sync {
@@ -87,6 +94,16 @@ pub trait JobStore: Send + Sync {
     /// Counts the tasks that [wait for a worker](JobRow::waits_for_worker), and are due by `now`. A name and queue may have several
     /// counts.
     fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>>;
+
+    /// Counts the jobs with a status whose [times](JobRow::since) are within these Unix milliseconds. Returns `None` if the store could
+    /// do no better than to [list](JobQuery::Newest) them.
+    fn count_by_minute(
+        &self,
+        _status: JobStatus,
+        _times: Range<i64>,
+    ) -> BoxFuture<'static, Result<Option<MinuteCounts>>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
 
     /// Returns how far the store is with the jobs of earlier releases. It changes nothing.
     fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {

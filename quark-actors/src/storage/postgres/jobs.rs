@@ -1,6 +1,7 @@
 //! The reads of jobs and their entries.
 
 use std::cell::Cell;
+use std::ops::Range;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -12,7 +13,8 @@ use super::rows::{in_any_format, select};
 use super::{Inner, PostgresStore, rows, signed};
 use crate::storage::jobs::{
     Conversion, EntryKey, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart,
-    JobState, JobStatus, JobStore, ReadyCount, ReadyQuery, StoredEntry, WholeJob, end_of_prefix,
+    JobState, JobStatus, JobStore, MinuteCounts, ReadyCount, ReadyQuery, StoredEntry, WholeJob,
+    end_of_prefix,
 };
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{ActorKey, from_millis, to_millis};
@@ -34,6 +36,14 @@ const COUNT_READY: &str = in_any_format!(
         WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL)
     ) ready GROUP BY type, queue"
 );
+/// The index has the time behind the type, so this goes from type to type.
+const COUNT_BY_MINUTE: &str = "WITH RECURSIVE types (name) AS (
+        (SELECT type FROM quark.job WHERE status <> '' AND status = $2 AND cluster = $1 ORDER BY type LIMIT 1)
+        UNION ALL SELECT (SELECT type FROM quark.job WHERE status <> '' AND status = $2 AND cluster = $1 AND type > name ORDER BY type LIMIT 1)
+        FROM types WHERE name IS NOT NULL)
+    SELECT minute, count FROM types, LATERAL (SELECT coalesce(ended, sent) / 60000 * 60000 AS minute, count(*) FROM quark.job
+        WHERE status <> '' AND status = $2 AND cluster = $1 AND type = name AND coalesce(ended, sent) >= $3 AND coalesce(ended, sent) < $4
+        GROUP BY 1) counts";
 const CONVERSION: &str = r"SELECT format >= 10, EXISTS (SELECT FROM quark.queue WHERE cluster = $1 AND (
         name = 'jobs' OR name = 'events' AND type <> 'quark.limit' OR (name LIKE 'journal-%' OR name LIKE 'ended-%') AND name NOT LIKE '%/%'))
     FROM quark.format WHERE part = 'store'";
@@ -107,6 +117,18 @@ impl JobStore for PostgresStore {
         self.run(move |store| async move {
             let rows = store.read(COUNT_READY, &[&to_millis(now)]).await?;
             rows.iter().map(|row| Columns::of(row).ready_count()).collect()
+        })
+    }
+
+    fn count_by_minute(
+        &self,
+        status: JobStatus,
+        times: Range<i64>,
+    ) -> BoxFuture<'static, Result<Option<MinuteCounts>>> {
+        self.run(move |store| async move {
+            let rows = store.read(COUNT_BY_MINUTE, &[&status.as_str(), &times.start, &times.end]).await?;
+            let count = |row: Columns<'_>| Ok((row.get("minute")?, row.number("count")?));
+            rows.iter().map(Columns::of).map(count).collect::<Result<_>>().map(Some)
         })
     }
 

@@ -2,6 +2,7 @@
 //! all jobs of an actor.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use rusqlite::{CachedStatement, Connection, OptionalExtension as _, Params, Resu
 
 use crate::storage::jobs::{
     Demand, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart, JobState, JobStatus,
-    JobTables, Lane, NewJob, ReadyCount, ReadyQuery, RoutedIndex, Stage, StoredEntry, WholeJob,
+    JobTables, Lane, MinuteCounts, NewJob, ReadyCount, ReadyQuery, RoutedIndex, Stage, StoredEntry, WholeJob,
     end_of_prefix, ready_tasks,
 };
 use crate::storage::queues::{MessageId, Queue};
@@ -96,6 +97,8 @@ const COUNT_ROUTED: &str =
     FROM job INDEXED BY job_routed WHERE cluster = ?1 AND routed_ms <= ?2 GROUP BY type, queue";
 const COUNT_PROBLEMS: &str =
     "SELECT count(*) FROM job INDEXED BY job_problem WHERE cluster = ?1 AND type = ?2 AND is_problem";
+const COUNT_BY_MINUTE: &str = "SELECT since_ms / 60000 * 60000, count(*) FROM job INDEXED BY job_status
+    WHERE cluster = ?1 AND type = ?2 AND status = ?3 AND since_ms >= ?4 AND since_ms < ?5 GROUP BY 1";
 const HAS_UNDOS: &str = "SELECT 1 FROM job INDEXED BY job_order
     WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND stage IN ('delayed', 'ordered') AND has_undos";
 const LAST_NUMBER: &str = "SELECT max((
@@ -221,6 +224,17 @@ impl<'a> Jobs<'a> {
             found.push((unsigned(row, 0)?, entry));
         }
         Ok(found)
+    }
+
+    pub(super) fn count_by_minute(&self, status: JobStatus, times: &Range<i64>) -> Result<MinuteCounts> {
+        let (mut statement, mut counts) = (self.connection.prepare_cached(COUNT_BY_MINUTE)?, Vec::new());
+        for actor_type in self.types()? {
+            let values = params![self.cluster, &*actor_type, status.as_str(), times.start, times.end];
+            for count in statement.query_map(values, |row| Ok((row.get(0)?, unsigned(row, 1)?)))? {
+                counts.push(count?);
+            }
+        }
+        Ok(counts)
     }
 
     pub(super) fn count(&self, with_ended: bool) -> Result<Vec<JobCount>> {

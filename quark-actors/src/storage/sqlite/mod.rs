@@ -15,6 +15,7 @@ mod states;
 mod sweep;
 pub(super) mod threads;
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -31,7 +32,8 @@ use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, StoredEntry, WholeJob,
+    Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, MinuteCounts, ReadyCount,
+    StoredEntry, WholeJob,
 };
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -190,6 +192,16 @@ impl JobStore for SqliteStore {
 
     fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {
         self.query_table("job", move |connection, cluster| Jobs::new(connection, cluster).count_ready(now))
+    }
+
+    fn count_by_minute(
+        &self,
+        status: JobStatus,
+        times: Range<i64>,
+    ) -> BoxFuture<'static, Result<Option<MinuteCounts>>> {
+        self.query_table("job", move |connection, cluster| {
+            Jobs::new(connection, cluster).count_by_minute(status, &times).map(Some)
+        })
     }
 
     fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {

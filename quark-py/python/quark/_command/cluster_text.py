@@ -1,9 +1,12 @@
 """The state of a cluster as text, for ``quark status`` and ``quark top``."""
 
 import time
-from typing import Any, Dict, List, Sequence
+from typing import TYPE_CHECKING, Any, Dict, List, Sequence
 
 from . import output
+
+if TYPE_CHECKING:
+    from ..admin import Queue, Worker
 
 #: The core's cluster report; ``quark-core/src/inspection/cluster_report.rs`` describes it.
 Report = Dict[str, Any]
@@ -25,6 +28,25 @@ def tasks(report: Report, names: Sequence[str], most: int) -> List[str]:
     cells = [[output.printable(name), *(f"{count:,}" for count in counts)] for name, *counts in rows[:most]]
     lines = output.table([["task", "workers", "running", "unfinished", "failed"], *cells], names=(0,)) if rows else []
     return lines + [f"and {len(rows) - most} other tasks"] * (len(rows) > most)
+
+
+def queues(found: "Sequence[Queue]", most: int) -> List[str]:
+    """Returns a table of at most ``most`` queues. Those with the most ready jobs come first."""
+    rows = [["queue", "ready", "oldest", "busy", "free", "workers"]]
+    for name, ready, waited, busy, free, own in sorted(found, key=lambda queue: -queue.ready)[:most]:
+        oldest = "-" if waited is None else duration(waited)
+        rows.append([output.printable(name), f"{ready:,}", oldest, *(f"{count:,}" for count in (busy, free, len(own)))])
+    return (output.table(rows, names=(0,)) if found else []) + [f"and {len(found) - most} other queues"] * (len(found) > most)
+
+
+def workers(found: "Sequence[Worker]", most: int) -> List[str]:
+    """Returns a table of at most ``most`` workers, each with the job that has run longest."""
+    rows = [["worker", "queues", "pool", "release", "busy", "longest job"]]
+    for one in found[:most]:
+        longest = f"{one.jobs[0].task}, {duration(one.jobs[0].seconds)}" if one.jobs else "-"
+        taken, busy = "all" if one.takes_all else ", ".join(one.queues), "-" if one.slots is None else f"{one.busy} of {one.slots}"
+        rows.append([output.printable(cell) for cell in (one.id, taken, one.pool or "-", one.release or "older", busy, longest)])
+    return (output.table(rows, names=(0, 1, 5)) if found else []) + [f"and {len(found) - most} other workers"] * (len(found) > most)
 
 
 def silos(report: Report, with_rates: bool) -> List[str]:

@@ -16,7 +16,7 @@ from ..admin._selection import carry_out
 from . import output
 from .options import Options, duration
 
-FILTERS = ("id", "method", "status", "since", "until", "error", "cause", "argument")
+FILTERS = ("id", "method", "queue", "status", "since", "until", "error", "cause", "argument")
 DONE = {"retry": "retried", "run-again": "run again", "cancel": "cancelled", "dismiss": "dismissed"}
 #: The seconds between two reports of progress.
 _REPORTS = 2.0
@@ -43,6 +43,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     add_filter = functools.partial(group.add_argument, action=_Once)
     add_filter("--id", metavar="ID", help="the id of an actor or a task")
     add_filter("--method", metavar="NAME", type=trimmed, help="the job's method")
+    add_filter("--queue", metavar="NAME", type=trimmed, help="the queue of a task's job")
     # Released programs may rely on its last value.
     group.add_argument("--status", metavar="STATUS", type=trimmed, choices=STATUSES, help=", ".join(STATUSES))
     add_filter(
@@ -55,7 +56,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     add_filter("--error", metavar="TEXT", help="a part of the error")
     add_filter("--cause", metavar="TEXT", help="a whole cause, as `causes` prints it")
     add_filter("--argument", metavar="VALUE", help="a string or a number among the arguments")
-    group.add_argument("--all", action="store_true", help="act on all jobs, without a type or a filter")
+    group.add_argument("--all", action="store_true", help="act on all jobs, without a type or a filter; list all")
     sub.add_argument("--rate", metavar="N", type=_rate, help="act on at most this many jobs a second")
     sub.add_argument("--yes", action="store_true", help="do not ask before acting on what a filter finds")
 

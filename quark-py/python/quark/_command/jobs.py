@@ -1,8 +1,8 @@
 """The command ``quark jobs``."""
 
 import argparse
+import json
 import sys
-from collections.abc import Iterable
 from datetime import datetime, timezone
 from typing import Any
 
@@ -11,14 +11,13 @@ from .._workflows.jobs import JobInfo, StepInfo, job_info, step_infos
 from ..admin import Admin, _is_job
 from ..admin._selection import ACTIONS as BULK
 from ..admin._selection import announce
-from . import arguments, job_filters, output, stores
+from . import arguments, job_filters, job_list, output, stores
+from .job_rows import time_taken
 from .options import Options, add_cluster
 from .output import time_text
 
 #: The characters of the arguments and of the result that `show` prints without `--json`.
 _LONGEST_VALUE = 500
-#: Those of an error in a list.
-_LONGEST_ERROR = 300
 
 HELP = "find jobs, and retry, cancel or pause one or many"
 DESCRIPTION = """\
@@ -26,7 +25,7 @@ Reads and changes the jobs that silos with storage= keep, also while they run.
 
   quark jobs list [TYPE]      those that have not ended, and those that are retained
   quark jobs causes [TYPE]    the failures by their causes, with counts
-  quark jobs show JOB         one job, with its steps and waits
+  quark jobs show JOB         one job, with its traceback, steps and waits
   quark jobs check MODULES    before a deploy: what the suspended jobs would do with this code; changes nothing
 
   quark jobs retry JOBS       resumes them at the steps that have failed; one JOB that waits looks again
@@ -48,7 +47,8 @@ ACTIONS = ("list", "causes", "show", *BULK, "pause", "resume", "paused", "wake",
 #: The actions that each flag is for.
 _FLAGS = {
     **dict.fromkeys(job_filters.FILTERS, ("list", "causes", *BULK)),
-    **dict.fromkeys(("all", "rate", "yes"), tuple(BULK)),
+    **dict.fromkeys(("rate", "yes"), tuple(BULK)),
+    "all": ("list", *BULK),
     "json": ("list", "causes", "show"),
     "force": ("retry", "run-again", "cancel", "pause"),
 }
@@ -90,7 +90,7 @@ def run(options: Options) -> int:
     if options.action in BULK:
         return _act(options, store, admin, words)
     if options.action == "list":
-        _list(options, store, admin)
+        _warn_if_none(options, admin, job_list.print_jobs(options, store, admin))
     elif options.action == "causes":
         _causes(options, admin)
     elif options.action == "show":
@@ -175,19 +175,6 @@ def cancel(options: Options, store: _quark.Store, id: str, is_forced: bool) -> N
     job.cancel(None)
 
 
-def _list(options: Options, store: _quark.Store, admin: Admin) -> None:
-    found: Iterable[JobInfo] = job_filters.selection(options, admin)
-    if not job_filters.has_filters(options):  # This keeps the jobs of an actor together.
-        pages = store.jobs().list(options.subject or "", None)
-        found = (job_info(row) for page in iter(lambda: pages.next(None), []) for row in page)
-    if options.json:
-        count = output.print_json(job._asdict() for job in found)
-    else:
-        headings = ("JOB", "METHOD", "STATUS", "SENT", "ENDED", "ERROR")
-        count = output.print_table(headings, map(_job_row, found), (1, 5))
-    _warn_if_none(options, admin, count)
-
-
 def _causes(options: Options, admin: Admin) -> None:
     causes = job_filters.selection(options, admin).causes()
     if options.json:
@@ -211,11 +198,17 @@ def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: dict[
     values = {name: output.value_text(story[name][0], story[name][1], longest) for name in ("arguments", "result")}
     due = story["delayed_until"] and datetime.fromtimestamp(story["delayed_until"], timezone.utc)
     terms = {name: value for name, value in (("priority", story["priority"]), ("due", due)) if value}
-    further = {"progress": job.progress, "traceback": story["traceback"]}
+    values["progress"] = output.value_text("json", (job._progress or "").encode(), longest)
+    further = {"queue": job.queue, "context": job.context, "traceback": story["traceback"]}
     if options.json:
-        output.print_json([{**job._asdict(), **terms, **values, **further, "steps": [step._asdict() for step in steps]}])
+        output.print_json(
+            [{**job._asdict(), **terms, **values, **further, "steps": [step._asdict() for step in steps]}]
+        )
         return
     facts = {**job._asdict(), **terms, "doubts": ", ".join(job.doubts), **values}
+    facts.update(queue=job.queue, context=json.dumps(job.context, ensure_ascii=False) if job.context else "")
+    if story["is_problem"] and story["obstacle"]:
+        facts["no retry"] = "the job " + story["obstacle"].rpartition('": ')[2]
     facts["unread_signals"] = ", ".join(job.unread_signals)
     facts["arguments"] = "" if values["arguments"] == "[]" else values["arguments"]
     for name, value in facts.items():
@@ -225,23 +218,11 @@ def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: dict[
         print(f"\n{output.printable_lines(story['traceback'].rstrip())}")
     if steps:
         print()
-        headings = ("STEP", "STATUS", "BEGAN", "ENDED", "DUE", "FAILURES", "CHILD OR ERROR")
-        output.print_table(headings, map(_step_row, steps), (0, 6))
+        headings = ("STEP", "STATUS", "BEGAN", "ENDED", "DUE", "TOOK", "FAILURES", "CHILD OR ERROR")
+        output.print_table(headings, map(_step_row, steps), (0, 7))
 
 
 def _step_row(step: StepInfo) -> tuple[str, ...]:
     times = map(time_text, (step.began, step.ended, step.due))
-    return step.name, step.status, *times, str(step.attempts), step.error or step.child or ""
-
-
-def _job_row(job: JobInfo) -> tuple[str, ...]:
-    remarks = [
-        job.is_paused and "paused",
-        job.waits_for and f"waits for {job.waits_for}",
-        job.run_again_as and "was run again",
-        job.doubts and f"unknown outcome: {', '.join(job.doubts)}",
-        job.unread_signals and f"unread signals: {', '.join(job.unread_signals)}",
-        job.error and (job.error if len(job.error) <= _LONGEST_ERROR else f"{job.error[:_LONGEST_ERROR]} …"),
-    ]
-    remark = "; ".join(str(one) for one in remarks if one)
-    return job.id, job.method, job.status, time_text(job.sent), time_text(job.ended), remark
+    took = time_taken(None if step.ended is None else (step.ended - step.began).total_seconds())
+    return step.name, step.status, *times, took, str(step.attempts), step.error or step.child or ""

@@ -23,7 +23,7 @@ def adopt_local_store(options: Options) -> bool:
 
 def problems(options: Options) -> list[dict[str, Any]]:
     """Returns them as a report on a cluster has them."""
-    options.storage = _storage(options)
+    options.storage = storage(options)
     if options.storage is None:
         return []
     try:
@@ -35,14 +35,16 @@ def problems(options: Options) -> list[dict[str, Any]]:
         return []
     waiting = {name: sum(counts.get(status, 0) for status in _OPEN) for name, counts in totals.items()}
     texts = [_text(name, count) for name, count in waiting.items() if count]
-    return [{"silo": None, "actor": None, "is_unhealthy": False, "text": text} for text in texts]
+    return [{"silo": None, "actor": None, "is_unhealthy": False, "kind": "noworker", "text": text} for text in texts]
 
 
-def _storage(options: Options) -> Optional[str]:
+def storage(options: Options) -> Optional[str]:
     """A database that is the membership is usually the store too."""
     is_database = environment.is_server(options.membership) and not str(options.membership).startswith("gossip:")
     given = getattr(options, "storage", None) or configuration.value("storage")
-    return given or (options.membership if is_database else None)
+    runs = local_cluster.runs()
+    of_folder = runs[0].storage if runs and options.membership == local_cluster.membership(runs) else None
+    return given or (options.membership if is_database else of_folder or None)
 
 
 def _text(name: str, count: int) -> str:

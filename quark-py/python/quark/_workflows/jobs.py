@@ -91,6 +91,8 @@ class JobInfo(_JobFields):
     """A job at one moment. Times are those of the store. Its properties are no part of the tuple, or of a pickle."""
 
     _progress: Optional[str] = None
+    _queue: Optional[str] = None
+    _context: Optional[dict[str, str]] = None
     #: The encoding, and the bytes.
     _arguments: Optional[tuple[str, bytes]] = None
 
@@ -98,6 +100,16 @@ class JobInfo(_JobFields):
     def progress(self) -> Any:
         """What it has last passed to :meth:`CurrentJob.report`, as plain data; None if it has reported nothing."""
         return progress.decoded(self._progress)
+
+    @property
+    def queue(self) -> Optional[str]:
+        """The queue that its start has named; None if it is in that of its task."""
+        return self._queue
+
+    @property
+    def context(self) -> dict[str, str]:
+        """The ``context`` of its start, with what it has inherited. Lists leave it out."""
+        return dict(self._context or {})
 
     @property
     def arguments(self) -> Optional[Arguments]:
@@ -144,7 +156,7 @@ def _times(seconds: Any) -> Any:
 def job_info(row: Any) -> JobInfo:
     waits_for, retry_at, *of_operators = row[10]
     info = JobInfo._make([*row[:3], *_times(row[3:6]), *row[6:10], waits_for, *_times([retry_at]), *of_operators])
-    [info._progress] = row[11]
+    info._progress, info._queue = row[11]
     return info
 
 

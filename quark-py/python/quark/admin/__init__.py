@@ -19,9 +19,11 @@ from .._runtime.process import has_running_loop
 from .._silo import stores
 from .._values.messages import shortened
 from .._workflows.jobs import JobInfo, NamesJob, job_id_of, job_info
+from ._cluster import report_of
 from ._filter import Filter, Time, times_of
 from ._records import Cause, CheckReport, Forgotten, JobGroup, LimitUsage, Paused, Progress, Schedule, Skipped, time_of
 from ._selection import JobSelection
+from ._workers import Queue, RunningJob, Worker, queues_of, workers_of
 
 __all__ = [
     "Admin",
@@ -33,8 +35,11 @@ __all__ = [
     "LimitUsage",
     "Paused",
     "Progress",
+    "Queue",
+    "RunningJob",
     "Schedule",
     "Skipped",
+    "Worker",
 ]
 
 #: The most schedules or limits in an answer.
@@ -44,8 +49,8 @@ _LOOK = 0.25
 
 
 class Admin:
-    """The jobs, schedules and limits of a cluster: ``Admin("postgresql://…")``, or without a URL those of the store in
-    which tasks would be started.
+    """The jobs, queues, workers, schedules and limits of a cluster: ``Admin("postgresql://…")``, or without a URL those
+    of the store in which tasks would be started.
 
     A ``kind`` is a class of actors, a task, or the name of one. A ``job`` is a handle, a :class:`quark.JobInfo` or an
     id.
@@ -58,7 +63,7 @@ class Admin:
         scheme, _, path = found[0].partition(":")
         if scheme == "sqlite" and path and not os.path.exists(path):
             raise InvalidArgumentError(f"storage={shortened(found[0])}: there is no such file")
-        self._cluster = cluster or found[1]
+        self._storage, self._cluster = found[0], cluster or found[1]
         self._native = _quark.Admin(found[0], self._cluster)
 
     def jobs(
@@ -73,6 +78,7 @@ class Admin:
         error: Optional[str] = None,
         cause: Optional[str] = None,
         argument: Union[str, int, None] = None,
+        queue: Optional[str] = None,
         everything: bool = False,
     ) -> JobSelection:
         """Selects the jobs that fit all conditions.
@@ -80,10 +86,10 @@ class Admin:
         ``id`` is that of an actor or a task. ``status`` may also be ``open``, or ``problem`` for a job that has failed
         or left an undo in doubt, or a task that has timed out, unless it is dismissed. The times are those of a job's
         end, or else of its start; a ``timedelta`` counts back from now. ``error`` is a part of the error, ``cause`` the
-        text of a :class:`Cause`, and ``argument`` a string or a number anywhere among the arguments. An action without
-        any condition needs ``everything``.
+        text of a :class:`Cause`, and ``argument`` a string or a number anywhere among the arguments. ``queue`` is the
+        one that a start has named, or else that of its task. An action without any condition needs ``everything``.
         """
-        texts = {"method": method, "status": status, "error": error, "cause": cause}
+        texts = {"method": method, "status": status, "error": error, "cause": cause, "queue": queue}
         for name, value in {**texts, "id": id, "argument": argument}.items():
             if value == "":
                 raise InvalidArgumentError(f"{name}='': must not be empty")
@@ -99,8 +105,22 @@ class Admin:
             error=error or "",
             cause=cause or "",
             argument="" if argument is None else str(argument),
+            queue=queue or "",
+            task_queues=self._native.task_queues() if queue else {},
         )
         return JobSelection(self._native, conditions, everything or conditions != Filter())
+
+    def queues(self) -> list[Queue]:
+        """Returns the queues that have ready jobs or a worker, with their busy and free slots. See :meth:`workers`."""
+        return queues_of(self._native, report_of(self._storage, self._cluster))
+
+    def workers(self) -> list[Worker]:
+        """Asks the workers for their queues, slots and running jobs.
+
+        It finds them as ``quark status`` does: by ``QUARK_MEMBERSHIP``, or else through the store. Unless this process
+        runs a silo, each call joins the cluster as a client for a moment.
+        """
+        return workers_of(report_of(self._storage, self._cluster))
 
     def check_jobs(self, *, tasks: Iterable[Any] = (), actors: Iterable[Any] = ()) -> CheckReport:
         """Replays the suspended jobs against these tasks and actor classes, as ``quark jobs check`` does:

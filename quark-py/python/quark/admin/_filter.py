@@ -46,6 +46,9 @@ class Filter:
     error: str = ""
     cause: str = ""
     argument: str = ""
+    queue: str = ""
+    #: For that: the queues of the tasks.
+    task_queues: dict[str, str] = dataclasses.field(default_factory=dict[str, str])
     #: No job may be missed whose status changes meanwhile. That takes longer.
     must_be_complete: bool = False
     #: Returns the encoding and the arguments of a job as far as they may be searched.

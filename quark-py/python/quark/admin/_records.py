@@ -56,7 +56,7 @@ class Schedule(NamedTuple):
     name: str
     #: A cron expression with its zone, or an interval.
     every: str
-    #: When its last run has begun. Only ``@quark.cron`` keeps that.
+    #: When its last run has begun. A reminder with an interval keeps that only if it starts a job.
     last: Optional[datetime]
     next: datetime
     #: The id of its last job, while that has not ended.

@@ -64,6 +64,8 @@ class Service(NamedTuple):
                 options = await program.options(lifespans)
             given = {name: value for name, value in {"max_tasks": self.max_tasks, "drain": self.drain, "queues": self.queues or None}.items() if value is not None}
             options = {"start_timeout": self.start_timeout, **settings.resolve(options, lifespans), **given}
+            if of_pool is not None and not all(task._definition.method.is_async for task in options["tasks"]):
+                options["labels"] = {**(options.get("labels") or {}), "quark.pool": "process"}
             life = Life(options, manager)
             with contextlib.ExitStack() as pool:
                 if of_pool is not None:

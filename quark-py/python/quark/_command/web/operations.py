@@ -11,8 +11,9 @@ from ..._workflows.jobs import JobInfo
 from ...admin import Admin, JobSelection, Progress
 from ...admin._filter import Filter, Found
 from ...admin._selection import ACTIONS, carry_out, causes_among, check_rate
+from ..job_rows import rows_of
+from ..masks import Masks, type_of
 from ..options import UsageError
-from .masks import Masks, type_of
 from .queries import LAST_TIME, Answer, Query, log
 
 #: The thousands of jobs that a view reads at most. An action reads all.
@@ -38,7 +39,7 @@ def plain(value: Any) -> Any:
 
 def _described(query: Query) -> str:
     """Returns the filters for the log, without the value of an argument, which may be personal."""
-    names = ("type", "id", "method", "status", "error", "cause", "from", "to")
+    names = ("type", "id", "method", "queue", "status", "error", "cause", "from", "to")
     filters = [f"{name}={query[name]!r}" for name in names if query[name]] + ["an argument"] * bool(query["argument"])
     return f"with {', '.join(filters) or 'no filter'}"
 
@@ -133,7 +134,10 @@ class Operations:
 
         times = (query.number("from") or 0, query.number("to") or LAST_TIME)
         texts = query["error"], query["cause"], query["argument"]
-        return Filter(*query.actors(), query["method"], query["status"] or status, times, *texts, visible=visible)
+        queue = query["queue"], self._native.task_queues() if query["queue"] else {}
+        return Filter(
+            *query.actors(), query["method"], query["status"] or status, times, *texts, *queue, visible=visible
+        )
 
     def _read(self, conditions: Filter) -> tuple[list[Found], bool]:
         pages = conditions.pages(self._native)
@@ -145,7 +149,8 @@ class Operations:
         jobs = sorted((one.job for one in found), key=lambda job: job.ended or job.sent, reverse=True)
         first = query.number("skip") or 0
         following = first + _ROWS if first + _ROWS < len(jobs) else None
-        return {"jobs": plain(jobs[first:][:_ROWS]), "count": len(jobs), "is_partial": is_partial, "next": following}
+        rows = [plain(row.fields()) for row in rows_of(self._native, jobs[first:][:_ROWS])]
+        return {"jobs": rows, "count": len(jobs), "is_partial": is_partial, "next": following}
 
     def _causes(self, query: Query) -> Answer:
         found, is_partial = self._read(self._filter(query, "problem"))

@@ -25,7 +25,7 @@ class Query:
     def __getitem__(self, name: str) -> str:
         text = self._parameters.get(name, "")
         is_job = name in ("id", "subject") and _is_job(text.strip())
-        return trimmed(text) if is_job or name in ("type", "method", "status") else text
+        return trimmed(text) if is_job or name in ("type", "method", "queue", "status") else text
 
     def wrong(self, name: str, problem: str) -> UsageError:
         return UsageError(f"{name}={self[name][:200]!r}: {problem}", "quark web")

@@ -26,7 +26,7 @@ from .work import TooOld, Work
 _STORE = "/store/"
 _PROBES = ("/livez", "/readyz", "/metrics")
 #: The parts that it adds to the page, in their order.
-_PARTS = ("common", "jobs", "failures", "messages", "schedules", "overview")
+_PARTS = ("common", "jobs", "failures", "messages", "schedules", "chart", "overview")
 _OF_PROXIES = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")
 #: The headers of the server's own answers.
 _HEADERS = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff", "Content-Security-Policy": "default-src 'none'"}

@@ -6,13 +6,16 @@ from typing import Any, Callable, Dict, List, Optional, Tuple
 
 from ... import _quark
 from ..._values import secrets
+from ..._workflows.jobs import job_info
+from ...admin._workers import queues_of
 from ...blocking import Client
 from .. import jobs, stores
+from ..job_rows import JobRow, rows_of
+from ..masks import Masks, type_of
 from ..messages import MOST, Message, why_unchanged
 from ..options import Options
 from ..state_export import Record
-from .masks import Masks, type_of
-from .operations import Operations
+from .operations import Operations, plain
 from .queries import LAST_TIME, Answer, Query, log
 from .survey import Survey
 
@@ -20,6 +23,8 @@ from .survey import Survey
 PAGE = 50
 #: The number of steps on a page.
 STEPS = 200
+#: The seconds of a chart.
+_SPANS = {"": 3600, "hour": 3600, "day": 24 * 3600}
 
 
 class TooOld(Exception):
@@ -38,6 +43,8 @@ class Work:
         self.views: Dict[str, Callable[[Query], Answer]] = {
             **operations.views,
             "totals": self._totals,
+            "queues": self._queues,
+            "chart": self._chart,
             "jobs": self._jobs,
             "job": self._job,
             "messages": self._messages,
@@ -69,11 +76,20 @@ class Work:
     def _totals(self, query: Query) -> Answer:
         return {"survey": self._survey.look(), "types": self._catalog.totals(), "course": self._survey.course(query["type"])}
 
+    def _queues(self, query: Query) -> Answer:
+        return {"queues": plain(queues_of(self._admin._native, json.loads(self._client._native.look(None))))}
+
+    def _chart(self, query: Query) -> Answer:
+        if query["span"] not in _SPANS:
+            raise query.wrong("span", "must be hour or day")
+        return dict(json.loads(self._catalog.chart(_SPANS[query["span"]])))
+
     def _jobs(self, query: Query) -> Answer:
         times = (query.number("from") or 0, query.number("to") or LAST_TIME)
         before = query.key("before", Tuple[int, str])
-        found, counts, is_partial, last = self._catalog.jobs(query.actors(), query["status"], times, before, PAGE)
-        return {"jobs": [json.loads(job) for job in found], "counts": counts, "is_partial": is_partial, "next": last and json.dumps(last)}
+        found, counts, is_partial, last = self._catalog.jobs(query.actors(), query["status"], times, before, min(query.number("most") or PAGE, PAGE))
+        rows = [plain(row.fields()) for row in rows_of(self._admin._native, map(job_info, found))]
+        return {"jobs": rows, "counts": counts, "is_partial": is_partial, "next": last and json.dumps(last)}
 
     def _look(self, query: Query) -> Answer:
         """What is shown of a single id need not wait for the survey."""
@@ -84,12 +100,13 @@ class Work:
 
     def _job(self, query: Query) -> Answer:
         (job, story), first = self._catalog.story(query["id"]), query.number("step") or 0
-        info = json.loads(job)
-        masks, method = self._masks(type_of(info["id"])), info["method"]
+        info = job_info(job)
+        masks, method = self._masks(type_of(info.id)), info.method
         steps = [{**step, "result": masks.text(step["result"][0], step["result"][1], secrets.step(step["name"]))} for step in story["steps"][first : first + STEPS]]
         (encoding, arguments), (_, result) = story["arguments"], story["result"]
-        values = {"arguments": masks.arguments(encoding, arguments, method), "result": masks.text(encoding, result, secrets.result(method))}
-        return {**info, **story, **values, "steps": steps, "step_count": len(story["steps"]), "now": time.time()}
+        row = JobRow.of(info, masks, encoding, arguments)
+        values = {"result": masks.text(encoding, result, secrets.result(method)), "context": info.context}
+        return {**story, **plain(row.fields()), **values, "steps": steps, "step_count": len(story["steps"]), "now": time.time()}
 
     def _messages(self, query: Query) -> Answer:
         """Returns the fronts of the queues that have waited longest."""

@@ -6,9 +6,9 @@ from urllib.parse import unquote
 
 import msgspec
 
-from ..._values import secrets
-from ..._values.codecs import CODECS
-from .. import output
+from .._values import secrets
+from .._values.codecs import CODECS
+from . import output
 
 _JSON = CODECS["json"]
 _MASK = b'"**********"'

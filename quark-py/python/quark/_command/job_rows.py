@@ -1,0 +1,65 @@
+"""What a list says of a job beside its info, on the page and in ``quark jobs``."""
+
+import itertools
+from collections.abc import Iterable, Iterator
+from datetime import datetime, timezone
+from typing import Any, NamedTuple, Optional
+
+from .. import _quark
+from .._workflows.jobs import JobInfo
+from . import cluster_text
+from .masks import Masks, type_of
+
+#: The number of jobs whose arguments are in memory together.
+_BLOCK = 256
+
+
+class JobRow(NamedTuple):
+    job: JobInfo
+    #: JSON without its secrets, or Base64; empty if there are none. A long one is cut.
+    arguments: str
+    #: The same for its progress.
+    progress: str
+
+    @classmethod
+    def of(cls, job: JobInfo, masks: Masks, encoding: str, arguments: bytes) -> "JobRow":
+        shown = masks.arguments(encoding, arguments, job.method)
+        return cls(job, "" if shown == "[]" else shown, masks.text("json", (job._progress or "").encode()))
+
+    @property
+    def attempt(self) -> Optional[int]:
+        """The one that runs, or has run last."""
+        job = self.job
+        is_between_attempts = job.attempts > 0 and (job.status == "queued" or job.retry_at is not None)
+        return None if job.began is None else job.attempts + (not is_between_attempts)
+
+    @property
+    def duration(self) -> Optional[float]:
+        """The seconds from the beginning of its first attempt to its end, or to now."""
+        end, began = self.job.ended or datetime.now(timezone.utc), self.job.began
+        return None if began is None else max((end - began).total_seconds(), 0.0)
+
+    def fields(self) -> dict[str, Any]:
+        """Returns those of the info, and the further ones."""
+        further = {"attempt": self.attempt, "duration": self.duration, "queue": self.job.queue}
+        return {**self.job._asdict(), **further, "arguments": self.arguments, "progress": self.progress}
+
+
+def rows_of(store: _quark.Admin, jobs: Iterable[JobInfo]) -> Iterator[JobRow]:
+    """Reads the arguments of the jobs."""
+    remaining, secrets = iter(jobs), store.secrets()
+    while block := list(itertools.islice(remaining, _BLOCK)):
+        for job, (encoding, data) in zip(block, store.arguments([job.id for job in block])):
+            yield JobRow.of(job, Masks(secrets.get(type_of(job.id), ())), encoding, data)
+
+
+def time_taken(seconds: Optional[float]) -> str:
+    if seconds is None:
+        return "-"
+    return (
+        f"{1000 * seconds:.0f} ms"
+        if seconds < 1
+        else f"{seconds:.1f} s"
+        if seconds < 60
+        else cluster_text.duration(seconds)
+    )
