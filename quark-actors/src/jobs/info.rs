@@ -1,6 +1,6 @@
 //! What programs and tools are told about a job and its steps. Times are seconds since 1970, on the store's clock.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -57,6 +57,8 @@ pub struct JobInfo {
     pub progress: Option<String>,
     /// The queue that its start has named in place of that of its task.
     pub queue: Option<String>,
+    /// The context of its start, with what it has inherited. Lists leave it out.
+    pub context: BTreeMap<String, String>,
 }
 
 #[expect(clippy::ref_option, reason = "serde passes the field")]
@@ -95,6 +97,7 @@ impl JobInfo {
             has_timed_out: job.has_timed_out(),
             unread_signals: job.unread_signals.clone(),
             queue: Some(job.queue.clone()).filter(|queue| !queue.is_empty()),
+            context: job.body.context().clone(),
             progress: job.progress.as_ref().map(|json| String::from_utf8_lossy(json).into_owned()),
         }
     }

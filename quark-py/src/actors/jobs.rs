@@ -44,7 +44,7 @@ pub(crate) fn job_row(py: Python<'_>, job: JobInfo) -> PyResult<Py<PyAny>> {
         PyTuple::new(py, job.unread_signals)?,
     );
     let doubts = PyTuple::new(py, doubts)?;
-    let outside_of_tuple = (job.progress, job.queue);
+    let outside_of_tuple = (job.progress, job.queue, job.context);
     (
         id,
         method,

@@ -156,7 +156,7 @@ def _times(seconds: Any) -> Any:
 def job_info(row: Any) -> JobInfo:
     waits_for, retry_at, *of_operators = row[10]
     info = JobInfo._make([*row[:3], *_times(row[3:6]), *row[6:10], waits_for, *_times([retry_at]), *of_operators])
-    info._progress, info._queue = row[11]
+    info._progress, info._queue, info._context = row[11]
     return info
 
 
