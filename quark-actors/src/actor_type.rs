@@ -18,6 +18,7 @@ use crate::operation::{Operation, Purpose};
 use crate::options::Options;
 use crate::schedule::controls;
 use crate::schedule::handles::book;
+use crate::schedule::jobs::retention;
 use crate::schedule::messages::intake;
 use crate::schedule::reminders::declared_crons::{self, DECLARE, DECLARED};
 use crate::schedule::runs::holders;
@@ -94,6 +95,7 @@ impl<H: Host> ActorType<H> {
             TaskQueues::declare(&context, caller);
             worker::add(directory.runner().dispatcher(), caller);
             declared_crons::keep(&context, caller);
+            retention::declare(&context, caller);
         })
     }
 

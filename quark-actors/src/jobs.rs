@@ -51,6 +51,8 @@ use crate::schedule::handles::book::{Answer, Cursor, Question, Topic};
 #[doc(hidden)]
 pub use crate::schedule::handles::store_client::Request;
 use crate::schedule::messages::intake;
+#[doc(hidden)]
+pub use crate::schedule::reminders::task_schedules::TaskSchedule;
 use crate::schedule::{JobClient, StoreClient};
 pub use crate::step_failed::JobError;
 use crate::storage::{ActorKey, Store};
@@ -214,6 +216,25 @@ impl Jobs {
     #[doc(hidden)]
     pub async fn take_in_signals(&self, task: &str, id: &str) -> Result<()> {
         self.in_store_only()?.take_in_signals(&ActorKey::new(task, id)).await
+    }
+
+    /// Gives a task and an id a schedule, in place of the one that they have. Not a stable interface.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[doc(hidden)]
+    pub async fn schedule(&self, schedule: &TaskSchedule) -> Result<()> {
+        self.in_store_only()?.schedule(schedule).await
+    }
+
+    /// Removes the schedule of a task and an id, if there is one. Not a stable interface.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` for a name or an id that no task can have; those of the store.
+    #[doc(hidden)]
+    pub async fn unschedule(&self, task: &str, id: &str) -> Result<()> {
+        host::check_call(task, id, "")?;
+        self.in_store_only()?.unschedule(&ActorKey::new(task, id)).await
     }
 
     fn in_store_only(&self) -> Result<&StoreClient> {

@@ -357,7 +357,12 @@ impl StartKey {
 
     /// Returns the row for a job that has ended at this time.
     pub(crate) fn released(&self, now: SystemTime) -> StoredKey {
-        StoredKey { until: now + Duration::from_millis(self.kept_ms), ..self.held() }
+        StoredKey { until: now + self.kept(), ..self.held() }
+    }
+
+    /// Returns how long it holds after the job's end.
+    pub(crate) fn kept(&self) -> Duration {
+        Duration::from_millis(self.kept_ms)
     }
 }
 

@@ -129,6 +129,18 @@ impl Retry {
         self.give_up_after
     }
 
+    /// Returns the last error of work that is given up at a time limit. It says so if the policy names attempts, but not that limit.
+    pub(crate) fn cut_short(&self, error: Error, limit: Duration, failures: u32) -> Error {
+        let Some(attempts) = self.attempts.filter(|_| self.give_up_after.is_none()) else { return error };
+        let message = format!(
+            "{} (given up after {failures} of {attempts} attempts, because give_up_after={} s has passed; set a longer one in the retry policy)",
+            error.message(),
+            limit.as_secs_f64()
+        );
+        let named = Error::new(error.kind(), message).with_data(error.data().clone());
+        named.with_delivered(error.delivered()).with_reason(error.reason())
+    }
+
     /// Returns the pause that follows this many earlier ones. `chance`, from 0 to 1, shortens it.
     pub(crate) fn pause(&self, earlier: u32, chance: f64) -> Duration {
         let doubled = self.first_pause.saturating_mul(1 << earlier.min(31));

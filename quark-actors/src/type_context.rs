@@ -72,7 +72,12 @@ impl TypeContext {
 
     /// Returns a type with default settings and no silo, for a program that has only the store.
     pub(crate) fn stand_in(name: Text, link: StoreLink) -> Arc<Self> {
-        Self::with_link(name, Options::default(), OperationOptions::default(), usize::MAX, Some(link))
+        Self::stand_in_with(name, OperationOptions::default(), link)
+    }
+
+    /// The same with the settings that such a program knows.
+    pub(crate) fn stand_in_with(name: Text, operations: OperationOptions, link: StoreLink) -> Arc<Self> {
+        Self::with_link(name, Options::default(), operations, usize::MAX, Some(link))
     }
 
     fn with_link(

@@ -537,12 +537,14 @@ impl Run {
             history.pauses = history.pauses.saturating_add(1);
             cx.retry.pause(before.pauses, cx.chance)
         };
-        let is_over = advice == Some(RetryAdvice::Never)
-            || cx.retry.is_used_up_by(history.failures)
-            || cx.retry.time_limit().or(cx.give_up_after).is_some_and(|limit| history.has_failed_for(limit));
+        let is_over = advice == Some(RetryAdvice::Never) || cx.retry.is_used_up_by(history.failures);
+        let passed =
+            cx.retry.time_limit().or(cx.give_up_after).filter(|limit| history.has_failed_for(*limit));
         let due = whole_millis(cx.now + pause);
         let reason = if is_over {
             Some(error)
+        } else if let Some(limit) = passed {
+            Some(cx.retry.cut_short(error, limit, history.failures))
         } else if is_crash(&error) && self.history.crashes >= MAX_CRASHES {
             // The silo has survived these.
             Some(Error::new(

@@ -23,7 +23,7 @@ use crate::storage::jobs::{
 use crate::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueSummary, StoredKey, StoredMessage,
 };
-use crate::storage::{ActorKey, Committer, ReminderChange, Store, Tag, whole_millis};
+use crate::storage::{ActorKey, Committer, Reminder, ReminderChange, Store, Tag, whole_millis};
 
 /// The most by which the estimate of the store's time differs from it, unless its clock was set.
 pub(crate) const MAX_DRIFT: Duration = Duration::from_secs(1);
@@ -71,6 +71,10 @@ impl StoreLink {
     /// Returns it with the clock of a test.
     pub(crate) fn on_clock(self, clock: Clock) -> Self {
         Self { clock, ..self }
+    }
+
+    pub(crate) fn clock(&self) -> &Clock {
+        &self.clock
     }
 
     /// Lets those who read an actor's jobs in order to change them go one after another. Otherwise all but one would have to begin again.
@@ -167,6 +171,10 @@ impl StoreLink {
         Moment { real, shown: whole_millis(real + self.clock.ahead()) }
     }
 
+    pub(crate) fn has_reminders(&self) -> bool {
+        self.store.reminders().is_some()
+    }
+
     pub(crate) fn has_queues(&self) -> bool {
         self.committer.has_queues()
     }
@@ -206,6 +214,25 @@ impl StoreLink {
 
     pub(crate) async fn load_key(&self, actor: ActorKey, name: Text) -> Result<Option<StoredKey>> {
         self.committer.read_rows("load_key", |store| store.load_key(actor, name)).await
+    }
+
+    /// A store without reminders has none.
+    pub(crate) async fn load_reminder(&self, actor: ActorKey, name: Text) -> Result<Option<Reminder>> {
+        let Some(store) = self.store.reminders() else { return Ok(None) };
+        store.load_reminder(actor, name).await.map_err(|error| error.with_delivered(Delivered::No))
+    }
+
+    /// Returns up to `most` reminders of an actor whose names follow this one.
+    pub(crate) async fn reminders_after(
+        &self,
+        actor: &ActorKey,
+        name: Text,
+        most: usize,
+    ) -> Result<Vec<Reminder>> {
+        let Some(store) = self.store.reminders() else { return Ok(Vec::new()) };
+        let (actor_type, after) = (Some(actor.actor_type.clone()), Some((actor.clone(), name)));
+        let page = store.list_reminders(actor_type, after, most).await?;
+        Ok(page.into_iter().filter(|(of, _)| of == actor).map(|(_, reminder)| reminder).collect())
     }
 
     pub(crate) async fn key_names(&self, actor: ActorKey, most: usize) -> Result<Option<Vec<Text>>> {

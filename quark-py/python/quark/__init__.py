@@ -82,6 +82,7 @@ __all__ = [
     "OverloadedError",
     "OwnershipChange",
     "PayloadTooLargeError",
+    "PreparedStart",
     "ProtocolError",
     "QuarkError",
     "QuarkTimeoutError",
@@ -157,6 +158,7 @@ if TYPE_CHECKING:
     from ._tasks.current import CurrentJob, current_job
     from ._tasks.external import external_task
     from ._tasks.handles import BlockingJobHandle
+    from ._tasks.prepared import PreparedStart
     from ._tasks.task import Task, task
 else:
     # Imported on first use, because blocking programs do not need asyncio, which takes a third of an idle silo's
@@ -182,6 +184,7 @@ else:
         "ContextFilter": "_tasks.context",
         "external_task": "_tasks.external",
         "BlockingJobHandle": "_tasks.handles",
+        "PreparedStart": "_tasks.prepared",
     }
 
     def __getattr__(name: str) -> Any:

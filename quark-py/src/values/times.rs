@@ -14,7 +14,7 @@ use crate::base::errors::OrRaise as _;
 #[derive(FromPyObject)]
 pub(crate) struct Times<'py>(Given<'py>, Given<'py>, Option<u64>, Given<'py>, Given<'py>);
 
-type Given<'py> = Option<Bound<'py, PyAny>>;
+pub(crate) type Given<'py> = Option<Bound<'py, PyAny>>;
 
 impl Times<'_> {
     pub(crate) fn schedule(self) -> PyResult<Schedule> {
@@ -34,6 +34,16 @@ impl Times<'_> {
             _ => return Err(PyTypeError::new_err("remind() takes only one of after=, at= and cron=")),
         };
         Ok(every.into_iter().fold(first, Schedule::and_every))
+    }
+}
+
+/// Reads the times of a task's schedule.
+pub(crate) fn repeating(text: Given<'_>, zone: Given<'_>, every: Given<'_>) -> PyResult<Schedule> {
+    match (text, zone, every) {
+        (Some(text), zone, None) => Ok(cron(&text, zone.as_ref())?.into()),
+        (None, None, Some(every)) => Ok(Schedule::every(args::time_span("every", &every)?)),
+        (None, Some(_), Some(_)) => Err(PyTypeError::new_err("schedule() takes zone= only with cron=")),
+        _ => Err(PyTypeError::new_err("schedule() needs either cron= or every=")),
     }
 }
 

@@ -64,6 +64,8 @@ pub(crate) enum Change<'a> {
     Erase(&'a [Text]),
     /// Its time is over. With the row of the job that it is [kept for](StoredJob::kept_for), if that has one.
     Expire(Option<&'a JobRow>),
+    /// These jobs of its line are about to expire. It remembers if a retry would overwrite what one of them has done.
+    Outlive(&'a [StoredJob]),
 }
 
 /// What the sender of a signal has read of its job.
@@ -108,10 +110,7 @@ impl Command<'_> {
         let may_meet = job.if_exists() != IfExists::Queue;
         match self {
             Self::Start { .. } | Self::Admit(_) if may_meet => &Stage::OPEN,
-            Self::Change(Change::RunAgain { is_forced: false, .. }) if may_meet => &Stage::ALL,
-            Self::Change(Change::Retry { is_forced: false }) if job.if_exists() == IfExists::Replace => {
-                &Stage::ALL
-            }
+            Self::Change(change) if change.spares_newer(job) => &Stage::ALL,
             Self::Change(Change::Erase(_)) => &[Stage::Ended],
             _ => &[],
         }
@@ -129,6 +128,7 @@ impl Change<'_> {
             Self::Signal(signal, known) => return signalled(job, signal, known, now),
             Self::Erase(keys) => return Ok(erased(job, others, keys)),
             Self::Expire(other) => return Ok(expired(job, *other, now)),
+            Self::Outlive(others) => return Ok(outlived(job, others)),
             Self::Cancel { .. } if job.status().has_ended() => return Err(Skipped::HasEnded),
             Self::Cancel { .. } if job.row().verdict.is_some() => "is cancelled already",
             Self::Cancel { is_forced: false } if job.row().start.sender.has_undos() => {
@@ -157,7 +157,9 @@ impl Change<'_> {
                 "has sent undos, so it can only be run again"
             }
             Self::RunAgain { .. } if job.may_lack_arguments() => "has no stored arguments",
-            _ if others.iter().any(|other| self.would_overwrite(other, job)) => {
+            _ if job.progress().is_superseded && self.spares_newer(job)
+                || others.iter().any(|other| self.would_overwrite(other, job)) =>
+            {
                 "has a newer job with its id, which its arguments would overwrite; dismiss it, or use --force"
             }
             Self::Retry { .. } => {
@@ -166,6 +168,15 @@ impl Change<'_> {
             Self::RunAgain { entries, .. } => return Ok(run_again(job, entries, now)),
         };
         Err(Skipped::Because(reason))
+    }
+
+    /// Returns true if it is refused beside a newer job.
+    fn spares_newer(&self, job: &StoredJob) -> bool {
+        match self {
+            Self::RunAgain { is_forced: false, .. } => job.if_exists() != IfExists::Queue,
+            Self::Retry { is_forced: false } => job.if_exists() == IfExists::Replace,
+            _ => false,
+        }
     }
 
     fn would_overwrite(&self, other: &StoredJob, job: &StoredJob) -> bool {
@@ -243,6 +254,14 @@ fn erased(job: &StoredJob, others: &[StoredJob], keys: &[Text]) -> Rows {
     rows.extend(aliases.map(|alias| RowChange::job(alias.id(), JobChange::Forget)));
     rows.extend(keys.iter().map(|name| RowChange::Key(StoredKey::removed(name.clone()))));
     rows
+}
+
+fn outlived(job: &StoredJob, others: &[StoredJob]) -> Rows {
+    let is_newer = |other| Change::Retry { is_forced: false }.would_overwrite(other, job);
+    if job.progress().is_superseded || !others.iter().any(is_newer) {
+        return Rows::default();
+    }
+    job.replaced(&JobProgress { is_superseded: true, ..job.progress().clone() })
 }
 
 fn expired(job: &StoredJob, other: Option<&JobRow>, now: SystemTime) -> Rows {

@@ -16,7 +16,7 @@ use super::reported::Reported;
 use super::stored::StoredJob;
 use super::verdicts::{self, children_cancelled};
 use crate::job_policy::Retention;
-use crate::letter::{Body, MAX_FAILURE, StoredError};
+use crate::letter::{Body, MAX_FAILURE, StartKey, StoredError};
 use crate::operation::history::History;
 use crate::operation::journal::{Dismissal, Entries, Entry, EntryKind, JournalRows, Retrial, StepPath};
 use crate::operation::message;
@@ -250,8 +250,10 @@ impl JobEnd<'_> {
 
         let after = |time: Duration| Some(to_millis((now + time + Duration::from_secs(1)).min(*NEVER)));
         let is_own_key = body.terms.as_ref().is_some_and(|terms| terms.is_own_key);
-        let kept = if is_own_key { options.keep_jobs.max(options.keep_keys) } else { options.keep_jobs };
-        (progress.wakes, progress.kept_until) = (after(kept), after(options.keep_jobs));
+        // While its key holds, a start with that key gives out its handle.
+        let key = job.key().filter(|_| body.is_tracked).map(StartKey::kept);
+        let kept = options.keep_jobs.max(key.or(is_own_key.then_some(options.keep_keys)).unwrap_or_default());
+        (progress.wakes, progress.kept_until) = (after(kept), after(kept));
         if progress.is_problem && policy.retention == Retention::UntilDismissed {
             (progress.wakes, progress.kept_until, progress.keep_ms) =
                 (None, None, Some(kept.as_millis() as u64));

@@ -8,6 +8,7 @@
 //! 5. **A start that has found no such job requires that none has come since.**
 //! 6. **A start whose id somebody knows leaves an *alias***: a row without arguments that leads to the job which runs.
 //! 7. **No start leads to a job that has expired.** It cancels that. `replace` gives a job its own expiry and context.
+//! 8. **A plain start does not read a line with many delayed jobs.** It adds an arrival, or a delayed job that earlier arrivals do not meet.
 
 use std::time::{Duration, SystemTime};
 
@@ -159,6 +160,7 @@ impl Line {
                 && row.verdict.is_none()
                 && row.start.method == job.method()
                 && !other.is_owed()
+                && !other.has_passed(job)
         };
         let mut alike = self.jobs.iter().filter(is_alike);
         let other = match job.body().if_exists() {

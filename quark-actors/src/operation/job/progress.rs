@@ -110,6 +110,12 @@ pub(crate) struct JobProgress {
     pub(super) context: BTreeMap<String, String>,
     #[prost(message, optional, boxed, tag = "40")]
     pub(super) reported: Option<Box<Reported>>,
+    /// It may be retried, and a newer job of its line is forgotten, or about to be.
+    #[prost(bool, tag = "50")]
+    pub(super) is_superseded: bool,
+    /// It was started without a look for arrivals, so those with lower numbers came before it.
+    #[prost(bool, tag = "51")]
+    pub(super) has_passed_arrivals: bool,
 }
 
 /// The time between a failure and the next attempt.

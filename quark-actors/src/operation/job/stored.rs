@@ -243,6 +243,14 @@ impl StoredJob {
             || self.row.start.is_task && !is_made_id(&self.actor().actor_id)
     }
 
+    /// Returns true if it was [started unseen](Self::started_unseen) after this arrival.
+    pub(super) fn has_passed(&self, other: &Self) -> bool {
+        self.progress.has_passed_arrivals
+            && Phase::of(&other.row) == Phase::Arrived
+            && Phase::of(&self.row) == Phase::Delayed
+            && other.row.number < self.row.number
+    }
+
     /// Returns true if its last run has stored no ending, so that nobody knows what that has done.
     pub(crate) fn has_lost_run(&self) -> bool {
         self.read_up_to.is_none()
@@ -321,6 +329,18 @@ impl StoredJob {
     pub(crate) fn started_with(&self, history: &History) -> Rows {
         let mut rows = Rows::new(vec![self.is_absent()], self.started());
         rows.push(self.update(&self.progress.due(JobStatus::Queued, history), new_version()));
+        rows
+    }
+
+    /// The same for a job that meets no other, if the arrivals of its line have not been admitted.
+    pub(crate) fn started_unseen(&self) -> Rows {
+        if !self.progress.is_delayed {
+            let arrival = JobProgress { is_delayed: true, wakes: Some(0), ..self.progress().clone() };
+            return self.with(arrival, 0, Bytes::new()).started().into();
+        }
+        let mut rows = Rows::new(vec![self.is_absent()], self.started());
+        let progress = JobProgress { has_passed_arrivals: true, ..self.progress().clone() };
+        rows.push(self.update(&progress, new_version()));
         rows
     }
 

@@ -20,7 +20,9 @@ use crate::persist::StoreLink;
 use crate::rows::Rows;
 use crate::schedule::jobs::{conversion, endings, lines, reads, signals};
 use crate::schedule::messages::intake::{self, Incoming};
+use crate::schedule::reminders::task_schedules::{self, TaskSchedule};
 use crate::schedule::runs::journal_store::STORE_PAUSES;
+use crate::schedule::scanner;
 use crate::schedule::wakeup::Wakeup;
 use crate::settings::OperationOptions;
 use crate::storage::ActorKey;
@@ -145,13 +147,41 @@ impl StoreClient {
         letter.body.is_tracked = true;
         // A start that may lead to another job needs a key to be repeated. Any other is known by its id.
         let key = key.or_else(|| (letter.body.if_exists() != IfExists::Queue).then(CallKey::made));
-        let (id, end) = (
-            JobId::new(letter.to(), MessageId::ascending()),
-            Instant::now() + timeout.unwrap_or(defaults.default_timeout),
-        );
+        let id = JobId::new(letter.to(), MessageId::ascending());
+        self.through_outage(timeout, |end| self.attempt(&letter, &id, key.as_ref(), end)).await
+    }
+
+    /// Gives a task and an id a schedule.
+    pub(crate) async fn schedule(&self, schedule: &TaskSchedule) -> Result<()> {
+        let Some(due) = self.through_outage(None, |_| schedule.store(&self.link)).await? else {
+            return Ok(());
+        };
+        let (clock, partition) = (self.link.clock(), schedule.actor().partition());
+        match &self.caller {
+            Some(caller) => scanner::announce_reminder(caller, clock, partition, due),
+            None => _ = clock.wake_pollers(Some(partition)),
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn unschedule(&self, actor: &ActorKey) -> Result<()> {
+        self.through_outage(None, |_| task_schedules::remove(&self.link, actor)).await
+    }
+
+    /// Repeats a write that may be repeated, while the store is away and the timeout has not passed. `write` gets the end of that.
+    async fn through_outage<T, F: Future<Output = Result<T>>>(
+        &self,
+        timeout: Option<Duration>,
+        write: impl Fn(Instant) -> F,
+    ) -> Result<T> {
+        let end = Instant::now() + timeout.unwrap_or_else(|| TransportConfig::default().default_timeout);
         let (mut pause, mut may_be_stored) = (STORE_PAUSES.0, false);
         loop {
-            match self.attempt(&letter, &id, key.as_ref(), end).await {
+            let written = match self.check_format().await {
+                Ok(()) => write(end).await,
+                Err(error) => Err(error),
+            };
+            match written {
                 Err(error) if error.kind() == ErrorKind::StorageUnavailable => {
                     may_be_stored |= error.delivered() != Delivered::No;
                     // A store that has never answered is more likely to be the wrong one than to be away.
@@ -255,7 +285,6 @@ impl StoreClient {
         key: Option<&CallKey>,
         end: Instant,
     ) -> Result<JobId> {
-        self.check_format().await?;
         let (link, body, wake) = (&self.link, (*letter.body).clone(), &|to, wakeup| self.wake(to, wakeup));
         if let Some(key) = key {
             let time_left = end.saturating_duration_since(Instant::now());

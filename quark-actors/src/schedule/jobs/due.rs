@@ -7,7 +7,7 @@ use futures_util::future::{join_all, try_join_all};
 use quark_core::{Caller, Result};
 
 use super::{lines, reads};
-use crate::operation::job::{Change, StoredJob};
+use crate::operation::job::{Change, Command, StoredJob};
 use crate::persist::{JobPages, StoreLink};
 use crate::schedule::controls::KnownOrders;
 use crate::schedule::wakeup::Wakeup;
@@ -15,6 +15,8 @@ use crate::storage::jobs::{JobClass, JobQuery, JobRow, JobStatus, Stage};
 
 /// The number of jobs that are read, and woken, at a time.
 const PAGE: usize = 1_000;
+/// The same for the oldest jobs of one line.
+const LINE_PAGE: usize = 32;
 
 /// `until` is the latest time that counts as soon. Returns the partitions that have jobs to [forget].
 pub(crate) async fn look(
@@ -54,19 +56,49 @@ pub(crate) async fn forget(
     while caller.is_running()
         && let Some(page) = pages.next(PAGE).await?
     {
-        let expired = page.into_iter().filter(|row| has_expired(row, now)).map(|row| expire(link, row));
-        try_join_all(expired.collect::<Vec<_>>()).await?;
+        let mut by_line = BTreeMap::<_, Vec<_>>::new();
+        for job in page.into_iter().filter(|row| has_expired(row, now)).map(StoredJob::listed) {
+            by_line.entry(job.actor().clone()).or_default().push(job);
+        }
+        try_join_all(by_line.values().map(|jobs| expire_together(link, jobs)).collect::<Vec<_>>()).await?;
     }
     Ok(())
 }
 
-async fn expire(link: &StoreLink, row: JobRow) -> Result<()> {
-    let job = StoredJob::listed(row);
+/// Takes jobs of one line. If its older problems cannot be told of them, they wait for the next look.
+async fn expire_together(link: &StoreLink, jobs: &[StoredJob]) -> Result<()> {
+    if tell_older_problems(link, jobs).await? {
+        try_join_all(jobs.iter().map(|job| expire(link, job)).collect::<Vec<_>>()).await?;
+    }
+    Ok(())
+}
+
+/// A task that has failed stays longer than the jobs that followed it, and its retry must still spare what those have done.
+async fn tell_older_problems(link: &StoreLink, expired: &[StoredJob]) -> Result<bool> {
+    let newest = expired.iter().filter(|job| job.may_meet_arrivals()).max_by_key(|job| job.row().number);
+    let Some(newest) = newest else { return Ok(true) };
+    let mut pages = JobPages::of(link, JobQuery::OfActor(newest.actor().clone(), Stage::Ended));
+    while let Some(page) = pages.next(LINE_PAGE).await?.filter(|page| page[0].number < newest.row().number) {
+        let stays = |row: &JobRow| expired.iter().all(|job| *job.id() != row.id);
+        for row in page.into_iter().filter(|row| row.state.status.may_be_retried() && stays(row)) {
+            let (job, command) = (StoredJob::listed(row), Command::Change(Change::Outlive(expired)));
+            if let Ok((rows, _)) = lines::plan(link, &job, &command).await?
+                && !rows.is_empty()
+                && !link.commit_rows(job.actor().clone(), rows).await?
+            {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}
+
+async fn expire(link: &StoreLink, job: &StoredJob) -> Result<()> {
     let other = match job.kept_for() {
         Some(id) => reads::load(link, &id).await?,
         None => None,
     };
-    lines::apply(link, &job, Change::Expire(other.as_ref().map(StoredJob::row)), &|_, _| ()).await.map(drop)
+    lines::apply(link, job, Change::Expire(other.as_ref().map(StoredJob::row)), &|_, _| ()).await.map(drop)
 }
 
 /// Ends the pauses that have begun after `time`, which the store's clock has not reached again since it was set back. Unless

@@ -2,7 +2,7 @@
 
 use quark_core::Result;
 
-use super::{lines, reads, signals};
+use super::{lines, reads, retention, signals};
 use crate::operation::job::{JobEnd, JobId, JobRecord, StoredJob};
 use crate::persist::StoreLink;
 use crate::rows::Rows;
@@ -63,10 +63,12 @@ pub(crate) async fn unless_expired(
 
 /// Ends a task that was cancelled before its first run, since no worker may be there to. Any other job is left to its silo.
 pub(crate) async fn end_cancelled(link: &StoreLink, id: &JobId, wake: Wake<'_>) -> Result<()> {
-    let job = reads::load(link, id).await?;
-    let context = TypeContext::stand_in(id.actor().actor_type.clone(), link.clone());
-    if let Some(job) = job.filter(|job| job.policy().runs_anywhere() && StoredJob::ends_at_once(job.row()))
-        && let Some((rows, record)) = ending(&context, &job, wake).await?
+    let needs_no_run = |job: &StoredJob| job.policy().runs_anywhere() && StoredJob::ends_at_once(job.row());
+    let Some(job) = reads::load(link, id).await?.filter(needs_no_run) else { return Ok(()) };
+    let task = &id.actor().actor_type;
+    let context =
+        TypeContext::stand_in_with(task.clone(), retention::options_of(link, task).await?, link.clone());
+    if let Some((rows, record)) = ending(&context, &job, wake).await?
         && lines::commit(link, id.actor(), rows, None, wake).await?
     {
         record.inspect(JobRecord::warn_of_unread_signals);

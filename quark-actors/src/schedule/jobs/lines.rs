@@ -13,13 +13,15 @@ use crate::persist::StoreLink;
 use crate::rows::Rows;
 use crate::schedule::wakeup::{Receivers, Wake, Wakeup};
 use crate::storage::ActorKey;
-use crate::storage::jobs::Stage;
+use crate::storage::jobs::{JobQuery, Stage};
 use crate::storage::queues::Queue;
 use crate::terms::IfExists;
 use crate::type_context::TypeContext;
 
 /// The most messages of an actor to itself among which a job is looked for.
 const MAX_OWN_MESSAGES: usize = 1_000;
+/// The number of delayed jobs from which a start that meets no other job leaves the arrivals of its line to a worker.
+const MANY_DELAYED: usize = 16;
 
 /// A job where it was found.
 pub(crate) enum Found {
@@ -173,8 +175,15 @@ pub(crate) async fn plan_start(
     is_known: bool,
     wake: Wake<'_>,
 ) -> Result<(Rows, JobId)> {
-    if job.may_meet_arrivals() || job.body().if_exists() != IfExists::Queue {
+    if job.body().if_exists() != IfExists::Queue {
         take_in(link, job.actor(), wake).await?;
+    } else if job.may_meet_arrivals() {
+        let delayed = JobQuery::OfActor(job.actor().clone(), Stage::Delayed);
+        match link.find_jobs(delayed, None, MANY_DELAYED).await?.len() {
+            0 => {}
+            1..MANY_DELAYED => drop(take_in(link, job.actor(), wake).await?),
+            _ => return Ok((job.started_unseen(), job.id().clone())),
+        }
     }
     let planned = plan(link, job, &Command::Start { is_known }).await?;
     planned.map_err(|skipped| Error::new(ErrorKind::Internal, skipped.words()))

@@ -11,5 +11,6 @@ pub(crate) mod new_job;
 pub(crate) mod order;
 pub(crate) mod pauses;
 pub(crate) mod reads;
+pub(crate) mod retention;
 pub(crate) mod retries;
 pub(crate) mod signals;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use quark_core::{Result, Text};
 
-use super::declared_crons;
+use super::{declared_crons, task_schedules};
 use crate::cron::Cron;
 use crate::letter::{Letter, StoredDueCall};
 use crate::operation::{Operation, QueuedMessage, StoredWork};
@@ -30,6 +30,11 @@ use crate::type_context::{TypeContext, silo_ended};
 const PAGE: usize = 500;
 /// How long a skipped time is kept after the reminder's next one, which renews it.
 const SKIP_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+
+/// Returns true if a reminder with this method starts a job.
+pub(super) fn starts_job(context: &TypeContext, method: &str) -> bool {
+    context.operations().is_job(method) || context.is_task() && method == task_schedules::METHOD
+}
 
 /// Returns the changes that start the job, or skip this time. `next` is the next time of a reminder that repeats.
 pub(crate) async fn start(
@@ -89,7 +94,7 @@ async fn catch_up(context: &TypeContext, actor: &ActorKey, call: &DueCall) -> Re
     let found = store.load_reminder(actor.clone(), call.reminder.clone()).await?;
     if let Some(reminder) = found.filter(|reminder| reminder.every.is_some() && reminder.problem.is_empty())
         && let Ok((_, method)) = Cron::split(&reminder.method)
-        && context.operations().is_job(method)
+        && starts_job(context, method)
         && !declared_crons::is_withdrawn(context, &reminder.name)
     {
         // The failed job must end also if its successor cannot be written; the reminder's next time reports that.
@@ -105,7 +110,10 @@ fn new_job(
     call: &DueCall,
 ) -> Result<Rows> {
     let to = (actor.actor_type.clone(), actor.actor_id.clone());
-    let letter = Letter::encoded(to, method, reminder.arguments.clone(), reminder.encoding.clone());
+    let letter = match method {
+        task_schedules::METHOD => task_schedules::letter(actor, reminder)?,
+        _ => Letter::encoded(to, method, reminder.arguments.clone(), reminder.encoding.clone()),
+    };
     let mut letter = context.addressed(letter).seal(Some(actor), context.caller().ok_or_else(silo_ended)?)?;
     letter.body.due_call = Some(Box::new(StoredDueCall::from(call)));
     let mut rows = Rows::default();

@@ -1,7 +1,8 @@
 //! The cron reminders that a type declares, instead of setting them in a turn. They belong to its actor with the id `cron`.
 //!
 //! 1. That actor's silo stores them when all silos of the type declare the same. So they change once in a deploy, at its end.
-//! 2. One that comes due on a silo which does not declare its method is dropped. So a type without any needs no look at the store.
+//! 2. One that comes due on a silo which does not declare its method is dropped.
+//! 3. So is one that a new silo finds and does not declare, once all silos of the type agree. It looks no more after it has found none.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -16,7 +17,8 @@ use crate::persist::StoreLink;
 use crate::reminder::Schedule;
 use crate::storage::commit::RowChange;
 use crate::storage::queues::StoredKey;
-use crate::storage::{ActorKey, from_millis, to_millis};
+use crate::storage::{ActorKey, ReminderChange, from_millis, to_millis};
+use crate::terms::TASK_METHOD;
 use crate::turn_changes::TurnChanges;
 use crate::type_context::TypeContext;
 use quark_core::Text;
@@ -32,6 +34,8 @@ const PREFIX: &str = "quark.cron:";
 const INTERVAL: Duration = Duration::from_secs(10);
 /// How long the time of the last run is kept after the next one is due.
 const RUN_LIFETIME: Duration = Duration::from_secs(30 * 24 * 3600);
+/// The most reminders among which a new silo looks for those that are declared no more.
+const MAX_DECLARED: usize = 100;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -91,7 +95,17 @@ pub(crate) fn is_withdrawn(context: &TypeContext, name: &str) -> bool {
 
 /// Keeps the declared reminders of a type stored, until its silo stops.
 pub(crate) fn keep(context: &Arc<TypeContext>, caller: &Caller) {
-    if context.operations().crons.is_empty() || context.options().clock.dry_run().is_some() {
+    if context.options().clock.dry_run().is_some() || !context.link().is_ok_and(StoreLink::has_reminders) {
+        return;
+    }
+    let (this, own) = (context.clone(), caller.clone());
+    context.spawn(async move {
+        tokio::select! {
+            () = this.stop_begins() => {}
+            () = outlast_withdrawn(&this, &own) => {}
+        }
+    });
+    if context.operations().crons.is_empty() {
         return;
     }
     context.operations().crons.values().for_each(|cron| context.check_meaning(cron));
@@ -151,14 +165,11 @@ impl Keeper {
         if !self.caller.owns(actor_type, ACTOR_ID).unwrap_or(false) || self.are_stored().await? {
             return Ok(());
         }
-        let view = self.caller.view();
-        let silos: Vec<_> = view.ring(actor_type).silos().filter_map(|id| view.silo(id.as_str())).collect();
-        let agree = try_join_all(silos.iter().map(|silo| self.agrees(silo, &own))).await?;
-        let Some(other) = agree.iter().position(|agrees| !agrees) else {
+        let Some(other) = dissenter(&self.context, &self.caller).await? else {
             return self.caller.call((actor_type.clone(), ACTOR_ID), DECLARE, own).await.map(drop);
         };
         if self.context.is_first_warning(DECLARE) {
-            tracing::warn!(target: quark_core::HANDLER, %actor_type, differs = %silos[other].silo_id,
+            tracing::warn!(target: quark_core::HANDLER, %actor_type, differs = %other,
                 "new cron times take effect when all silos of the type have them");
         }
         Ok(())
@@ -175,19 +186,56 @@ impl Keeper {
         }
         Ok(true)
     }
+}
 
-    async fn agrees(&self, silo: &SiloInfo, own: &Bytes) -> Result<bool> {
-        let question = self.caller.call((self.context.name().clone(), ACTOR_ID), DECLARED, Bytes::new());
-        // A silo of a static list stays a member when it has ended, and need not run the type.
-        let is_listed = silo.protocol_version.is_none();
-        match question.to_silo(silo.silo_id.clone()).timeout(ASK_TIMEOUT).await {
-            Ok(answer) => Ok(answer == own),
-            Err(error) => match error.kind() {
-                ErrorKind::Unreachable | ErrorKind::NoHandler if is_listed => Ok(true),
-                // It is of an earlier version.
-                ErrorKind::InvalidArgument => Ok(false),
-                _ => Err(error),
-            },
+/// Returns once the store has no declared reminder of the type that this silo does not declare.
+async fn outlast_withdrawn(context: &TypeContext, caller: &Caller) {
+    let mut pause = RETRY_DELAY;
+    loop {
+        tokio::time::sleep(std::mem::replace(&mut pause, INTERVAL)).await;
+        if drop_withdrawn(context, caller).await == Ok(true) {
+            return;
         }
+    }
+}
+
+/// Returns false if some stay, because another silo owns them, or declares something else.
+async fn drop_withdrawn(context: &TypeContext, caller: &Caller) -> Result<bool> {
+    let (link, actor) = (context.link()?, context.key(&ACTOR_ID.into()));
+    // Stores read single reminders in batches, and a worker may have thousands of tasks.
+    let stored = match context.is_task() {
+        true => Vec::from_iter(link.load_reminder(actor.clone(), name_of(TASK_METHOD)).await?),
+        false => link.reminders_after(&actor, PREFIX.into(), MAX_DECLARED).await?,
+    };
+    let withdrawn = stored.into_iter().filter(|reminder| is_withdrawn(context, &reminder.name));
+    let removals: Vec<_> =
+        withdrawn.map(|reminder| RowChange::Reminder(ReminderChange::Cancel(reminder.name))).collect();
+    if removals.is_empty() {
+        return Ok(true);
+    }
+    let is_owner = caller.owns(context.name(), ACTOR_ID).unwrap_or(false);
+    Ok(is_owner && dissenter(context, caller).await?.is_none() && link.commit_rows(actor, removals.into()).await?)
+}
+
+/// Returns the id of a silo of the type that declares something else than this one.
+async fn dissenter(context: &TypeContext, caller: &Caller) -> Result<Option<String>> {
+    let (view, actor_type, own) = (caller.view(), context.name(), declaration(context));
+    let silos: Vec<_> = view.ring(actor_type).silos().filter_map(|id| view.silo(id.as_str())).collect();
+    let agree = try_join_all(silos.iter().map(|silo| agrees(caller, actor_type, silo, &own))).await?;
+    Ok(agree.iter().position(|agrees| !agrees).map(|other| silos[other].silo_id.to_string()))
+}
+
+async fn agrees(caller: &Caller, actor_type: &Text, silo: &SiloInfo, own: &Bytes) -> Result<bool> {
+    let question = caller.call((actor_type.clone(), ACTOR_ID), DECLARED, Bytes::new());
+    // A silo of a static list stays a member when it has ended, and need not run the type.
+    let is_listed = silo.protocol_version.is_none();
+    match question.to_silo(silo.silo_id.clone()).timeout(ASK_TIMEOUT).await {
+        Ok(answer) => Ok(answer == own),
+        Err(error) => match error.kind() {
+            ErrorKind::Unreachable | ErrorKind::NoHandler if is_listed => Ok(true),
+            // It is of an earlier version.
+            ErrorKind::InvalidArgument => Ok(false),
+            _ => Err(error),
+        },
     }
 }

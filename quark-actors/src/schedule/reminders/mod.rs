@@ -6,3 +6,4 @@ pub(crate) mod declared_crons;
 pub(crate) mod due;
 pub(crate) mod notice;
 pub(crate) mod run;
+pub(crate) mod task_schedules;

@@ -75,11 +75,12 @@ impl ReminderRun {
         if cron.is_some() && declared_crons::is_withdrawn(context, &name) {
             return without_call(reminder, None, TurnChanges::default());
         }
-        let is_schedule = cron.is_some() || (next.is_some() && context.operations().is_job(&method));
+        let starts_job = cron_jobs::starts_job(context, &method);
+        let is_schedule = cron.is_some() || (next.is_some() && starts_job);
         if is_schedule && options.clock.skips_schedules() {
             return without_call(reminder, next, TurnChanges::default());
         }
-        if context.operations().is_job(&method) {
+        if starts_job {
             let changes = cron_jobs::start(context, &actor, (&reminder, &*method), &call, next).await?;
             return without_call(reminder, next, changes);
         }

@@ -13,6 +13,7 @@ from .._runtime.owner import running
 from .._runtime.process import Done
 from .._runtime.types import Seconds
 from .interleaving import Turn, view_of
+from .retries import final
 from .times import unix_microseconds, zone_name
 
 if TYPE_CHECKING:
@@ -256,8 +257,12 @@ class Actor(Generic[StateT]):
         """
         self._quark_require_turn("remind() works")
         arguments = self._quark_runner.reminder_arguments(method, args)
-        times = after, every, None if at is None else unix_microseconds("at", at), cron, zone_name(zone)
-        self._quark_turn.remind(method, times, arguments, name)
+        try:
+            times = after, every, None if at is None else unix_microseconds("at", at), cron, zone_name(zone)
+            self._quark_turn.remind(method, times, arguments, name)
+        except (InvalidArgumentError, TypeError) as error:
+            final(error)  # No further attempt of a message would get other times.
+            raise
         return Done()
 
     def cancel_reminder(self, name: str) -> Awaitable[None]:

@@ -84,9 +84,13 @@ def enqueue_in_turn(actor: Any, method: Any, values: Sequence[Any], names: Mappi
         return actor._quark_turn.enqueue(letter, current.get(), instead_of)
 
 
-def check_is_outside_of_turns(function: str) -> None:
+def is_within_turn() -> bool:
     step = running.get()
-    if step is not None and not isinstance(step, View) and step.actor_id is not None:
+    return step is not None and not isinstance(step, View) and step.actor_id is not None
+
+
+def check_is_outside_of_turns(function: str) -> None:
+    if is_within_turn():
         raise InvalidArgumentError(f"within a turn, use self.enqueue: {function} would send even if the turn fails")
 
 

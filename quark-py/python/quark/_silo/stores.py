@@ -105,6 +105,11 @@ class Framework(Protocol):
     def after_commit(self, work: Callable[[], object]) -> None:
         """Has it done after the commit of that transaction."""
 
+    def at_commit(self, work: Callable[[], object]) -> None:
+        """Has blocking work done after the commit of the running transaction, or at once without one."""
+
+    async def at_commit_async(self, work: Callable[[], object]) -> None: ...
+
     def before_wait(self) -> bool:
         """Runs what a test has started. Returns whether a job that has not ended by now will not end by itself."""
 

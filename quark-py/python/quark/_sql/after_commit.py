@@ -66,5 +66,5 @@ class AfterCommit:
         try:
             yield
         except Exception as error:
-            text = "a signal or a cancellation of %s has failed after the commit: %s"
+            text = "a signal, a cancellation or a schedule of %s has failed after the commit: %s"
             logging.logger("quark.handler").warning(text, self._method, error)

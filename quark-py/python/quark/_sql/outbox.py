@@ -25,15 +25,20 @@ _START_WITH = "SELECT quark.start_task_with({}, id => {}, options => CAST(CAST({
 
 
 class Message:
-    """A message or a job, checked and ready to be sent. With `has_handle`, sending it returns the id of the job."""
+    """A message or a job, checked and ready to be sent. With `has_handle`, sending it returns the id of the job.
 
-    def __init__(self, method: Any, values: Sequence[Any], names: Mapping[str, Any], has_handle: bool) -> None:
+    A `letter` that was prepared takes the place of the arguments.
+    """
+
+    def __init__(
+        self, method: Any, values: Sequence[Any], names: Mapping[str, Any], has_handle: bool, letter: Optional[messages.Letter] = None
+    ) -> None:
         target = target_of(method)
         if target is None or not isinstance(target.caller, Unconnected):
             raise messages.not_a_method(method, 'a reference, as in quark.ref(Account, "ann").deposit, or a function with @quark.task')
         if has_handle:
             check_is_job(target)
-        self.letter, self._key, self._has_handle = messages.letter_for(target, values, names), target.key, has_handle
+        self.letter, self._key, self._has_handle = letter or messages.letter_for(target, values, names), target.key, has_handle
         self._cluster: Optional[str] = target.caller.cluster
         if self._key is not None:
             _quark.note_stored_key(current.get())

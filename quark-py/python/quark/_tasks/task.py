@@ -25,10 +25,11 @@ from .._sql.signals import Receiver, Signal
 from .._values.messages import shortened
 from .._workflows.jobs import JobHandle, asked
 from .._workflows.step_levels import note_effect
-from . import eager, signalling
+from . import eager, schedules, signalling
 from .current import DirectCall
 from .definition import METHOD, AttemptPolicy, Definition, defined, started
 from .handles import BlockingJobHandle, TaskHandle
+from .prepared import PreparedStart
 
 if TYPE_CHECKING:
     from typing_extensions import Never, ParamSpec, Self
@@ -176,6 +177,33 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         else:
             id = await self._store(location, message, is_awaited=True)
         return self._handle(location, id, is_awaited=True)
+
+    @overload
+    def prepare(
+        self: "Task[_Parameters, Coroutine[object, Never, _Result]]",
+        /,
+        *values: "_Parameters.args",
+        **names: "_Parameters.kwargs",
+    ) -> PreparedStart[_Result]: ...
+    @overload
+    def prepare(self, /, *values: "_Parameters.args", **names: "_Parameters.kwargs") -> PreparedStart[_Returned]: ...
+    def prepare(self, /, *values: Any, **names: Any) -> Any:
+        """Checks and encodes a start with these arguments, for :func:`start_many` or :meth:`PreparedStart.schedule`."""
+        if stores.framework is not None:
+            values, names = stores.framework.plain(values), stores.framework.plain(names)
+        target = self._quark_target()
+        return PreparedStart(self, messages.letter_for(target, values, names), target.key)
+
+    def unschedule(self) -> None:
+        """Removes the :meth:`schedule <PreparedStart.schedule>` of this id, if it has one:
+        ``digest.using(id=7).unschedule()``. A job that it has started already still runs.
+        """
+        self._check_may_block("unschedule")
+        schedules.removal(self.name, self._id).make()
+
+    async def aunschedule(self) -> None:
+        """Same as :meth:`unschedule` on an event loop."""
+        await schedules.removal(self.name, self._id).make_async()
 
     @overload
     def job(self: "Task[..., Coroutine[object, Never, _Result]]", id: str) -> BlockingJobHandle[_Result]: ...

@@ -159,6 +159,19 @@ class Django:
             _pending.keep(connection, work, _store)
         _eager.run_at_commit(connection, [])
 
+    def at_commit(self, work: Callable[[], object]) -> None:
+        """The same, or at once outside of transactions."""
+        connection = connections[_settings.database()]
+        if _is_held(connection) or _internals.is_in_own_block(connection):
+            self.after_commit(work)
+        else:
+            others = filter(_has_transaction, connections.all(initialized_only=True))
+            transaction.on_commit(work, next(others, connection).alias)
+
+    async def at_commit_async(self, work: Callable[[], object]) -> None:
+        """The same on an event loop."""
+        await sync_to_async(self.at_commit)(work)
+
     def before_wait(self) -> bool:
         """Runs what a test has started. Returns whether a job that has not ended by now will not end by itself."""
         if (is_testing := _test_cases.is_in_charge()) and eager.runner() is None:

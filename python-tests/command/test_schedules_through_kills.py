@@ -1,0 +1,72 @@
+"""Many schedules of one task, whose worker is killed while they come due."""
+
+import collections
+import concurrent.futures
+import os
+import signal
+import sys
+from datetime import datetime, timedelta, timezone
+
+import pytest
+
+import quark
+from command_for_tests import CLUSTER, ENVIRONMENT, child
+from quark.admin import Admin
+from workers import wait_until
+
+IS_DEEP = bool(os.environ.get("QUARK_TEST_DEEP"))
+COUNT = 10_000 if IS_DEEP else 100
+
+PROGRAM = """
+import quark
+
+@quark.task
+def greet(user: int) -> None:
+    with open("ledger", "a") as ledger:
+        ledger.write(f"{user} {quark.current_job().id}\\n")
+"""
+
+
+@quark.external_task
+def greet(user: int) -> None: ...
+
+
+@pytest.mark.timeout(3_000 if IS_DEEP else 300)
+@pytest.mark.parametrize("store", ["sqlite", "redis", "postgres"] if IS_DEEP else ["sqlite"])
+def test_each_schedule_starts_one_job_through_a_kill(store, request, tmp_path, monkeypatch):
+    url = f"sqlite:{tmp_path}/jobs.db" if store == "sqlite" else request.getfixturevalue(f"{store}_url")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("QUARK_STORAGE", url)
+    monkeypatch.setenv("QUARK_CLUSTER", CLUSTER)
+    (tmp_path / "greetings.py").write_text(PROGRAM)
+    (ledger := tmp_path / "ledger").touch()
+
+    def make_due(user):
+        """Its own time comes half a year from now."""
+        month = (datetime.now(timezone.utc) + timedelta(days=180)).month
+        greet.using(id=user).prepare(user).schedule(cron=f"0 0 1 {month} *")
+        admin.run_now("greet", "run", id=str(user))
+
+    def worker():
+        command = [sys.executable, "-m", "quark"]
+        return child("run", "greetings", command=command, env={**ENVIRONMENT, "QUARK_STORAGE": url})
+
+    def jobs():
+        """Code that the kill has cut off runs again, within the same job."""
+        return {tuple(line.split()) for line in ledger.read_text().splitlines()}
+
+    greet.using(id=0).prepare(0).schedule(every=3_600)
+    admin = Admin()
+    with concurrent.futures.ThreadPoolExecutor(16) as threads:
+        list(threads.map(make_due, range(COUNT)))
+    with worker() as first:
+        wait_until(ledger.read_text, "a schedule has come due")
+        first.end(signal.SIGKILL)
+    done = len(jobs())
+    assert done < COUNT
+    with worker():
+        while done < COUNT:
+            done = wait_until(lambda done=done: len(jobs()) > done and len(jobs()), "further schedules have come due")
+        wait_until(lambda: not admin.jobs("greet", status="running").count(), "all jobs have ended")
+    assert collections.Counter(int(user) for user, _ in jobs()) == collections.Counter(range(COUNT))
+    assert admin.jobs("greet").count() == COUNT
