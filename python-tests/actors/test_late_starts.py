@@ -86,7 +86,7 @@ async def test_the_error_names_give_up_after_if_its_default_cuts_the_attempts_sh
             await job.result()
 
 
-async def test_a_start_beside_many_delayed_jobs_keeps_its_place_behind_that_of_a_transaction(quark_cluster, each_store):  # noqa: F811
+async def test_a_start_beside_many_delayed_jobs_keeps_its_place_behind_that_of_a_transaction(quark_cluster, each_store):
     runs = []
 
     @quark.task

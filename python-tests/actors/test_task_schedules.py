@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import re
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -15,6 +15,7 @@ from quark.admin import Admin
 from quark.testing import Cluster
 
 RUNS = []
+NEW_YEAR = datetime(2100, 1, 1, tzinfo=timezone.utc)
 
 
 @quark.task(retry=quark.Retry(attempts=1))
@@ -65,7 +66,19 @@ async def test_each_id_runs_at_its_times_with_its_arguments_and_options_and_need
     assert RUNS == [("Ann", 14, 0, 7), ("Bob", 14, 0, 0), ("Bob", 16, 0, 0)]
 
 
-async def test_a_schedule_is_replaced_and_removed_in_each_store(cluster, each_store):  # noqa: F811
+async def test_each_job_has_the_context_delay_expiry_and_queue_of_the_schedule(cluster):
+    @quark.task
+    async def report() -> None:
+        RUNS.append((quark.now().hour, dict(quark.current_job().context)))
+
+    options = {"context": {"tenant": "acme"}, "delay": 3_600, "expires": 3_700, "fairness_key": "acme", "queue": "big"}
+    await report.using(id=1, **options).prepare().aschedule(cron="0 13,15 * * *")
+    async with cluster.silo("a", tasks=[report]):
+        await pass_hours(cluster, 4)
+    assert RUNS == [(14, {"tenant": "acme"}), (16, {"tenant": "acme"})]
+
+
+async def test_a_schedule_is_replaced_and_removed_in_each_store(cluster, each_store):
     place = each_store["storage"], each_store["cluster"]
     async with cluster.silo("a", tasks=[scheduled_digest], **each_store):
         await ann.prepare("first").aschedule(every=6_000)
@@ -138,6 +151,8 @@ async def test_a_schedule_that_is_removed_while_it_comes_due_stays_removed(clust
         ({}, {}, "either cron= or every="),
         ({"id": None}, {"every": 60}, "a schedule needs an id"),
         ({"id": "a\n"}, {"every": 60}, "control characters"),
+        ({"delay": NEW_YEAR}, {"every": 60}, "must be a duration in a schedule"),
+        ({"expires": NEW_YEAR}, {"every": 60}, "must be a duration in a schedule"),
         ({"idempotency_key": "k"}, {"every": 60}, "idempotency_key='k': a schedule cannot have one"),
     ],
 )
@@ -172,7 +187,9 @@ def test_the_commands_list_export_run_and_forget_a_schedule(tmp_path, monkeypatc
     monkeypatch.setenv("QUARK_STORAGE", first)
     monkeypatch.setenv("QUARK_CLUSTER", CLUSTER)
     ann.using(priority=3).prepare("Ann").schedule(cron="0 8 29 2 *", zone="Europe/Berlin")
-    assert re.search(r"scheduled_digest +ann +run +0 8 29 2 \* in Europe/Berlin", printed("schedules", "--storage", first))
+    assert re.search(
+        r"scheduled_digest +ann +run +0 8 29 2 \* in Europe/Berlin", printed("schedules", "--storage", first)
+    )
 
     (tmp_path / "export").write_text(printed("state", "export", "--storage", first))
     printed("state", "import", str(tmp_path / "export"), "--storage", second)

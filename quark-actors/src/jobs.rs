@@ -49,6 +49,8 @@ use crate::persist::StoreLink;
 use crate::rust_actors::turn::Turn;
 use crate::schedule::handles::book::{Answer, Cursor, Question, Topic};
 #[doc(hidden)]
+pub use crate::schedule::handles::starts::Starts;
+#[doc(hidden)]
 pub use crate::schedule::handles::store_client::Request;
 use crate::schedule::messages::intake;
 #[doc(hidden)]
@@ -216,6 +218,15 @@ impl Jobs {
     #[doc(hidden)]
     pub async fn take_in_signals(&self, task: &str, id: &str) -> Result<()> {
         self.in_store_only()?.take_in_signals(&ActorKey::new(task, id)).await
+    }
+
+    /// Stores many starts of tasks, and returns the ids of their jobs. Not a stable interface.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` for a key that was used with other arguments; those of the store, after which some may be stored.
+    #[doc(hidden)]
+    pub async fn start_many(&self, starts: &Starts) -> Result<Vec<JobId>> {
+        starts.store(self.in_store_only()?).await
     }
 
     /// Gives a task and an id a schedule, in place of the one that they have. Not a stable interface.

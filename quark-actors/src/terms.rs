@@ -118,6 +118,22 @@ impl Terms {
         until.unwrap_or(Duration::from_millis(self.delay_ms))
     }
 
+    /// Returns the end of a delay that is given as a time.
+    pub(crate) fn end_of_delay(&self) -> Option<SystemTime> {
+        self.delay_until.map(from_millis)
+    }
+
+    /// # Errors
+    /// `INVALID_ARGUMENT` for an option that is a time, because a start that repeats would pass that.
+    pub(crate) fn check_may_repeat(&self) -> Result<()> {
+        let problem = "must be a duration in a schedule, because that starts its task again and again";
+        match (self.end_of_delay(), self.expires_at) {
+            (Some(time), _) => Err(Error::invalid("delay", format_args!("{}", time_text(time)), problem)),
+            (_, Some(_)) => Err(self.refusal_of_expires(problem)),
+            _ => Ok(()),
+        }
+    }
+
     pub(crate) fn set_delay(&mut self, delay: Duration) {
         (self.delay_ms, self.delay_until) = (millis(delay), None);
     }

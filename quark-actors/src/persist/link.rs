@@ -20,6 +20,7 @@ use crate::storage::jobs::{
     FoundTask, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, MinuteCounts, ReadyCount,
     ReadyQuery, StoredEntry, WholeJob,
 };
+use crate::storage::new_tasks::NewTasks;
 use crate::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueSummary, StoredKey, StoredMessage,
 };
@@ -181,6 +182,11 @@ impl StoreLink {
 
     pub(crate) fn transactions(&self) -> Option<&dyn TransactionStore> {
         self.committer.transactions()
+    }
+
+    /// See [`Committer::start_tasks`].
+    pub(crate) async fn start_tasks(&self, tasks: NewTasks, sent: SystemTime) -> Result<bool> {
+        self.committer.start_tasks(tasks, sent).await
     }
 
     /// Admits all that transactions have handed in for an actor. Returns true if there was something.

@@ -20,6 +20,7 @@ use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
 use super::items::{Generation, ItemStore, ItemWrite};
 use super::jobs::{Effect, JobChange, JobCondition, JobId, JobStore};
+use super::new_tasks::NewTasks;
 use super::options::check_length;
 use super::queues::{MessageId, Progress, Queue, QueueStore, StoredKey, StoredMessage};
 use super::transactions::{HandedSignal, Transaction};
@@ -451,6 +452,9 @@ pub trait TransactionStore: Send + Sync {
 
     /// Removes them.
     fn remove_signals(&self, signals: Vec<HandedSignal>) -> BoxFuture<'static, Result<()>>;
+
+    /// Adds tasks without keys as a transaction would, as of this time. Returns false if the store's format is too old for that.
+    fn start_tasks(&self, tasks: NewTasks, sent: SystemTime) -> BoxFuture<'static, Result<bool>>;
 
     /// Has a commit join a transaction. Returns false if the store has refused it. Errors are those of
     /// [`CommitStore::commit`].

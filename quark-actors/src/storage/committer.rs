@@ -1,6 +1,6 @@
 //! The way of reads and commits to a store: batches, deadlines, expiry, and the decision about a lost answer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
@@ -22,6 +22,7 @@ use super::commit::{
 use super::health::StoreHealth;
 use super::items::{ItemPage, Span};
 use super::jobs::JobStore;
+use super::new_tasks::NewTasks;
 use super::queues::QueueStore;
 use super::transactions::Transaction;
 use super::{ActorKey, Store, hints, whole_millis};
@@ -209,6 +210,19 @@ impl Committer {
     /// Returns the part of the store that works with the transactions of applications, if it has one.
     pub(crate) fn transactions(&self) -> Option<&dyn TransactionStore> {
         self.0.store.transactions()
+    }
+
+    /// See [`TransactionStore::start_tasks`]. Returns false for a store without that.
+    pub(crate) async fn start_tasks(&self, new: NewTasks, sent: SystemTime) -> Result<bool> {
+        let Some(store) = self.transactions() else { return Ok(false) };
+        let names: BTreeSet<_> = new.tasks.iter().map(|task| &task.id.actor().actor_type).collect();
+        let hints = names.into_iter().map(|name| hints::task(name)).collect();
+        let is_stored =
+            self.0.measured("update_messages", Delivered::Unknown, store.start_tasks(new, sent)).await?;
+        if is_stored {
+            self.0.send_hints(hints);
+        }
+        Ok(is_stored)
     }
 
     /// Same as [`commit`](Self::commit), within a transaction of the application. That is the program's own, so its troubles are not

@@ -44,6 +44,8 @@ pub(crate) mod measured;
 mod memory;
 mod mount;
 mod names;
+#[doc(hidden)]
+pub mod new_tasks;
 mod options;
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -80,6 +82,9 @@ pub use self::names::PARTITIONS;
 pub(crate) use self::names::{escape as escape_name, unescape as unescape_name};
 use self::options::MAX_LIST_BYTES;
 pub use self::options::{StoreOptions, check_size};
+#[cfg(feature = "postgres")]
+#[doc(hidden)]
+pub use self::postgres::postgres_tasks;
 pub use self::record::{ActorKey, Record, Tag};
 pub(crate) use self::record::{NEVER, from_millis, to_millis, whole_millis};
 pub use self::reminders::{DueReminder, Reminder, ReminderChange, ReminderStore};

@@ -110,6 +110,7 @@ __all__ = [
     "Wait",
     "Winner",
     "__version__",
+    "astart_many",
     "blocking",
     "call",
     "configure",
@@ -132,6 +133,7 @@ __all__ = [
     "ref",
     "sleep",
     "start",
+    "start_many",
     "step",
     "task",
     "testing",
@@ -158,6 +160,7 @@ if TYPE_CHECKING:
     from ._tasks.current import CurrentJob, current_job
     from ._tasks.external import external_task
     from ._tasks.handles import BlockingJobHandle
+    from ._tasks.many import astart_many, start_many
     from ._tasks.prepared import PreparedStart
     from ._tasks.task import Task, task
 else:
@@ -185,6 +188,7 @@ else:
         "external_task": "_tasks.external",
         "BlockingJobHandle": "_tasks.handles",
         "PreparedStart": "_tasks.prepared",
+        **dict.fromkeys(("astart_many", "start_many"), "_tasks.many"),
     }
 
     def __getattr__(name: str) -> Any:

@@ -5,14 +5,15 @@
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterator, Optional, overload
+from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterable, Iterator, Optional, overload
 
 from ._runtime.errors import InvalidArgumentError
 from ._sql import driver_internals, turns
 from ._sql.outbox import Message, without_transaction
 from ._sql.statements import Statement
 from ._sql.turns import Function
-from ._tasks import signalling
+from ._tasks import many, signalling
+from ._tasks.prepared import PreparedStart
 
 if TYPE_CHECKING:
     from psycopg import Connection
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 
     _Parameters = ParamSpec("_Parameters")
 
-__all__ = ["atomic", "connection", "enqueue", "signal", "start"]
+__all__ = ["atomic", "connection", "enqueue", "signal", "start", "start_many"]
 
 _PROBE = Statement("SELECT 1")
 
@@ -55,6 +56,19 @@ def start(
 def start(connection: Any, method: Callable[..., Any], /, *values: Any, **names: Any) -> Any:
     """Same as :func:`enqueue` for a job, and returns its id for :meth:`quark.Silo.job`."""
     return _send(connection, Message(method, values, names, has_handle=True))
+
+
+@overload
+def start_many(  # type: ignore[overload-overlap]  # pyright: ignore[reportOverlappingOverload]
+    connection: "Connection[Any]", starts: Iterable[PreparedStart[object]], /
+) -> list[str]: ...
+@overload
+def start_many(connection: object, starts: Iterable[PreparedStart[object]], /) -> Awaitable[list[str]]: ...
+
+
+def start_many(connection: Any, starts: Iterable[PreparedStart[object]], /) -> Any:
+    """Same as :func:`quark.start_many` if the connection's transaction commits. Returns the ids of the jobs, in order."""
+    return _send(connection, many.for_connection(starts))
 
 
 @overload

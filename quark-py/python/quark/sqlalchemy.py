@@ -7,7 +7,7 @@ With another database, such as SQLite in development, the work is stored just af
 import contextlib
 import functools
 import inspect
-from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterator, Optional, Union, overload
+from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterable, Iterator, Optional, Union, overload
 
 from sqlalchemy import Connection, Engine, event, literal_column, select, text
 from sqlalchemy import inspect as inspect_mapped
@@ -18,12 +18,14 @@ from ._runtime import configuration
 from ._runtime.logging import warn_once
 from ._runtime.errors import InvalidArgumentError
 from ._sql import stand_in, turns, writes
+from ._sql.batches import Batch
 from ._sql.outbox import Message, without_transaction
 from ._sql.signals import Signal
 from ._sql.statements import Statement
 from ._sql.turns import Function
-from ._tasks import signalling
+from ._tasks import many, signalling
 from ._tasks.pending import Pending
+from ._tasks.prepared import PreparedStart
 
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
@@ -33,7 +35,7 @@ if TYPE_CHECKING:
     _Blocking = Union[Session, Connection, scoped_session[Any]]
     _Async = Union[AsyncSession, AsyncConnection, async_scoped_session[Any]]
 
-__all__ = ["atomic", "enqueue", "session", "signal", "start"]
+__all__ = ["atomic", "enqueue", "session", "signal", "start", "start_many"]
 
 
 @overload
@@ -62,6 +64,17 @@ def start(
 def start(session: Any, method: Callable[..., Any], /, *values: Any, **names: Any) -> Any:
     """Same as :func:`enqueue` for a job, and returns its id for :meth:`quark.Silo.job`."""
     return _send(session, Message(method, values, names, has_handle=True))
+
+
+@overload
+def start_many(session: "_Blocking", starts: Iterable[PreparedStart[object]], /) -> list[str]: ...
+@overload
+def start_many(session: "_Async", starts: Iterable[PreparedStart[object]], /) -> Awaitable[list[str]]: ...
+
+
+def start_many(session: Any, starts: Iterable[PreparedStart[object]], /) -> Any:
+    """Same as :func:`quark.start_many` if the transaction commits. Returns the ids of the jobs, in order."""
+    return _send(session, many.for_connection(starts))
 
 
 @overload
@@ -102,17 +115,29 @@ def _unscoped(session: Any) -> Any:
     return session
 
 
-def _send(session: Any, message: Message) -> Any:
+def _send(session: Any, message: Union[Message, Batch]) -> Any:
     session = _unscoped(session)
     return _send_blocking(session, message) if isinstance(session, (Session, Connection)) else session.run_sync(_send_blocking, message)
 
 
-def _send_blocking(session: Any, message: Message) -> Any:
+def _send_blocking(session: Any, message: Union[Message, Batch]) -> Any:
+    if isinstance(message, Batch):
+        return _send_batch(session, message)
     if (pending := _pending(session)) is not None:
         return pending.add_message(message)
     job = message.send_in_sql(functools.partial(_execute, session), None)
     commits.hint_after_commit(_connection_of(session), message)
     return job
+
+
+def _send_batch(session: Any, batch: Batch) -> list[str]:
+    if (pending := _pending(session)) is not None:
+        batch.check()
+        return [str(pending.add_message(message)) for message in batch.messages]
+    jobs = batch.send_in_sql(functools.partial(_execute, session), None)
+    for message in batch.one_of_each_task():
+        commits.hint_after_commit(_connection_of(session), message)
+    return jobs
 
 
 def _signal(session: Any, signal: Signal, cluster: str) -> bool:
@@ -240,7 +265,7 @@ def _flush_and_execute(session: Session, statement: Statement) -> Any:
     return _execute(session, statement)
 
 
-def _flush_and_send(session: Session, message: Message) -> Any:
+def _flush_and_send(session: Session, message: Union[Message, Batch]) -> Any:
     session.flush()
     return _send_blocking(session, message)
 

@@ -339,7 +339,8 @@ impl StoredJob {
             return self.with(arrival, 0, Bytes::new()).started().into();
         }
         let mut rows = Rows::new(vec![self.is_absent()], self.started());
-        let progress = JobProgress { has_passed_arrivals: true, ..self.progress().clone() };
+        let progress =
+            JobProgress { has_passed_arrivals: true, expires: self.expiry(), ..self.progress().clone() };
         rows.push(self.update(&progress, new_version()));
         rows
     }

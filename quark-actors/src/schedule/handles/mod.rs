@@ -2,4 +2,5 @@
 
 pub(crate) mod book;
 pub(crate) mod client;
+pub(crate) mod starts;
 pub(crate) mod store_client;

@@ -31,7 +31,7 @@ use crate::storage::queues::{MessageId, Queue};
 use crate::terms::{IfExists, id_made_of};
 
 /// The most requests in one commit, and the size after which it takes no further one.
-const BATCH: (usize, usize) = (10_000, 8 << 20);
+pub(super) const BATCH: (usize, usize) = (10_000, 8 << 20);
 const LINES_AT_ONCE: usize = 64;
 
 /// A message or a start from a transaction on another database. Not a stable interface.
@@ -109,6 +109,10 @@ impl StoreClient {
         Self { caller: Some(caller.clone()), ..self.clone() }
     }
 
+    pub(super) fn link(&self) -> &StoreLink {
+        &self.link
+    }
+
     pub(super) fn listener(&self) -> Listener {
         self.link.listener()
     }
@@ -169,7 +173,7 @@ impl StoreClient {
     }
 
     /// Repeats a write that may be repeated, while the store is away and the timeout has not passed. `write` gets the end of that.
-    async fn through_outage<T, F: Future<Output = Result<T>>>(
+    pub(super) async fn through_outage<T, F: Future<Output = Result<T>>>(
         &self,
         timeout: Option<Duration>,
         write: impl Fn(Instant) -> F,
@@ -278,7 +282,7 @@ impl StoreClient {
         Ok((job.body().arguments.clone(), job.row().start.priority))
     }
 
-    async fn attempt(
+    pub(super) async fn attempt(
         &self,
         letter: &OutgoingMessage,
         id: &JobId,
@@ -302,7 +306,7 @@ impl StoreClient {
         self.is_converted.get_or_try_init(|| conversion::check_is_done(&self.link)).await.copied()
     }
 
-    fn wake(&self, to: ActorKey, wakeup: Wakeup) {
+    pub(super) fn wake(&self, to: ActorKey, wakeup: Wakeup) {
         if let Some(caller) = self.caller.clone() {
             // In a task of its own, so that it does not count as a call of the job that starts this one.
             tokio::spawn(async move { wakeup.send(&caller, to, WorkGuard::default()) });

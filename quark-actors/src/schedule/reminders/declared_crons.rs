@@ -214,7 +214,9 @@ async fn drop_withdrawn(context: &TypeContext, caller: &Caller) -> Result<bool> 
         return Ok(true);
     }
     let is_owner = caller.owns(context.name(), ACTOR_ID).unwrap_or(false);
-    Ok(is_owner && dissenter(context, caller).await?.is_none() && link.commit_rows(actor, removals.into()).await?)
+    Ok(is_owner
+        && dissenter(context, caller).await?.is_none()
+        && link.commit_rows(actor, removals.into()).await?)
 }
 
 /// Returns the id of a silo of the type that declares something else than this one.

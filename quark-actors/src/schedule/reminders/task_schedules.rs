@@ -36,10 +36,11 @@ impl TaskSchedule {
     /// Takes the start of a task with an id, and times that repeat.
     ///
     /// # Errors
-    /// Those of a start, and `INVALID_ARGUMENT` for times that cannot be used.
+    /// Those of a start, and `INVALID_ARGUMENT` for times or options that cannot be used.
     pub fn new(letter: Letter, times: Schedule) -> Result<Self> {
         let sealed = letter.seal_within(None, &View::default(), TransportConfig::default().max_payload)?;
         let (actor, Body { arguments, encoding, terms, .. }) = (sealed.to(), *sealed.body);
+        terms.iter().try_for_each(|terms| terms.check_may_repeat())?;
         // Each job begins a trace of its own.
         let start = Body { arguments, encoding, terms, ..Body::default() }.encode_to_vec();
         let reminder = ReminderOp::set(METHOD.into(), times.name(TASK_METHOD).encoded_arguments(start))?;

@@ -6,6 +6,7 @@ mod job_batch;
 mod jobs;
 mod links;
 mod lookups;
+mod new_tasks;
 mod ready_tasks;
 mod rows;
 mod transactions;
@@ -24,6 +25,7 @@ use self::lookups::{
     ActivationLookup, ActorLookup, DueLookup, EntryLookup, ItemLookup, JobLookup, KeyLookup, Lookups,
     NamesLookup, QueueLookup, ReminderLookup, StageLookup,
 };
+pub use self::new_tasks::postgres_tasks;
 use self::ready_tasks::ReadyTasks;
 use self::upkeep::Upkeep;
 use super::by_commits::ByCommits;

@@ -192,6 +192,12 @@ CREATE TYPE quark.job_change_10 AS (
 -- read. For an update, the job must have no entry with `its_key` and at least `its_number` or, without a key, that number of news.
 CREATE TYPE quark.job_hold_10 AS (nth int4, type text, id text, job bytea, its_version int8, its_number int8, its_key bytea);
 
+-- One of many starts, at the position `nth` among those of its caller. `id` is null unless the caller has chosen one. `terms` is the field
+-- of its body from which the other options come, and `delay_until` takes the place of `delay`.
+CREATE TYPE quark.new_task_12 AS (
+    nth int8, job bytea, name text, id text, key text, priority int4, delay int8, delay_until int8, queue text, fairness_key text,
+    arguments bytea, terms bytea);
+
 -- The commits of atomic methods. A row lasts only as long as its transaction. One without a `store` keeps the method from committing
 -- by itself. The others have the arguments of a commit, and the id of the store that they are meant for.
 CREATE UNLOGGED TABLE quark.turn (
@@ -1792,6 +1798,67 @@ BEGIN
         coalesce(expires_ms, expires_at) IS NOT NULL);
 END $$;
 
+-- Starts many tasks that a client of Quark has checked and encoded, as `start_task` would. A job that is there stays as it is. Returns the
+-- ids of the jobs whose starts have keys, one on each line. A client that is in no transaction of the application gives `direct_at`, the
+-- time of the starts. The function builds each body itself, so that its caller can do no more than with `start_task`.
+CREATE OR REPLACE FUNCTION quark.start_tasks_12(cl text, tasks quark.new_task_12[], correlation_id text, traceparent text, tracestate text,
+    direct_at int8 DEFAULT NULL) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+DECLARE
+    at int8 := coalesce(direct_at, quark.now_1());
+    trace bytea := quark.field_6(5, convert_to(nullif(left(correlation_id, 1024), ''), 'UTF8'))
+        || quark.field_6(6, convert_to(nullif(left(traceparent, 256), ''), 'UTF8'))
+        || quark.field_6(7, convert_to(nullif(left(tracestate, 1024), ''), 'UTF8'));
+    one record; sealed record; made text; keyed text[]; keyed_jobs bytea[]; keyed_rests bytea[];
+BEGIN
+    FOR one IN SELECT t.name, bool_or(t.key IS NOT NULL) AS has_keys, bool_and((
+            octet_length(t.job) = 16 AND t.priority BETWEEN -100 AND 100 AND octet_length(t.arguments) <= 4194304
+            AND octet_length(t.terms) <= 65536 AND octet_length(t.queue) <= 255 AND octet_length(t.fairness_key) <= 255
+            AND (t.id IS NULL OR octet_length(t.id) BETWEEN 1 AND 1024 AND t.id !~ '[\u0001-\u001f\u007f-\u009f]')) IS TRUE) AS is_valid
+        FROM unnest(tasks) t GROUP BY t.name
+    LOOP
+        PERFORM quark.seal_10(true, cl, one.name, '-', 'run', '[]', NULL, NULL, 'json', NULL, NULL);
+        IF NOT one.is_valid THEN
+            RAISE invalid_parameter_value USING MESSAGE = format('tasks: a start of %L was not prepared by Quark', one.name);
+        ELSIF one.has_keys THEN
+            keyed_jobs := array_fill(NULL::bytea, ARRAY[cardinality(tasks)]); keyed_rests := keyed_jobs;
+        END IF;
+    END LOOP;
+
+    IF keyed_jobs IS NOT NULL THEN
+        BEGIN
+            FOR one IN SELECT * FROM unnest(tasks) WITH ORDINALITY t WHERE t.key IS NOT NULL LOOP
+                made := coalesce(one.id, '~' || left(md5(one.key), 16));
+                sealed := quark.seal_10(true, cl, one.name, made, 'run', NULL, one.key, one.arguments, 'json', NULL, 221845392000000);
+                keyed_jobs[one.ordinality] := sealed.its_id; keyed_rests[one.ordinality] := sealed.rest;
+                keyed := keyed || quark.job_id_6(one.name, made, sealed.its_id);
+            END LOOP;
+        EXCEPTION WHEN invalid_parameter_value THEN
+            RAISE invalid_parameter_value USING MESSAGE = format('starts[%s]: %s', one.nth, SQLERRM);
+        END;
+    END IF;
+
+    PERFORM quark.check_numbers_11();
+    INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task, queue,
+        fairness_key, arguments, body, is_first, is_delayed, stage, wakes)
+    SELECT nextval('quark.numbers'), nextval('quark.numbers'), coalesce(t.keyed_job, t.job), cl, t.name, a.id,
+        ('x' || substr(h.hash, 7, 2) || substr(h.hash, 5, 2))::bit(10)::int4, CASE WHEN direct_at IS NULL THEN 'transactions' ELSE 'outside' END,
+        at, 'run', 'json', t.priority, true, nullif(t.queue, ''), nullif(t.fairness_key, ''), t.arguments,
+        -- The number 14 of the field, and its length in three bytes.
+        trace || coalesce(t.keyed_rest, '\x5001') || int4send(
+            (114 << 24) | (((a.size & 127) | 128) << 16) | ((((a.size >> 7) & 127) | 128) << 8) | (a.size >> 14)) || t.terms,
+        h.is_alone, NOT h.is_alone, CASE WHEN h.is_alone THEN 'ordered' ELSE 'delayed' END,
+        CASE WHEN t.id IS NULL AND NOT h.is_alone THEN a.due ELSE 0 END
+    FROM unnest(tasks, keyed_jobs, keyed_rests)
+            t (nth, job, name, id, key, priority, delay, delay_until, queue, fairness_key, arguments, terms, keyed_job, keyed_rest),
+        LATERAL (SELECT coalesce(t.id, '~' || left(coalesce(md5(t.key), encode(t.job, 'hex')), 16)), octet_length(t.terms),
+            coalesce(t.delay_until, at + t.delay)) a (id, size, due),
+        LATERAL (SELECT md5(convert_to(t.name || ':' || a.id, 'UTF8')), t.id IS NULL AND a.due <= at OFFSET 0) h (hash, is_alone)
+    WHERE t.key IS NULL OR t.keyed_rest IS NOT NULL
+    ON CONFLICT DO NOTHING;
+    RETURN array_to_string(keyed, E'\n');
+END $$;
+
 -- Hands in a signal for an open job; without `its_id`, for the oldest one of the actor that is not about to end. Returns false if there is
 -- none. It locks nothing. The signals of a cluster have an intake of their own, from which a silo stores each with its job.
 CREATE OR REPLACE FUNCTION quark.signal_11(cl text, a_type text, a_id text, its_id bytea, its_name text, payload bytea, its_key text)
@@ -1872,11 +1939,11 @@ BEGIN
         END LOOP;
     END IF;
     IF to_regproc('quark.store_format_12') IS NULL THEN
-        REVOKE EXECUTE ON FUNCTION quark.start_task_with FROM PUBLIC;
+        REVOKE EXECUTE ON FUNCTION quark.start_task_with, quark.start_tasks_12 FROM PUBLIC;
         FOR role IN SELECT CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
             FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.start_task'::regproc
         LOOP
-            EXECUTE format('GRANT EXECUTE ON FUNCTION quark.start_task_with TO %s', role);
+            EXECUTE format('GRANT EXECUTE ON FUNCTION quark.start_task_with, quark.start_tasks_12 TO %s', role);
         END LOOP;
     END IF;
 END;

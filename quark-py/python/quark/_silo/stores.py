@@ -13,6 +13,7 @@ from .._runtime.errors import InvalidArgumentError
 from .._runtime.logging import warn_once
 from .._runtime.requests import running_store
 from .._sql import eager_store, stand_in
+from .._sql.batches import Batch
 from .._sql.outbox import Message
 from .._sql.signals import Signal
 from . import environment, local_cluster
@@ -93,6 +94,11 @@ class Framework(Protocol):
         """Starts a task, and returns the id of its job."""
 
     async def send_async(self, message: Message) -> str: ...
+
+    def send_many(self, batch: Batch) -> Optional[list[str]]:
+        """The same for many. Returns None, and sends nothing, if they need no connection or transaction of it."""
+
+    async def send_many_async(self, batch: Batch) -> Optional[list[str]]: ...
 
     def signal(self, signal: Signal) -> Optional[bool]:
         """Sends it with the running transaction, and returns whether there is a job. None without a transaction."""

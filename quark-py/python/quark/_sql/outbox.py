@@ -51,6 +51,10 @@ class Message:
             self._predecessor.note_successor(_quark.job_id(*self.letter[:2], self._number.hex))
 
     @property
+    def key(self) -> Optional[str]:
+        return self._key
+
+    @property
     def is_task(self) -> bool:
         return self.letter.terms is not None and self.letter.terms.is_task
 

@@ -46,7 +46,7 @@ def explained() -> Iterator[None]:
         yield
     except Exception as error:
         code, text = server_error(error)
-        if code in ("3F000", "42883"):
+        if code in ("3F000", "42883", "42704"):
             problem = "connection: its database has no store of this version of Quark; it must be that of the silos' storage"
             raise InvalidArgumentError(f"{problem}. Start a silo once, or run `quark schema | psql DATABASE`") from error
         if code == "54000":

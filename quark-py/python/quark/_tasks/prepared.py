@@ -61,5 +61,12 @@ class PreparedStart(Generic[_Result]):
     def _message(self) -> Message:
         return Message(self._task, (), {}, has_handle=True, letter=self._letter)
 
+    def _take_unconfirmed(self) -> Optional[str]:
+        return self._unconfirmed.pop(0) if self._unconfirmed else None
+
+    def _keep_unconfirmed(self, job: Optional[str]) -> None:
+        if job is not None:
+            self._unconfirmed.append(job)
+
     def __repr__(self) -> str:
         return f"<quark.PreparedStart of {self._letter.actor_type}>"

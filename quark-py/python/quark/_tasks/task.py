@@ -262,9 +262,13 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         if stores.framework is not None:
             values, names = stores.framework.plain(tuple(values)), stores.framework.plain(dict(names))
         message = outbox.Message(self, values, names, has_handle=True)
+        self._note_start()
+        return message, stores.location(self.name)
+
+    def _note_start(self) -> None:
+        """Tells the running job of a start that its replay would repeat."""
         if self._key is None and self._terms.options.get("if_exists", "queue") == "queue":
             note_effect(f"starts {self.name}")
-        return message, stores.location(self.name)
 
     def _store(self, location: stores.Location, message: outbox.Message, is_awaited: bool) -> Any:
         def ask(bridge: Any) -> Any:

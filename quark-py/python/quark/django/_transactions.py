@@ -16,6 +16,7 @@ from .._runtime.logging import warn_once
 from .._silo import local_cluster, stores
 from .._silo.stores import Location
 from .._sql import stand_in, turns
+from .._sql.batches import Batch
 from .._sql.outbox import Message
 from .._sql.signals import Signal
 from .._sql.statements import Statement
@@ -116,6 +117,14 @@ class Django:
         """The same on an event loop."""
         return await sync_to_async(self.send)(message)
 
+    def send_many(self, batch: Batch) -> Optional[list[str]]:
+        """Returns the ids of the jobs; None outside of transactions if the store is elsewhere."""
+        return _send_many(batch)
+
+    async def send_many_async(self, batch: Batch) -> Optional[list[str]]:
+        """The same on an event loop."""
+        return await sync_to_async(_send_many)(batch)
+
     def signal(self, signal: Signal) -> Optional[bool]:
         """Returns whether there is a job; None outside of transactions."""
         connection = connections[_settings.database()]
@@ -188,7 +197,7 @@ def _has_transaction(connection: Any) -> bool:
     return _internals.is_in_own_block(connection) or connection.connection is not None and not connection.in_atomic_block and not connection.autocommit
 
 
-def _send(message: Message) -> Optional[str]:
+def _connection_for_sending() -> Any:
     alias = _settings.database()
     connection = connections[alias]
     for other in () if _has_transaction(connection) else filter(_has_transaction, connections.all(initialized_only=True)):
@@ -196,11 +205,33 @@ def _send(message: Message) -> Optional[str]:
             f"the transaction is on the database {other.alias!r}, but Quark is in {alias!r}, so this would be sent even "
             f"after a rollback; send it in transaction.on_commit(…, using={other.alias!r})"
         )
+    return connection
+
+
+def _send(message: Message) -> Optional[str]:
+    connection = _connection_for_sending()
     job = _send_on(connection, message)
     _pending.note_start(connection, job)
     if message.is_task:
         _eager.run_at_commit(connection, [job or message.job_id])
     return job
+
+
+def _send_many(batch: Batch) -> Optional[list[str]]:
+    connection = _connection_for_sending()
+    is_in_test = _is_held(connection) or stand_in.current() is not None
+    if is_in_test or eager.runner() is not None or not _settings.has_one_transaction():
+        if not is_in_test and not _has_transaction(connection):
+            return None
+        batch.check()
+        return [str(_send(message)) for message in batch.messages]
+    with transaction.atomic(connection.alias):
+        jobs = batch.send_in_sql(functools.partial(_execute, connection.alias), _settings.cluster())
+    for job in jobs:
+        _pending.note_start(connection, job)
+    for message in batch.one_of_each_task() if connection.in_atomic_block or connection.get_autocommit() else ():
+        transaction.on_commit(functools.partial(_send_hint, connection, message), connection.alias)
+    return jobs
 
 
 def _send_on(connection: Any, message: Message) -> Optional[str]:

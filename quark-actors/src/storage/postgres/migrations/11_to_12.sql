@@ -18,3 +18,7 @@ CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WITH 
 CREATE INDEX job_routed ON quark.job (cluster, type, coalesce(queue, ''), priority, due, coalesce(fairness_key, ''), number)
     WITH (deduplicate_items = off)
     WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
+
+CREATE TYPE quark.new_task_12 AS (
+    nth int8, job bytea, name text, id text, key text, priority int4, delay int8, delay_until int8, queue text, fairness_key text,
+    arguments bytea, terms bytea);
