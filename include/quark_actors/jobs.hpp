@@ -4,6 +4,7 @@
 #define QUARK_ACTORS_JOBS_HPP
 
 #include "messages.hpp"
+#include "terms.hpp"
 
 namespace quark {
 
@@ -55,34 +56,6 @@ Letter task(std::string_view name, const Given &...arguments) {
     return detail::letter_by_name<Encoding>(name, {}, QUARK_TASK, arguments...);
 }
 
-/// When a job or a task begins: `Terms().delay(5s).if_exists("replace")`. See quark_terms_t.
-class [[nodiscard]] Terms {
-public:
-    explicit Terms() = default;
-
-    /// A time that has passed counts as 0.
-    Terms delay(std::chrono::milliseconds time) const {
-        Terms copy = *this;
-        return copy.delay_ = time, copy;
-    }
-    Terms priority(std::int32_t priority) const {
-        Terms copy = *this;
-        return copy.priority_ = priority, copy;
-    }
-    Terms if_exists(std::string_view way) const {
-        Terms copy = *this;
-        return copy.if_exists_ = way, copy;
-    }
-
-    /// Valid while this lives.
-    quark_terms_t get() const noexcept { return {delay_.count() < 0 ? 0 : static_cast<std::uint64_t>(delay_.count()), priority_, if_exists_.c_str()}; }
-
-private:
-    std::chrono::milliseconds delay_{};
-    std::int32_t priority_ = 0;
-    std::string if_exists_ = "queue";
-};
-
 /// The jobs of a cluster: `Jobs(silo).start(quark::letter<Order>("7", &Order::fulfil, "tea"))`. A job is named by its id, which any
 /// process can use. All functions but result_then() block; quark_jobs_start and those after it describe them.
 class Jobs {
@@ -100,8 +73,8 @@ public:
     }
 
     Result<std::string> try_start_with(const Letter &letter, const Terms &terms, std::optional<std::string_view> idempotency_key = {}, Timeout timeout = {}) const {
-        const quark_terms_t given = terms.get();
-        return start_on(letter, &given, idempotency_key, timeout);
+        const auto options = terms.options();
+        return options ? start_on(letter, options->get(), idempotency_key, timeout) : options.error();
     }
 
     /// Waits until the job has ended, and reads its result in the encoding of its actor.
@@ -210,13 +183,13 @@ public:
 #endif
 
 private:
-    Result<std::string> start_on(const Letter &letter, const quark_terms_t *terms, std::optional<std::string_view> idempotency_key, Timeout timeout) const {
+    Result<std::string> start_on(const Letter &letter, const quark_start_options_t *options, std::optional<std::string_view> idempotency_key, Timeout timeout) const {
         const detail::Sending sending(idempotency_key, timeout);
         if (sending.problem()) return *sending.problem();
         Result<std::string> id = std::string();
         const Result<void> sent = detail::Post::with_first(letter, [&](const quark_letter_t *first) {
             id = text([&](auto **made, auto **error) {
-                return quark_jobs_start_with(jobs_.get(), first, terms, sending.key_or_null(), sending.timeout_ms, made, error);
+                return quark_jobs_start_with_options(jobs_.get(), first, options, sending.key_or_null(), sending.timeout_ms, made, error);
             });
         });
         return sent ? id : sent.error();
@@ -254,8 +227,9 @@ inline Result<void> try_enqueue_with(detail::ActorBase &sender, const Letter &le
     quark_turn_t *const turn = detail::RunningTurn::of(sender);
     if (turn == nullptr) return detail::outside_of_turn("enqueue_with");
     if (Result<void> checked = detail::Post::with_first(letter, [](auto *) {}); !checked) return checked;
-    const quark_terms_t given = terms.get();
-    return detail::Post::send(letter, [&](auto *first, auto *, auto **error) { return quark_turn_start_job(turn, first, &given, error); });
+    const auto options = terms.options();
+    if (!options) return options.error();
+    return detail::Post::send(letter, [&](auto *first, auto *, auto **error) { return quark_turn_start_with_options(turn, first, options->get(), error); });
 }
 
 /// Like Actor::delete_all(), and also removes the outcomes of the actor's jobs, its keys, and what was set aside.

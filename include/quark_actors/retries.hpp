@@ -65,6 +65,8 @@ public:
     explicit RetryLater(std::chrono::milliseconds after) : Error(QUARK_HANDLER_FAILED, "RetryLater: after=" + std::to_string(after.count()) + "ms") {
         retry_after_ = std::max(after, std::chrono::milliseconds(0));
     }
+    explicit RetryLater(std::chrono::system_clock::time_point time)
+        : RetryLater(std::chrono::ceil<std::chrono::milliseconds>(time - std::chrono::system_clock::now())) {}
 };
 
 namespace detail {

@@ -40,6 +40,12 @@ public:
     }
     /// See quark_turn_was_interrupted.
     bool was_interrupted() const noexcept { return quark_turn_was_interrupted(turn_); }
+    /// Returns an entry of the context with which the job was started, or which it has inherited.
+    std::optional<std::string> start_context(const std::string &name) const {
+        quark_bytes_view_t text{};
+        quark_turn_start_context(turn_, name.c_str(), &text);
+        return text.data == nullptr ? std::nullopt : std::optional(BytesView(text).str());
+    }
 
     /// Waits for a turn, wherever the actor is now, and runs a member function in it, or a callable that takes an `A &`:
     /// `beside.in_turn(&Cart::add, "ribbon", 1)`. Returns its result when the state is stored. It refuses and fails as methods

@@ -7,6 +7,7 @@
 
 #include "actor_ref.hpp"
 #include "running.hpp"
+#include "terms.hpp"
 
 namespace quark {
 
@@ -110,6 +111,16 @@ public:
         Step copy = *this;
         return copy.limit_ = limit_ ? limit_->also(limit) : std::move(limit), copy;
     }
+    /// Starts the child of this step with these options.
+    Step child_terms(jobs::Terms terms) const {
+        Step copy = *this;
+        return copy.child_terms_ = std::move(terms), copy;
+    }
+    /// Starts the undo of this step, which must be a job or a task, with these options.
+    Step undo_terms(jobs::Terms terms) const {
+        Step copy = *this;
+        return copy.undo_terms_ = std::move(terms), copy;
+    }
     /// Stores a message with the result, which the job sends if it ends without success. It replaces an earlier one.
     Step undo(Letter letter) const {
         Step copy = *this;
@@ -138,6 +149,7 @@ private:
     std::optional<std::string> signal_;
     std::optional<IfPast> if_past_;
     std::optional<Limit> limit_;
+    std::optional<jobs::Terms> child_terms_, undo_terms_;
     std::optional<Letter> undo_;
     std::function<Result<Letter>(BytesView)> undo_with_;
 };
@@ -356,6 +368,12 @@ struct Journal {
         }
         plan->undo_with = step.undo_with_;
         if (step.undo_with_) quark_step_set_undo_function(made, write_undo, plan.get());
+        for (const auto &[terms, set] : {std::pair(&step.child_terms_, &quark_step_set_child_options), std::pair(&step.undo_terms_, &quark_step_set_undo_options)}) {
+            if (!*terms) continue;
+            const auto options = (*terms)->options();
+            if (!options) return options.error();
+            set(made, options->get());
+        }
         return plan;
     }
 

@@ -225,12 +225,19 @@ static long start_task(quark_turn_t *turn, const char *id, const char *number, q
     char arguments[TEXT], job[TEXT] = "", text[TEXT] = "";
     snprintf(arguments, TEXT, "[%s]", number);
     const quark_letter_t letter = {"answer_plus", id, QUARK_TASK, view_of(arguments)};
-    const quark_terms_t terms = {.delay_ms = 100, .priority = 1, .if_exists = "skip"};
+    quark_start_options_t *options = quark_start_options_new();
+    quark_start_options_set_duration_ms(options, "delay", 100);
+    quark_start_options_set_number(options, "priority", 1);
+    quark_start_options_set_text(options, "if_exists", "skip");
+    quark_start_options_set_text(options, "queue", "probes");
+    quark_start_options_set_time(options, "expires", 4102444800000);
+    quark_start_options_set_text(options, "fairness_key", "acme");
+    quark_start_options_add_context(options, "request", "7");
     quark_jobs_t *jobs = NULL;
     quark_bytes_t *bytes = NULL;
     bool has_job = false;
     quark_silo_jobs(quark_turn_silo(turn), &jobs);
-    for (int count = 0; count < 2 && quark_jobs_start_with(jobs, &letter, &terms, NULL, 0, &bytes, error) == QUARK_OK; ++count) {
+    for (int count = 0; count < 2 && quark_jobs_start_with_options(jobs, &letter, options, NULL, 0, &bytes, error) == QUARK_OK; ++count) {
         copy(job, quark_bytes_view(bytes)), quark_bytes_free(bytes);
     }
     for (int count = 0; count < 2 && *error == NULL; ++count) {
@@ -238,6 +245,7 @@ static long start_task(quark_turn_t *turn, const char *id, const char *number, q
     }
     if (*error == NULL) quark_jobs_signal_task(jobs, "answer_plus", id, "answer", QUARK_BYTES("0"), &has_job, error);
     if (has_job && quark_jobs_result(jobs, job, 0, &bytes, error) == QUARK_OK) copy(text, quark_bytes_view(bytes)), quark_bytes_free(bytes);
+    quark_start_options_free(options);
     quark_jobs_free(jobs);
     return atol(text);
 }
@@ -301,6 +309,13 @@ static void take_step(probe_t *probe, quark_turn_t *turn, char *word, char *outc
         take_edited(turn, kind, name, words, outcomes, error);
         return;
     }
+    if (is(kind, "@context")) {
+        quark_bytes_view_t entry;
+        quark_turn_start_context(turn, name, &entry);
+        copy(text, entry);
+        sprintf(outcomes + strlen(outcomes), "%s ", text);
+        return;
+    }
     if (is(kind, "@start")) {
         sprintf(outcomes + strlen(outcomes), "%ld ", start_task(turn, name, words, error));
         return;
@@ -319,6 +334,12 @@ static void take_step(probe_t *probe, quark_turn_t *turn, char *word, char *outc
                          : is(kind, "@all") || is(kind, "@first") ? quark_step_new(name, QUARK_STEP_FUNCTION, side_by_side, &script)
                          : is(kind, "@child") ? quark_step_new_child(name, &(quark_letter_t){"Probe", "card", "work", view_of(text)})
                                               : quark_step_new(name, script.is_interleaved ? QUARK_STEP_FUNCTION : QUARK_STEP_TURN, attempt, &script);
+    if (is(kind, "@task")) {
+        quark_start_options_t *options = quark_start_options_new();
+        quark_start_options_add_context(options, "more", "2");
+        quark_step_set_child_options(step, options);
+        quark_start_options_free(options);
+    }
     if (is(kind, "@next")) quark_step_set_signal(step, "event");
     if (is(kind, "@until") || is(kind, "@signal") || is(kind, "@next")) quark_step_set_timeout_ms(step, (uint64_t)atol(words));
     else if (!is(kind, "@sleep") && !is(kind, "@child")) quark_step_set_retry_policy(step, 2, 0, 10, 10);

@@ -177,11 +177,12 @@ private:
             }));
         }
         if (kind == "@child") return std::to_string(std::lround(child_step<double>(probe, name, quark::letter<Probe>("card", &Probe::work, script))));
-        if (kind == "@task") return std::to_string(child_step<long>(probe, twice, quark::jobs::task("second_attempt_plus", std::stol(script))));
+        if (kind == "@task") return std::to_string(child_step<long>(probe, twice.child_terms(quark::jobs::Terms().context("more", "2")), quark::jobs::task("second_attempt_plus", std::stol(script))));
+        if (kind == "@context") return probe.start_context(name).value_or("none");
         if (kind == "@start") {
             const quark::jobs::Jobs jobs(probe.own_silo());
             const quark::Letter letter = quark::jobs::task("answer_plus", std::stol(script)).id(name);
-            const auto terms = quark::jobs::Terms().delay(100ms).priority(1).if_exists("skip");
+            const auto terms = quark::jobs::Terms().delay(100ms).priority(1).if_exists("skip").queue("probes").expires(1h).fairness_key("acme").context("request", "7");
             const std::string job = (jobs.start_with(letter, terms), jobs.start_with(letter, terms));
             for (int count = 0; count < 2; ++count) jobs.signal_task("answer_plus", name, "answer", 2, "once");
             return jobs.signal_task("answer_plus", name, "answer", 0) ? std::to_string(jobs.result<long>(job)) : "none";

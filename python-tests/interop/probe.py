@@ -164,7 +164,9 @@ class Base(quark.Actor[Tally]):
             wait_or_step = quark.step(name, int, 1) if is_deployed else quark.sleep(f"no {name}", 0)
             return wait_or_step.if_past("skip") if kind == "@skip" else wait_or_step
         if kind == "@task":
-            return quark.step(name, second_attempt_plus, int(script)).retry(quark.Retry(attempts=2, pauses=(0.01, 0.01)))
+            return quark.step(name, second_attempt_plus.using(context={"more": "2"}), int(script)).retry(quark.Retry(attempts=2, pauses=(0.01, 0.01)))
+        if kind == "@context":
+            return quark.step(name, lambda: int(quark.current_job().context[name]))
         if kind == "@start":
             return quark.step(name, start_task, name, int(script))
         card = self.silo.actor(type(self), "card")
@@ -228,6 +230,7 @@ async def side_by_side(kind: str, card: Any, milliseconds: str, word: str) -> in
 
 def start_task(id: str, number: int) -> int:
     task = answer_plus.using(id=id, delay=0.1, priority=1, if_exists="skip")
+    task = task.using(queue="probes", expires=3600, fairness_key="acme", context={"request": "7"})
     _, job = task.start(number), task.start(number)
     for _ in range(2):
         task.signal("answer", 2, idempotency_key="once")

@@ -239,13 +239,22 @@ fn take_step<'a>(
             "@signal" => return steps::signal(tally, name, time).await,
             "@next" => return steps::next_signal(tally, name, "event", time).await,
             "@task" => {
-                let task = Letter::encoded_task("second_attempt_plus", format!("[{script}]"));
+                let task =
+                    Letter::encoded_task("second_attempt_plus", format!("[{script}]")).context("more", "2");
                 return steps::child_step(tally, name, task).retry(policy.attempts(2)).await.map(Some);
+            }
+            "@context" => {
+                return Ok(tally.operation().and_then(|operation| operation.context.get(name)?.parse().ok()));
             }
             "@start" => {
                 let (jobs, task) =
                     (Jobs::of(tally.silo()), Letter::encoded_task("answer_plus", format!("[{script}]")));
                 let task = task.id(name).delay(10 * pause).priority(1).if_exists(IfExists::Skip);
+                let task = task
+                    .queue("probes")
+                    .expires(Duration::from_secs(3_600))
+                    .fairness_key("acme")
+                    .context("request", "7");
                 jobs.start(task.clone()).await?;
                 let job = jobs.start(task).await?;
                 for _ in 0..2 {

@@ -11,6 +11,7 @@ pytestmark = MARKS
 
 @quark.task(retry=quark.Retry(attempts=1))
 async def answer_plus(number: int) -> int:
+    assert quark.current_job().context == {"request": "7"}
     return number + await quark.until("first", signal="answer") + await quark.until("second", signal="answer")
 
 
@@ -18,11 +19,16 @@ async def answer_plus(number: int) -> int:
 def second_attempt_plus(number: int) -> int:
     if quark.current_request().attempt < 2:
         raise ValueError("not yet")
-    return number + 2
+    return number + int(quark.current_job().context["more"])
+
+
+@quark.task(retry=quark.Retry(attempts=1))
+async def ask_probe(script: str) -> None:
+    await quark.step("child", quark.ref("Probe", "ann").work, script)
 
 
 def worker(stage):
-    tasks = [answer_plus, second_attempt_plus]
+    tasks = [answer_plus, second_attempt_plus, ask_probe]
     return quark.Silo(membership=stage.url, storage=stage.url, cluster=stage.cluster, tasks=tasks)
 
 
@@ -65,3 +71,10 @@ async def a_task_is_started_with_terms_signalled_and_awaited_by_its_name(stage):
         await stage.outcomes.are("42")
         [job] = [job async for job in stage.client.jobs(answer_plus, timeout=LIMIT)]
         assert job.id.startswith("answer_plus:a:") and (job.began - job.sent).total_seconds() >= 0.09
+
+
+@scenario()
+async def a_job_reads_the_context_that_it_has_inherited(stage):
+    async with worker(stage):
+        await ask_probe.using(context={"request": "17"}).astart(f"@context=request=- {stage.outcomes}")
+        await stage.outcomes.are("17")

@@ -54,6 +54,7 @@ const FILES: &[(&str, &str)] = &[
     ("include/quark_actors/step_plans.hpp", "include/quark_actors/step_plans.hpp"),
     ("include/quark_actors/steps.hpp", "include/quark_actors/steps.hpp"),
     ("include/quark_actors/tasks.hpp", "include/quark_actors/tasks.hpp"),
+    ("include/quark_actors/terms.hpp", "include/quark_actors/terms.hpp"),
     ("include/quark_actors/time_text.hpp", "include/quark_actors/time_text.hpp"),
     ("include/quark_json.hpp", "include/quark_json.hpp"),
     ("include/quark_otel.hpp", "include/quark_otel.hpp"),

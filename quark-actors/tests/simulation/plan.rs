@@ -230,6 +230,7 @@ listed! {
         SkippedStart,
         PausedJob,
         InterruptedTask,
+        ExpiredTask,
         /// A task that was started in this way waits behind another of its id.
         DirectTaskInLine,
         TaskOfTurnInLine,

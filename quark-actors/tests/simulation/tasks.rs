@@ -3,6 +3,7 @@
 
 mod attempts;
 mod lines;
+mod options;
 mod races;
 mod workflows;
 
@@ -33,8 +34,8 @@ use crate::invoices::insist;
 use crate::plan::{Feature, Situation, millis, one_in, pick, up_to};
 use crate::run::Run;
 
-pub(crate) const TYPES: [&str; 9] =
-    ["Errand", "Approval", "Visit", "Saga", "Gamble", "Alarm", "Clerk", "Limited", "Fragile"];
+pub(crate) const TYPES: [&str; 10] =
+    ["Errand", "Approval", "Visit", "Saga", "Gamble", "Alarm", "Clerk", "Limited", "Fragile", "Perishable"];
 /// The most by which a silo is wrong about the store's time.
 const TOLERANCE: Duration = millis(50);
 
@@ -144,7 +145,11 @@ impl Book {
         let builder = __add_type(builder, options(), Some(&slots), |_| Gamble);
         let one_slot = TaskSlots::new(1, &options().clock).expect("the count is valid");
         let builder = __add_type(builder, options(), Some(&one_slot), move |_| Clerk(six.clone(), silo));
-        let builder = builder.tasks_with(options(), 2, attempts::tasks(self, silo));
+        let builder = builder.tasks_with(
+            options(),
+            2,
+            attempts::tasks(self, silo).into_iter().chain([options::task(self, silo)]),
+        );
         __add_type(builder, options(), None, move |_| Visit(five.clone(), silo))
     }
 
@@ -314,6 +319,7 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
         starter.cancel().boxed(),
         starter.interrupt("Limited").boxed(),
         starter.interrupt("Fragile").boxed(),
+        starter.expire().boxed(),
         starter.pause_job().boxed(),
         starter.signal_in_turn().boxed(),
         starter.relay_signals().boxed(),

@@ -8,6 +8,7 @@ use quark_actors::jobs::{self, JobError, JobHandle, JobStatus, Jobs, Signal};
 use quark_core::{Caller, Error, ErrorKind, Result, host};
 
 use crate::actors::messages::{quark_letter_t, quark_terms_t, read};
+use crate::actors::start_options::quark_start_options_t;
 use crate::base::byte_buffers::{quark_bytes_t, quark_bytes_view_t};
 use crate::base::pointer::Out;
 use crate::base::status::{quark_error_t, quark_status_t};
@@ -133,10 +134,44 @@ pub unsafe extern "C" fn quark_jobs_start_with(
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe {
+        let letter = || quark_terms_t::apply(terms, read(letter, std::ptr::null(), None)?);
+        start(jobs, letter, idempotency_key, timeout_ms, job_id, error)
+    }
+}
+
+/// The same with any options, which may be NULL. Free the id with `quark_bytes_free`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_start_with_options(
+    jobs: *const quark_jobs_t,
+    letter: *const quark_letter_t,
+    options: *const quark_start_options_t,
+    idempotency_key: *const c_char,
+    timeout_ms: u64,
+    job_id: *mut *mut quark_bytes_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers.
+    unsafe {
+        let letter = || quark_start_options_t::apply(options, read(letter, std::ptr::null(), None)?);
+        start(jobs, letter, idempotency_key, timeout_ms, job_id, error)
+    }
+}
+
+/// # Safety
+/// As quark.h requires of the arguments.
+unsafe fn start(
+    jobs: *const quark_jobs_t,
+    letter: impl FnOnce() -> Result<quark_actors::messages::Letter>,
+    idempotency_key: *const c_char,
+    timeout_ms: u64,
+    job_id: *mut *mut quark_bytes_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: required of the caller.
+    unsafe {
         boundary::status_and_error(error, || {
             let (caller, job_id) = (quark_jobs_t::caller(jobs)?, Out::new(job_id, "job_id")?);
-            let starting =
-                jobs::start(caller, quark_terms_t::apply(terms, read(letter, std::ptr::null(), None)?)?);
+            let starting = jobs::start(caller, letter()?);
             let key = pointer::optional_text(idempotency_key, "idempotency_key")?;
             let starting = key.into_iter().fold(starting, jobs::Starting::idempotency_key);
             let starting = timeout(timeout_ms).into_iter().fold(starting, jobs::Starting::timeout);

@@ -10,6 +10,7 @@ use quark_actors::messages::{self, Letter};
 use quark_core::host::{self, RequestScope};
 use quark_core::{BoxFuture, Result};
 
+use crate::actors::start_options::quark_start_options_t;
 use crate::actors::turn::quark_turn_t;
 use crate::actors::turn_changes::change;
 use crate::base::byte_buffers::quark_bytes_view_t;
@@ -67,7 +68,7 @@ impl quark_letter_t {
 /// cbindgen:ignore
 const TASK: &CStr = c"quark.task";
 
-/// When a job or a task begins. All zeros stand for the defaults.
+/// When a job or a task begins. All zeros stand for the defaults. `quark_start_options_t` has these and all other options.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct quark_terms_t {
@@ -147,10 +148,34 @@ pub unsafe extern "C" fn quark_turn_start_job(
     error: *mut *mut quark_error_t,
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn, NULL or a valid letter and terms, and NULL or a writable pointer.
+    unsafe { start_in_turn(turn, letter, |letter| quark_terms_t::apply(terms, letter), error) }
+}
+
+/// Same as `quark_turn_enqueue` for a job or a task with options, which may be NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_start_with_options(
+    turn: *mut quark_turn_t,
+    letter: *const quark_letter_t,
+    options: *const quark_start_options_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live turn, NULL or a valid letter and options, and NULL or a writable pointer.
+    unsafe { start_in_turn(turn, letter, |letter| quark_start_options_t::apply(options, letter), error) }
+}
+
+/// # Safety
+/// As quark.h requires of the arguments.
+unsafe fn start_in_turn(
+    turn: *mut quark_turn_t,
+    letter: *const quark_letter_t,
+    with_options: impl FnOnce(Letter) -> Result<Letter>,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: required of the caller.
     unsafe {
         change(turn, error, |turn| {
             let scope = RequestScope::current().or_else(|| turn.request_scope());
-            let letter = quark_terms_t::apply(terms, read(letter, std::ptr::null(), scope.as_ref())?)?;
+            let letter = with_options(read(letter, std::ptr::null(), scope.as_ref())?)?;
             turn.door.ask(Command::Enqueue(letter)).now().map(drop)
         })
     }

@@ -5,6 +5,7 @@ pub(crate) mod actor_host;
 pub mod jobs;
 pub mod messages;
 pub mod pages;
+pub mod start_options;
 pub mod step_groups;
 pub mod step_plans;
 pub mod step_races;

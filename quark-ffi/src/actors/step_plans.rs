@@ -13,6 +13,7 @@ use quark_core::{Error, Result};
 
 use crate::actors::actor_callback_types::quark_turn_fn;
 use crate::actors::messages::{quark_letter_t, read};
+use crate::actors::start_options::quark_start_options_t;
 use crate::base::byte_buffers::quark_bytes_view_t;
 use crate::base::status::quark_status_t;
 use crate::base::{boundary, pointer};
@@ -478,4 +479,44 @@ pub(crate) fn retry_policy(
     }
     policy.check().map_err(named)?;
     Ok(policy)
+}
+
+/// Has a step from `quark_step_new_child` start its child with these options.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`, also for any other step.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_step_set_child_options(
+    step: *mut quark_step_t,
+    options: *const quark_start_options_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live step, and NULL or live options.
+    unsafe {
+        set(step, |plan| {
+            let no_child =
+                || Error::invalid("step", &plan.name, "is no child, so it takes no options of a start");
+            let child = plan.child.clone().ok_or_else(no_child)?;
+            plan.child = Some(child.options(&quark_start_options_t::read(options)?));
+            Ok(())
+        })
+    }
+}
+
+/// Has the undo that was set for a step start with these options. It must be a job or a task, and cannot expire.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`, also for a step without an undo.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_step_set_undo_options(
+    step: *mut quark_step_t,
+    options: *const quark_start_options_t,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live step, and NULL or live options.
+    unsafe {
+        let undo = step.as_ref().and_then(|step| step.1.clone());
+        set_undo(step, || {
+            let no_undo =
+                || Error::invalid("step", "without an undo", "set its undo before the options of that");
+            let (undo, options) = (undo.ok_or_else(no_undo)?, quark_start_options_t::read(options)?);
+            Ok(Arc::new(move |result| Ok(undo(result)?.options(&options))))
+        })
+    }
 }

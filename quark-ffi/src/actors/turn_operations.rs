@@ -8,7 +8,10 @@ use quark_actors::messages::Operation;
 
 use crate::actors::turn::{quark_turn_t, read};
 use crate::actors::turn_changes::ask;
+use crate::base::byte_buffers::quark_bytes_view_t;
+use crate::base::pointer::Out;
 use crate::base::status::{quark_error_t, quark_status_t};
+use crate::base::{boundary, pointer};
 
 /// Returns an id that is unique in the cluster, and the same in each run of one message, job, step, call with a key or due
 /// reminder. Make the keys of nested calls from it. Every other turn has a new one. NULL for NULL.
@@ -37,6 +40,28 @@ pub unsafe extern "C" fn quark_turn_attempt(turn: *const quark_turn_t) -> u32 {
 pub unsafe extern "C" fn quark_turn_was_interrupted(turn: *const quark_turn_t) -> bool {
     // SAFETY: quark.h requires NULL or a live turn.
     unsafe { read(turn, false, |turn| Some(turn.operation()?.was_interrupted)) }
+}
+
+/// In a job and its steps, reads an entry of the context with which the job was started, or which it has inherited. `text` gets a view
+/// that is valid as long as the turn, and ends in no NUL. Its `data` is NULL if there is no such entry.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_start_context(
+    turn: *const quark_turn_t,
+    name: *const c_char,
+    text: *mut quark_bytes_view_t,
+) -> quark_status_t {
+    boundary::status(|| {
+        // SAFETY: quark.h requires NULL or valid pointers.
+        let (turn, name, text) = unsafe {
+            (pointer::borrow(turn, "turn")?, pointer::text(name, "name")?, Out::new(text, "text")?)
+        };
+        let found = turn.operation().and_then(|operation| operation.context.get(name));
+        let none = quark_bytes_view_t { data: ptr::null(), len: 0 };
+        text.set(found.map_or(none, |found| quark_bytes_view_t::of(found.as_bytes())));
+        Ok(())
+    })
 }
 
 /// In a message that was the `on_error` of another, returns the error of that one, which you own. NULL otherwise.

@@ -438,6 +438,17 @@ static quark_step_t *const *lend_steps(void) {
 
 static const quark_letter_t job_letter = {"T", "handled", "echo_job", {NULL, 0}};
 
+static quark_step_t *make_child(void) { return quark_step_new_child("child", &job_letter); }
+
+static quark_step_t *make_step_with_undo(void) {
+    quark_step_t *step = make_step();
+    CHECK(quark_step_set_undo(step, &job_letter) == QUARK_OK);
+    return step;
+}
+
+static quark_start_options_t *make_start_options(void) { return quark_start_options_new(); }
+LENT(quark_start_options_t, start_options)
+
 static quark_jobs_t *make_jobs(void) {
     quark_jobs_t *jobs = NULL;
     CHECK(quark_silo_jobs(lend_silo_with_store(), &jobs) == QUARK_OK);
@@ -727,6 +738,7 @@ int main(int given, char **arguments) {
     quark_bytes_free(lent_bytes);
     quark_envelope_free(lent_envelope);
     quark_ring_free(lent_ring);
+    quark_start_options_free(lent_start_options);
     quark_loop_free(lent_loop);
     quark_transport_free(lent_transport);
     quark_membership_free(lent_membership);

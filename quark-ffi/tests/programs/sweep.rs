@@ -49,6 +49,8 @@ const OPTIONAL: &[(&str, &str)] = &[
     ("quark_turn_race", "winner"),
     ("quark_turn_race", "result"),
     ("quark_jobs_list", "status"),
+    ("quark_jobs_start_with_options", "options"),
+    ("quark_turn_start_with_options", "options"),
     ("quark_pages_begin", "position"),
     ("quark_error_log_begins", "position"),
     ("quark_context_with_trace", "context"),
@@ -333,9 +335,15 @@ fn wants_new(function: &Function) -> bool {
         "_turn_forget",
     ];
     ends.iter().any(|end| function.name.ends_with(end))
-        || ["quark_config_set_", "quark_envelope_set_", "quark_step_set_", "quark_step_add_"]
-            .iter()
-            .any(|set| function.name.starts_with(set))
+        || [
+            "quark_config_set_",
+            "quark_envelope_set_",
+            "quark_step_set_",
+            "quark_step_add_",
+            "quark_start_options_",
+        ]
+        .iter()
+        .any(|set| function.name.starts_with(set))
         || ["quark_config_from_env", "quark_membership_start", "quark_transport_start"]
             .contains(&function.name.as_str())
 }
@@ -380,9 +388,18 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         // The thread of the sweep counts as a branch of its job, in which a choice would hold that.
         ("int32_t", "if_past") => "0",
         ("quark_step_t *", _) if function.name == "quark_step_set_signal" => "make_wait_for_signal()",
+        ("quark_step_t *", _) if function.name == "quark_step_set_child_options" => "make_child()",
+        ("quark_step_t *", _) if function.name == "quark_step_set_undo_options" => "make_step_with_undo()",
         ("quark_step_t *", _) => "make_step()",
+        ("const char *", "option") => match function.name.rsplit('_').next()? {
+            "text" => "\"queue\"",
+            "number" => "\"priority\"",
+            _ => "\"delay\"",
+        },
+        ("int32_t", "number") => "1",
         ("const quark_letter_t *", _)
-            if function.name.starts_with("quark_jobs_start") || function.name == "quark_turn_start_job" =>
+            if function.name.starts_with("quark_jobs_start")
+                || function.name.starts_with("quark_turn_start") =>
         {
             "&job_letter"
         }
@@ -445,6 +462,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
                 "pages",
                 "items",
                 "jobs",
+                "start_options",
             ];
             let is_changed = wants_new(function) && function.parameters[0].name == parameter.name;
             let how = if is_changed { "make" } else { "lend" };
