@@ -102,7 +102,8 @@ async def test_a_retry_by_hand_clears_the_expiry_and_keeps_the_context(quark_clu
         with pytest.raises((quark.JobFailed, quark.JobCancelled)):
             await job.result(LIMIT)
         await quark_cluster.advance(hours=1)
-        await job.retry()
+        admin = quark.admin.Admin(quark_cluster.url)
+        assert await asyncio.to_thread(lambda: admin.jobs(note, status="problem" if what == "fails" else "cancelled").retry())
         assert await job.result(LIMIT) == {"request": "7"}
 
 
