@@ -666,6 +666,8 @@ typedef struct quark_error_t quark_error_t;
  * runs. It is copied. If the turn fails, the previous state is kept.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, for example in an interleaved method.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_set_state(quark_turn_t *turn, quark_bytes_view_t state, quark_error_t **error);
 
@@ -678,6 +680,8 @@ quark_status_t quark_turn_set_state(quark_turn_t *turn, quark_bytes_view_t state
  * (the turn was abandoned), and `QUARK_INVALID_ARGUMENT` in an activation, a deactivation, an interleaved
  * method, a message, a call with a key or the last turn of a job. The last three then fail, unless they set their
  * state again.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_save(quark_turn_t *turn,
                                quark_error_t **error);
@@ -690,6 +694,8 @@ typedef struct quark_bytes_t quark_bytes_t;
 /**
  * Receives the outcome of an asynchronous call: either `reply` or `error`; the other is NULL. The callback
  * must free whichever it gets.
+ *
+ * Free `reply` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 typedef void (*quark_reply_fn)(void *user_data, quark_bytes_t *reply, quark_error_t *error);
 
@@ -707,6 +713,8 @@ quark_status_t quark_turn_save_async(quark_turn_t *turn,
  * prevents the idle timeout only with `keep_alive`.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, for example for a job.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_set_timer(quark_turn_t *turn,
                                     const char *method_name,
@@ -716,6 +724,8 @@ quark_status_t quark_turn_set_timer(quark_turn_t *turn,
 
 /**
  * Cancels the timer of a method, if there is one.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_cancel_timer(quark_turn_t *turn, const char *method_name, quark_error_t **error);
 
@@ -726,6 +736,8 @@ quark_status_t quark_turn_cancel_timer(quark_turn_t *turn, const char *method_na
  * The method may be a job. A reminder that repeats starts none while its last one has not ended.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, for example if no store was set with `quark_config_set_storage`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_remind(quark_turn_t *turn,
                                  const char *method_name,
@@ -738,6 +750,8 @@ quark_status_t quark_turn_remind(quark_turn_t *turn,
 /**
  * As `quark_turn_remind`, but the first call is due when the store's clock shows `at_ms`, in Unix
  * milliseconds; at once if that is past.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_remind_at(quark_turn_t *turn,
                                     const char *method_name,
@@ -753,6 +767,8 @@ quark_status_t quark_turn_remind_at(quark_turn_t *turn,
  * comes once.
  *
  * Errors: also `QUARK_INVALID_ARGUMENT` for a text or a zone that does not exist.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_remind_cron(quark_turn_t *turn,
                                       const char *method_name,
@@ -764,6 +780,8 @@ quark_status_t quark_turn_remind_cron(quark_turn_t *turn,
 
 /**
  * Cancels the reminder with this name, if there is one.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_cancel_reminder(quark_turn_t *turn, const char *name, quark_error_t **error);
 
@@ -904,7 +922,7 @@ typedef struct {
 } quark_letter_t;
 
 /**
- * When a job or a task begins. All zeros stand for the defaults.
+ * When a job or a task begins. All zeros stand for the defaults. `quark_start_options_t` has these and all other options.
  */
 typedef struct {
     /**
@@ -932,6 +950,8 @@ typedef struct {
  * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job (see `quark_turn_ask`), without a store that
  * keeps messages, and for a letter that could never be handled; `QUARK_PAYLOAD_TOO_LARGE` beyond 10,000 messages or
  * 8 MiB in one turn. The turn goes on without the message, so end it with `quark_turn_fail`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_enqueue(quark_turn_t *turn,
                                   const quark_letter_t *letter,
@@ -940,11 +960,29 @@ quark_status_t quark_turn_enqueue(quark_turn_t *turn,
 
 /**
  * Same as `quark_turn_enqueue` for a job or a task with terms, which may be NULL.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_start_job(quark_turn_t *turn,
                                     const quark_letter_t *letter,
                                     const quark_terms_t *terms,
                                     quark_error_t **error);
+
+/**
+ * The options of the start of a job or a task; see docs/reference/options.md. It keeps its first error, which each start with it
+ * reports. Starts copy it, and may do so on several threads while nobody changes it.
+ */
+typedef struct quark_start_options_t quark_start_options_t;
+
+/**
+ * Same as `quark_turn_enqueue` for a job or a task with options, which may be NULL.
+ *
+ * Free `error` with `quark_error_free`.
+ */
+quark_status_t quark_turn_start_with_options(quark_turn_t *turn,
+                                             const quark_letter_t *letter,
+                                             const quark_start_options_t *options,
+                                             quark_error_t **error);
 
 /**
  * Sends a message or starts a job from outside of actors. Blocks until it is stored, once, for at most `timeout_ms`
@@ -953,6 +991,8 @@ quark_status_t quark_turn_start_job(quark_turn_t *turn,
  *
  * Errors: any status code. `QUARK_INVALID_ARGUMENT` within a turn (see `quark_turn_enqueue`), without a store that
  * keeps messages, and for a letter that could never be handled.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_enqueue(const quark_silo_t *silo,
                                   const quark_letter_t *letter,
@@ -981,6 +1021,8 @@ typedef struct quark_client_t quark_client_t;
 
 /**
  * The same as `quark_silo_enqueue`, for clients.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_client_enqueue(const quark_client_t *client,
                                     const quark_letter_t *letter,
@@ -1001,6 +1043,61 @@ quark_status_t quark_client_enqueue_async(const quark_client_t *client,
                                           void *user_data);
 
 /**
+ * Creates options that are all at their defaults. Never NULL. Free them with `quark_start_options_free`.
+ */
+quark_start_options_t *quark_start_options_new(void);
+
+/**
+ * Frees options. NULL is allowed.
+ */
+void quark_start_options_free(quark_start_options_t *options);
+
+/**
+ * Sets the option `queue`, `fairness_key` or `if_exists`.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`.
+ */
+quark_status_t quark_start_options_set_text(quark_start_options_t *options,
+                                            const char *option,
+                                            const char *text);
+
+/**
+ * Sets the option `priority`.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`.
+ */
+quark_status_t quark_start_options_set_number(quark_start_options_t *options,
+                                              const char *option,
+                                              int32_t number);
+
+/**
+ * Sets the option `delay` or `expires` to a time that counts from each start.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`.
+ */
+quark_status_t quark_start_options_set_duration_ms(quark_start_options_t *options,
+                                                   const char *option,
+                                                   uint64_t time_ms);
+
+/**
+ * Sets the option `delay` or `expires` to a time on the store's clock, in Unix milliseconds.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`.
+ */
+quark_status_t quark_start_options_set_time(quark_start_options_t *options,
+                                            const char *option,
+                                            int64_t at_ms);
+
+/**
+ * Adds an entry to the option `context`, which has at most 4 KiB. The job reads it with `quark_turn_start_context`.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`.
+ */
+quark_status_t quark_start_options_add_context(quark_start_options_t *options,
+                                               const char *name,
+                                               const char *text);
+
+/**
  * Returns an id that is unique in the cluster, and the same in each run of one message, job, step, call with a key or due
  * reminder. Make the keys of nested calls from it. Every other turn has a new one. NULL for NULL.
  */
@@ -1019,7 +1116,19 @@ uint32_t quark_turn_attempt(const quark_turn_t *turn);
 bool quark_turn_was_interrupted(const quark_turn_t *turn);
 
 /**
+ * In a job and its steps, reads an entry of the context with which the job was started, or which it has inherited. `text` gets a view
+ * that is valid as long as the turn, and ends in no NUL. Its `data` is NULL if there is no such entry.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`.
+ */
+quark_status_t quark_turn_start_context(const quark_turn_t *turn,
+                                        const char *name,
+                                        quark_bytes_view_t *text);
+
+/**
  * In a message that was the `on_error` of another, returns the error of that one, which you own. NULL otherwise.
+ *
+ * Free the result with `quark_error_free`.
  */
 quark_error_t *quark_turn_cause(const quark_turn_t *turn);
 
@@ -1048,6 +1157,8 @@ bool quark_turn_is_cancelled(const quark_turn_t *turn);
  * Makes a turn from `quark_turn_ask` the last one of its job. If it is stored, the job never begins again.
  *
  * Errors: `QUARK_INVALID_ARGUMENT` in any other turn, in a task, and after `quark_turn_save`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_finish_job(quark_turn_t *turn, quark_error_t **error);
 
@@ -1055,6 +1166,8 @@ quark_status_t quark_turn_finish_job(quark_turn_t *turn, quark_error_t **error);
  * Cancels the actor's jobs if this turn succeeds. They send the undos of their steps.
  *
  * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_cancel_jobs(quark_turn_t *turn, quark_error_t **error);
 
@@ -1062,6 +1175,8 @@ quark_status_t quark_turn_cancel_jobs(quark_turn_t *turn, quark_error_t **error)
  * Like `quark_turn_delete`, and also removes the outcomes of the actor's jobs, its keys, and what was set aside.
  *
  * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_forget(quark_turn_t *turn,
                                  quark_error_t **error);
@@ -1081,6 +1196,8 @@ bool quark_turn_is_repeated(const quark_turn_t *turn);
  * `QUARK_STORAGE_UNAVAILABLE`,
  * `QUARK_PAYLOAD_TOO_LARGE`; those of a call if the actor has moved; and `QUARK_INVALID_ARGUMENT` if `turn` is not
  * that of an interleaved method, a job or the function of a step.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_ask(quark_turn_t *turn,
                               quark_turn_fn function,
@@ -1110,6 +1227,8 @@ bool quark_turn_is_loan(const quark_turn_t *turn);
  *
  * Errors: any status code. `QUARK_INVALID_ARGUMENT` for a handler, for an actor without a store, and for a key that
  * was used with other arguments.
+ *
+ * Free `reply` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_call_with_key(const quark_silo_t *silo,
                                         const char *idempotency_key,
@@ -1130,6 +1249,8 @@ typedef struct quark_call_t quark_call_t;
 /**
  * The same as `quark_silo_call_with_key`, without waiting. `quark_silo_call_async` describes `callback`, `call` and
  * the errors.
+ *
+ * Free `call` with `quark_call_free`.
  */
 quark_status_t quark_silo_call_with_key_async(const quark_silo_t *silo,
                                               const char *idempotency_key,
@@ -1144,6 +1265,8 @@ quark_status_t quark_silo_call_with_key_async(const quark_silo_t *silo,
 
 /**
  * The same as `quark_silo_call_with_key`, for clients.
+ *
+ * Free `reply` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_call_with_key(const quark_client_t *client,
                                           const char *idempotency_key,
@@ -1157,6 +1280,8 @@ quark_status_t quark_client_call_with_key(const quark_client_t *client,
 
 /**
  * The same as `quark_silo_call_with_key_async`, for clients.
+ *
+ * Free `call` with `quark_call_free`.
  */
 quark_status_t quark_client_call_with_key_async(const quark_client_t *client,
                                                 const char *idempotency_key,
@@ -1228,6 +1353,8 @@ typedef bool (*quark_fits_fn)(void *user_data, quark_bytes_view_t value);
  * 1,024 bytes without control characters. For each attempt, `function` gets `user_data` and a turn, which it ends like
  * any other, now or later. A reply is stored as the result, and a refusal as the error; a failure is repeated.
  * Other languages read a result in the encoding of the actor's type, and as JSON if that is `raw`. Never NULL.
+ *
+ * Free the result with `quark_step_free`, unless you pass it to a function that takes the step.
  */
 quark_step_t *quark_step_new(const char *name,
                              int32_t kind,
@@ -1237,6 +1364,8 @@ quark_step_t *quark_step_new(const char *name,
 /**
  * Describes a step that calls the method of a letter, with the id of the step as the key. So it takes effect once. The
  * reply is its result. Never NULL.
+ *
+ * Free the result with `quark_step_free`, unless you pass it to a function that takes the step.
  */
 quark_step_t *quark_step_new_call(const char *name,
                                   const quark_letter_t *letter);
@@ -1244,28 +1373,38 @@ quark_step_t *quark_step_new_call(const char *name,
 /**
  * Describes a step that starts the job of a letter as a child, once, and waits for it. Its reply is the result. A child
  * that fails or is cancelled is a step that was given up. Never NULL.
+ *
+ * Free the result with `quark_step_free`, unless you pass it to a function that takes the step.
  */
 quark_step_t *quark_step_new_child(const char *name,
                                    const quark_letter_t *letter);
 
 /**
  * Describes a wait for this many milliseconds, which count from the first run that comes to it. Never NULL.
+ *
+ * Free the result with `quark_step_free`, unless you pass it to a function that takes the step.
  */
 quark_step_t *quark_step_new_sleep(const char *name, uint64_t time_ms);
 
 /**
  * Describes a wait until a time on the store's clock, in Unix milliseconds. Never NULL.
+ *
+ * Free the result with `quark_step_free`, unless you pass it to a function that takes the step.
  */
 quark_step_t *quark_step_new_sleep_until(const char *name, int64_t due_ms);
 
 /**
  * Describes a wait for the signal with this name; see `quark_jobs_signal`. Its result is the value in JSON. Never NULL.
+ *
+ * Free the result with `quark_step_free`, unless you pass it to a function that takes the step.
  */
 quark_step_t *quark_step_new_signal(const char *name);
 
 /**
  * The same with a check of the value. The wait also returns a value that `fits` rejects. If the job then fails before its
  * next step, its retry checks that signal again, and skips it unless it fits. Never NULL.
+ *
+ * Free the result with `quark_step_free`, unless you pass it to a function that takes the step.
  */
 quark_step_t *quark_step_new_checked_signal(const char *name,
                                             quark_fits_fn fits,
@@ -1372,6 +1511,21 @@ quark_status_t quark_step_set_arguments(quark_step_t *step,
 void quark_step_free(quark_step_t *step);
 
 /**
+ * Has a step from `quark_step_new_child` start its child with these options.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, also for any other step.
+ */
+quark_status_t quark_step_set_child_options(quark_step_t *step, const quark_start_options_t *options);
+
+/**
+ * Has the undo that was set for a step start with these options. It must be a job or a task, and cannot expire.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`, also for a step without an undo.
+ */
+quark_status_t quark_step_set_undo_options(quark_step_t *step,
+                                           const quark_start_options_t *options);
+
+/**
  * Takes a step or a wait: returns the outcome that the job has stored under its name, or runs it and stores that first.
  * See docs/reference/jobs.md. `turn` is that of a job or, for an inner step, that of a step's function. Frees `step`, also if it
  * fails. Blocks; functions and conditions run on this thread. `result` may be NULL. That of a wait whose time has run out
@@ -1381,6 +1535,8 @@ void quark_step_free(quark_step_t *step);
  * `quark_turn_pass_on` makes either the end of the outer step or the job. `QUARK_CANCELLED` if this run was suspended or
  * cancelled, and `QUARK_NOT_RUNNING` if its silo has ended: end `turn` in any way. `QUARK_INVALID_ARGUMENT` for an invalid
  * step, a name that is used twice, outside of a job, and within a turn.
+ *
+ * Free `result` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_step(quark_turn_t *turn,
                                quark_step_t *step,
@@ -1395,6 +1551,8 @@ quark_status_t quark_turn_step(quark_turn_t *turn,
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_CANCELLED` and `QUARK_NOT_RUNNING` if the step cannot begin. `callback` is
  * then not called.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_step_async(quark_turn_t *turn,
                                      quark_step_t *step,
@@ -1409,6 +1567,8 @@ quark_status_t quark_turn_step_async(quark_turn_t *turn,
  *
  * Errors: always. `QUARK_CANCELLED` if the job is held: end `turn` in any way. `QUARK_INVALID_ARGUMENT` outside of a job, and
  * within a turn.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_hold(quark_turn_t *turn,
                                const char *reason,
@@ -1452,6 +1612,8 @@ const char *quark_error_exception_text(const quark_error_t *error);
  * `quark_turn_is_cancelled` and are waited for. Children run on until the job ends.
  *
  * Errors: those of `quark_turn_step`; of several, that of the first step in the list.
+ *
+ * Free each of `results` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_all_steps(quark_turn_t *turn,
                                     quark_step_t *const *steps,
@@ -1465,6 +1627,8 @@ quark_status_t quark_turn_all_steps(quark_turn_t *turn,
  * steps with an undo are waited for. Prefer `quark_turn_race`, which also clears up after the losers.
  *
  * Errors: those of `quark_turn_step`, also the winner's; `QUARK_INVALID_ARGUMENT` without steps.
+ *
+ * Free `result` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_first_step(quark_turn_t *turn,
                                      const char *name,
@@ -1486,6 +1650,8 @@ quark_status_t quark_turn_first_step(quark_turn_t *turn,
  *
  * Errors: those of `quark_turn_step`, also that of a step which fails for good before another has ended;
  * `QUARK_INVALID_ARGUMENT` without steps, and for two of one name.
+ *
+ * Free `result` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_race(quark_turn_t *turn,
                                const char *name,
@@ -1513,11 +1679,15 @@ typedef bool (*quark_job_fn)(void *user_data, quark_bytes_view_t job);
  * Returns the jobs of the silo's cluster, which you own.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_NOT_RUNNING`.
+ *
+ * Free `jobs` with `quark_jobs_free`.
  */
 quark_status_t quark_silo_jobs(const quark_silo_t *silo, quark_jobs_t **jobs);
 
 /**
  * As `quark_silo_jobs`.
+ *
+ * Free `jobs` with `quark_jobs_free`.
  */
 quark_status_t quark_client_jobs(const quark_client_t *client, quark_jobs_t **jobs);
 
@@ -1526,6 +1696,8 @@ quark_status_t quark_client_jobs(const quark_client_t *client, quark_jobs_t **jo
  * default timeout). `idempotency_key` may be NULL. If the job has had that key, the id is that of the first one.
  *
  * Errors: any status code. `QUARK_INVALID_ARGUMENT` within a turn, and for a method that is no job.
+ *
+ * Free `job_id` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_jobs_start(const quark_jobs_t *jobs,
                                 const quark_letter_t *letter,
@@ -1536,6 +1708,8 @@ quark_status_t quark_jobs_start(const quark_jobs_t *jobs,
 
 /**
  * The same with terms, which may be NULL. With `skip` and `replace`, the id is that of the job which runs.
+ *
+ * Free `job_id` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_jobs_start_with(const quark_jobs_t *jobs,
                                      const quark_letter_t *letter,
@@ -1546,10 +1720,25 @@ quark_status_t quark_jobs_start_with(const quark_jobs_t *jobs,
                                      quark_error_t **error);
 
 /**
+ * The same with any options, which may be NULL. Free the id with `quark_bytes_free`.
+ *
+ * Free `error` with `quark_error_free`.
+ */
+quark_status_t quark_jobs_start_with_options(const quark_jobs_t *jobs,
+                                             const quark_letter_t *letter,
+                                             const quark_start_options_t *options,
+                                             const char *idempotency_key,
+                                             uint64_t timeout_ms,
+                                             quark_bytes_t **job_id,
+                                             quark_error_t **error);
+
+/**
  * Waits until a job has ended, for at most `timeout_ms` (0: without a limit), and returns its reply.
  *
  * Errors: any status code. `QUARK_HANDLER_FAILED` with its refusal, or if it has failed or was cancelled (see
  * `quark_error_job_status`); `QUARK_TIMEOUT`, after which it goes on; `QUARK_INVALID_ARGUMENT` if it is not known.
+ *
+ * Free `result` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_jobs_result(const quark_jobs_t *jobs,
                                  const char *job_id,
@@ -1562,6 +1751,8 @@ quark_status_t quark_jobs_result(const quark_jobs_t *jobs,
  * callbacks of calls run. It may outlive `jobs`.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_NOT_RUNNING`. `callback` is then not called.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_jobs_result_async(const quark_jobs_t *jobs,
                                        const char *job_id,
@@ -1574,6 +1765,8 @@ quark_status_t quark_jobs_result_async(const quark_jobs_t *jobs,
  * Returns the status of a job: `queued`, `running` or `waiting`; after its end `done`, `refused`, `failed` or `cancelled`.
  *
  * Errors: any status code. `QUARK_INVALID_ARGUMENT` if it is not known.
+ *
+ * Free `status` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_jobs_status(const quark_jobs_t *jobs,
                                  const char *job_id,
@@ -1584,6 +1777,8 @@ quark_status_t quark_jobs_status(const quark_jobs_t *jobs,
  * Returns a job as a JSON object with its `id`, `method`, `status`, times, `attempts`, `error` and `steps`.
  *
  * Errors: any status code. `QUARK_INVALID_ARGUMENT` if it is not known.
+ *
+ * Free `json` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_jobs_describe(const quark_jobs_t *jobs,
                                    const char *job_id,
@@ -1594,6 +1789,8 @@ quark_status_t quark_jobs_describe(const quark_jobs_t *jobs,
  * Cancels a job, unless it has ended. From the return on, no step with an undo and no child begins.
  *
  * Errors: any status code. `QUARK_INVALID_ARGUMENT` if it is not known.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_jobs_cancel(const quark_jobs_t *jobs, const char *job_id, quark_error_t **error);
 
@@ -1601,6 +1798,8 @@ quark_status_t quark_jobs_cancel(const quark_jobs_t *jobs, const char *job_id, q
  * Stores a value in JSON with a job. Its wait for the signal of this name gets that, now or later; see `quark_step_new_signal`.
  *
  * Errors: any status code. `QUARK_INVALID_ARGUMENT` if the job has ended, or is not known.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_jobs_signal(const quark_jobs_t *jobs,
                                  const char *job_id,
@@ -1612,6 +1811,8 @@ quark_status_t quark_jobs_signal(const quark_jobs_t *jobs,
  * The same with a key, which may be NULL. The job takes one signal of this name for each key.
  *
  * Errors: those of `quark_jobs_signal`. `QUARK_INVALID_ARGUMENT` if the key has had another value.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_jobs_signal_with_key(const quark_jobs_t *jobs,
                                           const char *job_id,
@@ -1625,6 +1826,8 @@ quark_status_t quark_jobs_signal_with_key(const quark_jobs_t *jobs,
  * there was one.
  *
  * Errors: any status code.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_jobs_signal_task(const quark_jobs_t *jobs,
                                       const char *actor_type,
@@ -1638,6 +1841,8 @@ quark_status_t quark_jobs_signal_task(const quark_jobs_t *jobs,
  * The same with a key, which may be NULL; see `quark_jobs_signal_with_key`.
  *
  * Errors: any status code.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_jobs_signal_task_with_key(const quark_jobs_t *jobs,
                                                const char *actor_type,
@@ -1652,6 +1857,8 @@ quark_status_t quark_jobs_signal_task_with_key(const quark_jobs_t *jobs,
  * Returns the id of the newest job of a method that its actor has or remembers. It is empty if there is none.
  *
  * Errors: any status code.
+ *
+ * Free `job_id` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_jobs_last(const quark_jobs_t *jobs,
                                const char *actor_type,
@@ -1665,6 +1872,8 @@ quark_status_t quark_jobs_last(const quark_jobs_t *jobs,
  * form of `quark_jobs_describe`, without steps. `status` may be NULL for all.
  *
  * Errors: any status code.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_jobs_list(const quark_jobs_t *jobs,
                                const char *actor_type,
@@ -1694,6 +1903,8 @@ const char *quark_error_job_status(const quark_error_t *error);
  * Errors: `QUARK_INVALID_ARGUMENT` in an interleaved method or a job (see `quark_turn_ask`), without a store that
  * keeps logs and maps, and for the name of a map; `QUARK_PAYLOAD_TOO_LARGE` for a value beyond `max_state`, and after
  * 10,000 items or 8 MiB in one turn. The turn goes on without the entry, so end it with `quark_turn_pass_on`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_log_append(quark_turn_t *turn,
                                      const char *name,
@@ -1706,6 +1917,8 @@ quark_status_t quark_turn_log_append(quark_turn_t *turn,
  * Drops the entries before a position, as a part of this turn. The others keep their positions. Never blocks.
  *
  * Errors: `QUARK_INVALID_ARGUMENT` as for `quark_turn_log_append`, and if `before` is beyond the end.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_log_trim(quark_turn_t *turn,
                                    const char *name,
@@ -1717,6 +1930,8 @@ quark_status_t quark_turn_log_trim(quark_turn_t *turn,
  * blocks.
  *
  * Errors: `QUARK_INVALID_ARGUMENT` without a store that keeps logs and maps, and for the name of a map.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_log_positions(const quark_turn_t *turn,
                                         const char *name,
@@ -1737,6 +1952,8 @@ typedef struct quark_items_t quark_items_t;
  * `quark_turn_log_positions`, and if `start` is trimmed or beyond the end (see `quark_error_log_begins`);
  * `QUARK_PAYLOAD_TOO_LARGE` beyond 64 MiB; `QUARK_STORAGE_UNAVAILABLE`; `QUARK_CONFLICT` if another activation has
  * written. End the turn with `quark_turn_pass_on`, so that a call with a key is repeated after the last two.
+ *
+ * Free `items` with `quark_items_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_log_read(const quark_turn_t *turn,
                                    const char *name,
@@ -1748,6 +1965,8 @@ quark_status_t quark_turn_log_read(const quark_turn_t *turn,
 /**
  * Receives the outcome of a read: either `items` or `error`; the other is NULL. The callback must free whichever it
  * gets.
+ *
+ * Free `items` with `quark_items_free`, and `error` with `quark_error_free`.
  */
 typedef void (*quark_items_fn)(void *user_data, quark_items_t *items, quark_error_t *error);
 
@@ -1765,6 +1984,8 @@ quark_status_t quark_turn_log_read_async(const quark_turn_t *turn,
 
 /**
  * Reads the last `limit` entries, the oldest first. `quark_turn_log_read` describes the rest.
+ *
+ * Free `items` with `quark_items_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_log_last(const quark_turn_t *turn,
                                    const char *name,
@@ -1847,6 +2068,8 @@ typedef struct {
 /**
  * Sets a value of the actor's map `name`, as a part of this turn, activation or deactivation. Never blocks.
  * `quark_turn_log_append` describes `value`, `schema` and the errors.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_map_set(quark_turn_t *turn,
                                   const char *name,
@@ -1857,6 +2080,8 @@ quark_status_t quark_turn_map_set(quark_turn_t *turn,
 
 /**
  * Removes a key, if it is there, like `quark_turn_map_set`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_map_remove(quark_turn_t *turn,
                                      const char *name,
@@ -1865,11 +2090,15 @@ quark_status_t quark_turn_map_remove(quark_turn_t *turn,
 
 /**
  * Removes all keys, like `quark_turn_map_set`. The cost does not depend on their number.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_map_clear(quark_turn_t *turn, const char *name, quark_error_t **error);
 
 /**
  * Reads the value of a key: `items` has one item, or none. `quark_turn_log_read` describes the rest.
+ *
+ * Free `items` with `quark_items_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_map_get(const quark_turn_t *turn,
                                   const char *name,
@@ -1888,6 +2117,8 @@ quark_status_t quark_turn_map_get_async(const quark_turn_t *turn,
 
 /**
  * Reads pairs in the order of their keys. `quark_turn_log_read` describes the rest.
+ *
+ * Free `items` with `quark_items_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_turn_map_items(const quark_turn_t *turn,
                                     const char *name,
@@ -1970,6 +2201,8 @@ typedef struct quark_pages_t quark_pages_t;
  * restarts and crashes. It begins at the position `start`; with `is_from_end`, with the last `start` entries that
  * exist, so 0 gives only new ones. A name that begins with `_` cannot be followed. Never blocks: most errors come with
  * the first page. `timeout_ms` limits the wait for the first answer (0: the default timeout).
+ *
+ * Free `pages` with `quark_pages_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_follow(const quark_silo_t *silo,
                                  const char *actor_type,
@@ -1983,6 +2216,8 @@ quark_status_t quark_silo_follow(const quark_silo_t *silo,
 
 /**
  * The same as `quark_silo_follow`, for clients.
+ *
+ * Free `pages` with `quark_pages_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_follow(const quark_client_t *client,
                                    const char *actor_type,
@@ -1997,6 +2232,8 @@ quark_status_t quark_client_follow(const quark_client_t *client,
 /**
  * Lists the stored states of a type, without starting the actors. It is no snapshot. Never blocks: most errors come
  * with the first page. `timeout_ms` limits the wait for each page (0: the default timeout).
+ *
+ * Free `pages` with `quark_pages_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_states(const quark_silo_t *silo,
                                  const char *actor_type,
@@ -2006,6 +2243,8 @@ quark_status_t quark_silo_states(const quark_silo_t *silo,
 
 /**
  * The same as `quark_silo_states`, for clients.
+ *
+ * Free `pages` with `quark_pages_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_states(const quark_client_t *client,
                                    const char *actor_type,
@@ -2018,6 +2257,8 @@ quark_status_t quark_client_states(const quark_client_t *client,
  * `position` gets that of its next entry, or 0 for states, and may be NULL. Blocks.
  *
  * Errors: as `quark_pages_next`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_pages_begin(const quark_pages_t *pages,
                                  uint64_t *position,
@@ -2030,6 +2271,8 @@ quark_status_t quark_pages_begin(const quark_pages_t *pages,
  * Errors: `QUARK_TIMEOUT`, after which you can ask again and miss nothing; `QUARK_REENTRANT` in a callback of an event
  * loop; `QUARK_INVALID_ARGUMENT` without a store, for a log that cannot be followed, and if it does not go on at this
  * position (see `quark_error_log_begins`); those of a call, until a follower has had its first answer.
+ *
+ * Free `items` with `quark_items_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_pages_next(const quark_pages_t *pages,
                                 uint64_t timeout_ms,
@@ -2054,6 +2297,8 @@ void quark_pages_free(quark_pages_t *pages);
 /**
  * Creates a config with default settings. `silo_id` is 1 to 255 bytes of UTF-8 without control characters,
  * checked at the start. With NULL, a silo generates its id, as clients do, and a membership only observes.
+ *
+ * Free the result with `quark_config_free`.
  */
 quark_config_t *quark_config_new(const char *silo_id);
 
@@ -2077,6 +2322,8 @@ quark_status_t quark_config_from_env(quark_config_t *config);
  * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_ADDRESS_IN_USE`, `QUARK_MEMBERSHIP_UNAVAILABLE`,
  * `QUARK_ID_IN_USE`, `QUARK_INCOMPATIBLE`, `QUARK_OVERLOADED` (no thread can be created),
  * `QUARK_NOT_RUNNING` (in a child that was forked while Quark ran).
+ *
+ * Free `silo` with `quark_silo_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_start(const quark_config_t *config, quark_silo_t **silo, quark_error_t **error);
 
@@ -2088,6 +2335,8 @@ quark_status_t quark_silo_start(const quark_config_t *config, quark_silo_t **sil
  *
  * Stopping twice has no effect. Blocks; inside a callback of this silo it returns at once, and the silo
  * stops after the callback has returned.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_stop(quark_silo_t *silo, uint64_t drain_ms, quark_error_t **error);
 
@@ -2104,6 +2353,8 @@ void quark_silo_free(quark_silo_t *silo);
  * or the actor whose request is being handled.
  *
  * Errors: any status code. If the handler failed, `QUARK_HANDLER_FAILED` with its message.
+ *
+ * Free `reply` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_call(const quark_silo_t *silo,
                                const char *actor_type,
@@ -2124,6 +2375,8 @@ quark_status_t quark_silo_call(const quark_silo_t *silo,
  *
  * Errors, after which no callback is called: `QUARK_INVALID_ARGUMENT` if `silo` is NULL or there is no
  * callback; `QUARK_NOT_RUNNING` in a forked child.
+ *
+ * Free `call` with `quark_call_free`.
  */
 quark_status_t quark_silo_call_async(const quark_silo_t *silo,
                                      const char *actor_type,
@@ -2139,6 +2392,8 @@ quark_status_t quark_silo_call_async(const quark_silo_t *silo,
  * Sends a one-way request. Returns once it is queued on a live link to the owner or in the silo's own inbox.
  * The handler gets it at most once; later failures are not reported. Blocks for at most `timeout_ms` (0: the
  * default timeout).
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_notify(const quark_silo_t *silo,
                                  const char *actor_type,
@@ -2159,6 +2414,8 @@ typedef struct quark_envelope_t quark_envelope_t;
  * id, message id or trace yourself. The request is copied. An error from the handler is returned as a
  * response (`QUARK_ENVELOPE_IS_ERROR`). A one-way envelope is sent as with `quark_silo_notify`, and
  * `response` is set to NULL. Blocks for at most `timeout_ms` (0: the default timeout).
+ *
+ * Free `response` with `quark_envelope_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_send(const quark_silo_t *silo,
                                const quark_envelope_t *envelope,
@@ -2169,6 +2426,8 @@ quark_status_t quark_silo_send(const quark_silo_t *silo,
 /**
  * Gets the id of the silo that owns an actor on the ring of the current view, to be freed with
  * `quark_string_free`; NULL if no silo serves the type. Never blocks.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_owner(const quark_silo_t *silo,
                                 const char *actor_type,
@@ -2185,6 +2444,8 @@ typedef struct quark_silo_list_t quark_silo_list_t;
 /**
  * Gets the silos of the current view, including this one. Free the list with `quark_silo_list_free`. Never
  * blocks.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_silos(const quark_silo_t *silo, quark_silo_list_t **silos, quark_error_t **error);
 
@@ -2197,6 +2458,8 @@ uint64_t quark_silo_view_version(const quark_silo_t *silo);
 /**
  * Gets the metrics of the silo in the Prometheus text format, to be freed with `quark_bytes_free`. Never
  * blocks. See docs/operating/monitoring.md.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_metrics(const quark_silo_t *silo, quark_bytes_t **text, quark_error_t **error);
 
@@ -2211,6 +2474,8 @@ const char *quark_silo_http_endpoint(const quark_silo_t *silo);
  * to make sure that calls are routed to a new silo.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_TIMEOUT`, `QUARK_NOT_RUNNING`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_wait_for(const quark_silo_t *silo,
                                    const char *silo_id,
@@ -2225,6 +2490,8 @@ quark_status_t quark_silo_wait_for(const quark_silo_t *silo,
  * Errors: `QUARK_HANDLER_FAILED` if one was set aside; `QUARK_NO_SILO` if no silo runs the type of one;
  * `QUARK_TIMEOUT`, `QUARK_STORAGE_UNAVAILABLE`, `QUARK_NOT_RUNNING`; `QUARK_INVALID_ARGUMENT` if the silo has no
  * actors with a store.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_settle(const quark_silo_t *silo,
                                  uint64_t timeout_ms,
@@ -2251,6 +2518,8 @@ const char *quark_silo_endpoint(const quark_silo_t *silo);
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_MEMBERSHIP_UNAVAILABLE`, `QUARK_OVERLOADED` (no thread can be
  * created), `QUARK_NOT_RUNNING` (in a child that was forked while Quark ran).
+ *
+ * Free `client` with `quark_client_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_start(const quark_config_t *config,
                                   quark_client_t **client,
@@ -2259,6 +2528,8 @@ quark_status_t quark_client_start(const quark_config_t *config,
 /**
  * Waits at most `drain_ms` (0: not at all) for calls in progress, then stops as described for
  * `quark_silo_stop`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_client_stop(quark_client_t *client, uint64_t drain_ms, quark_error_t **error);
 
@@ -2269,6 +2540,8 @@ void quark_client_free(quark_client_t *client);
 
 /**
  * As `quark_silo_call`.
+ *
+ * Free `reply` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_call(const quark_client_t *client,
                                  const char *actor_type,
@@ -2281,6 +2554,8 @@ quark_status_t quark_client_call(const quark_client_t *client,
 
 /**
  * As `quark_silo_call_async`; the callback runs on one of the client's callback threads.
+ *
+ * Free `call` with `quark_call_free`.
  */
 quark_status_t quark_client_call_async(const quark_client_t *client,
                                        const char *actor_type,
@@ -2294,6 +2569,8 @@ quark_status_t quark_client_call_async(const quark_client_t *client,
 
 /**
  * As `quark_silo_notify`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_client_notify(const quark_client_t *client,
                                    const char *actor_type,
@@ -2305,6 +2582,8 @@ quark_status_t quark_client_notify(const quark_client_t *client,
 
 /**
  * As `quark_silo_send`.
+ *
+ * Free `response` with `quark_envelope_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_send(const quark_client_t *client,
                                  const quark_envelope_t *envelope,
@@ -2314,6 +2593,8 @@ quark_status_t quark_client_send(const quark_client_t *client,
 
 /**
  * As `quark_silo_owner`.
+ *
+ * Free `owner` with `quark_string_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_owner(const quark_client_t *client,
                                   const char *actor_type,
@@ -2323,6 +2604,8 @@ quark_status_t quark_client_owner(const quark_client_t *client,
 
 /**
  * As `quark_silo_silos`; the client itself is in no view.
+ *
+ * Free `silos` with `quark_silo_list_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_silos(const quark_client_t *client,
                                   quark_silo_list_t **silos,
@@ -2336,6 +2619,8 @@ uint64_t quark_client_view_version(const quark_client_t *client);
 
 /**
  * As `quark_silo_metrics`.
+ *
+ * Free `text` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_metrics(const quark_client_t *client,
                                     quark_bytes_t **text,
@@ -2348,6 +2633,8 @@ const char *quark_client_http_endpoint(const quark_client_t *client);
 
 /**
  * Waits until the client sees a silo, as `quark_silo_wait_for`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_client_wait_for(const quark_client_t *client,
                                      const char *silo_id,
@@ -2437,6 +2724,8 @@ typedef struct quark_parts_t quark_parts_t;
  * Calls an actor whose handler answers in parts, with `quark_request_send_part`. Never blocks. `timeout_ms`
  * limits the wait for the first part (0: the default timeout). Errors that occur later are reported when the
  * first part is read.
+ *
+ * Free `parts` with `quark_parts_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_call_parts(const quark_silo_t *silo,
                                      const char *actor_type,
@@ -2449,6 +2738,8 @@ quark_status_t quark_silo_call_parts(const quark_silo_t *silo,
 
 /**
  * The same as `quark_silo_call_parts`, for clients.
+ *
+ * Free `parts` with `quark_parts_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_call_parts(const quark_client_t *client,
                                        const char *actor_type,
@@ -2463,6 +2754,8 @@ quark_status_t quark_client_call_parts(const quark_client_t *client,
  * Waits for the next part, which you own; NULL after the last one. Blocks.
  *
  * Errors: any status code. After the first part, the error's message includes the number of parts received.
+ *
+ * Free `part` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_parts_next(const quark_parts_t *parts, quark_bytes_t **part, quark_error_t **error);
 
@@ -2484,6 +2777,8 @@ void quark_parts_free(quark_parts_t *parts);
  *
  * Errors: `QUARK_CANCELLED` if the caller has stopped reading; `QUARK_INVALID_ARGUMENT`, for example if the
  * caller expects a single reply; `QUARK_PAYLOAD_TOO_LARGE`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_request_send_part(const quark_request_t *request,
                                        quark_bytes_view_t payload,
@@ -2520,6 +2815,8 @@ quark_context_t *quark_context_current(void);
  * Copies a context and replaces its trace, so that calls made in the copy are children of the given span.
  * `context` may be NULL. `traceparent` and `tracestate` are the W3C Trace Context headers; the latter may be
  * empty.
+ *
+ * Free `traced` with `quark_context_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_context_with_trace(const quark_context_t *context,
                                         const char *traceparent,
@@ -2717,6 +3014,8 @@ quark_bytes_view_t quark_error_data(const quark_error_t *error);
 /**
  * Returns the error of the call that made an actor's method fail, also through further actors. You own it. NULL if
  * there is none.
+ *
+ * Free the result with `quark_error_free`.
  */
 quark_error_t *quark_error_inner(const quark_error_t *error);
 
@@ -3061,6 +3360,8 @@ quark_status_t quark_silo_health(const quark_silo_t *silo, int32_t *health, int6
 
 /**
  * As `quark_silo_health`.
+ *
+ * Free `reason` with `quark_string_free`.
  */
 quark_status_t quark_client_health(const quark_client_t *client,
                                    int32_t *health,
@@ -3093,6 +3394,8 @@ typedef struct quark_test_network_t quark_test_network_t;
 /**
  * Creates a network. `patience_ms` is how long a silo waits for an unresponsive peer before giving up (0:
  * 1,000).
+ *
+ * Free `network` with `quark_test_network_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_test_network_new(const char *name,
                                       uint64_t patience_ms,
@@ -3102,6 +3405,8 @@ quark_status_t quark_test_network_new(const char *name,
 /**
  * The same as `quark_test_network_new`, and each job with steps begins again after each entry of its journal.
  * `quark_silo_settle` fails if a later run leaves out a stored step, or gives one other arguments.
+ *
+ * Free `network` with `quark_test_network_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_test_network_new_restarting_jobs(const char *name,
                                                       uint64_t patience_ms,
@@ -3145,6 +3450,8 @@ quark_status_t quark_test_network_delay(const quark_test_network_t *network,
  * Advances the clock of the network's actors by `time_ms`: timers, reminders, idle timeouts and deferred
  * saves that become due run at their scheduled times, one after the other. Returns when the last has ended.
  * Timeouts of calls are not affected. Call it on a thread that does not run `quark_loop_run`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_test_network_advance(const quark_test_network_t *network,
                                           uint64_t time_ms,
@@ -3405,6 +3712,8 @@ void quark_request_free(quark_request_t *request);
 
 /**
  * Creates an empty loop. `QUARK_INTERNAL` if no file descriptors are left.
+ *
+ * Free `event_loop` with `quark_loop_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_loop_new(quark_loop_t **event_loop, quark_error_t **error);
 
@@ -3629,6 +3938,8 @@ quark_status_t quark_config_set_ownership_callback(quark_config_t *config,
  * Returns whether this silo owns an actor, according to its current view, and serves it. False while the
  * silo is cut off, evicted or unsure of its membership, while it is leaving, and after it has stopped. Never
  * blocks.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_owns(const quark_silo_t *silo,
                                const char *actor_type,
@@ -3694,6 +4005,8 @@ void quark_hash_ranges_free(quark_hash_ranges_t *ranges);
  * Errors: `QUARK_INVALID_ARGUMENT`; `QUARK_INCOMPATIBLE` for a number other than 150 if there are silos of
  * the original Quark or of a `static://` list; `QUARK_MEMBERSHIP_UNAVAILABLE` if Redis is unreachable (it
  * gets the change later); `QUARK_NOT_RUNNING`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_set_virtual_nodes(quark_silo_t *silo,
                                             uint32_t virtual_nodes,
@@ -3710,6 +4023,8 @@ quark_status_t quark_silo_set_virtual_nodes(quark_silo_t *silo,
  *
  * Errors: `QUARK_INVALID_ARGUMENT` if there are more ranges than gossip can carry;
  * `QUARK_MEMBERSHIP_UNAVAILABLE` if Redis is unreachable (it gets the change later); `QUARK_NOT_RUNNING`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_drain(quark_silo_t *silo, quark_error_t **error);
 
@@ -3718,6 +4033,8 @@ quark_status_t quark_silo_drain(quark_silo_t *silo, quark_error_t **error);
  * Blocks as `quark_silo_drain` does.
  *
  * Errors: `QUARK_MEMBERSHIP_UNAVAILABLE`, `QUARK_NOT_RUNNING`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_resume(quark_silo_t *silo, quark_error_t **error);
 
@@ -3725,6 +4042,8 @@ quark_status_t quark_silo_resume(quark_silo_t *silo, quark_error_t **error);
  * Gets the silos that would own an actor if its owners left one after another: at most `most`, in ring order
  * and regardless of zones. The current owner is not included. Draining silos come last, except those that keep this
  * actor. Free the list with `quark_silo_list_free`. Never blocks.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_next_owners(const quark_silo_t *silo,
                                       const char *actor_type,
@@ -3739,6 +4058,8 @@ quark_status_t quark_silo_next_owners(const quark_silo_t *silo,
  * count as one zone), then the others, both in ring order. Of the draining silos only the owner is included.
  * For the silos that take over from the owner, see `quark_silo_next_owners`. Free the list with
  * `quark_silo_list_free`. Never blocks.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_successors(const quark_silo_t *silo,
                                      const char *actor_type,
@@ -3749,6 +4070,8 @@ quark_status_t quark_silo_successors(const quark_silo_t *silo,
 
 /**
  * As `quark_silo_next_owners`.
+ *
+ * Free `silos` with `quark_silo_list_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_next_owners(const quark_client_t *client,
                                         const char *actor_type,
@@ -3759,6 +4082,8 @@ quark_status_t quark_client_next_owners(const quark_client_t *client,
 
 /**
  * As `quark_silo_successors`.
+ *
+ * Free `silos` with `quark_silo_list_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_successors(const quark_client_t *client,
                                        const char *actor_type,
@@ -3777,6 +4102,8 @@ typedef struct quark_ring_t quark_ring_t;
  * Gets the silos that would own a key such as `"Counter:42"` if its owners left one after another. Writes
  * `count` pointers to `owners`, with NULL after the last silo. Each id is valid until its silo is removed or
  * the ring is freed.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_ring_next_owners(const quark_ring_t *ring,
                                       const char *key,
@@ -3793,6 +4120,8 @@ typedef struct quark_explanation_t quark_explanation_t;
 /**
  * Explains which silo owns an actor according to the current view, and which silos would take over. Free the
  * explanation with `quark_explanation_free`. Never blocks.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_explain(const quark_silo_t *silo,
                                   const char *actor_type,
@@ -3802,6 +4131,8 @@ quark_status_t quark_silo_explain(const quark_silo_t *silo,
 
 /**
  * As `quark_silo_explain`.
+ *
+ * Free `explanation` with `quark_explanation_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_explain(const quark_client_t *client,
                                     const char *actor_type,
@@ -3870,6 +4201,8 @@ uint32_t quark_hash_actor(const char *actor_type, const char *actor_id);
 
 /**
  * Creates an empty ring.
+ *
+ * Free the result with `quark_ring_free`.
  */
 quark_ring_t *quark_ring_new(void);
 
@@ -3886,6 +4219,8 @@ void quark_ring_free(quark_ring_t *ring);
 /**
  * Adds a silo with this number of points (0: the default of 150; at most 100,000). No effect if it is
  * already on the ring. `added` may be NULL; otherwise it receives whether the silo was added.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_ring_add(quark_ring_t *ring,
                               const char *silo_id,
@@ -3901,6 +4236,8 @@ uint32_t quark_ring_virtual_nodes(const quark_ring_t *ring, const char *silo_id)
 /**
  * Changes the number of points of a silo (1 to 100,000). A draining silo keeps draining and gains no ranges
  * from a higher weight. `found` may be NULL; otherwise it receives whether the silo is on the ring.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_ring_set_virtual_nodes(quark_ring_t *ring,
                                             const char *silo_id,
@@ -3910,6 +4247,8 @@ quark_status_t quark_ring_set_virtual_nodes(quark_ring_t *ring,
 
 /**
  * Removes a silo. `removed` may be NULL; otherwise it receives whether the silo was on the ring.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_ring_remove(quark_ring_t *ring,
                                  const char *silo_id,
@@ -3918,6 +4257,8 @@ quark_status_t quark_ring_remove(quark_ring_t *ring,
 
 /**
  * Gets the owner of a key such as `"Counter:42"` (type, colon, id); NULL if the ring is empty.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_ring_owner(const quark_ring_t *ring,
                                 const char *key,
@@ -3927,6 +4268,8 @@ quark_status_t quark_ring_owner(const quark_ring_t *ring,
 /**
  * Gets the owners of `count` keys. `owners` must have room for `count` pointers, which are written in the
  * order of the keys.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_ring_owners(const quark_ring_t *ring,
                                  const char *const *keys,
@@ -3947,6 +4290,8 @@ const char *quark_ring_silo(const quark_ring_t *ring, size_t index);
 /**
  * Gets the ring of an actor type in the current view: the silos that own its actors, with their virtual
  * nodes. It is a copy that does not follow later views; free it with `quark_ring_free`. Never blocks.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_silo_ring(const quark_silo_t *silo,
                                const char *actor_type,
@@ -3955,6 +4300,8 @@ quark_status_t quark_silo_ring(const quark_silo_t *silo,
 
 /**
  * As `quark_silo_ring`.
+ *
+ * Free `ring` with `quark_ring_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_client_ring(const quark_client_t *client,
                                  const char *actor_type,
@@ -3969,6 +4316,8 @@ typedef struct quark_membership_t quark_membership_t;
 
 /**
  * As `quark_silo_ring`. After a stop, returns the ring of the last view.
+ *
+ * Free `ring` with `quark_ring_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_membership_ring(const quark_membership_t *membership,
                                      const char *actor_type,
@@ -3990,6 +4339,8 @@ double quark_ring_share(const quark_ring_t *ring, const char *silo_id);
 /**
  * Gets the positions that a silo owns, none if it is not on the ring. Free them with
  * `quark_hash_ranges_free`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_ring_ranges(const quark_ring_t *ring,
                                  const char *silo_id,
@@ -4000,6 +4351,8 @@ quark_status_t quark_ring_ranges(const quark_ring_t *ring,
  * Gets the parts of the ring that move between silos when `before` is replaced by `after`, for example
  * because a silo joins, leaves or changes its number of virtual nodes. Free them with
  * `quark_ring_moves_free`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_ring_moves(const quark_ring_t *before,
                                 const quark_ring_t *after,
@@ -4138,6 +4491,8 @@ void quark_ring_moves_free(quark_ring_moves_t *moves);
 
 /**
  * Creates an empty envelope. Before it can be sent, the actor's type and id must be set.
+ *
+ * Free the result with `quark_envelope_free`.
  */
 quark_envelope_t *quark_envelope_new(void);
 
@@ -4180,6 +4535,8 @@ quark_bytes_view_t quark_envelope_bytes(const quark_envelope_t *envelope, int32_
 
 /**
  * Encodes the envelope as protobuf, as it is sent on the wire.
+ *
+ * Free `bytes` with `quark_bytes_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_envelope_encode(const quark_envelope_t *envelope,
                                      quark_bytes_t **bytes,
@@ -4187,6 +4544,8 @@ quark_status_t quark_envelope_encode(const quark_envelope_t *envelope,
 
 /**
  * Decodes an envelope from protobuf, ignoring unknown fields. `QUARK_PROTOCOL` if the bytes are invalid.
+ *
+ * Free `envelope` with `quark_envelope_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_envelope_decode(quark_bytes_view_t bytes,
                                      quark_envelope_t **envelope,
@@ -4197,6 +4556,8 @@ quark_status_t quark_envelope_decode(quark_bytes_view_t bytes,
  * silo, with the config's advertised endpoint (by default its listen endpoint), weight, zone, labels and
  * handler types. Otherwise it only observes. The config's membership callback receives all changes. Does
  * nothing before `quark_membership_start`.
+ *
+ * Free `membership` with `quark_membership_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_membership_new(const quark_config_t *config,
                                     quark_membership_t **membership,
@@ -4208,12 +4569,16 @@ quark_status_t quark_membership_new(const quark_config_t *config,
  *
  * Errors: `QUARK_MEMBERSHIP_UNAVAILABLE`, `QUARK_ID_IN_USE`, `QUARK_INCOMPATIBLE`; `QUARK_NOT_RUNNING` on a
  * second start.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_membership_start(quark_membership_t *membership, quark_error_t **error);
 
 /**
  * Leaves the cluster. No effect before the start or if already stopped. Blocks; inside a callback of this
  * membership it returns at once, and the stop begins after the callback has returned.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_membership_stop(quark_membership_t *membership, quark_error_t **error);
 
@@ -4225,6 +4590,8 @@ void quark_membership_free(quark_membership_t *membership);
 /**
  * Gets the silos of the current view, or of the last one after a stop; none before the start. Free the list
  * with `quark_silo_list_free`. Never blocks.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_membership_silos(const quark_membership_t *membership,
                                       quark_silo_list_t **silos,
@@ -4233,6 +4600,8 @@ quark_status_t quark_membership_silos(const quark_membership_t *membership,
 /**
  * Gets the id of the silo that owns an actor according to the current view, to be freed with
  * `quark_string_free`; NULL if no silo serves the type. Never blocks.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_membership_owner(const quark_membership_t *membership,
                                       const char *actor_type,
@@ -4254,6 +4623,8 @@ typedef struct quark_transport_t quark_transport_t;
 /**
  * Creates a transport with the config's id, cluster, listen address, handler, default timeout, TLS,
  * protocols and limits; other settings are ignored. Does nothing before `quark_transport_start`.
+ *
+ * Free `transport` with `quark_transport_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_transport_new(const quark_config_t *config,
                                    quark_transport_t **transport,
@@ -4263,6 +4634,8 @@ quark_status_t quark_transport_new(const quark_config_t *config,
  * Starts listening. May be called once. Blocks.
  *
  * Errors: `QUARK_ADDRESS_IN_USE`; `QUARK_NOT_RUNNING` on a second start.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_transport_start(quark_transport_t *transport, quark_error_t **error);
 
@@ -4270,6 +4643,8 @@ quark_status_t quark_transport_start(quark_transport_t *transport, quark_error_t
  * Answers received requests and waits for the responses to sent ones, for at most `drain_ms`, then closes
  * all links. No effect before the start or if already stopped. Blocks; inside a callback of this transport
  * it returns at once, and the stop begins after the callback has returned.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_transport_stop(quark_transport_t *transport, uint64_t drain_ms, quark_error_t **error);
 
@@ -4284,6 +4659,8 @@ void quark_transport_free(quark_transport_t *transport);
  * for at most 3 seconds.
  *
  * Errors: `QUARK_UNREACHABLE`, `QUARK_INCOMPATIBLE`, `QUARK_NOT_RUNNING`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_transport_connect(quark_transport_t *transport,
                                        const char *silo_id,
@@ -4292,6 +4669,8 @@ quark_status_t quark_transport_connect(quark_transport_t *transport,
 
 /**
  * Forgets a silo. No new links to it are made, and unsent requests fail with `QUARK_UNREACHABLE`.
+ *
+ * Free `error` with `quark_error_free`.
  */
 quark_status_t quark_transport_disconnect(quark_transport_t *transport,
                                           const char *silo_id,
@@ -4302,6 +4681,8 @@ quark_status_t quark_transport_disconnect(quark_transport_t *transport,
  * error from the handler is returned as a response (`QUARK_ENVELOPE_IS_ERROR`). For a one-way envelope, sets
  * `response` to NULL and returns as soon as the request is queued. Blocks for at most `timeout_ms` (0: the
  * config's default timeout).
+ *
+ * Free `response` with `quark_envelope_free`, and `error` with `quark_error_free`.
  */
 quark_status_t quark_transport_send(const quark_transport_t *transport,
                                     const char *target,
