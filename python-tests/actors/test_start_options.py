@@ -11,7 +11,7 @@ import pytest
 import quark
 import quark.admin
 from boxes import each_store  # noqa: F401
-from support import LIMIT, eventually
+from support import LIMIT, eventually, until
 
 ONCE = quark.Retry(attempts=1)
 PAST = datetime(2020, 1, 1, tzinfo=timezone.utc)
@@ -152,7 +152,7 @@ async def test_children_compensations_and_on_failure_inherit_the_context(quark_c
     given = {"request": "7", "locale": "de"}
     async with quark_cluster.silo("a", actors=[Desk], tasks=[book, helper, report], around=around, **each_store):
         await book.using(context={"request": "7"}).using(context={"locale": "de"}).astart()
-        await eventually(lambda: asyncio.sleep(0, len(seen) == 6))
+        await until("all have run", lambda: len(seen) == 6)
     assert (seen.pop("child"), seen.pop("message")) == ({**given, "own": "x", "locale": "fr"}, {})
     assert seen == dict.fromkeys(("around", "step", "compensation", "on_failure"), given)
 
