@@ -3,6 +3,7 @@
 import asyncio
 import collections
 import contextlib
+import os
 import re
 import time
 
@@ -32,10 +33,10 @@ began = []
 
 
 def named(name):
-    async def work(error: str = "") -> None:
+    async def work(error: str = "", label: str = "") -> None:
         if error:
             raise RuntimeError(error)
-        began.append(name)
+        began.append(label or name)
         if gate is not None:
             await gate.acquire()
 
@@ -214,6 +215,82 @@ async def rows_of_a_read(server, names):
 @pytest.mark.parametrize("names", [1, NAMES])
 async def test_a_read_of_a_backlog_fills_one_window_however_many_names_take_turns(server, names):
     assert await rows_of_a_read(server, names) <= WINDOW
+
+
+def entries_of_a_read(server, queues=()):
+    """Returns the number of entries in indexes and tables that the server passes for one read of a worker."""
+    passed = "SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE relname ~ '^job'"
+    read = "SELECT count(*) FROM quark.ready_tasks_12(%s, '{load_0}', '{16}', '{-100}', quark.now_1(), '{}', %s, %s, '{}', '{}')"
+    with server._connection.transaction():
+        before = server.value(passed)
+        server.value(read, server.cluster, int(not queues), list(queues))
+        return server.value(passed) - before
+
+
+def add_routed(server, count, change):
+    """Starts tasks, and sets columns of all that are not routed."""
+    server.start(count)
+    routed = f"UPDATE quark.job SET {change} WHERE cluster = %s AND queue IS NULL AND fairness_key IS NULL"
+    server._connection.execute(routed, [server.cluster])
+    server._connection.execute("VACUUM ANALYZE quark.job")
+
+
+async def behind_one_tenant(server, backlog):
+    """Returns the tasks that begin before that of another tenant, the entries of one read, and the rows of the worker's."""
+    began.clear()
+    add_routed(server, backlog, "fairness_key = 'big'")
+    entries = entries_of_a_read(server)
+    async with server.worker(TASKS[:1], drain=0):
+        await until("the backlog runs", lambda: len(began) > 50)
+        server.reset()
+        ahead = 0
+        for key in ("a", "small", None):
+            job = await TASKS[0].using(fairness_key=key).astart(label="other")
+            since = len(began)
+            await job.result(LIMIT)
+            ahead = max(ahead, began.index("other") - since)
+            began.remove("other")
+        rows = server.mean("rows", READY)
+    assert len(began) < backlog
+    server._connection.execute("DELETE FROM quark.job WHERE cluster = %s", [server.cluster])
+    return ahead, entries, rows
+
+
+async def test_the_backlog_of_one_tenant_neither_holds_up_another_nor_costs_more_rows(server):
+    sizes = (1_000, 100_000 if os.environ.get("QUARK_TEST_DEEP") else 4_000)
+    few, many = [await behind_one_tenant(server, size) for size in sizes]
+    print(f"behind {sizes}: tasks ahead, entries of a read, rows of a read: {few} {many}")
+    assert max(few[0], many[0]) <= 4 * 8
+    assert many[1] <= few[1] < 40
+    # Twice the slots, and the other tenant's.
+    assert max(few[2], many[2]) <= 2 * 8 + 1
+
+
+def test_a_read_passes_over_no_other_queues_and_no_keys_that_sleep(server):
+    add_routed(server, 300, "queue = 'other'")
+    add_routed(server, 300, "queue = 'big', fairness_key = number, wakes = quark.now_1() + 3600000")
+    add_routed(server, 300, "fairness_key = number")
+    server.start(300)
+    assert entries_of_a_read(server, ["big"]) < 15
+
+
+@pytest.mark.parametrize("backlog", [0, 1, 3])
+async def test_a_task_costs_no_more_among_many_names(server, backlog):
+    """Its reads ask about few of the names, whether these are idle, or have few tasks or several."""
+    names = 2_000 if os.environ.get("QUARK_TEST_DEEP") else 400
+    tasks = [named(f"load_{number}") for number in range(NAMES, names)] + TASKS
+    async with server.worker(tasks):
+        await server.until("the first read", lambda: server.count("calls", READY))
+        server.start(backlog * names, names)
+        await until("the backlogs begin", lambda: len(began) >= min(backlog, 1) * 100, 3 * LIMIT)
+        server.reset()
+        for task in tasks[: 0 if backlog else 30]:
+            await (await task.astart()).result(LIMIT)
+        await until("all have begun", lambda: len(began) >= backlog * names, 6 * LIMIT)
+        # A look at one name takes at least one buffer.
+        print(f"{names} names: {server.mean(BUFFERS, READY):.0f} buffers, {server.mean('rows', READY):.0f} rows a read")
+        assert server.mean("rows", READY) <= WINDOW
+    assert set(began) >= {task.name for task in tasks[: names if backlog else 30]}
 
 
 async def test_polls_stay_cheap_during_a_backup_and_the_health_names_it(server):

@@ -4,6 +4,7 @@ import contextlib
 import json
 import re
 import signal
+import sqlite3
 import subprocess
 import sys
 import time
@@ -104,6 +105,19 @@ def test_commands_start_show_and_signal_tasks_and_name_those_without_a_worker():
             assert python(f"print(approve.job({job!r}).result())").stdout == "16\n"
             assert "result    16\n" in printed("jobs", "show", job)
         assert "has ended as done" in wrong("jobs", "signal", job, "more", code=2)
+
+
+def test_a_worker_takes_a_queue_that_only_starts_name_and_an_export_keeps_that(folder):
+    job = python("print(pid.using(queue='big', fairness_key='ann').start().id)").stdout.strip()
+    (folder / "export").write_text(printed("state", "export"))
+    moved = {"QUARK_STORAGE": f"sqlite:{folder}/moved.db"}
+    assert run("state", "import", "export", env=moved).returncode == 0
+    with contextlib.closing(sqlite3.connect(folder / "moved.db")) as file:
+        assert file.execute("SELECT queue, fairness_key FROM job").fetchall() == [("big", "ann")]
+    with worker("--queue", "big", "--pool", "process", "--max-tasks", "1", **moved) as big:
+        big.wait_for("^running the queue big; jobs are in")
+        assert int(python(f"print(pid.job({job!r}).result())", **moved).stdout) != big.process.pid
+    assert 'no task has the queue "big"' in big.text and "the tasks have billing, default" in big.text
 
 
 def test_a_misspelt_value_of_a_signal_is_refused_and_a_misspelt_name_is_told():

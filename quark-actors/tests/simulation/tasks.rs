@@ -5,6 +5,7 @@ mod attempts;
 mod lines;
 mod options;
 mod races;
+mod routes;
 mod workflows;
 
 use std::collections::BTreeMap;
@@ -94,6 +95,8 @@ pub(crate) struct Book {
     alarms: Mutex<BTreeMap<(String, String), usize>>,
     may_clerks_rest: AtomicBool,
     verdicts: races::Verdicts,
+    /// The silos that take only some queues.
+    with_queues: Mutex<Vec<SiloId>>,
 }
 
 /// Notes the end of a run, also if its future is dropped.
@@ -115,6 +118,7 @@ impl Book {
         Arc::new(Self {
             run,
             verdicts: races::Verdicts::default(),
+            with_queues: Mutex::default(),
             pieces,
             slots,
             stores,
@@ -150,6 +154,7 @@ impl Book {
             2,
             attempts::tasks(self, silo).into_iter().chain([options::task(self, silo)]),
         );
+        let builder = routes::with_any_queues(self, silo, builder);
         __add_type(builder, options(), None, move |_| Visit(five.clone(), silo))
     }
 
@@ -330,6 +335,7 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
         starter.pass_an_offer().boxed(),
         starter.undo().boxed(),
         starter.gamble().boxed(),
+        starter.use_a_rare_queue().boxed(),
     ];
     // With all at once, a seed would take long, and most tasks would begin after the faults.
     checks.retain(|_| fastrand::bool());
@@ -516,7 +522,7 @@ impl Starter<'_> {
 fn letter(name: &'static str, id: Option<&'static str>, piece: usize) -> Letter {
     match id {
         Some(id) if name == "Visit" => Letter::new((name, id), "run", (piece,)),
-        Some(id) => Letter::task(name, (piece,)).id(id),
-        None => Letter::task(name, (piece,)),
+        Some(id) => routes::on_any_route(Letter::task(name, (piece,)).id(id)),
+        None => routes::on_any_route(Letter::task(name, (piece,))),
     }
 }

@@ -2,15 +2,17 @@
 //! rows of a silo that has left. It never changes. Databases of the other formats are made from those.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quark_actors::Silo;
 use quark_actors::storage::commit::Found;
+use quark_actors::storage::jobs::{JobChange, JobStart, NewJob};
 use quark_actors::storage::queues::Queue;
 use quark_actors::storage::{ActorKey, Store, StoreOptions, open, open_with, postgres_schema};
 use quark_testbed::Postgres;
 
 use crate::formats::{self, testdata};
+use crate::jobs::{changes, job_of, new_job};
 use crate::messages::poll;
 use crate::postgres::open_transaction;
 use crate::support::eventually;
@@ -239,6 +241,46 @@ async fn commands_write_to_format_10_and_its_update_keeps_its_silos_and_its_gran
     run("REVOKE EXECUTE ON FUNCTION quark.start_task FROM PUBLIC");
     assert_eq!((run(numbered), oldest_format(&server)), (before, OLDEST.to_string()));
     // The dump has no membership.
+    visit(&server).await;
+    assert_eq!(definitions(&server), new);
+}
+
+#[tokio::test]
+async fn a_routed_task_that_a_command_has_stored_in_format_11_gets_its_columns_with_the_update() {
+    let server = Postgres::start("").unwrap();
+    let run = |statements: &str| server.sql(statements).unwrap();
+    run(&postgres_schema());
+    let new = definitions(&server);
+    run("DROP SCHEMA quark CASCADE");
+    run(&std::fs::read_to_string(testdata("0.4.0/tasks.postgres.sql")).unwrap());
+    let mut options = StoreOptions::default();
+    options.may_update = false;
+    let command = open_with(&server.url().parse().unwrap(), "routes", options).unwrap();
+    let (job, plain) = (job_of(&ActorKey::new("export", "7")), new_job(1));
+    let start =
+        JobStart { is_task: true, queue: "big".into(), fairness_key: "ann".into(), ..plain.start.clone() };
+    let routed = NewJob { start, ..plain };
+    assert!(
+        crate::commit(&*command, vec![changes(&job, [JobChange::Start(routed.clone())])]).await[0].is_ok()
+    );
+    let commits = command.commits().unwrap();
+    let jobs = commits.jobs().unwrap();
+    let read = async || {
+        let stored = jobs.load_job(job.actor().clone(), None).await.unwrap().unwrap();
+        (stored, jobs.count_ready(SystemTime::now()).await.unwrap().remove(0).queue)
+    };
+    assert_eq!(read().await.1, "");
+
+    run("GRANT EXECUTE ON FUNCTION quark.signal TO PUBLIC");
+    store_of_records(&server).id().await.unwrap();
+    assert_eq!(run("SELECT has_function_privilege('public', 'quark.signal'::regproc, 'EXECUTE')"), "t");
+    run("REVOKE EXECUTE ON FUNCTION quark.signal FROM PUBLIC");
+    let (stored, queue) = read().await;
+    assert_eq!((stored.row.start, stored.body, queue.as_str()), (routed.start, routed.body, "big"));
+    assert_eq!(run("SELECT queue, fairness_key FROM quark.jobs WHERE cluster = 'routes'"), "big|ann");
+    let of_0_4 =
+        "SELECT count(*) FROM quark.ready_tasks_11('routes', '{export}', '{9}', '{0}', quark.now_1(), '{}')";
+    assert_eq!((run(of_0_4).as_str(), oldest_format(&server)), ("0", OLDEST.to_string()));
     visit(&server).await;
     assert_eq!(definitions(&server), new);
 }
