@@ -220,7 +220,8 @@ async def test_a_read_of_a_backlog_fills_one_window_however_many_names_take_turn
 def entries_of_a_read(server, queues=()):
     """Returns the number of entries in indexes and tables that the server passes for one read of a worker."""
     passed = "SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE relname ~ '^job'"
-    read = "SELECT count(*) FROM quark.ready_tasks_12(%s, '{load_0}', '{16}', '{-100}', quark.now_1(), '{}', %s, %s, '{}', '{}')"
+    values = "%s, '{load_0}', '{16}', '{-100}', quark.now_1(), '{}', %s, %s, '{}', '{}'"
+    read = f"SELECT count(*) FROM quark.ready_tasks_12({values})"
     with server._connection.transaction():
         before = server.value(passed)
         server.value(read, server.cluster, int(not queues), list(queues))
@@ -236,7 +237,7 @@ def add_routed(server, count, change):
 
 
 async def behind_one_tenant(server, backlog):
-    """Returns the tasks that begin before that of another tenant, the entries of one read, and the rows of the worker's."""
+    """Returns how many tasks begin before another tenant's, and the entries and the rows of a read."""
     began.clear()
     add_routed(server, backlog, "fairness_key = 'big'")
     entries = entries_of_a_read(server)

@@ -8,7 +8,7 @@ use crate::storage::jobs::{FoundTask, JobRow, JobStart, KeyCursor};
 
 #[derive(Default)]
 pub(super) struct FairRound {
-    /// The most that a read brings while jobs have keys.
+    /// The most that the last read may bring while jobs have keys.
     window: usize,
     cursor: KeyCursor,
     /// The cursor with which the last read was sent.
@@ -20,11 +20,6 @@ pub(super) struct FairRound {
 }
 
 impl FairRound {
-    /// Takes the number of the worker's slots.
-    pub(super) fn new(slots: usize) -> Self {
-        Self { window: 2 * slots, ..Self::default() }
-    }
-
     pub(super) fn has_routed(&self) -> bool {
         self.has_routed
     }
@@ -34,9 +29,9 @@ impl FairRound {
         if self.has_keys { share.at_most(self.window) } else { share }
     }
 
-    /// Returns the cursor for a read.
-    pub(super) fn begin_read(&mut self) -> KeyCursor {
-        self.read_from = self.cursor.clone();
+    /// Returns the cursor for a read. `slots` are those of the worker and its rivals.
+    pub(super) fn begin_read(&mut self, slots: usize) -> KeyCursor {
+        (self.read_from, self.window) = (self.cursor.clone(), 2 * slots);
         self.cursor.clone()
     }
 

@@ -54,13 +54,12 @@ struct Joining {
 }
 
 impl Line {
-    pub(super) fn new(dispatcher: &Arc<Dispatcher>, takes_own_queue: bool, round: FairRound) -> Self {
+    pub(super) fn new(dispatcher: &Arc<Dispatcher>, takes_own_queue: bool) -> Self {
         let name = dispatcher.context().name().clone();
         Self {
             hint: Some(hints::task(&name)),
             name,
             takes_own_queue,
-            round,
             dispatcher: Arc::downgrade(dispatcher),
             ..Self::default()
         }
@@ -140,14 +139,15 @@ impl Line {
         is_needed
     }
 
-    /// Precedes a read. Without a share, that leaves the name out.
-    pub(super) fn demand(&mut self, share: Option<Share>, may_keep: bool) -> Option<Demand> {
+    /// Precedes a read. Without a share, that leaves the name out. `slots` are those of the worker and its rivals.
+    pub(super) fn demand(&mut self, share: Option<Share>, may_keep: bool, slots: usize) -> Option<Demand> {
         self.busy = self.dispatcher.upgrade().map(|it| it.ids_with_job_rounds()).unwrap_or_default();
         self.taken.retain(|(id, _)| self.busy.contains(id));
         let may_keep = may_keep && !self.round.has_routed();
         let keeps = share.filter(|share| may_keep && self.more.is_some() && share.skipped().is_none());
         let whole = self.ready.iter().take_while(|task| matches!(task, FoundTask::Whole(_)));
         self.kept = whole.take(keeps.map_or(0, |share| 2 * share.most())).map(|it| it.row().number).collect();
+        let cursor = self.round.begin_read(slots);
         self.share = self.round.limit(share.unwrap_or_default().beside(self.kept.len()));
         let taken = self.taken.iter().map(|(_, number)| number).chain(&self.kept).copied().collect();
         Some(Demand {
@@ -156,7 +156,7 @@ impl Line {
             lowest: share?.lowest()?,
             taken,
             takes_own_queue: self.takes_own_queue,
-            cursor: self.round.begin_read(),
+            cursor,
         })
     }
 

@@ -7,7 +7,7 @@
 //! 4. **It needs no wake-up.** A [hint](hints) only ends its pause, and lets it poll less often.
 //! 5. **It keeps only what it can begin.** A task whose code does not begin is released, and none is claimed until the host answers.
 //! 6. **A worker with queues reads only those.** A job is in the queue that its start names, or else in that of its task.
-//! 7. **Within a name and priority, the fairness keys take turns** ([`FairRound`]).
+//! 7. **Within a name and priority, the fairness keys take turns** ([`fair_round`]).
 //! 8. **A task costs no more among many names.** Beyond [`FEW_NAMES`], a read asks only about the names that have news or their turn.
 //!    It asks about each of the others after a pause that grows with their number.
 
@@ -23,11 +23,10 @@ use std::time::Duration;
 use foldhash::HashMap;
 use futures_util::future::OptionFuture;
 use quark_core::hints::{Listener, MERGED_FOR};
-use quark_core::{Caller, Result, TaskDefinitions, Text, host};
+use quark_core::{Caller, Result, TaskDefinitions, Text, View, host};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::fair_round::FairRound;
 use self::line::Line;
 use self::shares::Share;
 use super::controls::KnownOrders;
@@ -106,6 +105,17 @@ fn warn_of_unnamed_queues(own: &TaskDefinitions) {
             "no task has the queue {queue:?}, so only the jobs whose starts name it are in it; the tasks have {}",
             Vec::from_iter(named.iter().copied()).join(", "));
     }
+}
+
+/// Returns true if another silo owns the id of a task, and takes its queue.
+fn is_taken_by_its_owner(caller: &Caller, view: &View, task: &JobRow) -> bool {
+    let (name, id) = (&task.id.actor().actor_type, &task.id.actor().actor_id);
+    let takes = |tasks: &TaskDefinitions| match task.start.queue.as_str() {
+        "" => tasks.queue_of(name).is_none_or(|own| tasks.takes(own)),
+        named => tasks.takes(named),
+    };
+    let owner = || view.silo(caller.owner(name, id).ok()??.as_str());
+    !caller.owns(name, id).unwrap_or(false) && owner().is_none_or(|owner| takes(&owner.tasks))
 }
 
 struct Worker {
@@ -235,17 +245,16 @@ impl Worker {
             warn_of_unnamed_queues(&own);
         }
         for dispatcher in added.iter().map_while(Weak::upgrade) {
-            let (name, round) = (dispatcher.context().name(), FairRound::new(self.slots.count()));
+            let name = dispatcher.context().name();
             self.listener.follow(hints::task(name));
             let takes_own_queue = own.queue_of(name).is_none_or(|queue| own.takes(queue));
-            self.lines.push_back(Line::new(&dispatcher, takes_own_queue, round));
+            self.lines.push_back(Line::new(&dispatcher, takes_own_queue));
         }
     }
 
     async fn read(&mut self, occasion: Occasion) -> Result<()> {
         self.add_lines();
-        let (link, workers) =
-            (self.context.link()?.clone(), self.caller.view().ring(self.context.name()).len());
+        let (link, workers) = (self.context.link()?.clone(), self.workers());
         let now = link.now().await?.shown;
         KnownOrders::of(&self.caller).let_run(&self.context).await;
         let (demands, queues) = (self.demands(workers), self.queues.clone());
@@ -265,10 +274,8 @@ impl Worker {
             let alarm = self.slots.alarm();
             alarm.set(alarm.now() + next.duration_since(self.context.now()).unwrap_or_default());
         }
-        let is_foreign = |row: &JobRow| {
-            let actor = row.id.actor();
-            workers > 1 && !self.caller.owns(&actor.actor_type, &actor.actor_id).unwrap_or(false)
-        };
+        let (caller, view) = (&self.caller, self.caller.view());
+        let is_foreign = |row: &JobRow| workers > 1 && is_taken_by_its_owner(caller, &view, row);
         let order = |row: &JobRow| {
             let priority = row.start.priority;
             (Reverse(priority), is_foreign(row), order_of_tasks(priority, row.due().unwrap_or(now)))
@@ -289,10 +296,21 @@ impl Worker {
         Ok(())
     }
 
+    /// Returns the number of the workers that reach for the same tasks, including this one.
+    fn workers(&self) -> usize {
+        let (view, name) = (self.caller.view(), self.context.name());
+        let has_other_queues = |tasks: &TaskDefinitions| {
+            !self.queues.is_empty() && !self.queues.iter().any(|queue| tasks.takes(queue))
+        };
+        let others =
+            view.silos().filter(|silo| has_other_queues(&silo.tasks) && silo.tasks.queue_of(name).is_some());
+        view.ring(name).len().saturating_sub(others.count()).max(1)
+    }
+
     /// Returns what the next read is to bring.
     fn demands(&mut self, workers: usize) -> Vec<Demand> {
         let (rivals, orders) = (workers.clamp(1, RIVALS), KnownOrders::of(&self.caller));
-        let (window, names) = (self.window() * rivals, self.lines.len());
+        let (window, slots, names) = (self.window() * rivals, self.slots.count() * rivals, self.lines.len());
         let asks_all = names <= FEW_NAMES || self.is_exact();
         // Among many names, even one task for each is more than a window.
         let backlogs: Vec<_> =
@@ -309,7 +327,7 @@ impl Worker {
                 return None;
             }
             let may_run = line.can_run() && orders.is_paused(line.name()) == Some(false);
-            line.demand(may_run.then_some(share), may_keep)
+            line.demand(may_run.then_some(share), may_keep, slots)
         };
         self.lines.iter_mut().zip(shares).filter_map(demand).collect()
     }
