@@ -11,7 +11,6 @@ import time
 import pytest
 
 import quark
-from boxes import each_store  # noqa: F401
 from command_for_tests import printed
 from quark.admin import Admin
 from support import LIMIT, eventually
@@ -33,7 +32,12 @@ async def info_when(job, holds):
     return (await eventually(look))[0]
 
 
-async def test_progress_is_seen_while_the_job_runs_by_its_next_attempt_and_after_its_end(silo, each_store):
+@pytest.mark.parametrize("kind", ["memory", "sqlite", "redis", "postgres"])
+async def test_progress_is_seen_while_the_job_runs_by_its_next_attempt_and_after_its_end(
+    request, silo, cluster_name, tmp_path, kind
+):
+    local = {"memory": f"memory://{cluster_name}", "sqlite": f"sqlite:{tmp_path}/jobs.db"}
+    storage = local.get(kind) or request.getfixturevalue(f"{kind}_url")
     is_seen = asyncio.Event()
 
     @quark.task(retry=TWICE)
@@ -48,7 +52,7 @@ async def test_progress_is_seen_while_the_job_runs_by_its_next_attempt_and_after
         job.report("all")
         return [before, job.progress]
 
-    async with silo(tasks=[export], **each_store) as worker:
+    async with silo(tasks=[export], storage=storage, cluster=cluster_name) as worker:
         job = await export.astart()
         info = await info_when(job, lambda info: info.progress)
         assert (info.status, info.progress) == ("running", {"done": 3, "total": 9})

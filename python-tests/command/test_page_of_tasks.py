@@ -53,9 +53,9 @@ def sync(user: str) -> None:
 
 
 @quark.task(retry=ONCE)
-async def onboard(user: str) -> None:
-    await quark.step("render", asyncio.sleep, 0.05)
-    await quark.step("send", address_of, user)
+def onboard(user: str) -> None:
+    quark.step("render", time.sleep, 0.05).blocking()
+    quark.step("send", address_of, user).blocking()
 
 
 TASKS = [export, mail, sync, onboard]
@@ -286,7 +286,7 @@ def test_a_cron_reminder_of_an_actor_has_its_last_run(storage, cluster_name):
     class Report(quark.Actor[int]):
         def set(self) -> None:
             self.remind("_due", cron="* * * * * *")
-            self.remind("_send", every=0.2)
+            self.remind("_send", every=1)
 
         def _due(self) -> None:
             pass
