@@ -120,6 +120,15 @@ def starts() -> list:
 
 
 @quark.task(retry=ONCE)
+def starts_with_key() -> list:
+    def start() -> str:
+        return pid.using(idempotency_key=key).start().id
+
+    key = quark.operation_id()
+    return [start(), quark.step("start", start).retry(ONCE).blocking()]
+
+
+@quark.task(retry=ONCE)
 def nests() -> int:
     async def outer() -> int:
         await quark.sleep("pause", 0.01)

@@ -58,6 +58,11 @@ def test_tasks_are_started_and_steps_are_taken_from_threads_and_event_loops():
     wait_until(lambda: sorted(chores.noted()) == ["from a loop", "from a thread", "from the task"], "the three tasks")
 
 
+def test_a_task_and_its_step_start_one_job_with_one_key():
+    first, second = chores.starts_with_key.start().result(LIMIT)
+    assert first == second and chores.pid.job(first).result(LIMIT)
+
+
 def test_an_async_step_has_steps_of_its_own():
     assert chores.nests.start().result(LIMIT) == 7
 

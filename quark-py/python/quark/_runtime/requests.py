@@ -1,6 +1,7 @@
 """The request that the running code handles: its context, and its answer."""
 
 import contextvars
+import functools
 import inspect
 import os
 import traceback
@@ -43,6 +44,12 @@ def operation_id() -> str:
     if (call := direct_call.get()) is None:
         raise RuntimeError("operation_id() is available only in the methods of actors and in handlers, and while a task runs")
     return str(call.operation_id)
+
+
+@functools.singledispatch
+def note_stored_key(sender: Any) -> None:
+    """Tells the silo that the running code stores an idempotency key. The pool registers its stand-ins here."""
+    _quark.note_stored_key(sender)
 
 
 def is_in_handler_of(handler_context: "HandlerContext") -> bool:

@@ -13,7 +13,7 @@ from .._workflows.step_levels import running_job, running_task
 from .._runtime import configuration
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.properties import cached_property
-from .._runtime.requests import current, running_cluster
+from .._runtime.requests import current, note_stored_key, running_cluster
 from . import eager_store, hints, stand_in
 from .statements import Execute, Statement, explained
 
@@ -41,7 +41,7 @@ class Message:
         self.letter, self._key, self._has_handle = letter or messages.letter_for(target, values, names), target.key, has_handle
         self._cluster: Optional[str] = target.caller.cluster
         if self._key is not None:
-            _quark.note_stored_key(current.get())
+            note_stored_key(current.get())
         #: The steps of the running job, if that starts its own task and id.
         self._predecessor: Optional[_quark.Steps] = None
         if (job := running_job()) is not None and (running_task(), job.actor_id) == self.letter[:2]:

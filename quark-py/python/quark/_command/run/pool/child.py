@@ -14,6 +14,7 @@ from typing import Any, Optional
 from ...._host.lifecycle import Job, Runner
 from ...._runtime.errors import CallCancelledError
 from ...._runtime.event_loop import bridge
+from ...._runtime.requests import note_stored_key
 from . import shared
 from .attempt import Attempt
 from .channel import Broken, Channel
@@ -26,6 +27,7 @@ from .messages import (
     FromChild,
     Get,
     JoinTransaction,
+    NoteStoredKey,
     Question,
     Ready,
     RunTask,
@@ -154,6 +156,8 @@ class Child:
             return question.make()
         if isinstance(question, Begin):
             return asyncio.run_coroutine_threadsafe(self._begin(question.call), self._loop).result()
+        if isinstance(question, NoteStoredKey):
+            return note_stored_key(question.sender)
         assert self._attempt is not None, "only a task takes turns"
         if isinstance(question, TakeTurn):
             return self._attempt.take_turn(question.job)

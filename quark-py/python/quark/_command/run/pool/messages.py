@@ -90,6 +90,13 @@ class Proceed:
 
 
 @dataclasses.dataclass
+class NoteStoredKey:
+    """Says that the code of a request or of a scope stores an idempotency key."""
+
+    sender: Any
+
+
+@dataclasses.dataclass
 class Ending:
     """The method of the job that ends its run."""
 
@@ -112,7 +119,7 @@ class Ready:
     memory: int
 
 
-Question = Union[Get, Call, Begin, TakeTurn, JoinTransaction, Proceed]
+Question = Union[Get, Call, Begin, TakeTurn, JoinTransaction, Proceed, NoteStoredKey]
 
 
 @dataclasses.dataclass

@@ -13,8 +13,21 @@ from typing import Any, Callable, Literal, NamedTuple, Optional, Protocol
 
 from .... import _quark
 from ...._runtime.owner import should_step_stop
+from ...._runtime.requests import note_stored_key
 from . import shared
-from .messages import Begin, Begun, Call, Ending, Get, JoinTransaction, Proceed, Question, RunTask, TakeTurn
+from .messages import (
+    Begin,
+    Begun,
+    Call,
+    Ending,
+    Get,
+    JoinTransaction,
+    NoteStoredKey,
+    Proceed,
+    Question,
+    RunTask,
+    TakeTurn,
+)
 
 
 class Worker(Protocol):
@@ -45,6 +58,11 @@ class StandIn:
 
     def __del__(self) -> None:
         self._worker.drop(self._number)
+
+
+@note_stored_key.register(StandIn)
+def _note_in_worker(sender: StandIn) -> None:
+    sender._worker.ask(NoteStoredKey(sender))
 
 
 class _Attribute:
