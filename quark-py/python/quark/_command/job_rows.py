@@ -35,9 +35,10 @@ class JobRow(NamedTuple):
 
     @property
     def duration(self) -> Optional[float]:
-        """The seconds from the beginning of its first attempt to its end, or to now."""
-        end, began = self.job.ended or datetime.now(timezone.utc), self.job.began
-        return None if began is None else max((end - began).total_seconds(), 0.0)
+        """The seconds from the beginning of its first attempt to its end or, while it runs, to now."""
+        now = datetime.now(timezone.utc) if self.job.status == "running" else None
+        end, began = self.job.ended or now, self.job.began
+        return None if began is None or end is None else max((end - began).total_seconds(), 0.0)
 
     def fields(self) -> dict[str, Any]:
         """Returns those of the info, and the further ones."""
