@@ -103,7 +103,9 @@ async def test_a_retry_by_hand_clears_the_expiry_and_keeps_the_context(quark_clu
             await job.result(LIMIT)
         await quark_cluster.advance(hours=1)
         admin = quark.admin.Admin(quark_cluster.url)
-        assert await asyncio.to_thread(lambda: admin.jobs(note, status="problem" if what == "fails" else "cancelled").retry())
+        assert await asyncio.to_thread(
+            lambda: admin.jobs(note, status="problem" if what == "fails" else "cancelled").retry()
+        )
         assert await job.result(LIMIT) == {"request": "7"}
 
 

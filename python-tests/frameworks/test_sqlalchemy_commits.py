@@ -203,11 +203,13 @@ async def test_postgres_starts_its_tasks_in_another_store_that_is_configured(app
 
 
 @pytest.mark.parametrize("driver", ["SqlAlchemy", "AsyncSqlAlchemy"], indirect=True)
-async def test_postgres_gets_a_hint_after_a_commit_and_none_after_a_rollback(database, driver, monkeypatch):
+async def test_postgres_gets_a_hint_after_a_commit_and_none_after_a_rollback(database, driver, request):
     @quark.task
     def rolled_back() -> None: ...
 
-    monkeypatch.setenv("QUARK_CLUSTER", database.cluster)
+    keywords = psycopg.conninfo.make_conninfo("", **psycopg.conninfo.conninfo_to_dict(database.url))
+    quark.configure(storage=keywords, cluster=database.cluster)
+    request.addfinalizer(lambda: quark.configure(storage=None, cluster=None))
     channel, payload = _quark.postgres_hint(database.cluster, greet_user.name)
     with psycopg.connect(database.url, autocommit=True) as listener:
         listener.execute(psycopg.sql.SQL("LISTEN {}").format(psycopg.sql.Identifier(channel)))

@@ -50,7 +50,8 @@ def resolve(name: str, of_program: Callable[[], Optional[Choice]] = lambda: None
 
 def names_store_beside_postgres() -> bool:
     """Returns whether ``configure`` has chosen a store that no transaction of PostgreSQL reaches."""
-    return _configured.get("storage") is not None and not str(value("storage")).startswith("postgres")
+    others = ("sqlite:", "memory:", "redis", "valkey")  # PostgreSQL has many styles of URLs.
+    return _configured.get("storage") is not None and str(value("storage")).startswith(others)
 
 
 def _of_variable(name: str) -> Optional[Choice]:
