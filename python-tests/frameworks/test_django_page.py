@@ -1,4 +1,4 @@
-"""The application of docs/frameworks/django.md, with its tests."""
+"""The application of the two pages on Django, with its tests."""
 
 import re
 import subprocess
@@ -11,18 +11,19 @@ from support import LIMIT, ROOT
 
 pytestmark = pytest.mark.one_python
 
-FILES = re.findall(r"```python\n# (shop/\w+\.py)(?:, continued)?\n(.*?)```", (ROOT / "docs/frameworks/django.md").read_text(), re.DOTALL)
+PAGES = "".join((ROOT / f"docs/{part}/django.md").read_text() for part in ("frameworks", "reference"))
+FILES = re.findall(r"```python\n# ([\w/]+\.py)(?:, continued)?\n(.*?)```", PAGES, re.DOTALL)
 
 
 def test_the_tests_of_the_page_pass(tmp_path, postgres_url, cluster_name):
     given = psycopg.conninfo.conninfo_to_dict(postgres_url)
     database = {"ENGINE": "django.db.backends.postgresql", "NAME": given["dbname"], "TEST": {"NAME": cluster_name}}
     database.update(USER=given["user"], HOST=given["host"], PORT=given["port"])
-    settings = f"INSTALLED_APPS = ['quark.django', 'shop']\nDATABASES = {{'default': {database!r}}}\nSECRET_KEY = 'for tests'\n"
+    settings = f"INSTALLED_APPS = ['django.contrib.auth', 'django.contrib.contenttypes', 'shop']\nDATABASES = {{'default': {database!r}}}\nSECRET_KEY = 'for tests'\n"
     (tmp_path / "shop").mkdir()
-    for name, text in [*FILES, ("shop/__init__.py", ""), ("settings.py", settings)]:
+    for name, text in [("shop/__init__.py", ""), ("settings.py", settings), *FILES]:
         with (tmp_path / name).open("a") as file:
             file.write(text)
-    command = [sys.executable, "-m", "pytest", "-q", "--ds=settings"]
+    command = [sys.executable, "-m", "pytest", "-q", "--ds=settings", "--no-migrations"]
     ended = subprocess.run(command, cwd=tmp_path, text=True, capture_output=True, timeout=3 * LIMIT)
-    assert ended.returncode == 0 and "3 passed" in ended.stdout, ended.stdout + ended.stderr
+    assert ended.returncode == 0 and "6 passed" in ended.stdout, ended.stdout + ended.stderr
