@@ -130,11 +130,11 @@ if django.VERSION >= (6,):
     def test_a_task_is_sent_to_the_workers_of_another_queue(app):
         code = """
 stays, sent = add.enqueue(1), add.using(queue_name="mail").enqueue(2)
-print(ended(sent).return_value[0], add.get_result(sent.id).status, add.get_result(stays.id).status)
+print(ended(sent).return_value[0], add.get_result(sent.id).task.queue_name, add.get_result(stays.id).status)
 """
         command = [sys.executable, "manage.py", "quark"]
         with command_for_tests.child("--queue", "mail", command=command, env=None, cwd=app.folder):
-            assert app.view(BEGINNING + code) == "2 SUCCESSFUL READY"
+            assert app.view(BEGINNING + code) == "2 mail READY"
 
     def test_a_worker_runs_the_tasks_of_any_module_of_an_app_and_cuts_off_no_job_for_that(app):
         outside = LATE.format("outside") + "print('outside is imported')\n"

@@ -445,6 +445,8 @@ def check():
         raise KeyError
     chain.start()
     assert texts()[2:] == ["first", "second"]
+    quark.start_many([chain.prepare(), note.prepare("last of many")])
+    assert texts()[4] == "first" and sorted(texts()[5:]) == ["last of many", "second"]
     job = fail.start()
     with pytest.raises(quark.JobFailed, match="no such user"):
         job.result()
@@ -494,7 +496,7 @@ def test_with_eager_tasks_run_at_the_commit_in_tests_and_in_development(app, is_
     ended = app.python("manage.py", "test")
     assert ended.returncode == 0 and "Ran 6 tests" in ended.stderr, ended.stderr
     app.migrate()
-    app.view("import asyncio; from shop.checks import *; check(); asyncio.run(acount.astart()); assert texts()[4:]")
+    app.view("import asyncio; from shop.checks import *; check(); asyncio.run(acount.astart()); assert texts()[7:]")
     assert not list(app.folder.glob("*-quark.db"))
     if is_sqlite:
         with app.silo() as worker:

@@ -87,6 +87,22 @@ def test_its_own_starts_run_after_it_in_their_order_and_its_children_within_it()
     assert ran == ["outer", "first", "second", "child"]
 
 
+def test_many_starts_have_all_run_with_their_options():
+    quark.configure(context=lambda: {"request": "r1"})
+
+    @quark.task
+    def look(number: int) -> None:
+        ran.append((number, quark.current_job().context))
+
+    try:
+        options = [{}, {"queue": "big"}, {"fairness_key": "ann"}, {"delay": 3600, "expires": 7200}]
+        jobs = quark.start_many(look.using(**one).prepare(number) for number, one in enumerate(options))
+    finally:
+        quark.configure(context=None)
+    assert sorted(ran, key=str) == [(number, {"request": "r1"}) for number in range(4)]
+    assert {job.status() for job in jobs} == {"done"}
+
+
 def test_the_error_comes_from_the_result_which_skips_the_pauses():
     @quark.task
     def alert(id: str, error: str) -> None:

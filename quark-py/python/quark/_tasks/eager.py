@@ -103,7 +103,6 @@ class Runner:
         with self._lock:
             if not self.is_in_job():
                 self._new += jobs
-                _note_tasks_of(jobs)
                 return functools.partial(self._serve, functools.partial(self._rest, jobs))
             if self._callers and jobs:
                 self._starters.add(running_task())
@@ -323,13 +322,6 @@ def reset() -> None:
     if (old := eager_store.drop()) is not None:
         stores.close(old.location[0])
     definition.started.clear()  # The next test may have other functions with these names.
-
-
-def _note_tasks_of(jobs: list[str]) -> None:
-    """Their starts may have been prepared before the last `reset`."""
-    for name in {_quark.actor_of_job(job)[0] for job in jobs}:
-        if (known := definition.defined.get(name)) is not None:
-            definition.started.setdefault(name, known)
 
 
 def _is_worth_logging(record: logging.LogRecord) -> bool:

@@ -9,7 +9,7 @@ from django.db import connections, transaction
 from django.tasks import Task as DjangoTask
 from django.tasks import TaskResult, TaskResultStatus, signals
 from django.tasks.backends.base import BaseTaskBackend
-from django.tasks.exceptions import InvalidTaskBackend, TaskResultDoesNotExist
+from django.tasks.exceptions import InvalidTask, InvalidTaskBackend, TaskResultDoesNotExist
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
@@ -68,7 +68,7 @@ class TaskBackend(BaseTaskBackend):
             delay=None if task.run_after is None else task.run_after - now,  # It may be naive, without USE_TZ.
             queue=None if task.queue_name == own.queue else task.queue_name,
         )
-        with _eager.postponed():  # `task_enqueued` comes before `task_started`.
+        with _eager.postponed(connection):  # `task_enqueued` comes before `task_started`.
             job = own.start(*result.args, **result.kwargs)
             result = dataclasses.replace(result, id=_result_ids.of_job(job.id))
             if connection.in_atomic_block:
@@ -103,6 +103,7 @@ class TaskBackend(BaseTaskBackend):
             return None
         if not isinstance(decorated, DjangoTask):
             return None
+        given = given or _as_enqueued(decorated, self.alias, priority, info.queue)
         decoded = json.loads(arguments or b"[]")
         args, kwargs = (decoded, {}) if isinstance(decoded, list) else (decoded.pop("", []), decoded)
         has_outcome = info.status in ("done", "failed", "refused")
@@ -113,7 +114,7 @@ class TaskBackend(BaseTaskBackend):
             "finished_at": info.ended,
         }
         result = self._result(
-            given or decorated.using(priority=priority, backend=self.alias),
+            given,
             result_id,
             _STATUSES.get(info.status, TaskResultStatus.FAILED),
             args,
@@ -155,6 +156,13 @@ class _Uncommitted:
 
     def __call__(self) -> None:
         pass
+
+
+def _as_enqueued(decorated: Any, backend: str, priority: int, queue: Optional[str]) -> Any:
+    try:
+        return decorated.using(priority=priority, queue_name=queue, backend=backend)
+    except InvalidTask:  # That queue is no longer among the QUEUES.
+        return decorated.using(priority=priority, backend=backend)
 
 
 def _names(location: stores.Location) -> Iterator[str]:

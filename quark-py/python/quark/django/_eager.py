@@ -2,7 +2,6 @@
 
 import contextlib
 import contextvars
-import functools
 from collections.abc import Iterator
 from typing import Any, Callable, Optional
 
@@ -17,9 +16,7 @@ from . import _internals, _project, _settings, _test_cases
 #: The options of ``QUARK`` that concern such a worker.
 _OPTIONS = ("around", "default_timeout", "max_payload", "max_state")
 
-_postponed: "contextvars.ContextVar[Optional[list[Callable[[], None]]]]" = contextvars.ContextVar(
-    "quark_postponed", default=None
-)
+_postponed: "contextvars.ContextVar[Optional[list[str]]]" = contextvars.ContextVar("quark_postponed", default=None)
 
 
 class _Host(eager.Host):
@@ -104,8 +101,8 @@ def run_at_commit(connection: Any, jobs: list[str]) -> None:
         return
     if runner.is_in_job():
         runner.run(jobs)
-    elif (postponed := _postponed.get()) is not None:
-        postponed.append(functools.partial(run_at_commit, connection, jobs))
+    elif jobs and (postponed := _postponed.get()) is not None:
+        postponed += jobs
     elif (savepoint := _internals.outer_savepoint(connection)) is not None:
         _AtRelease.hook_of(connection, savepoint, runner).add(jobs)
     elif connection.in_atomic_block and not _test_cases.is_in_test_case(connection):
@@ -115,13 +112,13 @@ def run_at_commit(connection: Any, jobs: list[str]) -> None:
 
 
 @contextlib.contextmanager
-def postponed() -> Iterator[None]:
-    """The jobs that are started within run only at its end."""
-    calls: list[Callable[[], None]] = []
-    token = _postponed.set(calls)
+def postponed(connection: Any) -> Iterator[None]:
+    """The jobs that are started within run together, and not before its end."""
+    jobs: list[str] = []
+    token = _postponed.set(jobs)
     try:
         yield
     finally:
         _postponed.reset(token)
-        for call in calls:
-            call()
+        if jobs:
+            run_at_commit(connection, jobs)

@@ -224,7 +224,8 @@ def _send_many(batch: Batch) -> Optional[list[str]]:
         if not is_in_test and not _has_transaction(connection):
             return None
         batch.check()
-        return [str(_send(message)) for message in batch.messages]
+        with _eager.postponed(connection):
+            return [str(_send(message)) for message in batch.messages]
     with transaction.atomic(connection.alias):
         jobs = batch.send_in_sql(functools.partial(_execute, connection.alias), _settings.cluster())
     for job in jobs:
