@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use prost::Message as _;
 use quark_core::metrics::{Backlog, JobTrouble, MetricSet, QueueBacklog};
-use quark_core::{Caller, Error, ErrorKind, Handler, Request, Result, SiloBuilder};
+use quark_core::{Caller, Error, ErrorKind, Handler, Request, Result, SiloBuilder, host};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -40,6 +40,8 @@ const REMINDERS: &str = "quark.reminders";
 const SOON: &str = "quark.soon";
 /// The pause after a failed read, and after a change of the view, which the other silos may not have seen at the first look.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The pause after a look during which the silo could not serve.
+const ABSENCE_DELAY: Duration = Duration::from_millis(200);
 
 /// Tells the partition's scanner about a new reminder. `due` is the time until its call.
 pub(super) fn announce_reminder(caller: &Caller, clock: &Clock, partition: u16, due: Duration) {
@@ -180,7 +182,9 @@ impl Scanner {
             ended.extend(std::iter::from_fn(|| calls.try_recv().ok()));
             ended.iter().for_each(|call| self.reminders.call_ended(call));
             let requests = std::mem::take(&mut *self.shared.requests.lock().expect("no panic while locked"));
-            if is_all || requests.contains(&None) {
+            let (is_all, was_absent) = (is_all || requests.contains(&None), host::is_absent(&self.caller));
+            let takes_share = is_all || next_look.is_some();
+            if is_all {
                 self.reminders.set_partitions(self.owned(REMINDERS));
                 next_look = self.shared.link.has_queues().then(|| self.shared.alarm.work());
             }
@@ -188,6 +192,10 @@ impl Scanner {
             if let Some(work) = next_look.take_if(|_| look.is_none()) {
                 let (lanes, queues) = (self.by_lane(self.owned(MESSAGES)), self.shared.queues.clone());
                 look = Some(tokio::spawn(queues.look(self.caller.clone(), self.store.clone(), lanes, work)));
+            }
+            // A silo that checks its membership after a suspension owns nothing, and no change of the view follows its return.
+            if takes_share && (was_absent || host::is_absent(&self.caller)) {
+                again = Some(Instant::now() + ABSENCE_DELAY);
             }
             self.read_reminders().await;
             // Dropped last, so that a test clock waits until the next call has begun.
