@@ -257,3 +257,6 @@ impl Line {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
