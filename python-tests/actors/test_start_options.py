@@ -142,7 +142,7 @@ async def test_children_compensations_and_on_failure_inherit_the_context(quark_c
     async def book() -> None:
         await quark.step("child", helper.using(context={"own": "x", "locale": "fr"}), "child")
         await quark.step("step", look, "step").undo(helper, "compensation")
-        await quark.step("desk", int).undo(quark.ref(Desk, "1").release)
+        await quark.step("desk", int).undo(silo.actor(Desk, "1").release)
         raise ValueError("full")
 
     @contextlib.contextmanager
@@ -152,7 +152,8 @@ async def test_children_compensations_and_on_failure_inherit_the_context(quark_c
         yield
 
     given = {"request": "7", "locale": "de"}
-    async with quark_cluster.silo("a", actors=[Desk], tasks=[book, helper, report], around=around, **each_store):
+    silo = quark_cluster.silo("a", actors=[Desk], tasks=[book, helper, report], around=around, **each_store)
+    async with silo:
         await book.using(context={"request": "7"}).using(context={"locale": "de"}).astart()
         await until("all have run", lambda: len(seen) == 6)
     assert (seen.pop("child"), seen.pop("message")) == ({**given, "own": "x", "locale": "fr"}, {})

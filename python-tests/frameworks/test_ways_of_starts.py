@@ -10,7 +10,7 @@ import pytest
 import quark
 import quark.admin
 import quark.sql
-from command_for_tests import ENVIRONMENT, printed
+from command_for_tests import ENVIRONMENT, run
 from drivers import database, server  # noqa: F401
 from support import LIMIT, eventually
 
@@ -58,7 +58,9 @@ def from_sql(db, what, options):
 
 def command(db, *words, **more):
     env = {**ENVIRONMENT, "QUARK_STORAGE": db.url, "QUARK_MEMBERSHIP": "", "QUARK_CLUSTER": db.cluster}
-    return printed(*words, env=env, **more)
+    ended = run(*words, env=env, **more)
+    assert ended.returncode == 0, ended.stderr
+    return ended.stdout
 
 
 def from_command(db, what, options):

@@ -22,13 +22,8 @@ def second_attempt_plus(number: int) -> int:
     return number + int(quark.current_job().context["more"])
 
 
-@quark.task(retry=quark.Retry(attempts=1))
-async def ask_probe(script: str) -> None:
-    await quark.step("child", quark.ref("Probe", "ann").work, script)
-
-
-def worker(stage):
-    tasks = [answer_plus, second_attempt_plus, ask_probe]
+def worker(stage, *more):
+    tasks = [answer_plus, second_attempt_plus, *more]
     return quark.Silo(membership=stage.url, storage=stage.url, cluster=stage.cluster, tasks=tasks)
 
 
@@ -75,6 +70,10 @@ async def a_task_is_started_with_terms_signalled_and_awaited_by_its_name(stage):
 
 @scenario()
 async def a_job_reads_the_context_that_it_has_inherited(stage):
-    async with worker(stage):
+    @quark.task(retry=quark.Retry(attempts=1))
+    async def ask_probe(script: str) -> None:
+        await quark.step("child", silo.actor("Probe", "ann").work, script)
+
+    async with worker(stage, ask_probe) as silo:
         await ask_probe.using(context={"request": "17"}).astart(f"@context=request=- {stage.outcomes}")
         await stage.outcomes.are("17")

@@ -1675,10 +1675,10 @@ END $$;
 
 -- A task gets its row at once, so that no bulk holds it up. Only under the lock of its actor can a job join the order of others. So one
 -- with an id is delayed, and a worker lets it join. If it `wakes` at 0, that worker first applies its delay, its `if_exists` and its
--- expiry. `more_terms` are the fields of its terms that `terms_10` does not write.
+-- expiry. `more_terms` are the fields of its terms that `terms_10` does not write, and `needs_admission` says that they have a time.
 CREATE OR REPLACE FUNCTION quark.insert_task_12(cl text, its_name text, its_arguments jsonb, given_id text, delay interval, its_priority int4,
     if_exists text, its_key text, encoded bytea, traceparent text, its_queue text DEFAULT NULL, its_fairness_key text DEFAULT NULL,
-    more_terms bytea DEFAULT NULL, may_expire bool DEFAULT false) RETURNS text LANGUAGE plpgsql AS $$
+    more_terms bytea DEFAULT NULL, needs_admission bool DEFAULT false) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
     a_id text := coalesce(given_id, '~' || left(md5(coalesce(its_key, gen_random_uuid()::text)), 16));
     hash bytea := decode(md5(convert_to(its_name || ':' || a_id, 'UTF8')), 'hex');
@@ -1701,7 +1701,7 @@ BEGIN
         VALUES (nextval('quark.numbers'), nextval('quark.numbers'), sealed.its_id, cl, its_name, a_id,
             get_byte(hash, 3) << 2 | (get_byte(hash, 2) >> 6), 'transactions', at, 'run', 'json', coalesce(its_priority, 0), true,
             sealed.payload, sealed.rest || terms, is_alone, NOT is_alone, CASE WHEN is_alone THEN 'ordered' ELSE 'delayed' END,
-            CASE WHEN if_exists = 'queue' AND delay > '0' AND NOT may_expire THEN at + ceil(date_part('epoch', delay) * 1000)::int8 ELSE 0 END,
+            CASE WHEN if_exists = 'queue' AND delay > '0' AND NOT needs_admission THEN at + ceil(date_part('epoch', delay) * 1000)::int8 ELSE 0 END,
             its_queue, its_fairness_key);
     END IF;
     RETURN quark.job_id_6(its_name, a_id, sealed.its_id);
@@ -1795,7 +1795,7 @@ BEGIN
     delay_ms := coalesce(delay_ms, greatest(delay_until - quark.now_1(), 0));
     RETURN quark.insert_task_12(cluster, name, arguments, id, make_interval(secs => least(delay_ms, 3110400000000) / 1000.0), priority,
         coalesce(options ->> 'if_exists', 'queue'), key, encoded, traceparent, options ->> 'queue', options ->> 'fairness_key', terms,
-        coalesce(expires_ms, expires_at) IS NOT NULL);
+        coalesce(expires_ms, expires_at, delay_until) IS NOT NULL);
 END $$;
 
 -- Starts many tasks that a client of Quark has checked and encoded, as `start_task` would. A job that is there stays as it is. Returns the
