@@ -148,7 +148,7 @@ async def test_an_export_keeps_the_options(db, tmp_path):
         late = await probed.using(expires=0.001).astart("late")
     storage = f"sqlite:{tmp_path}/copy.db"
     exported = await asyncio.to_thread(command, db, "state", "export")
-    await asyncio.to_thread(command, db, "state", "import", "-", "--storage", storage, input=exported)
+    await asyncio.to_thread(command, db, "state", "import", "--storage", storage, input=exported)
     async with db.silo(tasks=[probed], storage=storage, queues=["big"]):
         assert await probed.ajob(kept.id).result(LIMIT) == OPTIONS["context"]
         assert await probed.ajob(late.id).status() == "cancelled"
