@@ -37,7 +37,9 @@ def store(request, quark_cluster, tmp_path, cluster_name):
 
 
 async def count(store):
-    return await asyncio.to_thread(Admin(store["storage"], store["cluster"]).jobs(everything=True).count)
+    """A list may show a job again whose status changes meanwhile."""
+    jobs = Admin(store["storage"], store["cluster"]).jobs(everything=True)
+    return await asyncio.to_thread(lambda: len({job.id for job in jobs}))
 
 
 async def test_the_handles_come_in_order_and_each_start_has_its_options(quark_cluster, store):

@@ -10,7 +10,7 @@ import pytest
 
 import quark
 from boxes import each_store  # noqa: F401
-from command_for_tests import CLUSTER, printed
+from command_for_tests import CLUSTER, printed, run
 from quark.admin import Admin
 from quark.testing import Cluster
 
@@ -36,13 +36,12 @@ ann = scheduled_digest.using(id="ann")
 
 
 @pytest.fixture
-async def cluster():
+async def cluster(quark_cluster):
     """A cluster whose clock shows 12:30 in UTC."""
     RUNS.clear()
-    async with Cluster() as cluster:
-        now = quark.now()
-        await cluster.advance(seconds=(now.replace(hour=12, minute=30, second=0) - now) % timedelta(days=1))
-        yield cluster
+    now = quark.now()
+    await quark_cluster.advance(seconds=(now.replace(hour=12, minute=30, second=0) - now) % timedelta(days=1))
+    return quark_cluster
 
 
 async def pass_hours(cluster, count):
@@ -168,7 +167,7 @@ async def test_mistakes_in_the_way_of_calling_are_named(cluster):
         async def submit(self) -> None:
             await ann.aunschedule()
 
-    with pytest.raises(TypeError, match="user"):
+    with pytest.raises(quark.InvalidArgumentError, match="user is missing"):
         ann.prepare()
     with pytest.raises(quark.InvalidArgumentError, match="needs the id"):
         await scheduled_digest.aunschedule()
@@ -191,17 +190,17 @@ def test_the_commands_list_export_run_and_forget_a_schedule(tmp_path, monkeypatc
         r"scheduled_digest +ann +run +0 8 29 2 \* in Europe/Berlin", printed("schedules", "--storage", first)
     )
 
-    (tmp_path / "export").write_text(printed("state", "export", "--storage", first))
-    printed("state", "import", str(tmp_path / "export"), "--storage", second)
+    imported = run("state", "import", "--storage", second, input=printed("state", "export", "--storage", first))
+    assert imported.returncode == 0, imported.stderr
     assert stored(second, CLUSTER)[1] == stored(first, CLUSTER)[1]
     printed("schedules", "run", scheduled_digest.name, "--id", "ann", "--storage", second)
 
-    async def run():
+    async def work():
         options = {"storage": second, "cluster": CLUSTER, "tasks": [scheduled_digest]}
         async with Cluster() as cluster, cluster.silo("a", **options):
             await cluster.settle()
 
-    asyncio.run(run())
+    asyncio.run(work())
     assert [(user, priority) for user, _, _, priority in RUNS] == [("Ann", 3)]
     printed("forget", f"{scheduled_digest.name}/ann", "--yes", "--storage", first)
     assert Admin().schedules() == []

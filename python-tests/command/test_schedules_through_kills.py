@@ -62,11 +62,11 @@ def test_each_schedule_starts_one_job_through_a_kill(store, request, tmp_path, m
     with worker() as first:
         wait_until(ledger.read_text, "a schedule has come due")
         first.end(signal.SIGKILL)
-    done = len(jobs())
-    assert done < COUNT
+    assert len(jobs()) < COUNT
     with worker():
-        while done < COUNT:
-            done = wait_until(lambda done=done: len(jobs()) > done and len(jobs()), "further schedules have come due")
-        wait_until(lambda: not admin.jobs("greet", status="running").count(), "all jobs have ended")
+        while len(jobs()) < COUNT:
+            goal = min(len(jobs()) + 20, COUNT)
+            wait_until(lambda goal=goal: len(jobs()) >= goal, "further schedules have come due")
+        wait_until(lambda: admin.jobs("greet", status="done").count() >= COUNT, "all jobs have ended")
     assert collections.Counter(int(user) for user, _ in jobs()) == collections.Counter(range(COUNT))
-    assert admin.jobs("greet").count() == COUNT
+    assert {job.id for job in admin.jobs("greet")} == {job for _, job in jobs()}
