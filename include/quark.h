@@ -46,8 +46,8 @@
  *
  * ## Ownership
  *
- * You own the objects returned by functions named `_new`, `_start` and `_call`, and must pass them to the `_free`
- * function of their type; `_free(NULL)` is allowed. A returned `const char *` belongs to the object passed to the
+ * Each function that gives you an object to own names the function that frees it, which is the `_free` function of
+ * its type; `_free(NULL)` is allowed. A returned `const char *` belongs to the object passed to the
  * function and is valid as long as that object. A `quark_bytes_view_t` is borrowed: its bytes must stay valid until
  * the function returns. Never free an object twice or use it after freeing it.
  *
@@ -94,9 +94,22 @@
  * ## Compatibility
  *
  * Incompatible changes increase QUARK_ABI_VERSION and the SONAME. The numbers of constants never change; new ones are
- * appended. The library never aborts, and exits only in a forked child (see Threads). It prints only the log of
- * a silo with a store, unless the program has called quark_set_log_callback.
+ * appended. The library never aborts, and exits only in a forked child (see Threads) and in quark_run_worker. Apart
+ * from one line of that function, it prints only the log of a silo with a store, unless the program has called
+ * quark_set_log_callback.
  */
+
+/** The release that this header belongs to. `quark_version` returns that of the loaded library. */
+#define QUARK_VERSION "0.5.0"
+/** The first number of QUARK_VERSION. */
+#define QUARK_VERSION_MAJOR 0
+/** The second number of QUARK_VERSION. */
+#define QUARK_VERSION_MINOR 5
+/** The third number of QUARK_VERSION. */
+#define QUARK_VERSION_PATCH 0
+/** True if the header is of this release or a later one: `#if QUARK_VERSION_AT_LEAST(0, 5, 0)`. */
+#define QUARK_VERSION_AT_LEAST(major, minor, patch) \
+    (QUARK_VERSION_MAJOR * 1000000L + QUARK_VERSION_MINOR * 1000L + QUARK_VERSION_PATCH >= (major) * 1000000L + (minor) * 1000L + (patch))
 
 /**
  * The `method_name` of a letter that starts a task by its name: `{"welcome", NULL, QUARK_TASK, QUARK_BYTES("[\"Ann\"]")}`. Such a
@@ -536,6 +549,18 @@ quark_status_t quark_config_set_max_tasks(quark_config_t *config,
                                           size_t count);
 
 /**
+ * Has the silo take only the jobs of these queues, whose names are separated by commas: `"gpu,default"`. By default it takes those of
+ * all queues. A job is in the queue that its start names, or else in that of its task.
+ */
+quark_status_t quark_config_set_queues(quark_config_t *config,
+                                       const char *queues);
+
+/**
+ * Sets the queue of the task's jobs whose start names none. Default `default`. See `quark_config_set_queues`.
+ */
+quark_status_t quark_config_set_task_queue(quark_config_t *config, const char *name, const char *queue);
+
+/**
  * Replaces the policy of a task, which by default makes five attempts, with pauses that double from 10 s. The numbers are
  * those of `quark_config_set_actor_retry_policy`.
  */
@@ -596,6 +621,22 @@ quark_status_t quark_config_set_task_strict(quark_config_t *config, const char *
 quark_status_t quark_config_set_task_on_failure(quark_config_t *config,
                                                 const char *name,
                                                 const char *on_failure);
+
+/**
+ * Runs the tasks and actors of a config until SIGTERM or SIGINT, and returns the exit code for `main`. See docs/languages/tasks.md.
+ *
+ * It first changes the config as `quark_config_from_env` does, and reads `QUARK_QUEUES`, `QUARK_MAX_TASKS` and `QUARK_DRAIN`. So the
+ * environment overrides the program. Without a membership, a PostgreSQL or Redis store serves as one. Once the worker has
+ * started, it prints one line on standard output. If the config has a loop, its callbacks run on this thread. You keep the config.
+ *
+ * After a signal, running tasks get `drain_ms` (0: 10 s) to end or to reach their next step, and the result is 0. If code still runs
+ * after that time and the longest grace of a task, this function ends the process instead of returning, without `atexit` functions.
+ * A second signal does so at once.
+ *
+ * The exit code is 1 if the worker cannot start, and when tasks that were given up hold all its slots. The log has the reason.
+ */
+int32_t quark_run_worker(quark_config_t *config,
+                         uint64_t drain_ms);
 
 /* ==== Turns: state, timers, reminders and endings ================================================================== */
 
@@ -1154,6 +1195,12 @@ bool quark_turn_drops_result(const quark_turn_t *turn);
 bool quark_turn_is_cancelled(const quark_turn_t *turn);
 
 /**
+ * Answers as `quark_turn_is_cancelled` does, but leaves the result of a step valid. It is for code that asks about a step without
+ * being a part of it. False for NULL.
+ */
+bool quark_turn_peek_cancelled(const quark_turn_t *turn);
+
+/**
  * Makes a turn from `quark_turn_ask` the last one of its job. If it is stored, the job never begins again.
  *
  * Errors: `QUARK_INVALID_ARGUMENT` in any other turn, in a task, and after `quark_turn_save`.
@@ -1545,7 +1592,7 @@ quark_status_t quark_turn_step(quark_turn_t *turn,
 
 /**
  * The same as `quark_turn_step`, without waiting. `callback` gets `user_data`, and the result or the error. Functions and
- * conditions run where jobs do. Several steps may run side by side; a job that ends `turn` before all their callbacks
+ * conditions run as those of `quark_turn_all_steps` do. Several steps may run side by side; a job that ends `turn` before all their callbacks
  * has failed. They count as branches, which have no past. Begin each from the job's function or from such a callback, because the job
  * is suspended once they all wait.
  *
@@ -1605,8 +1652,8 @@ const char *quark_error_exception_text(const quark_error_t *error);
 
 /**
  * Takes `count` steps and waits side by side, as `quark_turn_step` takes one, and frees them all. Blocks while any of them
- * works; their functions run on the threads for jobs. Once all that are left only wait, the job is suspended, so that it
- * holds no thread. `results` may be NULL; otherwise it has room for `count` results, which you own.
+ * works; their functions run on other threads, up to `max_jobs` or `max_tasks` + 32 at once. Once all that are left only wait,
+ * the job is suspended, so that it holds no thread. `results` may be NULL; otherwise it has room for `count` results, which you own.
  *
  * The error of one step ends the others: those that wait are cancelled, and running functions see
  * `quark_turn_is_cancelled` and are waited for. Children run on until the job ends.
@@ -1622,7 +1669,22 @@ quark_status_t quark_turn_all_steps(quark_turn_t *turn,
                                     quark_error_t **error);
 
 /**
- * The same for a race, which is a step with this `name` around the others. It stores the first that ends, and gives its
+ * The same as `quark_turn_all_steps`, but at most `width` functions of the kind `QUARK_STEP_FUNCTION` run at once. One that waits in an
+ * inner step counts as running. Children, calls and waits do not count; give children a limit.
+ *
+ * Errors: also `QUARK_INVALID_ARGUMENT` for a width of 0.
+ *
+ * Free each of `results` with `quark_bytes_free`, and `error` with `quark_error_free`.
+ */
+quark_status_t quark_turn_all_steps_with_width(quark_turn_t *turn,
+                                               quark_step_t *const *steps,
+                                               size_t count,
+                                               size_t width,
+                                               quark_bytes_t **results,
+                                               quark_error_t **error);
+
+/**
+ * Like `quark_turn_all_steps` for a race, which is a step with this `name` around the others. It stores the first that ends, and gives its
  * place in the list to `winner` and its result to `result`. Both may be NULL. The others stop waiting; running functions and
  * steps with an undo are waited for. Prefer `quark_turn_race`, which also clears up after the losers.
  *
@@ -3315,6 +3377,14 @@ quark_status_t quark_config_set_postgres_credentials(quark_config_t *config,
  * `message` ends with the fields of the event as ` key=value`. Both are valid until the callback returns.
  */
 typedef void (*quark_log_fn)(void *user_data, int32_t level, const char *target, const char *message);
+
+/**
+ * Logs a warning, unless this process has logged the same text in this way before. After 256 different texts, it logs no more. The
+ * headers for C++ use it.
+ *
+ * Errors: `QUARK_INVALID_ARGUMENT`.
+ */
+quark_status_t quark_warn_once(const char *message);
 
 /**
  * Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL turns the log off.

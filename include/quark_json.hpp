@@ -20,7 +20,8 @@
 /// | nlohmann::json, nlohmann::ordered_json | anything |
 /// | any other type with to_json() and from_json() | what these make of it. This needs exceptions |
 ///
-/// Missing fields keep their defaults. Unknown top-level fields of a state are preserved.
+/// Missing fields keep their defaults, unless they are required(). If an object lacks a field and has an unknown one, as after a
+/// renaming, the log has a warning. Unknown top-level fields of a state are preserved.
 #ifndef QUARK_JSON_HPP
 #define QUARK_JSON_HPP
 
@@ -40,11 +41,15 @@ template <class S, class T>
 struct Field {
     std::string_view name;
     T S::*member;
+    bool is_required = false;
+
+    /// Returns a copy for which an object without this field does not fit: `quark::field("frames", &Probe::frames).required()`.
+    constexpr Field required() const { return {name, member, true}; }
 };
 
 /// Describes a field: `quark::field("items", &Basket::items)`.
 template <class S, class T>
-constexpr Field<S, T> field(std::string_view name, T S::*member) { return {name, member}; }
+constexpr Field<S, T> field(std::string_view name, T S::*member) { return {name, member, false}; }
 
 /// The list of fields that a struct returns from its static function `fields()`.
 template <class... Fields>
@@ -57,6 +62,8 @@ using Value = nlohmann::ordered_json;
 /// The first conversion error: the path of the value, and the reason.
 struct Problem {
     std::string where, why;
+    /// The first sign of a renamed field, in a value that is read nevertheless.
+    std::string warning = {};
 
     bool at(const std::string &outer) { return where.insert(0, outer), false; }
     bool is(std::string reason) { return why = std::move(reason), false; }
@@ -67,6 +74,11 @@ struct Problem {
         return is("must be " + std::string(wanted) + ", not " + (got.is_structured() ? "an " + std::string(got.type_name()) : shown));
     }
     Error error() const { return Error(QUARK_INVALID_ARGUMENT, where.empty() ? why : where + ": " + why); }
+    /// Ends a successful read.
+    Result<void> finish() const {
+        if (!warning.empty()) quark_warn_once(warning.c_str());
+        return {};
+    }
 };
 
 /// The `Reader` of values that may contain views. That of all other values is a plain Problem.
@@ -364,14 +376,32 @@ bool read_tuple(const Value &from, T &to, Reader &reader) {
     return std::apply([&](auto &...held) { return (one(held) && ...); }, to);
 }
 
+/// Notes a warning if an object that lacks a field has a member which is none of the `known`.
+inline void suspect_renaming(const Value &object, std::string_view lacked, std::initializer_list<std::string_view> known, Problem &problem) {
+    for (const auto &member : object.items()) {
+        if (!problem.warning.empty() || std::find(known.begin(), known.end(), member.key()) != known.end()) continue;
+        const std::string unknown = Value(member.key().substr(0, 60)).dump(-1, ' ', true, Value::error_handler_t::replace);
+        problem.warning = "a value lacks the field \"" + std::string(lacked) + "\", which keeps its default, and has the unknown field " + unknown +
+                          "; if that was renamed, keep the old name in fields(), or mark the field as required()";
+    }
+}
+
 template <class T, class Reader>
 bool read_fields(const Value &from, T &to, Reader &reader) {
     if (!from.is_object()) return reader.wants("an object", from);
+    std::string_view lacked;
     const auto one = [&](const auto &field) {
         const auto found = from.find(std::string(field.name));
-        return found == from.end() || read(*found, to.*field.member, reader) || reader.at("." + std::string(field.name));
+        if (found == from.end() && !IsOptional<std::decay_t<decltype(to.*field.member)>>::value) lacked = field.name;
+        const bool is_read = found != from.end() ? read(*found, to.*field.member, reader) : !field.is_required || reader.is("is missing");
+        return is_read || reader.at("." + std::string(field.name));
     };
-    return std::apply([&](const auto &...fields) { return (one(fields) && ...); }, T::fields());
+    const auto all = [&](const auto &...fields) {
+        if (!(one(fields) && ...)) return false;
+        if (!lacked.empty()) suspect_renaming(from, lacked, {fields.name...}, reader);
+        return true;
+    };
+    return std::apply(all, T::fields());
 }
 
 template <class Rep, class Period>
@@ -661,8 +691,7 @@ struct Json {
         Value json;
         if (Result<void> parsed = parse(bytes, json); !parsed) return parsed;
         detail::json::Problem problem;
-        if (!detail::json::read(json, value, problem)) return problem.error();
-        return {};
+        return detail::json::read(json, value, problem) ? problem.finish() : problem.error();
     }
 
     template <class T>
@@ -691,13 +720,13 @@ struct Json {
         if constexpr (detail::json::HasFields<T>::value) {
             std::apply([&](const auto &...fields) { (json.erase(std::string(fields.name)), ...); }, T::fields());
             rest = Value();
-            if (json.empty()) return {};
+            if (json.empty()) return problem.finish();
             detail::json::each_member(bytes.str(), [&](std::string_view quoted, std::string_view value) {
                 const std::string key = Value::parse(quoted, nullptr, false).template get<std::string>();
                 if (json.contains(key)) rest[key] = std::string(value);
             });
         }
-        return {};
+        return problem.finish();
     }
     static Result<void> decode_state(BytesView, NoState &, Rest &) { return {}; }
 
@@ -766,7 +795,7 @@ private:
         if (named.is_object() && !named.empty()) {
             return Error(QUARK_INVALID_ARGUMENT, "has no parameter " + named.begin().key() + (known == 0 ? "; it takes positions only" : ""));
         }
-        return {};
+        return reader.finish();
     }
 
     static Result<void> parse(BytesView bytes, Value &json) {

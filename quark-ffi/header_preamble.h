@@ -24,8 +24,8 @@
  *
  * ## Ownership
  *
- * You own the objects returned by functions named `_new`, `_start` and `_call`, and must pass them to the `_free`
- * function of their type; `_free(NULL)` is allowed. A returned `const char *` belongs to the object passed to the
+ * Each function that gives you an object to own names the function that frees it, which is the `_free` function of
+ * its type; `_free(NULL)` is allowed. A returned `const char *` belongs to the object passed to the
  * function and is valid as long as that object. A `quark_bytes_view_t` is borrowed: its bytes must stay valid until
  * the function returns. Never free an object twice or use it after freeing it.
  *
@@ -72,9 +72,22 @@
  * ## Compatibility
  *
  * Incompatible changes increase QUARK_ABI_VERSION and the SONAME. The numbers of constants never change; new ones are
- * appended. The library never aborts, and exits only in a forked child (see Threads). It prints only the log of
- * a silo with a store, unless the program has called quark_set_log_callback.
+ * appended. The library never aborts, and exits only in a forked child (see Threads) and in quark_run_worker. Apart
+ * from one line of that function, it prints only the log of a silo with a store, unless the program has called
+ * quark_set_log_callback.
  */
+
+/** The release that this header belongs to. `quark_version` returns that of the loaded library. */
+#define QUARK_VERSION "@version@"
+/** The first number of QUARK_VERSION. */
+#define QUARK_VERSION_MAJOR @major@
+/** The second number of QUARK_VERSION. */
+#define QUARK_VERSION_MINOR @minor@
+/** The third number of QUARK_VERSION. */
+#define QUARK_VERSION_PATCH @patch@
+/** True if the header is of this release or a later one: `#if QUARK_VERSION_AT_LEAST(0, 5, 0)`. */
+#define QUARK_VERSION_AT_LEAST(major, minor, patch) \
+    (QUARK_VERSION_MAJOR * 1000000L + QUARK_VERSION_MINOR * 1000L + QUARK_VERSION_PATCH >= (major) * 1000000L + (minor) * 1000L + (patch))
 
 /**
  * The `method_name` of a letter that starts a task by its name: `{"welcome", NULL, QUARK_TASK, QUARK_BYTES("[\"Ann\"]")}`. Such a

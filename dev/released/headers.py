@@ -21,7 +21,8 @@ DEFINED_APART = re.compile(r"[^(=]*\b[A-Z]\w*(?:<[^()]*>)?::~?\w+\(")
 def macros(source: str) -> Iterator[str]:
     """Yields every macro, with its parameters or, if it has none, its value."""
     for name, arguments, value in re.findall(r"^#define (\w+)(\([^)]*\))?(.*)", source, re.MULTILINE):
-        yield f"#define {name}{arguments or value}"
+        # The numbers of the version change with each release.
+        yield f"#define {name}{arguments or ('' if name.startswith('QUARK_VERSION') else value)}"
 
 
 def closing(source: str, start: int) -> int:

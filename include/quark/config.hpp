@@ -68,6 +68,8 @@ public:
     Config &storage(std::string_view url) { return set_text(quark_config_set_storage, "storage", url); }
     Config &max_state(std::size_t bytes) { return set(quark_config_set_max_state, bytes); }
     Config &max_tasks(std::size_t count) { return set(quark_config_set_max_tasks, count); }
+    /// The names are separated by commas: `"gpu,default"`.
+    Config &queues(std::string_view names) { return set_text(quark_config_set_queues, "queues", names); }
     Config &cluster(std::string_view name) { return set_text(quark_config_set_cluster, "cluster", name); }
     Config &transport(std::string_view networks) { return set_text(quark_config_set_transport, "transport", networks); }
     Config &tls(std::string_view authority, std::string_view certificate, std::string_view key) {

@@ -5,6 +5,7 @@
 
 #include "actor.hpp"
 #include "argument_memory.hpp"
+#include "failure_text.hpp"
 
 namespace quark {
 
@@ -88,7 +89,7 @@ private:
         if (quark_turn_t *const turn = take_for(error)) actor_->refuse(turn, error, stores_);
     }
     void fail_by(const std::exception &error) {
-        if (quark_turn_t *const turn = take_for(error)) actor_->fail(turn, error.what());
+        if (quark_turn_t *const turn = take_for(error)) actor_->fail(turn, detail::failure_text(turn, error).c_str());
     }
 
     /// Shared with the code that invokes the method, so that it can end the turn if the method throws.

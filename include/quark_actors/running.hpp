@@ -34,10 +34,9 @@ public:
     /// True while the code of a job only repeats what an earlier run has done, on its way to a stored step. It then need not log.
     bool is_replaying() const noexcept { return quark_turn_is_replaying(detail::RunningStep::within(turn_)); }
     /// True if this run of a job was cancelled. It gets no more turns, its calls fail, and it should return soon. Also true in a
-    /// step whose timeout has passed.
-    bool is_cancelled() const noexcept {
-        return steps_->with_turn(turn_, [&](const quark_turn_t *turn) { return quark_turn_is_cancelled(turn != nullptr ? turn : turn_); });
-    }
+    /// step whose timeout has passed. While several steps run, a thread that one of them has started without its Context sees that only
+    /// once it holds for all.
+    bool is_cancelled() const noexcept { return steps_->is_cancelled(turn_); }
     /// See quark_turn_was_interrupted.
     bool was_interrupted() const noexcept { return quark_turn_was_interrupted(turn_); }
     /// Returns an entry of the context with which the job was started, or which it has inherited.
@@ -249,7 +248,9 @@ private:
         try {
             function();
         } catch (const std::exception &error) {
-            if (turn) quark_turn_fail(turn.release(), error.what());
+            if (!turn) return;
+            const std::string message = failure_text(turn.get(), error);
+            quark_turn_fail(turn.release(), message.c_str());
         } catch (...) {
             if (turn) quark_turn_fail(turn.release(), "an exception of unknown type");
         }

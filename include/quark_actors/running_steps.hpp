@@ -73,13 +73,28 @@ public:
         if (turn != job || branch_of_ == this || std::this_thread::get_id() == thread_of_job_) return read(turn);
         const std::scoped_lock lock(mutex_);
         for (const Entry *step : running_) {
-            const auto is_within = [&](const Entry *other) { return other->outer_ == step->turn_; };
-            if (std::none_of(running_.begin(), running_.end(), is_within)) turn = turn == job ? step->turn_ : nullptr;
+            if (is_innermost(*step)) turn = turn == job ? step->turn_ : nullptr;
         }
         return read(turn);
     }
 
+    /// Returns whether the code on this thread should end. If it may belong to any of several steps, that must hold for all of them.
+    bool is_cancelled(quark_turn_t *job) const {
+        return with_turn(job, [&](const quark_turn_t *turn) {
+            if (turn != nullptr) return quark_turn_is_cancelled(turn);
+            const auto are_all = [&](auto is_so) {
+                return std::all_of(running_.begin(), running_.end(), [&](const Entry *step) { return !is_innermost(*step) || is_so(step->turn_); });
+            };
+            // A step that is told loses its result, so none is told unless all are.
+            return quark_turn_is_cancelled(job) || (are_all(quark_turn_peek_cancelled) && are_all(quark_turn_is_cancelled));
+        });
+    }
+
 private:
+    bool is_innermost(const Entry &step) const {
+        return std::none_of(running_.begin(), running_.end(), [&](const Entry *other) { return other->outer_ == step.turn_; });
+    }
+
     static inline thread_local const RunningSteps *branch_of_ = nullptr;
 
     const std::thread::id thread_of_job_ = std::this_thread::get_id();

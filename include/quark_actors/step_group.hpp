@@ -19,7 +19,7 @@ namespace quark::steps {
 ///     mux(audio.get(), picture.get());
 ///
 /// They begin with that wait, and no function runs after its return, so functions may use the job's local variables. Each adding
-/// function is like the free one of its name, but copies its arguments. Functions run on the threads for jobs. Once the steps only wait,
+/// function is like the free one of its name, but copies its arguments. Functions run on other threads. Once the steps only wait,
 /// the job is suspended, and holds no thread. See quark_turn_all_steps.
 template <class A>
 class StepGroup {
@@ -92,6 +92,10 @@ public:
     template <class T = bool, class Encoding = Json>
     Pending<std::optional<T>> signal(const Step &step) { return add(Journal::signal<T, Encoding>(step)); }
 
+    /// Has the next wait_all() run at most this many functions of step() at once; see quark_turn_all_steps_with_width. Children do
+    /// not count, so give them a Limit.
+    StepGroup &width(std::size_t count) { return added_.width = count, *this; }
+
     /// Takes the steps that were added since the last wait. The error of one ends the others, and is returned.
     Result<void> try_wait_all() {
         Added added = std::exchange(added_, Added());
@@ -99,7 +103,9 @@ public:
         const std::vector<quark_step_t *> steps = added.release();
         std::vector<quark_bytes_t *> results(steps.size());
         const Result<void> ended = detail::checked([&](auto **error) {
-            return quark_turn_all_steps(Journal::turn_for_steps(job_), steps.data(), steps.size(), results.data(), error);
+            quark_turn_t *const turn = Journal::turn_for_steps(job_);
+            return added.width ? quark_turn_all_steps_with_width(turn, steps.data(), steps.size(), *added.width, results.data(), error)
+                               : quark_turn_all_steps(turn, steps.data(), steps.size(), results.data(), error);
         });
         for (std::size_t place = 0; ended && place < results.size(); ++place) added.results[place]->emplace(results[place]);
         for (std::size_t place = 0; ended && place < results.size(); ++place) {
@@ -142,6 +148,7 @@ private:
         std::vector<std::function<std::optional<Error>()>> misfits;
         /// The first mistake in the description of a step.
         std::optional<Error> problem;
+        std::optional<std::size_t> width;
 
         std::vector<quark_step_t *> release() {
             std::vector<quark_step_t *> steps;
@@ -155,6 +162,7 @@ private:
         Added added = std::exchange(added_, Added());
         detail::Arguments given;
         const std::string outer = given.text("name", name);
+        if (added.width) given.refuse(detail::invalid("width", std::to_string(*added.width), "is only for wait_all(); all steps of a race run at once"));
         if (added.problem || given.problem()) return added.problem ? *added.problem : *given.problem();
         const std::vector<quark_step_t *> steps = added.release();
         std::size_t winner = 0;

@@ -3,6 +3,8 @@
 #ifndef QUARK_ACTORS_TASKS_HPP
 #define QUARK_ACTORS_TASKS_HPP
 
+#include <cstdio>
+
 #include "step_plans.hpp"
 
 namespace quark {
@@ -37,24 +39,44 @@ struct TaskOptions {
     Timeout attempt_timeout = std::nullopt;
     Timeout grace = std::nullopt;
     IfInterrupted if_interrupted = IfInterrupted::repeat;
+    /// The queue of the jobs whose start names none; by default `default`.
+    std::string queue = {};
 };
 
 namespace detail {
 
-template <class Function>
-struct TaskFunction {
-    static_assert(sizeof(Function) == 0, "a task takes a quark::TaskContext first");
+/// The signature of a callable, as a std::function; void unless it has exactly one.
+template <class F, class = void>
+struct FunctionOf {
+    using type = void;
+};
+template <class F>
+struct FunctionOf<F, std::void_t<decltype(std::function(std::declval<F>()))>> {
+    using type = decltype(std::function(std::declval<F>()));
 };
 
 /// What Quark calls for the runs of one task.
+template <class Function>
+struct TaskFunction {
+    static constexpr bool takes_context = false;
+};
+
 template <class R, class Context, class... P>
 struct TaskFunction<std::function<R(Context, P...)>> {
-    static_assert(std::is_same_v<std::decay_t<Context>, TaskContext>, "a task takes a quark::TaskContext first");
     static_assert(!IsTask<R>::value, "a coroutine cannot be a task");
+    static constexpr bool takes_context = std::is_same_v<std::decay_t<Context>, TaskContext>;
 
     std::string name;
-    std::function<R(Context, P...)> function;
+    std::function<R(TaskContext, P...)> function;
     ActorKind kind;
+
+    /// Makes a callable copyable, and lets it take its context in any way.
+    template <class F>
+    static auto shared(F given) {
+        return [own = std::make_shared<F>(std::move(given))](TaskContext job, P... arguments) -> R {
+            return (*own)(std::forward<Context>(job), std::forward<P>(arguments)...);
+        };
+    }
 
     ~TaskFunction() { take_over(&kind); }
 
@@ -72,6 +94,7 @@ inline void set_task_options(Config &config, const char *name, const TaskOptions
     Arguments given;
     if (options.timeout) quark_config_set_task_timeout_ms(to, name, given.ms("timeout", options.timeout));
     if (options.keep_jobs) quark_config_set_task_keep_jobs_ms(to, name, given.ms("keep_jobs", options.keep_jobs));
+    if (!options.queue.empty()) quark_config_set_task_queue(to, name, given.text("queue", options.queue).c_str());
     if (options.strict) quark_config_set_task_strict(to, name);
     if (!options.on_failure.empty()) quark_config_set_task_on_failure(to, name, given.text("on_failure", options.on_failure).c_str());
     if (options.attempt_timeout) quark_config_set_task_attempt_timeout_ms(to, name, given.ms("attempt_timeout", options.attempt_timeout));
@@ -91,16 +114,31 @@ inline void set_task_options(Config &config, const char *name, const TaskOptions
 /// fails as a job does, and may run on several threads at once. Needs quark_json.hpp.
 template <class Encoding = Json, class F>
 Config &add_task(Config &config, std::string_view name, F function, const TaskOptions &options = {}) {
-    using Function = detail::TaskFunction<decltype(std::function(function))>;
-    detail::Arguments given;
-    const std::string checked = given.text("name", name);
-    if (given.problem()) return config.refuse(*given.problem()), config;
-    const detail::ActorKind kind{1, {}, nullptr, detail::Policy::never(options.retry_policy.value_or(Retry()))};
-    Function *const user_data = new Function{checked, std::move(function), kind};
-    detail::let_go(user_data);
-    quark_config_set_task(config.get(), checked.c_str(), Function::template run<Encoding>, user_data, detail::destroy<Function>);
-    detail::set_task_options(config, checked.c_str(), options);
+    using Function = detail::TaskFunction<typename detail::FunctionOf<F>::type>;
+    static_assert(Function::takes_context, "a task takes a quark::TaskContext first, and none of its parameters is `auto`");
+    if constexpr (Function::takes_context) {
+        detail::Arguments given;
+        const std::string checked = given.text("name", name);
+        if (given.problem()) return config.refuse(*given.problem()), config;
+        const detail::ActorKind kind{1, {}, nullptr, detail::Policy::never(options.retry_policy.value_or(Retry()))};
+        Function *const user_data = new Function{checked, Function::shared(std::move(function)), kind};
+        detail::let_go(user_data);
+        quark_config_set_task(config.get(), checked.c_str(), Function::template run<Encoding>, user_data, detail::destroy<Function>);
+        detail::set_task_options(config, checked.c_str(), options);
+    }
     return config;
+}
+
+/// Runs the tasks of a config until SIGTERM or SIGINT, and returns the exit code for `main`: `return quark::run_worker(config);`.
+/// Running tasks then get the time of `drain`, by default 10 s. It reads the environment, and ends the process if code hangs; see
+/// quark_run_worker.
+[[nodiscard]] inline int run_worker(Config &config, Timeout drain = {}) {
+    detail::Arguments given;
+    const std::uint64_t drain_ms = given.ms("drain", drain);
+    if (const Error *const problem = config.problem() ? config.problem() : given.problem()) {
+        return std::fprintf(stderr, "the worker cannot start: %s\n", problem->what()), 1;
+    }
+    return quark_run_worker(config.get(), drain_ms);
 }
 
 }  // namespace quark

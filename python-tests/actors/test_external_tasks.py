@@ -2,6 +2,7 @@
 
 import types
 from datetime import date
+from typing import Any, Optional
 
 import pytest
 
@@ -24,6 +25,20 @@ def test_arguments_are_converted_and_sent_by_position_with_their_defaults(quark_
 
     with quark_cluster.worker(tasks=[worker]):
         assert etch.start(day=date(2030, 1, 2), plate=b"\x00\xff").result(30) == [date(2030, 1, 2)] * 2
+
+
+def test_an_optional_parameter_that_nobody_passes_is_not_sent(quark_cluster):
+    @quark.external_task
+    def tint(width: int, shade: Optional[str] = None, gloss: Optional[str] = None) -> list: ...
+
+    @quark.task(name="tint")
+    def worker(*given: Any) -> list:
+        return list(given)
+
+    with quark_cluster.worker(tasks=[worker]):
+        assert tint.start(4).result(30) == [4]
+        assert tint.start(4, None).result(30) == [4, None]
+        assert tint.start(4, gloss="matt").result(30) == [4, None, "matt"]
 
 
 def test_no_worker_of_this_program_takes_it():

@@ -1,5 +1,6 @@
 //! The cart that README.md in this folder describes, in Rust.
 
+mod lone;
 mod probe;
 
 use std::collections::BTreeMap;
@@ -74,6 +75,9 @@ impl Locker {
 #[tokio::main]
 async fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if arguments == ["lone"] {
+        lone::main();
+    }
     if let [mode, membership, storage] = &arguments[..]
         && mode == "probe"
     {

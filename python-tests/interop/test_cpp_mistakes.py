@@ -33,6 +33,16 @@ def test_the_cpp_compiler_names_the_usual_mistakes(base, member, listed, said):
             static auto methods() {{ return quark::methods(quark::{listed}("f", &A::f)); }}
         }};
         void add(quark::Config &config) {{ quark::add_actor<A>(config); }}"""
+    assert said in first_error(source)
+
+
+def test_the_cpp_compiler_says_what_a_task_takes():
+    source = """#include <quark_actors.hpp>
+        void add(quark::Config &config) { quark::add_task(config, "render", [](auto job) {}); }"""
+    assert "a task takes a quark::TaskContext first" in first_error(source)
+
+
+def first_error(source):
     command = [
         os.environ.get("CXX", "c++"),
         "-std=c++17",
@@ -42,6 +52,4 @@ def test_the_cpp_compiler_names_the_usual_mistakes(base, member, listed, said):
         "-xc++",
         "-",
     ]
-    assert (
-        said in subprocess.run(command, input=source, capture_output=True, text=True, timeout=120, check=False).stderr
-    )
+    return subprocess.run(command, input=source, capture_output=True, text=True, timeout=120, check=False).stderr

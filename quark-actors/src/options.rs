@@ -65,6 +65,13 @@ pub struct Options {
 }
 
 impl Options {
+    /// Takes the settings that all actor types and tasks of a silo share. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn within_silo(self, silo: &Self) -> Self {
+        Self { store: silo.store.clone(), clock: silo.clock.clone(), max_state: silo.max_state, ..self }
+    }
+
     /// Limits all durations to [`MAX_TIMEOUT`].
     pub(crate) fn clamp_durations(&mut self) {
         for limit in [&mut self.idle, &mut self.turn_timeout, &mut self.start_timeout] {

@@ -17,6 +17,7 @@ pub(crate) mod task_functions;
 pub(crate) mod tasks;
 pub(crate) mod turn;
 mod unknown_fields;
+pub(crate) mod worker;
 
 use std::any::Any;
 use std::hash::{BuildHasher as _, RandomState};

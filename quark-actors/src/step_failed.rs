@@ -36,9 +36,10 @@ impl StepFailed {
     fn caused_by(step: String, cause: &Error) -> Self {
         let message = shortened(cause);
         let (name, text) = message.split_once(": ").unwrap_or((&message, ""));
-        // Hosts write an exception as "Class: text".
+        // Hosts write an exception as "Class: text", and C++ writes the namespace too.
+        let is_word = |word: &str| word.chars().all(|c| c.is_alphanumeric() || c == '_');
         let is_class =
-            name.starts_with(char::is_uppercase) && name.chars().all(|c| c.is_alphanumeric() || c == '_');
+            (name.starts_with(char::is_uppercase) || name.contains("::")) && name.split("::").all(is_word);
         let (name, text) = if is_class { (name, text) } else { (cause.kind().code(), &*message) };
         Self { step, exception_type: name.to_owned(), exception_text: text.to_owned() }
     }

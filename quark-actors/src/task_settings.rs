@@ -13,6 +13,7 @@ use crate::terms::TASK_METHOD;
 #[derive(Clone)]
 pub struct TaskSettings {
     name: Text,
+    queue: String,
     settings: Settings,
 }
 
@@ -43,7 +44,22 @@ impl TaskSettings {
         settings.options.methods = vec![(TASK_METHOD.to_owned(), "(…)".to_owned())];
         settings.operations.jobs = vec![TASK_METHOD.into()];
         settings.operations.retry_policy = Retry::new().attempts(attempts).pauses(first, longest);
-        Ok(Self { name: name.into(), settings })
+        Ok(Self { name: name.into(), queue: "default".to_owned(), settings })
+    }
+
+    /// Reads the names of queues from a list with commas, which was given as this argument.
+    pub fn queues_in(argument: &str, list: &str) -> Result<Vec<String>> {
+        let names = list.split(',').map(str::trim);
+        names.map(|name| Self::check_name(argument, name).map(|()| name.to_owned())).collect()
+    }
+
+    /// Sets the queue of the jobs whose start names none.
+    pub fn set_queue(&mut self, queue: &str) -> Result<()> {
+        if Self::queues_in("queue", queue)? != [queue] {
+            return Err(Error::invalid("queue", queue, "must have no comma, and no space at its ends"));
+        }
+        queue.clone_into(&mut self.queue);
+        Ok(())
     }
 
     /// Replaces the whole policy.
@@ -113,7 +129,7 @@ impl TaskSettings {
     /// Returns what a worker tells the others of its tasks. These have no modules, so their language stands in, with brackets that
     /// no module of Python has.
     #[must_use]
-    pub fn definition(language: &str) -> TaskDefinition {
-        TaskDefinition::new(format!("<{language}>"), "default".to_owned())
+    pub fn definition(&self, language: &str) -> TaskDefinition {
+        TaskDefinition::new(format!("<{language}>"), self.queue.clone())
     }
 }

@@ -12,8 +12,6 @@ use tokio::time::Instant;
 use crate::clock::{Alarm, Clock, Poller};
 use crate::storage::PARTITIONS;
 
-const MAX_SLOTS: usize = 4_096;
-
 /// Limits how many tasks a silo runs at once. All [its tasks](crate::ActorType::task) get clones of one.
 #[derive(Clone)]
 pub struct TaskSlots(Arc<Shared>);
@@ -34,6 +32,7 @@ struct Shared {
 impl TaskSlots {
     /// The number that a silo has unless it is given another.
     pub const DEFAULT: usize = 8;
+    pub(crate) const MOST: usize = 4_096;
 
     /// `clock` is that of the silo's types.
     ///
@@ -61,8 +60,8 @@ impl TaskSlots {
     /// `INVALID_ARGUMENT` for a count out of range.
     pub fn check(count: usize) -> Result<()> {
         match count {
-            1..=MAX_SLOTS => Ok(()),
-            _ => Err(Error::invalid("max_tasks", count, &format!("must be 1 to {MAX_SLOTS}"))),
+            1..=Self::MOST => Ok(()),
+            _ => Err(Error::invalid("max_tasks", count, &format!("must be 1 to {}", Self::MOST))),
         }
     }
 

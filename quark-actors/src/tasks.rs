@@ -21,3 +21,4 @@
 pub use crate::attempt_policy::IfInterrupted;
 pub use crate::rust_actors::task_functions::TaskFunction;
 pub use crate::rust_actors::tasks::{Task, WithTasks};
+pub use crate::rust_actors::worker::Worker;

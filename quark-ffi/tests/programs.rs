@@ -134,6 +134,7 @@ joined_programs! {
     steps_and_waits_in_cpp: "steps" in "of_jobs";
     sagas_in_cpp: "sagas" in "of_jobs";
     steps_side_by_side_in_cpp: "branches" in "of_jobs";
+    tasks_in_cpp: "tasks" in "of_jobs";
     values_in_cpp: "values" in "of_actors";
     views_as_parameters_in_cpp: "views" in "of_actors";
     spans_in_cpp: "spans" in "of_actors";
@@ -264,10 +265,35 @@ fn callback_threads_have_the_programs_stack_size_and_signal_mask() {
     run(&compile(&root().join("quark-ffi/tests/c/threads.c"), "cc", "c11"));
 }
 
+fn header_text() -> String {
+    std::fs::read_to_string(include_folder().join("quark.h")).expect("a header")
+}
+
+#[test]
+fn every_function_that_hands_over_an_object_names_the_function_that_frees_it() {
+    let functions = header::functions(&header_text());
+    let mut count = 0;
+    for function in &functions {
+        let outputs = function.parameters.iter().filter_map(|parameter| parameter.kind.strip_suffix(" **"));
+        let kinds = outputs.chain(function.returns.strip_suffix(" *"));
+        for kind in kinds.filter(|kind| !kind.starts_with("const ")) {
+            let free = kind.strip_suffix("_t").unwrap_or("quark_string").to_owned() + "_free";
+            assert!(functions.iter().any(|other| other.name == free), "there is no {free}");
+            assert!(function.comment.contains(&format!("`{free}`")), "{} lacks {free}", function.name);
+            count += 1;
+        }
+    }
+    assert!(count > 150, "only {count} objects were found");
+}
+
+#[test]
+fn the_header_has_the_version_of_the_library() {
+    run(&compile(&root().join("quark-ffi/tests/c/version.c"), "cc", "c99"));
+}
+
 #[test]
 fn every_function_of_the_header_rejects_invalid_arguments() {
-    let functions =
-        header::functions(&std::fs::read_to_string(include_folder().join("quark.h")).expect("a header"));
+    let functions = header::functions(&header_text());
     let mut found: Vec<&str> = functions.iter().map(|function| function.name.as_str()).collect();
     found.sort_unstable();
     assert_eq!(found, support::declared_functions(), "both parsers must find the same functions");

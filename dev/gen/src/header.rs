@@ -14,7 +14,7 @@ pub(crate) fn generate(root: &Path) -> Result<Generated> {
     let mut config =
         cbindgen::Config::from_file(&settings).map_err(|e| format!("{}: {e}", settings.display()))?;
     if let Ok(preamble) = std::fs::read_to_string(folder.join(PREAMBLE)) {
-        config.after_includes = Some(format!("\n{}", preamble.trim_end()));
+        config.after_includes = Some(format!("\n{}", with_version(preamble.trim_end(), root)?));
     }
     let bindings = cbindgen::Builder::new()
         .with_crate(&folder)
@@ -25,6 +25,16 @@ pub(crate) fn generate(root: &Path) -> Result<Generated> {
     bindings.write(&mut content);
     let content = String::from_utf8(content).map_err(|e| format!("cbindgen: {e}"))?;
     Ok(Generated { path: "include/quark.h", content: sections::arrange(&content, &folder)? })
+}
+
+/// Fills in the version of the workspace.
+fn with_version(preamble: &str, root: &Path) -> Result<String> {
+    let manifest =
+        std::fs::read_to_string(root.join("Cargo.toml")).map_err(|e| format!("Cargo.toml: {e}"))?;
+    let version = manifest.lines().find_map(|line| line.strip_prefix("version = \"")?.strip_suffix('"'));
+    let version = version.ok_or("Cargo.toml has no version")?;
+    let parts = ["@major@", "@minor@", "@patch@"].into_iter().zip(version.split(['.', '-']));
+    Ok(parts.fold(preamble.replace("@version@", version), |text, (mark, part)| text.replace(mark, part)))
 }
 
 /// Prints the log of cbindgen, the only place where it reports items that it leaves out of the header.

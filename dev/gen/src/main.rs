@@ -3,6 +3,7 @@
 //! Run it as `cargo xtask gen`. Each generator returns a [`Generated`]; only [`run`] writes to the repository.
 
 mod header;
+mod ownership;
 mod proto;
 mod sections;
 

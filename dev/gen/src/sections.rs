@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use crate::Result;
+use crate::{Result, ownership};
 
 const SECTIONS: &str = "header_sections.txt";
 const OPEN: &str = "#ifdef __cplusplus\nextern \"C\" {\n#endif // __cplusplus\n\n";
@@ -85,5 +85,5 @@ fn write(name: &str, items: &mut [Item<'_>], body: &mut String) {
     for needed in item.words.clone() {
         write(needed, items, body);
     }
-    body.push_str(text);
+    body.push_str(&ownership::with_free_functions(text));
 }

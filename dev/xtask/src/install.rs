@@ -40,6 +40,7 @@ const FILES: &[(&str, &str)] = &[
     ("include/quark_actors/argument_memory.hpp", "include/quark_actors/argument_memory.hpp"),
     ("include/quark_actors/blob.hpp", "include/quark_actors/blob.hpp"),
     ("include/quark_actors/collections.hpp", "include/quark_actors/collections.hpp"),
+    ("include/quark_actors/failure_text.hpp", "include/quark_actors/failure_text.hpp"),
     ("include/quark_actors/following.hpp", "include/quark_actors/following.hpp"),
     ("include/quark_actors/map_keys.hpp", "include/quark_actors/map_keys.hpp"),
     ("include/quark_actors/messages.hpp", "include/quark_actors/messages.hpp"),

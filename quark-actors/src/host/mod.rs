@@ -21,6 +21,8 @@ mod steps;
 mod task;
 mod task_handle;
 mod task_threads;
+mod worker_life;
+mod worker_settings;
 
 use std::sync::Arc;
 
@@ -45,6 +47,10 @@ pub use self::steps::Steps;
 pub use self::task::{Host, HostTask, Job, Turns, Work};
 #[doc(hidden)]
 pub use self::task_threads::{Occupant, TaskThreads};
+#[doc(hidden)]
+pub use self::worker_life::{WorkerLife, WorkerTasks};
+#[doc(hidden)]
+pub use self::worker_settings::WorkerSettings;
 pub use crate::actor::Failure;
 #[doc(hidden)]
 pub use crate::attempt_policy::AttemptPolicy;

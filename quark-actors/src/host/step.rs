@@ -226,6 +226,14 @@ impl Step {
         !is_withdrawn
     }
 
+    /// Completes when an attempt that waits for its turn [may no longer begin](Self::may_begin), because the run leaves.
+    pub async fn withdrawal(&self) {
+        self.0.journal().leaving().await;
+        if self.may_begin() {
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// Says that the attempt begins at this moment. Until then, or until its end, a limit's rate counts it as one that is just beginning.
     pub fn begins(&self) {
         let (this, plan) = (&self.0, &self.0.plan);
@@ -327,17 +335,30 @@ impl Step {
     /// A step with an undo is needed until it has an outcome. It is told of its job's cancellation, and its result is then undone.
     #[must_use]
     pub fn should_stop(&self) -> bool {
-        let (this, journal) = (&self.0, self.0.journal());
-        let is_late = *this.lateness() != Lateness::InTime || this.job().code().is_over_time(&this.key());
+        let is_late = self.is_late();
         if is_late {
-            this.lateness().reach(Lateness::Told);
+            self.0.lateness().reach(Lateness::Told);
         }
-        is_late
-            || match this.plan.has_undo {
-                true => journal.verdict().is_some_and(|verdict| verdict.kind() == ErrorKind::Cancelled),
-                // A turn stores its result itself, so it could not be kept from storing half of its work.
-                false => this.plan.kind != StepKind::Turn && journal.tell_if_unwanted(this.number),
-            }
+        is_late || self.is_unwanted(Journal::tell_if_unwanted)
+    }
+
+    /// Answers as [`should_stop`](Self::should_stop) does, but does not count as telling the function.
+    #[must_use]
+    pub fn would_stop(&self) -> bool {
+        self.is_late() || self.is_unwanted(Journal::is_unwanted)
+    }
+
+    fn is_late(&self) -> bool {
+        *self.0.lateness() != Lateness::InTime || self.0.job().code().is_over_time(&self.0.key())
+    }
+
+    fn is_unwanted(&self, ask: fn(&Journal, u64) -> bool) -> bool {
+        let (this, journal) = (&self.0, self.0.journal());
+        match this.plan.has_undo {
+            true => journal.verdict().is_some_and(|verdict| verdict.kind() == ErrorKind::Cancelled),
+            // A turn stores its result itself, so it could not be kept from storing half of its work.
+            false => this.plan.kind != StepKind::Turn && ask(journal, this.number),
+        }
     }
 
     /// Sets the message that undoes the attempt which has just succeeded. In a turn, it precedes the step's result.

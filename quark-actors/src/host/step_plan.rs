@@ -77,6 +77,8 @@ pub struct StepPlan {
     pub frees_thread: bool,
     /// The host lets a running attempt with an undo end even if the job's code cancels it. So this step's error need not wait for those.
     pub spares_undos: bool,
+    /// Steps with the same number are awaited together: the job's code goes on only when all have succeeded, or one has failed.
+    pub group: Option<u64>,
     /// The file and the line of the program, for a warning.
     pub place: String,
     /// Its arguments in any form, if they are [compared](super::Steps::compares_arguments).
@@ -102,6 +104,7 @@ impl StepPlan {
             interrupts: false,
             holds_thread,
             frees_thread: false,
+            group: None,
             spares_undos,
             place,
             arguments,
@@ -154,7 +157,9 @@ impl StepPlan {
         };
         let signal = matches!(self.kind, StepKind::Signal(_))
             .then(|| self.signal.as_ref().unwrap_or(&self.name).clone());
-        Wait { until, seen: None, thread, failure: None, signal }
+        // The job must run to free the slot of a child with a limit.
+        let group = self.group.filter(|_| self.kind == StepKind::Child && self.limit.is_none());
+        Wait { until, seen: None, thread, failure: None, signal, group }
     }
 
     /// Returns the reason why it can contain no other step.

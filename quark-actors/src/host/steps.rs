@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use super::child::child_of;
 use super::starter::Starter;
 use super::step_plan::{StepKind, StepPlan};
+use super::task_threads::Occupant;
 use crate::interleave::{InterleavedRun, Interleaves};
 use crate::letter::{Letter, OutgoingMessage};
 use crate::operation::Delivery;
@@ -171,6 +172,18 @@ impl Steps {
     /// Says that this thread takes steps, although the job or the attempt was given another. `line` is where it does so.
     pub fn add_thread(&self, line: &str) {
         self.journal().idleness().add_thread(line);
+    }
+
+    /// Says whether the last step of this thread has returned an error. Not a stable interface.
+    #[doc(hidden)]
+    pub fn set_thread_failed(&self, has_failed: bool) {
+        self.journal().idleness().set_thread_failed(has_failed);
+    }
+
+    /// Returns the job's code as something that needs a thread.
+    pub(crate) fn occupant(&self) -> Occupant {
+        let actor = self.job().work().actor();
+        Occupant::new(actor.actor_type.clone(), actor.actor_id.clone(), self.job())
     }
 
     /// Runs a future on the silo's runtime, from any thread.

@@ -53,7 +53,14 @@ impl TaskThreads {
     }
 
     /// Runs the code of an occupant on this thread.
-    pub fn run(&self, occupant: Occupant, code: impl FnOnce()) {
+    pub fn run<T>(&self, occupant: Occupant, code: impl FnOnce() -> T) -> T {
+        /// Frees the thread also if the code panics.
+        struct Occupied<'a>(&'a TaskThreads, u64);
+        impl Drop for Occupied<'_> {
+            fn drop(&mut self) {
+                self.0.busy().occupants.remove(&self.1);
+            }
+        }
         let number = {
             let mut busy = self.busy();
             let number = busy.next;
@@ -61,8 +68,14 @@ impl TaskThreads {
             busy.occupants.insert(number, occupant);
             number
         };
-        code();
-        self.busy().occupants.remove(&number);
+        let _occupied = Occupied(self, number);
+        code()
+    }
+
+    /// Returns the name of the task for each thread whose code was given up.
+    pub(super) fn given_up(&self) -> Vec<String> {
+        let busy = self.busy();
+        busy.occupants.values().filter(|one| one.code.is_given_up()).map(|one| one.task.to_string()).collect()
     }
 
     /// Returns true if a thread runs the code of a task that was cancelled, or has ended.

@@ -1,10 +1,12 @@
 //! Describes tasks in Rust, and adds them to a silo.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quark_core::{Error, Result, SiloBuilder};
+use tokio::task::{block_in_place, yield_now};
 
 use super::actor_trait::Actor;
 use super::add_named_type;
@@ -13,7 +15,7 @@ use super::method_errors::MethodError;
 use super::task_functions::{Running, TaskFunction};
 use super::turn::Turn;
 use crate::attempt_policy::IfInterrupted;
-use crate::host::{Options, TASK_METHOD, TaskSettings, TaskSlots, log_tasks};
+use crate::host::{Options, TASK_METHOD, TaskSettings, TaskSlots, TaskThreads, log_tasks};
 use crate::retry::Retry;
 
 /// A function with a name and options. With an invalid value, its silo does not start.
@@ -30,6 +32,11 @@ impl Task {
         let own = name.to_owned();
         let function = Function(Arc::new(move |job, payload| function.__begin(&own, job, payload)));
         Self { settings: TaskSettings::new(name), function }
+    }
+
+    /// Sets the queue of the jobs whose start names none. Default `default`.
+    pub fn queue(self, queue: &str) -> Self {
+        self.with(|settings| settings.set_queue(queue))
     }
 
     /// Replaces the default of five attempts, with pauses that double from 10 s.
@@ -75,6 +82,26 @@ impl Task {
         self.with(|settings| settings.set_on_failure(task))
     }
 
+    pub(super) fn settings(&self) -> Result<&TaskSettings> {
+        self.settings.as_ref().map_err(Clone::clone)
+    }
+
+    /// Lets the task's code block its thread without holding up the silo, which needs a runtime with several threads. `threads`
+    /// learns of code that hangs.
+    pub(super) fn blocking_on(self, threads: &TaskThreads) -> Self {
+        let (Function(begin), threads) = (self.function, threads.clone());
+        let function = Function(Arc::new(move |job, payload| {
+            let (steps, threads) = (job.job_steps()?.steps(), threads.clone());
+            let mut run = begin(job, payload)?;
+            Ok(Box::pin(async move {
+                // The first poll is made by the task that also starts other jobs.
+                yield_now().await;
+                poll_fn(|cx| block_in_place(|| threads.run(steps.occupant(), || run.as_mut().poll(cx)))).await
+            }))
+        }));
+        Self { function, ..self }
+    }
+
     fn with(self, change: impl FnOnce(&mut TaskSettings) -> Result<()>) -> Self {
         let settings = self.settings.and_then(|mut settings| change(&mut settings).map(|()| settings));
         Self { settings, ..self }
@@ -89,46 +116,42 @@ pub trait WithTasks: Sized {
         self.tasks_with(Options::default(), TaskSlots::DEFAULT, tasks)
     }
 
-    /// Same as [`tasks`](Self::tasks), with `max_tasks` jobs at a time, and with the `store` and the `clock` of these options.
+    /// Same as [`tasks`](Self::tasks), with `max_tasks` jobs at a time, and with the `store`, the `clock` and the `max_state` of these options.
     #[must_use]
     fn tasks_with(self, options: Options, max_tasks: usize, tasks: impl IntoIterator<Item = Task>) -> Self;
 }
 
 impl WithTasks for SiloBuilder {
-    fn tasks_with(
-        mut self,
-        options: Options,
-        max_tasks: usize,
-        tasks: impl IntoIterator<Item = Task>,
-    ) -> Self {
-        if self.has_tasks() {
-            return self.refuse(Error::invalid(
-                "tasks",
-                "…",
-                "were given before; all share the slots, so give them at once",
-            ));
+    fn tasks_with(self, options: Options, max_tasks: usize, tasks: impl IntoIterator<Item = Task>) -> Self {
+        match TaskSlots::new(max_tasks, &options.clock) {
+            Ok(slots) => add_tasks(self, &options, &slots, tasks.into_iter().collect()),
+            Err(error) => self.refuse(error),
         }
-        let slots = match TaskSlots::new(max_tasks, &options.clock) {
-            Ok(slots) => slots,
-            Err(error) => return self.refuse(error),
-        };
-        log_tasks(false);
-        for Task { settings, function } in tasks {
-            let task = match settings {
-                Ok(task) => task,
-                Err(error) => return self.refuse(error),
-            };
-            let (name, settings) = (task.name(), task.settings().clone());
-            let options =
-                Options { store: options.store.clone(), clock: options.clock.clone(), ..settings.options };
-            self =
-                add_named_type(self, name.clone(), options, settings.operations, Some(&slots), move |_| {
-                    function.clone()
-                })
-                .task_definition(name.to_string(), TaskSettings::definition("Rust"));
-        }
-        self
     }
+}
+
+pub(super) fn add_tasks(
+    mut silo: SiloBuilder,
+    of_silo: &Options,
+    slots: &TaskSlots,
+    tasks: Vec<Task>,
+) -> SiloBuilder {
+    if silo.has_tasks() {
+        let problem = "were given before; all share the slots, so give them at once";
+        return silo.refuse(Error::invalid("tasks", "…", problem));
+    }
+    log_tasks(false);
+    for Task { settings, function } in tasks {
+        let task = match settings {
+            Ok(task) => task,
+            Err(error) => return silo.refuse(error),
+        };
+        let (name, settings) = (task.name(), task.settings().clone());
+        let (options, new) = (settings.options.within_silo(of_silo), move |_: &str| function.clone());
+        silo = add_named_type(silo, name.clone(), options, settings.operations, Some(slots), new)
+            .task_definition(name.to_string(), task.definition("Rust"));
+    }
+    silo
 }
 
 type Begin = dyn Fn(Beside<()>, &[u8]) -> Result<Running, MethodError> + Send + Sync;

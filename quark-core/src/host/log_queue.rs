@@ -6,6 +6,7 @@ use std::fmt::{self, Write as _};
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, mpsc};
 use std::thread::ThreadId;
+use std::time::Duration;
 
 use once_cell::sync::OnceCell;
 use tracing::field::{Field, Visit};
@@ -50,10 +51,13 @@ pub type LogSink = Box<dyn FnMut(i32, &str, &str) + Send>;
 /// Maximum number of queued messages.
 const CAPACITY: usize = 4096;
 const WARN: i32 = 2;
+/// The longest wait for a receiver that is to get the queued messages.
+const FLUSH_LIMIT: Duration = Duration::from_secs(1);
 
 enum LogItem {
     Message(LogRecord),
     Change { to: Option<LogReceiver>, done: mpsc::Sender<()> },
+    Flush { done: mpsc::Sender<()> },
 }
 
 #[derive(Default)]
@@ -126,6 +130,29 @@ pub fn set_log_receiver(max_level: i32, receiver: Option<LogReceiver>) -> Result
     Ok(())
 }
 
+/// Has warnings and errors written to standard error, unless the log has a receiver, or the program has a `tracing` subscriber. Not a
+/// stable interface.
+pub fn log_to_stderr() {
+    let write = |record: &LogRecord| {
+        let level = if record.level == WARN { "WARNING" } else { "ERROR" };
+        let line = format!("{level} {}: {}\n", record.target, record.message);
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
+    };
+    if current_receiver().is_none() {
+        // A silo works without a log too.
+        let _ = set_log_receiver(WARN, Some(Arc::new(write)));
+    }
+}
+
+/// Waits for a short time at most until the receiver has got all messages so far. Not a stable interface.
+pub fn flush_log() {
+    let (log, (done, flushed)) = (LOG.get(), mpsc::channel());
+    if log.thread.get().is_some() {
+        log.push(LogItem::Flush { done });
+        let _ = flushed.recv_timeout(FLUSH_LIMIT);
+    }
+}
+
 /// Changes the level of the current receiver; 0 turns the log off. Never blocks.
 pub fn set_log_level(max_level: i32) {
     MAX_LEVEL.store(max_level, Ordering::Release);
@@ -185,6 +212,7 @@ impl Log {
                         receiver = to;
                         let _ = done.send(());
                     }
+                    (LogItem::Flush { done }, _) => _ = done.send(()),
                 }
                 if !origin.is_current() {
                     // The receiver forked and returned in the child, where this is the only thread.

@@ -11,6 +11,7 @@ mod event_loop_queue;
 mod event_loop_wait;
 mod lead_worker;
 mod log_queue;
+mod process_end;
 mod request_operations;
 mod request_scope;
 mod runtime;
@@ -18,6 +19,8 @@ mod runtime_driver;
 mod spawner;
 
 pub use crate::process::signal_masks::SignalMask;
+#[doc(hidden)]
+pub use crate::process::stop_signals::StopSignals;
 pub use crate::process::threads::{set_stack_size, start as start_thread};
 pub use crate::requests::call_chain::Turn;
 pub use crate::requests::early_answer::EarlyAnswer;
@@ -30,6 +33,10 @@ pub use event_loop_wait::{LoopWait, RegisterFd, WaitOutcome};
 pub use log_queue::{
     LogReceiver, LogRecord, LogSink, LogValue, set_log_level, set_log_receiver, set_log_sink,
 };
+#[doc(hidden)]
+pub use log_queue::{flush_log, log_to_stderr};
+#[doc(hidden)]
+pub use process_end::end_process;
 pub use request_operations::{
     are_calls_stopped, begin_step_span, call_counter, call_stopper, can_forward, count_failure, end_turn,
     forward, interrupt_parts, key_watch, local_request, mark_as_task, note_stored_key, parts_of,

@@ -3,4 +3,5 @@
 pub(crate) mod fork;
 pub(crate) mod signal_masks;
 pub(crate) mod sigpipe;
+pub(crate) mod stop_signals;
 pub(crate) mod threads;

@@ -13,6 +13,7 @@ use quark_core::{Error, ErrorKind, Result, host};
 use serde_json::value::RawValue;
 
 use crate::actors::actor_callback_types::quark_actor_functions_t;
+use crate::actors::job_executors::JobExecutors;
 use crate::actors::turn::{TurnKind, TurnTask, quark_turn_t};
 use crate::actors::turn_asking::TurnTicket;
 use crate::callbacks::callback_batches::{CallbackTask, QueuedTurn};
@@ -36,20 +37,24 @@ pub(crate) struct ActorSettings {
 /// The threads that all tasks of a silo share.
 #[derive(Clone)]
 pub(crate) struct TaskPool {
-    executor: Arc<CallbackExecutor>,
+    executors: JobExecutors,
     occupied: TaskThreads,
     late_claims: LateClaims,
 }
 
 impl TaskPool {
     pub(crate) fn new(callbacks: &CallbackHost, max_tasks: usize) -> Self {
-        // For steps that run side by side, and for cancelled jobs that were given up and still run.
+        // For jobs that were given up and still run. As many again are for steps that run side by side.
         let spare = Settings::default().threads;
         Self {
-            executor: Arc::new(callbacks.request_executor(max_tasks).for_jobs(max_tasks, spare)),
+            executors: JobExecutors::new(callbacks, max_tasks, spare),
             occupied: TaskThreads::new(max_tasks + spare),
             late_claims: LateClaims::default(),
         }
+    }
+
+    pub(crate) fn threads(&self) -> &TaskThreads {
+        &self.occupied
     }
 }
 
@@ -61,7 +66,7 @@ pub(crate) struct ActorHost {
     callbacks: Arc<CallbackHost>,
     executor: CallbackExecutor,
     /// For jobs, which may block for hours and must leave threads to the turns.
-    job_executor: Option<Arc<CallbackExecutor>>,
+    job_executors: Option<JobExecutors>,
     /// Only the host of a task has one.
     task_pool: Option<TaskPool>,
     operations: OperationOptions,
@@ -72,9 +77,8 @@ pub(crate) struct ActorHost {
 impl ActorHost {
     pub(crate) fn new(callbacks: &Arc<CallbackHost>, actors: &ActorSettings, silo: OwnSilo) -> Self {
         let OperationOptions { jobs, max_jobs, .. } = &actors.settings.operations;
-        let job_executor = (!jobs.is_empty())
-            .then(|| Arc::new(callbacks.request_executor(*max_jobs).for_jobs(*max_jobs, 0)));
-        Self { job_executor, ..Self::without_jobs(callbacks, actors, silo) }
+        let job_executors = (!jobs.is_empty()).then(|| JobExecutors::new(callbacks, *max_jobs, 0));
+        Self { job_executors, ..Self::without_jobs(callbacks, actors, silo) }
     }
 
     pub(crate) fn of_task(
@@ -84,7 +88,7 @@ impl ActorHost {
         pool: &TaskPool,
     ) -> Self {
         Self {
-            job_executor: Some(pool.executor.clone()),
+            job_executors: Some(pool.executors.clone()),
             task_pool: Some(pool.clone()),
             ..Self::without_jobs(callbacks, task, silo)
         }
@@ -99,7 +103,7 @@ impl ActorHost {
             schema: settings.options.schema,
             callbacks: callbacks.clone(),
             executor: callbacks.request_executor(settings.threads),
-            job_executor: None,
+            job_executors: None,
             task_pool: None,
             operations: settings.operations.clone(),
             silence_timeout: settings.silence_timeout,
@@ -111,9 +115,9 @@ impl ActorHost {
         &self.callbacks
     }
 
-    /// Returns where the code of jobs runs, and a token for it unless the silo is gone.
-    pub(crate) fn for_jobs(&self) -> (Arc<CallbackExecutor>, Option<CallbackToken>) {
-        (self.job_executor.clone().expect("the type has jobs"), self.callbacks.token())
+    /// Returns where the code of jobs runs.
+    pub(crate) fn for_jobs(&self) -> &JobExecutors {
+        self.job_executors.as_ref().expect("the type has jobs")
     }
 
     pub(crate) fn silo(&self) -> Option<&quark_silo_t> {
@@ -188,8 +192,8 @@ impl Host for ActorHost {
         if let Some(token) = token {
             turn.data_use = usage;
             turn.job.set_running(false);
-            let is_job = matches!(turn.job, TurnTask::Shared(_));
-            let executor = self.job_executor.as_deref().filter(|_| is_job).unwrap_or(&self.executor);
+            let for_jobs = self.job_executors.as_ref().filter(|_| turn.is_job());
+            let executor = for_jobs.map_or(&self.executor, JobExecutors::of_jobs);
             executor.push(CallbackTask::Turn { turn, token });
         }
     }
@@ -242,6 +246,10 @@ impl QueuedTurn for quark_turn_t {
                 self.fail(Failure::new(Error::new(ErrorKind::Cancelled, problem), false));
             }
         }
+    }
+
+    fn is_job(&self) -> bool {
+        matches!(self.job, TurnTask::Shared(_))
     }
 
     fn refuse(self: Box<Self>, error: Error) {

@@ -2,6 +2,7 @@
 
 pub mod actor_callback_types;
 pub(crate) mod actor_host;
+pub(crate) mod job_executors;
 pub mod jobs;
 pub mod messages;
 pub mod pages;

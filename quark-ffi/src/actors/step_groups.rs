@@ -161,8 +161,8 @@ fn first(level: &Level, name: &str, plans: Plans) -> Result<(usize, Bytes)> {
 }
 
 /// Takes `count` steps and waits side by side, as `quark_turn_step` takes one, and frees them all. Blocks while any of them
-/// works; their functions run on the threads for jobs. Once all that are left only wait, the job is suspended, so that it
-/// holds no thread. `results` may be NULL; otherwise it has room for `count` results, which you own.
+/// works; their functions run on other threads, up to `max_jobs` or `max_tasks` + 32 at once. Once all that are left only wait,
+/// the job is suspended, so that it holds no thread. `results` may be NULL; otherwise it has room for `count` results, which you own.
 ///
 /// The error of one step ends the others: those that wait are cancelled, and running functions see
 /// `quark_turn_is_cancelled` and are waited for. Children run on until the job ends.
@@ -178,21 +178,51 @@ pub unsafe extern "C" fn quark_turn_all_steps(
 ) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live turn, NULL or so many steps that are not used again, NULL or room for so many
     // results, and NULL or a writable pointer.
+    unsafe { boundary::status_and_error(error, || take_all(turn, take_plans(steps, count)?, None, results)) }
+}
+
+/// The same as `quark_turn_all_steps`, but at most `width` functions of the kind `QUARK_STEP_FUNCTION` run at once. One that waits in an
+/// inner step counts as running. Children, calls and waits do not count; give children a limit.
+///
+/// Errors: also `QUARK_INVALID_ARGUMENT` for a width of 0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_all_steps_with_width(
+    turn: *mut quark_turn_t,
+    steps: *const *mut quark_step_t,
+    count: usize,
+    width: usize,
+    results: *mut *mut quark_bytes_t,
+    error: *mut *mut quark_error_t,
+) -> quark_status_t {
+    // SAFETY: as for `quark_turn_all_steps`.
     unsafe {
-        boundary::status_and_error(error, || {
-            let plans = take_plans(steps, count)?;
-            host::check_may_block()?;
-            let level = Level::of(turn, Waiting::InGroup)?;
-            let values = level.block_on(all(begin_all(&level, plans)?))?;
-            for (place, value) in values.into_iter().enumerate().filter(|_| !results.is_null()) {
-                Out::new(results.add(place), "results")?.give(quark_bytes_t(value));
-            }
-            Ok(())
-        })
+        boundary::status_and_error(error, || take_all(turn, take_plans(steps, count)?, Some(width), results))
     }
 }
 
-/// The same for a race, which is a step with this `name` around the others. It stores the first that ends, and gives its
+/// # Safety
+/// `turn` is NULL or a live turn, and `results` NULL or room for a result of each plan.
+unsafe fn take_all(
+    turn: *mut quark_turn_t,
+    plans: Plans,
+    width: Option<usize>,
+    results: *mut *mut quark_bytes_t,
+) -> Result<()> {
+    host::check_may_block()?;
+    if width == Some(0) {
+        return Err(Error::invalid("width", 0, "must be 1 or more"));
+    }
+    // SAFETY: required of the caller.
+    let level = unsafe { Level::of(turn, Waiting::InGroup) }?.for_group(width);
+    let values = level.returning(level.block_on(all(begin_all(&level, plans)?)))?;
+    for (place, value) in values.into_iter().enumerate().filter(|_| !results.is_null()) {
+        // SAFETY: required of the caller.
+        unsafe { Out::new(results.add(place), "results") }?.give(quark_bytes_t(value));
+    }
+    Ok(())
+}
+
+/// Like `quark_turn_all_steps` for a race, which is a step with this `name` around the others. It stores the first that ends, and gives its
 /// place in the list to `winner` and its result to `result`. Both may be NULL. The others stop waiting; running functions and
 /// steps with an undo are waited for. Prefer `quark_turn_race`, which also clears up after the losers.
 ///
@@ -213,8 +243,8 @@ pub unsafe extern "C" fn quark_turn_first_step(
         boundary::status_and_error(error, || {
             let plans = take_plans(steps, count)?;
             host::check_may_block()?;
-            let (place, value) =
-                first(&Level::of(turn, Waiting::InGroup)?, pointer::text(name, "name")?, plans)?;
+            let level = Level::of(turn, Waiting::InGroup)?;
+            let (place, value) = level.returning(first(&level, pointer::text(name, "name")?, plans))?;
             if let Some(winner) = Out::optional(winner) {
                 winner.set(place);
             }

@@ -71,7 +71,8 @@ pub unsafe extern "C" fn quark_turn_race(
             let level = Level::of(turn, Waiting::InGroup)?;
             let mut plan = StepPlan::new(pointer::text(name, "name")?, StepKind::Race);
             plan.if_past = (if_past != 0).then(|| read_if_past("if_past", if_past)).transpose()?;
-            let (position, value) = race(&level, plan, plans)?.unwrap_or((count, Bytes::new()));
+            let (position, value) =
+                level.returning(race(&level, plan, plans))?.unwrap_or((count, Bytes::new()));
             if let Some(winner) = Out::optional(winner) {
                 winner.set(position);
             }

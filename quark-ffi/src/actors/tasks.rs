@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quark_actors::ActorType;
-use quark_actors::host::{Options, TaskSettings, TaskSlots, log_tasks};
+use quark_actors::host::{Options, TaskSettings, TaskSlots, WorkerTasks, log_tasks};
 use quark_core::{Result, SiloBuilder};
 
 use crate::actors::actor_callback_types::{quark_actor_functions_t, quark_turn_fn};
@@ -22,32 +22,36 @@ impl TaskFunction {
         Self { settings, function, data }
     }
 
+    pub(crate) fn settings(&self) -> &TaskSettings {
+        &self.settings
+    }
+
     pub(crate) fn settings_mut(&mut self) -> &mut TaskSettings {
         &mut self.settings
     }
 }
 
-/// Adds tasks that share `max_tasks` slots. They get the store and the clock of `common`.
+/// Adds tasks that share `max_tasks` slots. Also returns what a worker watches of them.
 pub(crate) fn join<'a>(
     mut silo: SiloBuilder,
     tasks: impl Iterator<Item = &'a TaskFunction>,
     max_tasks: usize,
-    common: &Options,
+    of_silo: &Options,
     callbacks: &Arc<CallbackHost>,
     own_silo: &OwnSilo,
-) -> Result<SiloBuilder> {
-    let (slots, pool) = (TaskSlots::new(max_tasks, &common.clock)?, TaskPool::new(callbacks, max_tasks));
+) -> Result<(SiloBuilder, WorkerTasks)> {
+    let (slots, pool) = (TaskSlots::new(max_tasks, &of_silo.clock)?, TaskPool::new(callbacks, max_tasks));
     log_tasks(false);
     for TaskFunction { settings: task, function, data } in tasks {
         let functions =
             quark_actor_functions_t { activate: None, request: *function, deactivate: None, free: None };
         let actors = ActorSettings { functions, data: data.clone(), settings: task.settings().clone() };
         let host = ActorHost::of_task(callbacks, &actors, own_silo.clone(), &pool);
-        let options =
-            Options { store: common.store.clone(), clock: common.clock.clone(), ..actors.settings.options };
+        let options = actors.settings.options.within_silo(of_silo);
         silo = ActorType::task(task.name().clone(), options, host, &slots)
             .join(silo)
-            .task_definition(task.name().to_string(), TaskSettings::definition("C or C++"));
+            .task_definition(task.name().to_string(), task.definition("C or C++"));
     }
-    Ok(silo)
+    let watched = WorkerTasks::new(slots, pool.threads().clone());
+    Ok((silo, if callbacks.runs_in_loop() { watched.on_one_thread() } else { watched }))
 }

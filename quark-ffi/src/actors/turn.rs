@@ -14,6 +14,7 @@ use quark_core::host::RequestScope;
 use quark_core::{Error, Text};
 
 use crate::actors::actor_host::{ActorData, ActorHost, DataUse};
+use crate::actors::job_executors::Lane;
 use crate::actors::turn_asking::TurnTicket;
 use crate::actors::turn_steps::Attempt;
 use crate::base::boundary;
@@ -50,6 +51,8 @@ pub struct quark_turn_t {
     pub(crate) gives_up: Cell<bool>,
     pub(crate) door: Door,
     pub(crate) data_use: Option<DataUse>,
+    /// Only that of a job has one, from its first steps side by side on.
+    lane: OnceLock<Arc<Lane>>,
     /// The thread on which the program was given it.
     thread: std::thread::ThreadId,
 }
@@ -106,6 +109,11 @@ impl quark_turn_t {
         self.thread == std::thread::current().id()
     }
 
+    /// Returns the lane of the steps that begin in this turn. Inner steps have none, or one run could take all threads for jobs.
+    pub(crate) fn lane(&self) -> Option<Arc<Lane>> {
+        self.attempt().is_none().then(|| self.lane.get_or_init(Arc::default).clone())
+    }
+
     /// Takes the work of a job; `None` if there is none.
     pub(crate) fn new(mut job: Job<ActorHost>) -> Option<Box<Self>> {
         let kind = match job.take_work()? {
@@ -147,6 +155,7 @@ impl quark_turn_t {
             lost_state: None,
             gives_up: Cell::new(false),
             data_use: None,
+            lane: OnceLock::new(),
             thread: std::thread::current().id(),
         })
     }

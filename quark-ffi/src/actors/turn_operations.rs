@@ -110,6 +110,18 @@ pub unsafe extern "C" fn quark_turn_is_cancelled(turn: *const quark_turn_t) -> b
     }
 }
 
+/// Answers as `quark_turn_is_cancelled` does, but leaves the result of a step valid. It is for code that asks about a step without
+/// being a part of it. False for NULL.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_turn_peek_cancelled(turn: *const quark_turn_t) -> bool {
+    // SAFETY: quark.h requires NULL or a live turn.
+    unsafe {
+        read(turn, false, |turn| {
+            Some(turn.job.is_cancelled() || turn.attempt().is_some_and(|attempt| attempt.step.would_stop()))
+        })
+    }
+}
+
 /// Makes a turn from `quark_turn_ask` the last one of its job. If it is stored, the job never begins again.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT` in any other turn, in a task, and after `quark_turn_save`.

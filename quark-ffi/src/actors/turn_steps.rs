@@ -4,6 +4,7 @@
 use std::ffi::{c_char, c_void};
 use std::ptr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,9 +12,10 @@ use quark_actors::host::{Job, Next, Report, Step, StepKind, Steps, is_refusal};
 use quark_actors::messages::Operation;
 use quark_core::host::{self, RequestScope, RetryAdvice};
 use quark_core::{BoxFuture, Error, ErrorKind, Result};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
 use crate::actors::actor_host::ActorHost;
+use crate::actors::job_executors::Lane;
 use crate::actors::step_plans::{Action, Undo, quark_step_t};
 use crate::actors::turn::{TurnKind, TurnTask, quark_turn_t, read};
 use crate::actors::turn_asking::TurnTicket;
@@ -23,7 +25,6 @@ use crate::base::status::{quark_error_t, quark_status_t};
 use crate::base::strings::LazyCString;
 use crate::base::{boundary, pointer};
 use crate::callbacks::call_completion::CallCompletion;
-use crate::callbacks::callback_batches::CallbackTask;
 use crate::callbacks::callback_types::quark_reply_fn;
 
 /// The attempt of a step for which a turn runs.
@@ -56,6 +57,17 @@ pub(super) struct OpenStep {
     action: Action,
     undo: Option<Undo>,
     scope: RequestScope,
+    lane: Option<Arc<Lane>>,
+    /// The width of its group.
+    width: Option<Arc<Semaphore>>,
+}
+
+/// Steps that the program awaits together.
+#[derive(Clone)]
+struct Group {
+    number: u64,
+    /// Has a permit for each function that may run at once.
+    width: Option<Arc<Semaphore>>,
 }
 
 /// An error ends the step without an outcome.
@@ -89,6 +101,8 @@ pub(super) struct Level {
     waiting: Waiting,
     /// The thread that waits is not the one on which the job or the attempt has begun.
     is_on_other_thread: bool,
+    lane: Option<Arc<Lane>>,
+    group: Option<Group>,
 }
 
 impl Level {
@@ -107,7 +121,20 @@ impl Level {
         let scope = RequestScope::current().filter(|_| waiting != Waiting::WithCallback).unwrap_or(own_scope);
         let steps = turn.attempt().map_or(of_job, |outer| outer.step.steps());
         let is_on_other_thread = waiting != Waiting::WithCallback && !turn.is_on_own_thread();
-        Ok(Self { job: job.clone(), steps, scope, waiting, is_on_other_thread })
+        let lane = if waiting == Waiting::Blocking { None } else { turn.lane() };
+        Ok(Self { job: job.clone(), steps, scope, waiting, is_on_other_thread, lane, group: None })
+    }
+
+    /// Returns the level for steps that must all succeed, and of whose functions at most `width` run at once.
+    pub(super) fn for_group(self, width: Option<usize>) -> Self {
+        static GROUPS: AtomicU64 = AtomicU64::new(0);
+        let width = width.map(|width| Arc::new(Semaphore::new(width.min(Semaphore::MAX_PERMITS))));
+        Self { group: Some(Group { number: GROUPS.fetch_add(1, Ordering::Relaxed), width }), ..self }
+    }
+
+    /// Passes on what this thread has waited for. With an error, the thread may be about to end its job.
+    pub(super) fn returning<T>(&self, outcome: Result<T>) -> Result<T> {
+        outcome.inspect_err(|_| self.steps.set_thread_failed(true))
     }
 
     pub(super) fn within(&self, outer: &OpenStep) -> Self {
@@ -125,6 +152,8 @@ impl Level {
         if self.is_on_other_thread {
             self.steps.add_thread(&plan.place);
         }
+        self.steps.set_thread_failed(false);
+        plan.group = self.group.as_ref().map(|group| group.number);
         plan.holds_thread = self.waiting == Waiting::Blocking;
         plan.frees_thread = self.waiting == Waiting::InGroup
             || plan.holds_thread && self.job.host().callbacks().runs_in_loop();
@@ -137,6 +166,8 @@ impl Level {
             action,
             undo,
             scope,
+            lane: self.lane.clone(),
+            width: self.group.as_ref().and_then(|group| group.width.clone()),
         })
     }
 
@@ -158,7 +189,7 @@ impl Level {
     ) -> Result<T> {
         let (done, waiter) = host::result_channel();
         host::handle()?.spawn(async move { done.send(work.await) });
-        self.job.host().callbacks().wait(waiter)
+        self.job.host().callbacks().wait_for_step(waiter)
     }
 
     fn take(&self, step: Option<Box<quark_step_t>>) -> Result<Bytes> {
@@ -177,7 +208,7 @@ impl OpenStep {
         &self.step
     }
 
-    /// Makes an attempt on a thread for jobs, and waits for its end. Reports nothing if it is no longer wanted when it has a thread.
+    /// Makes an attempt on another thread, and waits for its end. Reports nothing if it is no longer wanted when it has a thread.
     pub(super) async fn attempt_beside(
         self: &Arc<Self>,
         next: Next,
@@ -186,19 +217,21 @@ impl OpenStep {
         if self.undo.is_none() && !matches!(self.action, Action::Function(..) | Action::Check(..)) {
             return self.attempt(next).await;
         }
-        let ((executor, token), (sender, begun)) = (self.job.host().for_jobs(), oneshot::channel());
-        let this = self.clone();
-        let attempt = Box::new(move || {
-            let report = if is_wanted() && this.step.may_begin() { this.attempt(next) } else { nothing() };
-            // The job may end as soon as it has the report, and must then be the last to hold its task.
-            drop(this);
-            drop(sender.send(report));
-        });
-        match token {
-            Some(token) => executor.push(CallbackTask::Attempt(attempt, token)),
-            None => drop(attempt),
-        }
-        begun.await.map_err(|_| silo_ended())?.await
+        let _in_width = match self.width.as_ref().filter(|_| self.kind == StepKind::Function) {
+            Some(width) => tokio::select! {
+                biased;
+                permit = width.acquire() => permit.ok(),
+                // The functions ahead of it may hang.
+                () = self.step.withdrawal() => return Ok(Report::Nothing),
+            },
+            None => None,
+        };
+        // The job may end as soon as it has the report, and must then be the last to hold its task. So the function drops `this` first.
+        let (this, host) = (self.clone(), self.job.host());
+        let attempt =
+            move || if is_wanted() && this.step.may_begin() { this.attempt(next) } else { nothing() };
+        let begun = host.for_jobs().run_step(host.callbacks(), self.lane.as_deref(), attempt).await;
+        begun.ok_or_else(silo_ended)?.await
     }
 
     fn next(&self, report: Reported) -> impl Future<Output = Result<Next>> + use<> {
@@ -262,7 +295,11 @@ impl OpenStep {
             }
             Action::None | Action::Check(..) => None,
         });
+        let is_open = kind != StepKind::Turn && receiver.is_empty();
+        let open_attempt =
+            self.job.host().callbacks().event_loop().filter(|_| is_open).map(|it| it.open_attempt());
         Box::pin(async move {
+            let _open_attempt = open_attempt;
             // A function is waited for, because it may use what the job frees after the step.
             let limit = timeout.filter(|_| call.is_some()).unwrap_or(Duration::MAX);
             let Ok(reported) = tokio::time::timeout(limit, receiver).await else {
@@ -334,7 +371,8 @@ pub unsafe extern "C" fn quark_turn_step(
         boundary::status_and_error(error, || {
             let step = pointer::take(step);
             host::check_may_block()?;
-            let value = Level::of(turn, Waiting::Blocking)?.take(step)?;
+            let level = Level::of(turn, Waiting::Blocking)?;
+            let value = level.returning(level.take(step))?;
             if let Some(result) = Out::optional(result) {
                 result.give(quark_bytes_t(value));
             }
@@ -344,7 +382,7 @@ pub unsafe extern "C" fn quark_turn_step(
 }
 
 /// The same as `quark_turn_step`, without waiting. `callback` gets `user_data`, and the result or the error. Functions and
-/// conditions run where jobs do. Several steps may run side by side; a job that ends `turn` before all their callbacks
+/// conditions run as those of `quark_turn_all_steps` do. Several steps may run side by side; a job that ends `turn` before all their callbacks
 /// has failed. They count as branches, which have no past. Begin each from the job's function or from such a callback, because the job
 /// is suspended once they all wait.
 ///

@@ -85,6 +85,9 @@ pub(crate) enum CallbackTask {
 pub(crate) trait QueuedTurn: Send {
     fn run(self: Box<Self>, token: CallbackToken);
 
+    /// Returns true for the code of a job, which may block for long.
+    fn is_job(&self) -> bool;
+
     /// Called if no thread can be started for the turn.
     fn refuse(self: Box<Self>, error: Error);
 }
@@ -102,6 +105,10 @@ impl CallbackTask {
     /// The rule by which tasks are batched into one callback.
     pub(crate) fn grouping() -> Grouping<Self> {
         Grouping { max: MAX_BATCH, goes_with: Self::shares_callback_with }
+    }
+
+    pub(crate) fn begins_job(&self) -> bool {
+        matches!(self, Self::Turn { turn, .. } if turn.is_job())
     }
 
     /// Returns whether both tasks can be passed to one batch callback.

@@ -194,12 +194,21 @@ impl CallbackHost {
 
     /// Blocks until the result is available. If callbacks run in the program's event loop, runs them on this
     /// thread meanwhile, because the result may depend on them.
-    pub(crate) fn wait<T>(&self, mut waiter: Waiter<T>) -> Result<T> {
-        let CallbackExecutor::Loop(event_loop) = &self.executor else { return waiter.wait() };
+    pub(crate) fn wait<T>(&self, waiter: Waiter<T>) -> Result<T> {
+        self.wait_and_run(waiter, |event_loop| event_loop.run_due(1))
+    }
+
+    /// The same for a job that waits for its step; see [`CallbackLoop::run_within_step`].
+    pub(crate) fn wait_for_step<T>(&self, waiter: Waiter<T>) -> Result<T> {
+        self.wait_and_run(waiter, CallbackLoop::run_within_step)
+    }
+
+    fn wait_and_run<T>(&self, mut waiter: Waiter<T>, run_one: fn(&CallbackLoop) -> usize) -> Result<T> {
+        let Some(event_loop) = self.event_loop() else { return waiter.wait() };
         const POLL_INTERVAL: Duration = Duration::from_millis(2);
         loop {
             // One at a time: slow callbacks must not delay the return once the result is available.
-            let ran = event_loop.run_due(1);
+            let ran = run_one(event_loop);
             if let Some(result) = waiter.wait_for(if ran > 0 { Duration::ZERO } else { POLL_INTERVAL }) {
                 return result;
             }
@@ -237,8 +246,15 @@ impl CallbackHost {
         waiters.into_iter().for_each(|done| done(Ok(())));
     }
 
+    pub(crate) fn event_loop(&self) -> Option<&Arc<CallbackLoop>> {
+        match &self.executor {
+            CallbackExecutor::Threads(_) => None,
+            CallbackExecutor::Loop(event_loop) => Some(event_loop),
+        }
+    }
+
     pub(crate) fn runs_in_loop(&self) -> bool {
-        matches!(self.executor, CallbackExecutor::Loop(_))
+        self.event_loop().is_some()
     }
 
     /// Returns whether this thread is inside a callback of this host.
@@ -281,11 +297,7 @@ impl CallbackHost {
     /// Returns an executor for requests: the program's event loop if there is one, otherwise a new thread
     /// pool.
     pub(crate) fn request_executor(&self, threads: usize) -> CallbackExecutor {
-        let event_loop = match &self.executor {
-            CallbackExecutor::Threads(_) => None,
-            CallbackExecutor::Loop(event_loop) => Some(event_loop),
-        };
-        CallbackExecutor::for_requests(threads, event_loop)
+        CallbackExecutor::for_requests(threads, self.event_loop())
     }
 
     /// Runs `work`, which may call callbacks, on the executor. Does nothing if the host is closed.

@@ -4,6 +4,7 @@
 
 use std::cell::Cell;
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use quark_core::host::{self, Grouping, Mailbox};
@@ -24,6 +25,16 @@ pub(crate) struct CallbackLoop {
     mailbox: Arc<Mailbox<CallbackTask>>,
     /// Tasks taken from the mailbox that have not run yet.
     due: Mutex<VecDeque<CallbackTask>>,
+    open_attempts: AtomicUsize,
+}
+
+/// Counts an attempt of a step that waits for a call, or for a later callback of the program, until it is dropped.
+pub(crate) struct OpenAttempt(Arc<CallbackLoop>);
+
+impl Drop for OpenAttempt {
+    fn drop(&mut self) {
+        self.0.open_attempts.fetch_sub(1, Ordering::AcqRel);
+    }
 }
 
 thread_local! {
@@ -63,11 +74,37 @@ impl CallbackLoop {
         if NESTED_RUNS.get() > 0 || fork::is_forked_child() { 0 } else { self.run_due(at_most) }
     }
 
+    pub(crate) fn open_attempt(self: &Arc<Self>) -> OpenAttempt {
+        self.open_attempts.fetch_add(1, Ordering::AcqRel);
+        OpenAttempt(self.clone())
+    }
+
     /// Runs at most `at_most` of the tasks that are due now. Returns their number.
     pub(crate) fn run_due(&self, at_most: usize) -> usize {
-        NESTED_RUNS.set(NESTED_RUNS.get() + 1);
+        self.take_arrivals();
+        self.run_first(at_most)
+    }
+
+    /// Runs one task while a job waits for its step, and returns 0 if there is none. No further job begins, because the first could
+    /// not go on before that has ended. But an [open attempt](OpenAttempt) may need one.
+    pub(crate) fn run_within_step(&self) -> usize {
+        self.take_arrivals();
+        let (mut due, needs_jobs) = (self.due(), self.open_attempts.load(Ordering::Acquire) > 0);
+        let next = due.iter().position(|task| needs_jobs || !task.begins_job());
+        if let Some(task) = next.and_then(|next| due.remove(next)) {
+            due.push_front(task);
+        }
+        drop(due);
+        self.run_first(next.map_or(0, |_| 1))
+    }
+
+    fn take_arrivals(&self) {
         let arrived = self.mailbox.take();
         self.due().extend(arrived);
+    }
+
+    fn run_first(&self, at_most: usize) -> usize {
+        NESTED_RUNS.set(NESTED_RUNS.get() + 1);
         let mut count = self.due().len().min(at_most);
         let mut left = count;
         let mut tasks = Vec::new();
@@ -109,7 +146,8 @@ pub unsafe extern "C" fn quark_loop_new(
             let event_loop = Out::new(event_loop, "event_loop")?;
             let failed = |error: std::io::Error| Error::new(ErrorKind::Internal, error.to_string());
             let mailbox = Mailbox::new().map_err(failed)?;
-            event_loop.give(quark_loop_t(Arc::new(CallbackLoop { mailbox, due: Mutex::default() })));
+            let (due, open_attempts) = Default::default();
+            event_loop.give(quark_loop_t(Arc::new(CallbackLoop { mailbox, due, open_attempts })));
             Ok(())
         })
     }

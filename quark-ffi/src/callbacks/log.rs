@@ -1,14 +1,14 @@
 //! Passes log messages to a C callback, or to standard error. The queue, and the thread that runs the callback, are in the core.
 
 use std::ffi::{c_char, c_void};
-use std::io::Write as _;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use quark_core::host::{self, LogReceiver, LogRecord};
 
 use crate::base::boundary;
 use crate::base::fork;
+use crate::base::pointer;
 use crate::base::status::quark_status_t;
 use crate::base::strings::c_string;
 use crate::callbacks::callback_types::quark_finalizer_fn;
@@ -34,22 +34,41 @@ pub type quark_log_fn = Option<
 
 type LogFn = unsafe extern "C" fn(*mut c_void, i32, *const c_char, *const c_char);
 
+/// The most texts that `quark_warn_once` remembers.
+/// cbindgen:ignore
+const MAX_WARNINGS: usize = 256;
+
 /// The program or the default has decided where the log goes.
 static IS_CHOSEN: AtomicBool = AtomicBool::new(false);
 
 /// Has warnings and errors written to standard error, unless the program has chosen otherwise. A silo with a store runs work that
 /// nobody waits for, and only the log tells of its failures.
 pub(crate) fn use_default() {
-    if IS_CHOSEN.swap(true, Ordering::AcqRel) {
-        return;
+    if !IS_CHOSEN.swap(true, Ordering::AcqRel) {
+        host::log_to_stderr();
     }
-    let write = |record: &LogRecord| {
-        let level = if record.level == QUARK_LOG_ERROR { "ERROR" } else { "WARNING" };
-        let _ = std::io::stderr()
-            .write_all(format!("{level} {}: {}\n", record.target, record.message).as_bytes());
-    };
-    // A silo works without a log too.
-    let _ = host::set_log_receiver(QUARK_LOG_WARN, Some(Arc::new(write)));
+}
+
+/// Logs a warning, unless this process has logged the same text in this way before. After 256 different texts, it logs no more. The
+/// headers for C++ use it.
+///
+/// Errors: `QUARK_INVALID_ARGUMENT`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_warn_once(message: *const c_char) -> quark_status_t {
+    static LOGGED: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    boundary::status(|| {
+        // SAFETY: quark.h requires NULL or a string.
+        let message = unsafe { pointer::text(message, "message") }?;
+        // In a forked child, a thread that is gone may hold the lock.
+        let Some(mut logged) = host::check_fork().ok().and_then(|()| LOGGED.lock().ok()) else {
+            return Ok(());
+        };
+        if logged.len() < MAX_WARNINGS && !logged.iter().any(|earlier| earlier == message) {
+            logged.push(message.to_owned());
+            tracing::warn!(target: quark_core::HANDLER, "{message}");
+        }
+        Ok(())
+    })
 }
 
 /// Sets the callback for log messages of `max_level` (`QUARK_LOG_...`) and more severe ones; NULL turns the log off.

@@ -60,6 +60,13 @@ impl quark_silo_t {
         self.handle.as_ref().ok_or_else(|| Error::new(ErrorKind::InvalidArgument, problem))
     }
 
+    /// Blocks until running callbacks have returned.
+    pub(crate) fn free(self) {
+        let Self { handle, calls, .. } = self;
+        drop(calls);
+        handle.into_iter().for_each(CoreHandle::free);
+    }
+
     pub(crate) fn calls(&self) -> &CallOperations {
         &self.calls
     }
@@ -99,9 +106,7 @@ pub unsafe extern "C" fn quark_silo_free(silo: *mut quark_silo_t) {
     let taken = || unsafe { pointer::take(silo) };
     boundary::value_or((), || {
         if let Some(silo) = taken() {
-            let quark_silo_t { handle, calls, .. } = *silo;
-            drop(calls);
-            handle.into_iter().for_each(CoreHandle::free);
+            silo.free();
         }
     });
 }

@@ -12,3 +12,4 @@ pub mod silo_start;
 pub mod test_network;
 pub mod transport;
 pub mod weight_and_drain;
+pub mod worker;

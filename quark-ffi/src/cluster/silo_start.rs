@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quark_actors::ActorType;
-use quark_actors::host::{Options, SimulatedNetwork, open_store};
+use quark_actors::host::{Options, SimulatedNetwork, WorkerTasks, open_store};
 use quark_core::{Silo, host};
 
 use crate::actors::actor_host::{ActorHost, OwnSilo};
@@ -34,7 +34,7 @@ pub unsafe extern "C" fn quark_silo_start(
     unsafe {
         boundary::status_and_error(error, || {
             let (config, silo) = (pointer::borrow(config, "config")?, Out::new(silo, "silo")?);
-            let (started, open) = start(config)?;
+            let (started, _, open) = start(config)?;
             silo.give(started);
             // Requests are accepted only now, because handlers may read the handle from `*silo`.
             open();
@@ -43,7 +43,10 @@ pub unsafe extern "C" fn quark_silo_start(
     }
 }
 
-fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOnce() + use<>)> {
+/// Returns the silo, its tasks if it has any, and the function that lets it take requests.
+pub(super) fn start(
+    config: &quark_config_t,
+) -> quark_core::Result<(quark_silo_t, Option<WorkerTasks>, impl FnOnce() + use<>)> {
     let mut settings = config.for_silo()?;
     let host = config.callback_host()?;
     if config.storage.is_some() {
@@ -54,26 +57,20 @@ fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOn
     let store = host.close_on_error(config.storage.as_ref().map(open).transpose())?;
     let simulated = SimulatedNetwork::of(&mut settings);
     let clock = simulated.as_ref().map(|simulated| simulated.clock.clone()).unwrap_or_default();
-    let mut builder = Silo::from_config(settings);
+    let of_silo = Options { store, clock, max_state: config.max_state, ..Options::default() };
+    let (mut builder, mut watched) = (Silo::from_config(settings).queues(&config.queues), None);
     let own_silo = OwnSilo::default();
     for (actor_type, actors) in &config.actors {
-        let mut options = actors.settings.options.clone();
-        (options.store, options.max_state) = (store.clone(), config.max_state);
-        options.clock = clock.clone();
+        let options = actors.settings.options.clone().within_silo(&of_silo);
         let actors =
             ActorType::new(actor_type.as_str(), options, ActorHost::new(&host, actors, own_silo.clone()));
         builder = actors.join(builder);
     }
     if !config.tasks.is_empty() {
-        let common = Options { store: store.clone(), clock: clock.clone(), ..Options::default() };
-        builder = host.close_on_error(tasks::join(
-            builder,
-            config.tasks.values(),
-            config.max_tasks,
-            &common,
-            &host,
-            &own_silo,
-        ))?;
+        let joined =
+            tasks::join(builder, config.tasks.values(), config.max_tasks, &of_silo, &host, &own_silo);
+        let (with_tasks, tasks) = host.close_on_error(joined)?;
+        (builder, watched) = (with_tasks, Some(tasks));
     }
     if let Some(simulated) = &simulated {
         builder = builder.network(&simulated.network);
@@ -100,5 +97,6 @@ fn start(config: &quark_config_t) -> quark_core::Result<(quark_silo_t, impl FnOn
         host.keep(own_silo);
     }
     let open = silo.opener();
-    Ok((quark_silo_t::new(silo, host, store.map(|store| (Arc::downgrade(&store), clock))), open))
+    let store_and_clock = of_silo.store.map(|store| (Arc::downgrade(&store), of_silo.clock));
+    Ok((quark_silo_t::new(silo, host, store_and_clock), watched, open))
 }

@@ -38,6 +38,8 @@ pub struct quark_config_t {
     pub(crate) actors: BTreeMap<String, ActorSettings>,
     pub(crate) tasks: BTreeMap<String, TaskFunction>,
     pub(crate) max_tasks: usize,
+    /// The queues whose jobs the silo takes; empty for all.
+    pub(crate) queues: Vec<String>,
     /// The store for the states of actors.
     pub(crate) storage: Option<StorageUrl>,
     pub(crate) max_state: usize,
@@ -51,8 +53,16 @@ pub struct quark_config_t {
 }
 
 impl quark_config_t {
-    fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         self.errors.values().next().map_or(Ok(()), |problem| Err(problem.clone()))
+    }
+
+    /// Changes the settings whose environment variables are set.
+    pub(crate) fn read_env(&mut self) -> Result<()> {
+        let id = self.settings.read_env()?;
+        self.silo_id = self.silo_id.take().or_else(|| id.map(|id| id.to_string()));
+        self.storage = StorageUrl::from_env()?.or(self.storage.take());
+        Ok(())
     }
 
     /// Fails if there are ownership callbacks, which only silos support.
@@ -177,6 +187,7 @@ pub unsafe extern "C" fn quark_config_new(silo_id: *const c_char) -> *mut quark_
             actors: BTreeMap::new(),
             tasks: BTreeMap::new(),
             max_tasks: TaskSlots::DEFAULT,
+            queues: Vec::new(),
             storage: None,
             max_state: StoreOptions::default().max_state,
             placements: PlacementCallbacks::new(),
@@ -201,12 +212,5 @@ pub unsafe extern "C" fn quark_config_free(config: *mut quark_config_t) {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_from_env(config: *mut quark_config_t) -> quark_status_t {
     // SAFETY: quark.h requires NULL or a live config.
-    unsafe {
-        apply_setting(config, "environment", |config| {
-            let id = config.settings.read_env()?;
-            config.silo_id = config.silo_id.take().or_else(|| id.map(|id| id.to_string()));
-            config.storage = StorageUrl::from_env()?.or(config.storage.take());
-            Ok(())
-        })
-    }
+    unsafe { apply_setting(config, "environment", quark_config_t::read_env) }
 }

@@ -71,6 +71,22 @@ pub unsafe extern "C" fn quark_config_set_max_tasks(
     }
 }
 
+/// Has the silo take only the jobs of these queues, whose names are separated by commas: `"gpu,default"`. By default it takes those of
+/// all queues. A job is in the queue that its start names, or else in that of its task.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_queues(
+    config: *mut quark_config_t,
+    queues: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or a string.
+    unsafe {
+        apply_setting(config, "queues", |config| {
+            config.queues = TaskSettings::queues_in("queues", pointer::text(queues, "queues")?)?;
+            Ok(())
+        })
+    }
+}
+
 /// Changes a setting of a task.
 ///
 /// # Safety
@@ -98,6 +114,17 @@ fn time(time_ms: u64) -> Result<Duration> {
 /// Calls a setter that checks its time itself, and names the argument in its error.
 fn with_time(time_ms: u64, set: impl FnOnce(Duration) -> Result<()>) -> Result<()> {
     set(Duration::from_millis(time_ms)).map_err(|error| Error::invalid("time_ms", time_ms, error.message()))
+}
+
+/// Sets the queue of the task's jobs whose start names none. Default `default`. See `quark_config_set_queues`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_config_set_task_queue(
+    config: *mut quark_config_t,
+    name: *const c_char,
+    queue: *const c_char,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or a live config, and NULL or strings.
+    unsafe { set(config, "task_queue", name, |task| task.set_queue(pointer::text(queue, "queue")?)) }
 }
 
 /// Replaces the policy of a task, which by default makes five attempts, with pauses that double from 10 s. The numbers are

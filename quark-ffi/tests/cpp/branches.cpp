@@ -161,6 +161,13 @@ static void refusal_beside_a_thread(const Job &job) {
     steps::step(job, "scan", [] { throw quark::Error::refusal("a virus"); });
 }
 
+/// The first run is suspended in its long handler, because that looks the same from outside. The second must come through.
+static void caught_beside_a_thread(const Job &job) {
+    auto approval = std::async(std::launch::async, [&] { steps::until(job, "ready", [](bool is_ready) { return is_ready; }); });
+    if (!steps::try_step(job, "scan", [] { throw quark::Error::refusal("a virus"); })) std::this_thread::sleep_for(1500ms);
+    steps::turn_step(job, "mark", &Video::mark), approval.get();
+}
+
 static void helpers(const Job &job) {
     steps::step(job, Step("package").retry(quick), [&] {
         const quark::Context context = quark::Context::current();
@@ -207,6 +214,7 @@ void Video::run(Job job, std::string what) {
     if (what == "two undos") a_second_undo_replaces_the_first(job);
     if (what == "obeys") obeys_its_timeout(job);
     if (what == "refusal") refusal_beside_a_thread(job);
+    if (what == "caught beside") caught_beside_a_thread(job);
     if (what == "helpers") helpers(job);
     if (what == "loses" || what == "beside a refusal") is_told_that_it_is_not_needed(job, what == "loses");
     if (what == "many undos") many_undos(job);
@@ -217,13 +225,12 @@ void Video::run(Job job, std::string what) {
     if (what.rfind("Video:", 0) == 0) ++arrived, Jobs(job.own_silo()).result(what);
 }
 
-/// Nobody knows that the job's own thread only waits for the other, so the suspension that ends both takes minutes.
+/// The job's own thread only waits for the other. The clock stands still, so no long rest of the job can end that.
 static void a_refusal_beside_a_waiting_thread_ends_the_job() {
     quark::TestNetwork network = quark::TestNetwork::create("embargo", 1min).value();
     quark::Config config("a");
     quark::Silo silo(quark::add_actor<Video>(config.membership(network.url()).storage(network.url())));
     const std::string refused = Jobs(silo).start(quark::letter<Video>("1", &Video::run, "refusal"));
-    network.advance(6min).value();
     CHECK(fails(Jobs(silo).try_result(refused), QUARK_HANDLER_FAILED, "a virus"));
 }
 
@@ -287,7 +294,7 @@ int main(int argc, char **) {
         return racing.stop(), 0;
     }
 
-    for (const char *what : {"between", "helpers", "never waits", "wide", "wide race", "twice", "obeys", "loses", "beside a refusal"}) jobs.result(begin(what));
+    for (const char *what : {"between", "caught beside", "helpers", "never waits", "wide", "wide race", "twice", "obeys", "loses", "beside a refusal"}) jobs.result(begin(what));
     CHECK(fails(jobs.try_result(begin("undo")), QUARK_HANDLER_FAILED, "does not list"));
     CHECK(fails(jobs.try_result(begin("two undos")), QUARK_HANDLER_FAILED, "sold out"));
     wait_until([] { return refunded > 0; });

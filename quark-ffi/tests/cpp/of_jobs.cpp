@@ -10,6 +10,9 @@ namespace sagas_cpp {
 namespace steps_cpp {
 #include "steps.cpp"
 }
+namespace tasks_cpp {
+#include "tasks.cpp"
+}
 
 int main(int argc, char **argv) {
     CHECK(argc == 2);
@@ -17,5 +20,6 @@ int main(int argc, char **argv) {
     if (name == "branches") return branches_cpp::main(1, argv);
     if (name == "sagas") return sagas_cpp::main();
     if (name == "steps") return steps_cpp::main();
+    if (name == "tasks") return tasks_cpp::main();
     return 2;
 }

@@ -44,6 +44,7 @@ const OPTIONAL: &[(&str, &str)] = &[
     ("quark_step_set_limit", "key"),
     ("quark_step_add_limit", "key"),
     ("quark_turn_all_steps", "results"),
+    ("quark_turn_all_steps_with_width", "results"),
     ("quark_turn_first_step", "winner"),
     ("quark_turn_first_step", "result"),
     ("quark_turn_race", "winner"),
@@ -180,6 +181,7 @@ fn in_child(function: &Function) -> Option<&'static str> {
             Some("QUARK_NOT_RUNNING")
         }
         "quark_status_t" => Some("QUARK_OK"),
+        "int32_t" if function.name == "quark_run_worker" => Some("1"),
         "bool" if of(&["silo", "client", "call"]) => Some("false"),
         "uint64_t" if of(&CAN_STOP) => Some("0"),
         "size_t" if of(&["loop"]) => Some("0"),
@@ -302,7 +304,7 @@ fn number(function: &Function, parameter: &Parameter, value: &str) -> &'static s
     match (function.name.as_str(), parameter.name.as_str()) {
         (_, "field" | "max_level" | "count" | "threads" | "max_jobs" | "kind") => "REFUSED",
         (_, "on_failure") if value != "0" => "REFUSED",
-        (_, "every_us") if value == "0" => "REFUSED",
+        (_, "every_us" | "width") if value == "0" => "REFUSED",
         ("quark_config_set_virtual_nodes", _) => "ANY",
         (_, "virtual_nodes") if value != "0" => "REFUSED",
         _ if is_async(function) => "FINE",
@@ -376,11 +378,11 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("quark_turn_t *", _) if function.name.starts_with("quark_turn_ask") => "make_interleaved()",
         ("quark_turn_t *", _) if function.name == "quark_turn_finish_job" => "make_turn_of_job()",
         ("quark_turn_t *", _) if function.name.starts_with("quark_turn_step") => "lend_job()",
-        ("quark_turn_t *", _) if function.name.ends_with("_steps") || function.name.ends_with("_step") => {
+        ("quark_turn_t *", _) if function.name.contains("_all_steps") || function.name.ends_with("_step") => {
             "lend_job()"
         }
         (_, "steps") => "lend_steps()",
-        ("uint32_t", "cost") => "2",
+        ("uint32_t", "cost") | ("size_t", "width") => "2",
         ("quark_turn_t *", _) if ["quark_turn_hold", "quark_turn_race"].contains(&&*function.name) => {
             "lend_job()"
         }
@@ -497,7 +499,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
             "authority" | "certificate" => "\"certificate.pem\"",
             "name" | "file" | "zone" | "key" | "value" | "text" | "message" | "signature" | "encoding"
             | "supervisor_type" | "supervisor_id" | "default_value" | "idempotency_key" | "signal"
-            | "reason" => "\"x\"",
+            | "reason" | "queue" | "queues" => "\"x\"",
             _ => return None,
         },
         ("quark_bytes_view_t", "bytes") => "quark_bytes_view(lend_bytes())",
@@ -582,6 +584,12 @@ fn call(
     (wanted, variant): (&str, &str),
     instead: impl Fn(usize) -> Option<String>,
 ) -> String {
+    // It would run until a signal. test_lone_workers.py starts it.
+    if function.name == "quark_run_worker" {
+        let check =
+            "    if (quark_run_worker(NULL, 0) != 1) complain(\"a worker without a config\", \"\");\n";
+        return if argument == "config" { check.to_owned() } else { String::new() };
+    }
     // A job that is held would run again among the later cases. The table of hosts holds one.
     if function.name == "quark_turn_hold" && wanted != "REFUSED" {
         return String::new();

@@ -8,10 +8,9 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use quark_actors::host::{
-    Host, Insight, Job as CoreJob, LateClaims, Occupant, Settings, TaskSlots, TaskThreads, Work,
+    Host, Insight, Job as CoreJob, LateClaims, Occupant, Options, Settings, TaskSlots, TaskThreads, Work,
 };
 use quark_actors::messages::OperationOptions;
-use quark_actors::storage::Store;
 use quark_actors::{ActorType, Clock};
 use quark_core::host::{Mailbox, Workers};
 use quark_core::{Error, SiloBuilder, TaskDefinition};
@@ -56,9 +55,7 @@ impl PythonActors {
     pub(crate) fn registration(
         &self,
         bridge: Option<&Bound<'_, Bridge>>,
-        store: Option<&Arc<dyn Store>>,
-        max_state: usize,
-        clock: &Clock,
+        of_silo: &Options,
         tasks: &TaskPool,
     ) -> PyResult<impl FnOnce(SiloBuilder) -> SiloBuilder + Send + use<>> {
         let mailbox = match (self.is_async, bridge) {
@@ -73,14 +70,14 @@ impl PythonActors {
             (false, _) => None,
         };
         let insight = PythonInsight::new(&self.name, bridge.filter(|_| self.is_async))?;
-        let Settings { mut options, operations, silence_timeout, threads, .. } =
+        let Settings { options, operations, silence_timeout, threads, .. } =
             self.settings.lock().expect("no panic while locked").take().unwrap_or_default();
         let is_task = self.definition.is_some();
         let [turns, interleaved, jobs] = match is_task {
             true => tasks.threads.clone(),
             false => pools(threads, operations.max_jobs),
         };
-        (options.store, options.max_state, options.clock) = (store.cloned(), max_state, clock.clone());
+        let options = options.within_silo(of_silo);
         let host = PythonHost {
             start: self.start.clone(),
             late_claims: is_task.then(|| tasks.late_claims[usize::from(self.is_async)].clone()),

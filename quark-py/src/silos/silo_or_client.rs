@@ -7,7 +7,7 @@ use std::time::Duration;
 use pyo3::gc::{PyTraverseError, PyVisit};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use quark_actors::host::{SimulatedNetwork, TaskSlots, TaskThreads, open_store, running_tasks};
+use quark_actors::host::{Options, SimulatedNetwork, TaskSlots, TaskThreads, open_store, running_tasks};
 use quark_actors::storage::{StorageUrl, Store, StoreOptions};
 use quark_actors::{Clock, jobs};
 use quark_core::host::ProcessGeneration;
@@ -244,10 +244,8 @@ impl SiloOrClient {
         let clock = clock.unwrap_or_default();
         let tasks = TaskPool::new(self.max_tasks, &clock).or_raise(py)?;
         let _ = self.tasks.set(tasks.watch());
-        let actors = self
-            .actors
-            .iter()
-            .map(|actors| actors.registration(bridge, store.as_ref(), self.max_state, &clock, &tasks));
+        let of_silo = Options { store, clock, max_state: self.max_state, ..Options::default() };
+        let actors = self.actors.iter().map(|actors| actors.registration(bridge, &of_silo, &tasks));
         let actors = actors.collect::<PyResult<Vec<_>>>()?;
         let (running, caller, bound) = (self.running.clone(), self.caller.clone(), self.endpoint.clone());
         let (is_silo, queues) = (self.is_silo, self.queues.clone());

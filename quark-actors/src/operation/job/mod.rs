@@ -11,6 +11,7 @@
 mod cause;
 mod command;
 mod ending;
+mod gathering;
 mod line;
 mod old_queues;
 mod place_event;

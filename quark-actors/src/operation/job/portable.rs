@@ -126,8 +126,12 @@ impl PortableJob {
     fn restored(&self) -> JobProgress {
         // A run that has ended in a wait has given up all slots that it has seen, so those that are granted are unused.
         let has_waited = self.progress.status() == JobStatus::Waiting && self.progress.read_up_to.is_some();
-        let progress =
-            JobProgress { news_read: 0, read_up_to: has_waited.then_some(0), ..self.progress.clone() };
+        let progress = JobProgress {
+            news_read: 0,
+            gathering: None,
+            read_up_to: has_waited.then_some(0),
+            ..self.progress.clone()
+        };
         if progress.status().has_ended() || progress.is_delayed {
             return progress;
         }

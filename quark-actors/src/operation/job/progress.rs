@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use prost::Message;
 
 use super::reported::Reported;
+use super::gathering::Gathering;
 use crate::letter::StoredError;
 use crate::operation::history::History;
 use crate::operation::journal::Rest;
@@ -116,6 +117,9 @@ pub(crate) struct JobProgress {
     /// It was started without a look for arrivals, so those with lower numbers came before it.
     #[prost(bool, tag = "51")]
     pub(super) has_passed_arrivals: bool,
+    /// While it is suspended, and only waits for the children of one group.
+    #[prost(message, optional, tag = "60")]
+    pub(super) gathering: Option<Gathering>,
 }
 
 /// The time between a failure and the next attempt.
@@ -221,6 +225,7 @@ impl JobProgress {
             retry_at: None,
             waits_for: String::new(),
             step_pause: None,
+            gathering: None,
             is_delayed: false,
             ..self.clone()
         }

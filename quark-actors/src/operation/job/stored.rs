@@ -8,6 +8,7 @@ use prost::Message as _;
 use quark_core::Error;
 
 use super::cause::cause_of;
+use super::gathering::Gathering;
 use super::progress::{JobProgress, new_version};
 use super::record::JobRecord;
 use super::reported::Reported;
@@ -415,9 +416,11 @@ impl StoredJob {
                 let waits_for = if history.is_held { "a rollback or a fix" } else { "its next attempt" };
                 JobProgress { wakes: due, retry_at: due, waits_for: waits_for.to_owned(), ..waiting() }
             }
-            Ending::Suspended(due) => {
-                JobProgress { wakes: (*due < *NEVER).then(|| to_millis(*due)), ..waiting().waiting_for(rest) }
-            }
+            Ending::Suspended(due) => JobProgress {
+                wakes: (*due < *NEVER).then(|| to_millis(*due)),
+                gathering: rest.and_then(|rest| Gathering::of(rest, news)),
+                ..waiting().waiting_for(rest)
+            },
             _ => self.progress.due(JobStatus::Queued, history),
         };
         self.replaced(&JobProgress {
@@ -436,6 +439,20 @@ impl StoredJob {
             (Some(to_millis(now + FOR_LATER_RELEASE)), format!("a worker that knows the option {option}"));
         let waiting = self.progress.due(JobStatus::Waiting, self.history());
         Some(self.replaced(&JobProgress { wakes: due, retry_at: due, waits_for, ..waiting }))
+    }
+
+    /// Returns its note if it only waits for the children of one group, and nothing but news makes it due.
+    pub(crate) fn gathering(&self, now: SystemTime) -> Option<Gathering> {
+        let only_waits = self.status() == JobStatus::Waiting
+            && self.row.verdict.is_none()
+            && self.wakes().is_none_or(|wakes| wakes > now);
+        self.progress.gathering.filter(|_| only_waits)
+    }
+
+    /// Returns the rows that leave it suspended, with the news of its row counted in its note.
+    pub(crate) fn gathered(&self, gathering: Gathering) -> Rows {
+        let (news_read, gathering) = (self.row.news, Some(gathering));
+        self.replaced(&JobProgress { news_read, gathering, ..self.progress().clone() })
     }
 
     /// Returns the rows that take the claim from a holder which runs it no more.

@@ -2,6 +2,7 @@
 //! that is between two steps. So the host is asked.
 
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::thread::ThreadId;
 
 use quark_core::BoxFuture;
 
@@ -22,6 +23,8 @@ struct Inner {
     witness: Option<Witness>,
     /// The further threads that have taken steps, each with the line of its first.
     threads: Vec<(Weak<()>, String)>,
+    /// The threads whose last step has returned an error.
+    failed_threads: Vec<ThreadId>,
     /// The run has ended. A witness may refer to the journal, which must then not keep it.
     is_released: bool,
 }
@@ -44,6 +47,18 @@ impl Idleness {
         if !inner.threads.iter().any(|(other, _)| other.ptr_eq(&life)) {
             inner.threads.push((life, line.to_owned()));
         }
+    }
+
+    pub(crate) fn set_thread_failed(&self, has_failed: bool) {
+        let (own, mut inner) = (std::thread::current().id(), self.lock());
+        inner.failed_threads.retain(|other| *other != own);
+        inner.failed_threads.extend(has_failed.then_some(own));
+    }
+
+    /// Returns true if an error may be on its way out of the job's code, and only waits for another thread to end.
+    pub(crate) fn may_be_unwinding(&self) -> bool {
+        let inner = self.lock();
+        !inner.failed_threads.is_empty() && !inner.threads.is_empty()
     }
 
     pub(crate) fn has_threads(&self) -> bool {

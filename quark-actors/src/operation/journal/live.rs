@@ -484,6 +484,11 @@ impl Journal {
         self.lock().open.tell_if_unwanted(step)
     }
 
+    /// Answers as [`tell_if_unwanted`](Self::tell_if_unwanted) does, but spoils no result.
+    pub(crate) fn is_unwanted(&self, step: u64) -> bool {
+        self.lock().open.unwanted_chain(step).is_some()
+    }
+
     pub(crate) fn was_told(&self, step: u64) -> bool {
         self.lock().open.was_told(step)
     }

@@ -48,6 +48,8 @@ pub(crate) struct Wait {
     pub(crate) failure: Option<String>,
     /// The name of the signal that ends it.
     pub(crate) signal: Option<String>,
+    /// For a child whose success needs nothing of this job before the other children of its group have ended: that group.
+    pub(crate) group: Option<u64>,
 }
 
 /// What a wait means for a thread of the program.
@@ -74,6 +76,8 @@ pub(crate) struct Rest {
     /// The end of that pause, and the failure that precedes it.
     pub(crate) pause: Option<(SystemTime, String)>,
     pub(crate) thread: Thread,
+    /// The number of its waits if all are for the children of one [group](Wait::group), and otherwise 0.
+    pub(crate) children_of_group: u32,
 }
 
 /// Where a step stands to which its level has come.
@@ -381,21 +385,27 @@ impl OpenSteps {
 
     /// Answers the function of a step whether it, or a step around it, was abandoned or has lost its race. If so, the results of all
     /// steps up to that one are spoiled.
-    pub(super) fn tell_if_unwanted(&mut self, mut number: u64) -> bool {
+    pub(super) fn tell_if_unwanted(&mut self, number: u64) -> bool {
+        let Some(chain) = self.unwanted_chain(number) else { return false };
+        for number in chain {
+            self.steps.entry(number).and_modify(|step| step.need = Need::Told);
+        }
+        true
+    }
+
+    /// Returns the steps from this one outwards to the first that was abandoned or has lost its race, if there is one.
+    pub(super) fn unwanted_chain(&self, mut number: u64) -> Option<Vec<u64>> {
         let mut chain = Vec::new();
         while let Some(step) = self.steps.get(&number).filter(|_| number != JOB) {
             chain.push(number);
             let has_lost =
                 step.outer != JOB && self.steps.get(&step.outer).is_some_and(|outer| outer.is_finishing);
             if has_lost || step.need != Need::Wanted {
-                chain.into_iter().for_each(|number| {
-                    _ = self.steps.entry(number).and_modify(|step| step.need = Need::Told);
-                });
-                return true;
+                return Some(chain);
             }
             number = step.outer;
         }
-        false
+        None
     }
 
     pub(super) fn was_told(&self, number: u64) -> bool {
@@ -492,9 +502,10 @@ impl OpenSteps {
 
     /// Returns what the steps that count wait for; `None` if none of them waits.
     pub(super) fn rest(&self, counts: impl Fn(&StepPath) -> bool) -> Option<Rest> {
-        let mut found = None;
+        let (mut found, mut groups) = (None, Vec::new());
         for step in self.steps.values().filter(|step| counts(&step.path)) {
             let Activity::Waits(wait) = &step.activity else { continue };
+            groups.push(wait.group);
             let rest: &mut Rest = found.get_or_insert_default();
             rest.until = rest.until.into_iter().chain(wait.until).min();
             rest.seen.extend(wait.seen.clone().filter(|seen| !rest.seen.contains(seen)));
@@ -504,7 +515,13 @@ impl OpenSteps {
             }
             rest.thread = rest.thread.max(wait.thread);
         }
-        found
+        // A halted step may go on after only some of the children.
+        let is_one_group = groups.iter().all(|group| group.is_some() && *group == groups[0])
+            && !self.steps.values().any(|step| matches!(step.activity, Activity::Halted));
+        found.map(|rest| Rest {
+            children_of_group: if is_one_group { groups.len() as u32 } else { 0 },
+            ..rest
+        })
     }
 }
 
@@ -525,6 +542,7 @@ mod tests {
                 thread: Thread::None,
                 failure: None,
                 signal: None,
+                group: None,
             }),
         );
         assert_eq!((path.to_string().as_str(), open.is_working()), ("agent/approved", false));

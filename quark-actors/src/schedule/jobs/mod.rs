@@ -6,6 +6,7 @@ pub(crate) mod due;
 pub(crate) mod endings;
 pub(crate) mod erasures;
 pub(crate) mod forgetting;
+pub(crate) mod gatherings;
 pub(crate) mod lines;
 pub(crate) mod new_job;
 pub(crate) mod order;

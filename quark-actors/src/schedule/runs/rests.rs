@@ -4,6 +4,8 @@
 //! 2. **Any other stays in memory for far longer**, without a slot unless it blocks a thread. Then it is suspended too, but is due again. So a wrong guess loses
 //!    no live code.
 //! 3. **A run that is to leave at its next step also does so once it is idle.**
+//! 4. **A thread that has got a new error from a step may only wait for the others to end**, as the destructor of a `std::future` does.
+//!    So such a run is suspended soon, which ends their waits. If the code has caught the error, its replay rests for the full time.
 
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
@@ -23,6 +25,8 @@ use crate::storage::ActorKey;
 const ASKING: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(1));
 /// The real time that a thread which the job has just started gets to take its first step. No host can see it before that.
 const NEW_THREAD: Duration = Duration::from_millis(20);
+/// The real time in which code that has caught the error of a step is expected to take its next step.
+const AFTER_ERROR: Duration = Duration::from_secs(1);
 /// The real time for which a test clock waits for a run that is not known to be idle.
 const TEST_PATIENCE: Duration = Duration::from_secs(5);
 
@@ -101,21 +105,36 @@ impl<'a> Rests<'a> {
             timer
         };
         // A timer that has rung keeps a test clock still until the run is suspended.
-        let (_timer, unsure_since) = tokio::select! {
+        let (_timer, unsure_since, is_overdue) = tokio::select! {
             biased;
-            timer = self.rest_when_idle(&doubted) => (timer, None),
-            timer = longest => (timer, Some(began)),
+            timer = self.rest_when_idle(&doubted) => (timer, None, false),
+            timer = longest => (timer, Some(began), true),
+            timer = self.rest_after_error() => (timer, Some(began), false),
         };
         match self.journal().suspend(rest) {
             None => {}
             // Its code comes to no step that it has begun.
             Some(None) if self.journal().verdict().is_some() => job.revoke(),
             Some(waits) => {
-                unsure_since.inspect(|since| self.warn(*since));
+                if is_overdue {
+                    self.warn(began);
+                }
                 self.warn_of_early_return();
                 job.suspend(waits.unwrap_or_default(), unsure_since);
             }
         }
+    }
+
+    /// Returns only if the run may be waiting for itself after an error that no earlier run has had.
+    async fn rest_after_error(&self) -> OneTime {
+        let idleness = self.journal().idleness();
+        if idleness.has_threads() && self.job().read(|run| run.history().unsure_suspensions == 0) {
+            sleep(AFTER_ERROR).await;
+            if idleness.may_be_unwinding() {
+                return self.clock().timer(Duration::ZERO);
+            }
+        }
+        std::future::pending().await
     }
 
     /// Waits until the run is known to be idle, and has had its usual rest.

@@ -24,7 +24,7 @@ use crate::operation::journal::{Journal, Places};
 use crate::operation::{Ending, QueuedMessage};
 use crate::schedule::controls::KnownOrders;
 use crate::schedule::job_census;
-use crate::schedule::jobs::{endings, erasures, lines, order, pauses, reads, retries};
+use crate::schedule::jobs::{endings, erasures, gatherings, lines, order, pauses, reads, retries};
 use crate::schedule::wakeup::{NewestRead, Wakeup};
 use crate::storage::jobs::{FoundTask, JobRow};
 use crate::storage::queues::{DueMessages, PageSize, Queue, StoredMessage};
@@ -349,6 +349,10 @@ impl Round<'_> {
             job_census::announce(caller);
         } else if is_for_workers && slot.is_none() {
             return Box::pin(self.courier.release_task(job)).await.map(|()| Next::Nothing);
+        } else if job.gathering(now).is_some()
+            && let Some(rows) = Box::pin(gatherings::counted(link, &job, now)).await?
+        {
+            self.courier.commit(rows).await?;
         } else if !KnownOrders::of(caller).let_run(self.courier.context).await {
             // The scanner finds it when its type is resumed.
             return Ok(Next::Nothing);

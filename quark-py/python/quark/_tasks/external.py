@@ -39,13 +39,20 @@ class _ExternalTask(Task[Any, Any]):
         return super()._quark_target()._replace(encode=self._by_position)
 
     def _by_position(self, values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
-        """The worker knows neither the names of the parameters nor their defaults."""
+        """The worker knows neither the names of the parameters nor their defaults.
+
+        Unused defaults of ``None`` at the end are left out, so that workers which lack those parameters still fit.
+        """
         try:
             given = inspect.signature(self._definition.function).bind(*values, **names)
         except TypeError as error:
             raise TypeError(f"{self.name}: {error}") from None
+        passed = set(given.arguments)
         given.apply_defaults()
-        return self._definition.method.payload(given.args, {})
+        arguments = list(given.arguments.items())
+        while arguments and arguments[-1][1] is None and arguments[-1][0] not in passed:
+            arguments.pop()
+        return self._definition.method.payload([value for _, value in arguments], {})
 
 
 class _Decorator:
@@ -73,8 +80,8 @@ def external_task(function: Any = ..., /, *, name: Optional[str] = None) -> Any:
         picture = render.start(scene).result()
 
     It can be started, signalled, and used as a child, an undo or an ``on_failure``. All arguments are sent by position,
-    with their defaults. Its retries and other options are those of its worker. For mypy, let the function raise
-    ``NotImplementedError``.
+    with their defaults, except for unused defaults of ``None`` at the end. Its retries and other options are those of its
+    worker. For mypy, let the function raise ``NotImplementedError``.
 
     Args:
         name: The name that the worker has given it; by default that of the function.

@@ -1,0 +1,192 @@
+//! The life of a process that is a worker in C, C++ or Rust. A thread of its own watches over it, because tasks may block all others.
+//!
+//! 1. **SIGTERM and SIGINT stop the worker.** A second signal ends the process at once.
+//! 2. **A worker that can no longer work stops with an error**, so that its supervisor starts another: when code that was given up
+//!    holds all slots, and when its silo has ended.
+//! 3. **A stop ends on time.** If code still runs after the drain and the longest grace, the process ends without it.
+//! 4. **Nothing else ends the process**, and a silo without a `WorkerLife` never does.
+
+use std::io::Write as _;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use quark_core::host::{self, StopSignals};
+use quark_core::{Caller, Error, ErrorKind, Result, SILO};
+use tokio::sync::Notify;
+
+use super::task_threads::TaskThreads;
+use super::worker_settings::WorkerSettings;
+use crate::task_settings::TaskSettings;
+use crate::task_slots::TaskSlots;
+
+/// The time between two looks at the signals and the threads.
+const LOOK: Duration = Duration::from_millis(50);
+/// A signal that follows the first within this time is the same one: a terminal and a wrapper may both send it.
+const ECHO: Duration = Duration::from_millis(500);
+/// The time beyond drain and grace in which a silo releases its jobs and leaves the cluster.
+const LEAVING: Duration = Duration::from_secs(5);
+/// The time that the program's code gets to return once the silo has stopped.
+const LAST_WAIT: Duration = Duration::from_secs(2);
+
+/// The slots and the threads of a worker's tasks. Not a stable interface.
+pub struct WorkerTasks {
+    slots: TaskSlots,
+    threads: TaskThreads,
+    /// The number of given-up threads that leaves the worker unable to work.
+    capacity: usize,
+}
+
+impl WorkerTasks {
+    /// Describes tasks that have a thread for each slot.
+    #[must_use]
+    pub fn new(slots: TaskSlots, threads: TaskThreads) -> Self {
+        Self { capacity: slots.count(), slots, threads }
+    }
+
+    /// Says that all tasks share the thread of an event loop.
+    #[must_use]
+    pub fn on_one_thread(self) -> Self {
+        Self { capacity: 1, ..self }
+    }
+
+    /// Returns why no task should begin any more, if that is so.
+    fn problem(&self) -> Option<String> {
+        let mut hanging = self.threads.given_up();
+        (hanging.len() >= self.capacity).then(|| {
+            hanging.sort_unstable();
+            hanging.dedup();
+            format!("tasks that hang hold all slots ({})", hanging.join(", "))
+        })
+    }
+}
+
+/// Catches the signals, and keeps the time of a stop, until it is dropped. Not a stable interface.
+pub struct WorkerLife {
+    shared: Arc<Shared>,
+    greeting: String,
+    _signals: StopSignals,
+}
+
+struct Shared {
+    state: Mutex<State>,
+    stop_is_due: Notify,
+    longest_stop: Duration,
+}
+
+#[derive(Default)]
+struct State {
+    /// Set from the start of the silo to the beginning of its stop.
+    serving: Option<(Caller, WorkerTasks)>,
+    first_signal: Option<Instant>,
+    /// When the process ends, whatever still runs. Set from the beginning of the stop.
+    deadline: Option<Instant>,
+    failure: Option<Error>,
+    is_over: bool,
+}
+
+impl WorkerLife {
+    /// Precedes the start of the silo, so that no signal is missed.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` without tasks, and if the process has a worker already; `OVERLOADED` if the system refuses the thread.
+    pub fn begin(settings: &WorkerSettings, tasks: &[&TaskSettings]) -> Result<Self> {
+        if tasks.is_empty() {
+            return Err(Error::new(ErrorKind::InvalidArgument, "a worker needs at least one task"));
+        }
+        let grace = tasks.iter().filter_map(|task| task.settings().operations.attempt_policy.grace()).max();
+        let names: Vec<&str> = tasks.iter().map(|task| &**task.name()).collect();
+        let queues = if settings.queues.is_empty() { "all".to_owned() } else { settings.queues.join(", ") };
+        let greeting =
+            format!("running {}; queues: {queues}; slots: {}", names.join(", "), settings.max_tasks);
+        let longest_stop = settings.drain + grace.unwrap_or_default() + LEAVING;
+        let shared = Arc::new(Shared { state: Mutex::default(), stop_is_due: Notify::new(), longest_stop });
+        let life = Self { shared: shared.clone(), greeting, _signals: StopSignals::catch()? };
+        host::start_thread("quark-worker", move || shared.watch())?;
+        Ok(life)
+    }
+
+    /// Says that the silo has started. The future completes when it is to stop.
+    pub fn serve(&self, silo: &Caller, tasks: WorkerTasks) -> impl Future<Output = ()> + Send + use<> {
+        let shared = self.shared.clone();
+        shared.state().serving = Some((silo.clone(), tasks));
+        let _ = writeln!(std::io::stdout(), "{}", self.greeting);
+        async move { shared.stop_is_due.notified().await }
+    }
+
+    /// Follows the stop of the silo. `free` may wait for the program's code; if that takes long, the process ends.
+    ///
+    /// # Errors
+    /// The reason why the worker has stopped, unless that was a signal.
+    pub fn end(self, free: impl FnOnce()) -> Result<()> {
+        {
+            let mut state = self.shared.state();
+            (state.deadline, state.serving) = (Some(Instant::now() + LAST_WAIT), None);
+        }
+        free();
+        self.shared.state().failure.clone().map_or(Ok(()), Err)
+    }
+
+    /// Logs the error with which a worker has ended, and returns the exit code of its process.
+    #[must_use]
+    pub fn exit_code(ended: Result<()>) -> u8 {
+        if let Err(error) = &ended {
+            tracing::error!(target: SILO, "the worker ends: {}", error.message());
+        }
+        host::flush_log();
+        ended.is_err().into()
+    }
+}
+
+impl Drop for WorkerLife {
+    fn drop(&mut self) {
+        self.shared.state().is_over = true;
+    }
+}
+
+impl Shared {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no panic while locked")
+    }
+
+    fn watch(&self) {
+        StopSignals::allow_on_this_thread();
+        loop {
+            std::thread::sleep(LOOK);
+            let (mut state, now) = (self.state(), Instant::now());
+            if state.is_over {
+                return;
+            }
+            if let Some(signal) = StopSignals::take() {
+                if now - *state.first_signal.get_or_insert(now) > ECHO {
+                    host::end_process(128 + signal);
+                }
+                self.begin_stop(&mut state);
+            }
+            if let Some(problem) = state.problem() {
+                tracing::warn!(target: SILO, "{problem}, so this worker stops");
+                state.failure = Some(Error::new(ErrorKind::Overloaded, problem));
+                self.begin_stop(&mut state);
+            }
+            if state.deadline.is_some_and(|deadline| deadline <= now) {
+                tracing::warn!(target: SILO, "code still runs after the stop, and ends with the process");
+                host::end_process(WorkerLife::exit_code(state.failure.take().map_or(Ok(()), Err)).into());
+            }
+        }
+    }
+
+    fn begin_stop(&self, state: &mut State) {
+        state.deadline.get_or_insert_with(|| Instant::now() + self.longest_stop);
+        if let Some((_, tasks)) = state.serving.take() {
+            tasks.slots.close();
+        }
+        self.stop_is_due.notify_one();
+    }
+}
+
+impl State {
+    /// Returns why a worker that has not begun to stop must do so.
+    fn problem(&self) -> Option<String> {
+        let (silo, tasks) = self.serving.as_ref().filter(|_| self.deadline.is_none())?;
+        if silo.is_running() { tasks.problem() } else { Some("its silo has ended".to_owned()) }
+    }
+}

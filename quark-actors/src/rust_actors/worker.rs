@@ -1,0 +1,132 @@
+//! Runs tasks in Rust as the whole life of a process.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use quark_core::{Error, ErrorKind, Result, Silo, SiloBuilder, SiloConfig, SiloId, host, variable_text};
+use tokio::runtime::Builder;
+
+use super::tasks::{Task, add_tasks};
+use crate::host::{Options, TaskSlots, TaskThreads, WorkerLife, WorkerSettings, WorkerTasks};
+
+/// The threads that tokio allows for blocking code by default. Each task may need one more.
+const BLOCKING_THREADS: usize = 512;
+
+/// A worker for the `main` of a program. Environment variables override what its methods set.
+///
+/// ```no_run
+/// use quark_actors::tasks::{Task, Worker};
+/// use quark_actors::{Beside, Result};
+///
+/// async fn render(_: Beside<()>, width: u32) -> Result<u32> {
+///     Ok(width)
+/// }
+///
+/// fn main() -> std::process::ExitCode {
+///     Worker::new([Task::new("render", render).queue("gpu")]).run()
+/// }
+/// ```
+#[must_use = "a worker does nothing before `run`"]
+pub struct Worker {
+    tasks: Vec<Task>,
+    settings: WorkerSettings,
+    storage: Option<String>,
+    options: Options,
+    config: SiloConfig,
+    extend: Box<dyn FnOnce(SiloBuilder) -> SiloBuilder + Send>,
+}
+
+impl Worker {
+    /// Creates a worker that takes the jobs of these tasks from all queues, eight at a time.
+    pub fn new(tasks: impl IntoIterator<Item = Task>) -> Self {
+        Self {
+            tasks: tasks.into_iter().collect(),
+            settings: WorkerSettings::default(),
+            storage: None,
+            options: Options::default(),
+            config: SiloConfig::new(SiloId::generate()),
+            extend: Box::new(|silo| silo),
+        }
+    }
+
+    /// Sets the URL of the store, as `QUARK_STORAGE` does.
+    pub fn storage(self, url: impl Into<String>) -> Self {
+        Self { storage: Some(url.into()), ..self }
+    }
+
+    /// Has the worker take only the jobs of these queues, as `QUARK_QUEUES` does.
+    pub fn queues(mut self, queues: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.settings.queues = queues.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Sets the number of jobs that run at once, as `QUARK_MAX_TASKS` does.
+    pub fn max_tasks(mut self, count: usize) -> Self {
+        self.settings.max_tasks = count;
+        self
+    }
+
+    /// Sets how long a stop waits for running tasks, as `QUARK_DRAIN` does. Default 10 s.
+    pub fn drain(mut self, time: Duration) -> Self {
+        self.settings.drain = time;
+        self
+    }
+
+    /// Sets the largest result of a task or a step, in bytes. Default 3 MiB.
+    pub fn max_state(mut self, bytes: usize) -> Self {
+        self.options.max_state = bytes;
+        self
+    }
+
+    /// Changes any other setting of the worker's silo.
+    pub fn configure(mut self, change: impl FnOnce(&mut SiloConfig)) -> Self {
+        change(&mut self.config);
+        self
+    }
+
+    /// Adds actors, handlers or a tracer to the worker's silo. The function runs on the worker's runtime.
+    pub fn with(self, add: impl FnOnce(SiloBuilder) -> SiloBuilder + Send + 'static) -> Self {
+        let earlier = self.extend;
+        Self { extend: Box::new(|silo| add(earlier(silo))), ..self }
+    }
+
+    /// Runs the tasks on a runtime of their own until SIGTERM or SIGINT, and then drains. Tasks may block their threads.
+    ///
+    /// If code still runs after the drain, this ends the process instead of returning. It fails if the worker cannot start, and
+    /// when code that was given up holds all slots. Without a `tracing` subscriber, warnings and errors go to standard error.
+    #[must_use = "return it from `main`"]
+    pub fn run(self) -> ExitCode {
+        host::log_to_stderr();
+        // A thread of its own, because the caller's may belong to another runtime.
+        let ended = std::thread::scope(|scope| scope.spawn(|| self.live()).join());
+        WorkerLife::exit_code(ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).into()
+    }
+
+    fn live(mut self) -> Result<()> {
+        let settings = self.settings.overridden_by_env()?;
+        if let Some(id) = self.config.read_env()? {
+            self.config.silo_id = id;
+        }
+        let storage =
+            variable_text("QUARK_STORAGE")?.or(self.storage).ok_or_else(WorkerSettings::no_store)?;
+        WorkerSettings::choose_membership(&mut self.config, &storage.parse()?)?;
+        let described = self.tasks.iter().map(Task::settings).collect::<Result<Vec<_>>>()?;
+        let life = WorkerLife::begin(&settings, &described)?;
+        let slots = TaskSlots::new(settings.max_tasks, &self.options.clock)?;
+        let threads = TaskThreads::new(settings.max_tasks + BLOCKING_THREADS);
+        let runtime = Builder::new_multi_thread()
+            .max_blocking_threads(settings.max_tasks + BLOCKING_THREADS)
+            .enable_all()
+            .build()
+            .map_err(|error| Error::new(ErrorKind::Overloaded, format!("no runtime for tasks: {error}")))?;
+        let tasks = self.tasks.into_iter().map(|task| task.blocking_on(&threads)).collect();
+        runtime.block_on(async {
+            let silo = Silo::from_config(self.config).storage(storage).queues(settings.queues);
+            let silo = (self.extend)(add_tasks(silo, &self.options, &slots, tasks)).start().await?;
+            life.serve(silo.caller(), WorkerTasks::new(slots, threads)).await;
+            silo.stop(settings.drain).await;
+            Ok::<_, Error>(())
+        })?;
+        life.end(|| drop(runtime))
+    }
+}

@@ -1,0 +1,58 @@
+//! Runs a worker as the whole life of a process.
+
+use quark_actors::host::{WorkerLife, WorkerSettings};
+use quark_core::{Result, host};
+
+use crate::actors::tasks::TaskFunction;
+use crate::base::{boundary, pointer};
+use crate::callbacks::log;
+use crate::cluster::silo_start::start;
+use crate::settings::config::{duration, quark_config_t};
+
+/// Runs the tasks and actors of a config until SIGTERM or SIGINT, and returns the exit code for `main`. See docs/languages/tasks.md.
+///
+/// It first changes the config as `quark_config_from_env` does, and reads `QUARK_QUEUES`, `QUARK_MAX_TASKS` and `QUARK_DRAIN`. So the
+/// environment overrides the program. Without a membership, a PostgreSQL or Redis store serves as one. Once the worker has
+/// started, it prints one line on standard output. If the config has a loop, its callbacks run on this thread. You keep the config.
+///
+/// After a signal, running tasks get `drain_ms` (0: 10 s) to end or to reach their next step, and the result is 0. If code still runs
+/// after that time and the longest grace of a task, this function ends the process instead of returning, without `atexit` functions.
+/// A second signal does so at once.
+///
+/// The exit code is 1 if the worker cannot start, and when tasks that were given up hold all its slots. The log has the reason.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_run_worker(config: *mut quark_config_t, drain_ms: u64) -> i32 {
+    boundary::value_or(1, || {
+        if host::check_fork().is_err() {
+            return 1;
+        }
+        log::use_default();
+        // SAFETY: quark.h requires NULL or a live config.
+        let config = unsafe { pointer::borrow_mut(config, "config") };
+        WorkerLife::exit_code(config.and_then(|config| live(config, drain_ms))).into()
+    })
+}
+
+fn live(config: &mut quark_config_t, drain_ms: u64) -> Result<()> {
+    config.check()?;
+    config.read_env()?;
+    let drain = duration(drain_ms, WorkerSettings::default().drain);
+    let settings = WorkerSettings { queues: config.queues.clone(), max_tasks: config.max_tasks, drain }
+        .overridden_by_env()?;
+    (config.queues, config.max_tasks) = (settings.queues.clone(), settings.max_tasks);
+    let store = config.storage.as_ref().ok_or_else(WorkerSettings::no_store)?;
+    WorkerSettings::choose_membership(&mut config.settings, store)?;
+    let life =
+        WorkerLife::begin(&settings, &Vec::from_iter(config.tasks.values().map(TaskFunction::settings)))?;
+    let (silo, tasks, open) = start(config)?;
+    open();
+    let (stop_is_due, (done, waiter)) =
+        (life.serve(silo.caller(), tasks.expect("a worker has tasks")), host::result_channel());
+    host::handle()?.spawn(async move {
+        stop_is_due.await;
+        done.send(Ok(()));
+    });
+    silo.calls().host.wait(waiter)?;
+    silo.handle()?.stop(settings.drain)?;
+    life.end(|| silo.free())
+}
