@@ -1234,6 +1234,26 @@ quark_status_t quark_turn_forget(quark_turn_t *turn,
 bool quark_turn_is_repeated(const quark_turn_t *turn);
 
 /**
+ * Keeps a value in JSON, which is copied, as the progress of the job. Anybody can read it, and the page draws `{"done": 3, "total": 9}` as
+ * a bar. The newest value is stored about once a second, and with the end of the run. `turn` is that of a job, or of one of its steps.
+ * Never blocks.
+ *
+ * Errors: `QUARK_PAYLOAD_TOO_LARGE` above 16 KiB; `QUARK_INVALID_ARGUMENT` for what is not JSON, and outside of a job.
+ *
+ * Free `error` with `quark_error_free`.
+ */
+quark_status_t quark_turn_report(const quark_turn_t *turn,
+                                 quark_bytes_view_t json,
+                                 quark_error_t **error);
+
+/**
+ * Returns the JSON that this run of the job, or an earlier one, has reported last. NULL if there is none, outside of a job, and for NULL.
+ *
+ * Free the result with `quark_bytes_free`.
+ */
+quark_bytes_t *quark_turn_progress(const quark_turn_t *turn);
+
+/**
  * Lets an interleaved method change its actor: waits for a turn, wherever the actor is now. `function` gets
  * `user_data` and that turn, on a thread of the type, and ends it like any other. Blocks until the changes are
  * stored. See `quark_turn_is_loan`.

@@ -1,6 +1,4 @@
-// A worker that encodes files in pieces, side by side, and goes on after a kill.
-#include <signal.h>
-
+// A worker that encodes files in pieces, side by side, and resumes after a kill, a crash or a hang.
 #include <fstream>
 #include <iostream>
 #include <quark_json.hpp>
@@ -23,8 +21,16 @@ struct Encoded {
     unsigned checksum = 0;
 
     static auto fields() {
-        return quark::fields(quark::field("file", &Encoded::file), quark::field("bytes", &Encoded::bytes), quark::field("checksum", &Encoded::checksum));
+        return quark::fields(quark::field("file", &Encoded::file).required(), quark::field("bytes", &Encoded::bytes).required(),
+                             quark::field("checksum", &Encoded::checksum).required());
     }
+};
+
+/// The page draws progress with these two fields as a bar.
+struct Progress {
+    std::size_t done = 0, total = 0;
+
+    static auto fields() { return quark::fields(quark::field("done", &Progress::done), quark::field("total", &Progress::total)); }
 };
 
 static std::string read_file(const fs::path &file) {
@@ -41,20 +47,22 @@ static fs::path write_file(const fs::path &file, const std::string &content) {
 }
 
 /// Stands for a codec: a count and a byte for each run of equal bytes.
-static std::string encode(const std::string &raw) {
+static std::string encode(const quark::TaskContext &job, const std::string &raw) {
     std::this_thread::sleep_for(300ms);
     std::string runs;
     for (std::size_t at = 0, count = 0; at < raw.size(); at += count) {
         count = std::min({raw.find_first_not_of(raw[at], at), raw.size(), at + 255}) - at;
         runs += {static_cast<char>(count), raw[at]};
+        if ((at + count) / 4096 != at / 4096) job.report(Progress{at + count, raw.size()});
     }
+    job.report(Progress{raw.size(), raw.size()});
     return runs;
 }
 
 static fs::path encode_piece(quark::TaskContext job, fs::path source, fs::path target, std::size_t start, std::size_t size) {
-    return steps::step(job, steps::Step("encode").limit(steps::Limit("encoders").at_once(16)), [&] {
+    return steps::step(job, steps::Step("encode").timeout(5s).limit(steps::Limit("encoders").at_once(16)), [&] {
         std::cout << "encoding " + target.string() + "\n" << std::flush;
-        return write_file(target, encode(read_file(source).substr(start, size)));
+        return write_file(target, encode(job, read_file(source).substr(start, size)));
     });
 }
 
@@ -88,21 +96,14 @@ static Encoded encode_file(quark::TaskContext job, fs::path source, std::size_t 
     return encoded;
 }
 
-int main() try {
-    sigset_t signals;
-    sigemptyset(&signals), sigaddset(&signals, SIGINT), sigaddset(&signals, SIGTERM);
-    pthread_sigmask(SIG_BLOCK, &signals, nullptr);
+int main() {
+    // A piece that hangs is given up one second after its timeout, and is then tried again.
+    quark::TaskOptions on_gpu;
+    on_gpu.queue = "gpu", on_gpu.grace = 1s, on_gpu.retry_policy = quark::Retry().attempts(5).pauses(1s, 1min);
 
     quark::Config config;
-    config.from_env().max_tasks(4);
     quark::add_task(config, "encode_file", encode_file);
-    quark::add_task(config, "encode_piece", encode_piece);
+    quark::add_task(config, "encode_piece", encode_piece, on_gpu);
     quark::add_task(config, "remove_folder", [](quark::TaskContext, fs::path folder) { fs::remove_all(folder); });
-    quark::Silo silo(config);
-    std::cout << "ready" << std::endl;
-    int number = 0;
-    sigwait(&signals, &number);
-    silo.stop();
-} catch (const quark::Error &error) {
-    return std::cerr << error.what() << '\n', 1;
+    return quark::run_worker(config.max_tasks(4));
 }

@@ -10,6 +10,8 @@
 
 namespace quark {
 
+struct Json;
+
 /// The first parameter of an interleaved method or a job of class A: the actor's id, its state, and a way to take turns. Valid
 /// until the method returns.
 template <class A>
@@ -45,6 +47,30 @@ public:
         quark_turn_start_context(turn_, name.c_str(), &text);
         return text.data == nullptr ? std::nullopt : std::optional(BytesView(text).str());
     }
+
+    /// Keeps a value as the job's progress, which anybody can read; see quark_turn_report. Any thread may call it. Needs quark_json.hpp.
+    template <class T, class Encoding = Json>
+    Result<void> try_report(const T &value) const {
+        const Result<std::string> json = Encoding::encode(value);
+        if (!json) return Error(QUARK_INVALID_ARGUMENT, "the progress cannot be encoded: " + json.error().message());
+        return detail::checked([&](auto **error) { return quark_turn_report(turn_, BytesView(*json).get(), error); });
+    }
+    /// Returns the value that this run of the job, or an earlier one, has reported last.
+    template <class T, class Encoding = Json>
+    Result<std::optional<T>> try_progress() const {
+        quark_bytes_t *const json = quark_turn_progress(turn_);
+        if (json == nullptr) return std::optional<T>();
+        T value{};
+        const Result<void> read = Encoding::decode(Bytes(json).view(), value);
+        if (!read) return Error(QUARK_INVALID_ARGUMENT, "the progress does not fit its type: " + read.error().message());
+        return std::optional<T>(std::move(value));
+    }
+#if QUARK_HPP_EXCEPTIONS
+    template <class T>
+    void report(const T &value) const { try_report(value).value(); }
+    template <class T>
+    std::optional<T> progress() const { return try_progress<T>().value(); }
+#endif
 
     /// Waits for a turn, wherever the actor is now, and runs a member function in it, or a callable that takes an `A &`:
     /// `beside.in_turn(&Cart::add, "ribbon", 1)`. Returns its result when the state is stored. It refuses and fails as methods

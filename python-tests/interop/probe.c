@@ -484,6 +484,15 @@ static void finish(void *nothing, quark_turn_t *turn) {
     quark_error_free(error);
 }
 
+static void count_in_progress(quark_turn_t *job, quark_error_t **error) {
+    char text[TEXT] = "0";
+    quark_bytes_t *before = quark_turn_progress(job);
+    if (before != NULL) copy(text, quark_bytes_view(before));
+    quark_bytes_free(before);
+    snprintf(text, sizeof text, "%d", atoi(text) + 1);
+    quark_turn_report(job, view_of(text), error);
+}
+
 static void errand(void *nothing, quark_turn_t *job) {
     (void)nothing;
     char arguments[TEXT], words[TEXT] = "", *rest = words, *word;
@@ -517,6 +526,7 @@ static void errand(void *nothing, quark_turn_t *job) {
             if (error == NULL) quark_turn_step(job, quark_step_new("old", QUARK_STEP_FUNCTION, append_one, word + 5), NULL, &error);
         } else if (word[0] == '+') write_attempt(job, word + 1);
         else if (is(word, "last")) quark_turn_ask(job, finish, NULL, &error);
+        else if (is(word, "count")) count_in_progress(job, &error);
         else wait_for(NULL, job, word, &error);
     }
     error == NULL ? reply_with(job, quark_turn_attempt(job)) : (void)quark_turn_pass_on(job, error);

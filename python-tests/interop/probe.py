@@ -469,6 +469,8 @@ def follow_errand(script: str) -> Iterator[Any]:
         elif word == "fresh":
             if quark.current_job().was_interrupted:
                 return
+        elif word == "count":
+            quark.current_job().report((quark.current_job().progress or 0) + 1)
         elif word.startswith("result="):
             mourn.job(word[7:]).result()
         elif word.startswith("edit="):

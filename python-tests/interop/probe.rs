@@ -491,6 +491,7 @@ async fn errand(job: Beside<()>, script: String) -> Result<u32> {
             ("refuse", _) => return Err(Declined { count: 1 }.into()),
             ("fresh", _) if job.operation().is_some_and(|operation| operation.was_interrupted) => break,
             ("fresh", _) => {}
+            ("count", _) => job.report(&(job.progress::<u32>()?.unwrap_or(0) + 1))?,
             ("last", _) => job.in_turn(Turn::finish_job).await??,
             ("fail", _) => return Err("broken".into()),
             _ if word.starts_with("result=") => {

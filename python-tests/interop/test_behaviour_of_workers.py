@@ -173,6 +173,14 @@ async def a_failure_is_repeated_by_the_policy_logged_and_told_to_on_failure(stag
 
 
 @scenario(max_tasks=1)
+async def progress_is_seen_while_a_task_runs_and_by_its_next_attempt(stage):
+    job = await start(stage, errand, f"count count {stage.gate} fail")
+    await info_when(job, lambda info: info.progress == 2)
+    stage.gate.open()
+    assert (await info_when(job, lambda info: info.ended)).progress == 4
+
+
+@scenario(max_tasks=1)
 async def a_refusal_is_not_repeated(stage):
     with pytest.raises(Declined):
         await (await start(stage, errand, f"{stage.runs} refuse")).result()

@@ -11,6 +11,7 @@ mod job_wakers;
 pub(crate) mod method_arguments;
 pub(crate) mod method_errors;
 pub(crate) mod operations;
+mod progress;
 pub(crate) mod race;
 pub(crate) mod steps;
 pub(crate) mod task_functions;

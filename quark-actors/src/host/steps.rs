@@ -7,6 +7,7 @@ use quark_core::{BoxFuture, Error, ErrorKind, Result};
 use tokio::sync::oneshot;
 
 use super::child::child_of;
+use super::current_job::CurrentJob;
 use super::starter::Starter;
 use super::step_plan::{StepKind, StepPlan};
 use super::task_threads::Occupant;
@@ -178,6 +179,11 @@ impl Steps {
     #[doc(hidden)]
     pub fn set_thread_failed(&self, has_failed: bool) {
         self.journal().idleness().set_thread_failed(has_failed);
+    }
+
+    /// Returns the run of the job.
+    pub(crate) fn run(&self) -> CurrentJob {
+        CurrentJob::of(self.job())
     }
 
     /// Returns the job's code as something that needs a thread.

@@ -19,4 +19,5 @@ pub mod turn_endings;
 pub mod turn_logs;
 pub mod turn_maps;
 pub mod turn_operations;
+pub mod turn_progress;
 pub mod turn_steps;

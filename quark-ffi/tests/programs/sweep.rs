@@ -381,6 +381,8 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("quark_turn_t *", _) if function.name.contains("_all_steps") || function.name.ends_with("_step") => {
             "lend_job()"
         }
+        ("const quark_turn_t *", _) if function.name == "quark_turn_report" => "lend_job()",
+        ("quark_bytes_view_t", "json") => "QUARK_BYTES(\"1\")",
         (_, "steps") => "lend_steps()",
         ("uint32_t", "cost") | ("size_t", "width") => "2",
         ("quark_turn_t *", _) if ["quark_turn_hold", "quark_turn_race"].contains(&&*function.name) => {

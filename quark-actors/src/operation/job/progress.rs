@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use prost::Message;
 
-use super::reported::Reported;
 use super::gathering::Gathering;
+use super::reported::Reported;
 use crate::letter::StoredError;
 use crate::operation::history::History;
 use crate::operation::journal::Rest;

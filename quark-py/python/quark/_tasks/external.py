@@ -80,8 +80,8 @@ def external_task(function: Any = ..., /, *, name: Optional[str] = None) -> Any:
         picture = render.start(scene).result()
 
     It can be started, signalled, and used as a child, an undo or an ``on_failure``. All arguments are sent by position,
-    with their defaults, except for unused defaults of ``None`` at the end. Its retries and other options are those of its
-    worker. For mypy, let the function raise ``NotImplementedError``.
+    with their defaults, except for unused defaults of ``None`` at the end. Its retries and other options are those of
+    its worker. For mypy, let the function raise ``NotImplementedError``.
 
     Args:
         name: The name that the worker has given it; by default that of the function.
