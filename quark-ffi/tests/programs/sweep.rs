@@ -346,7 +346,7 @@ fn wants_new(function: &Function) -> bool {
         ]
         .iter()
         .any(|set| function.name.starts_with(set))
-        || ["quark_config_from_env", "quark_membership_start", "quark_transport_start"]
+        || ["quark_config_from_env", "quark_run_worker", "quark_membership_start", "quark_transport_start"]
             .contains(&function.name.as_str())
 }
 
