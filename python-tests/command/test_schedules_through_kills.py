@@ -3,14 +3,15 @@
 import collections
 import concurrent.futures
 import os
+import re
 import signal
 import sys
-from datetime import datetime, timedelta, timezone
+import time
 
 import pytest
 
 import quark
-from command_for_tests import CLUSTER, ENVIRONMENT, child
+from command_for_tests import CLUSTER, ENVIRONMENT, child, printed, run
 from quark.admin import Admin
 from workers import wait_until
 
@@ -41,12 +42,6 @@ def test_each_schedule_starts_one_job_through_a_kill(store, request, tmp_path, m
     (tmp_path / "greetings.py").write_text(PROGRAM)
     (ledger := tmp_path / "ledger").touch()
 
-    def make_due(user):
-        """Its own time comes half a year from now."""
-        month = (datetime.now(timezone.utc) + timedelta(days=180)).month
-        greet.using(id=user).prepare(user).schedule(cron=f"0 0 1 {month} *")
-        admin.run_now("greet", "run", id=str(user))
-
     def worker():
         command = [sys.executable, "-m", "quark"]
         return child("run", "greetings", command=command, env={**ENVIRONMENT, "QUARK_STORAGE": url})
@@ -55,10 +50,13 @@ def test_each_schedule_starts_one_job_through_a_kill(store, request, tmp_path, m
         """Code that the kill has cut off runs again, within the same job."""
         return {tuple(line.split()) for line in ledger.read_text().splitlines()}
 
-    greet.using(id=0).prepare(0).schedule(every=3_600)
-    admin = Admin()
     with concurrent.futures.ThreadPoolExecutor(16) as threads:
-        list(threads.map(make_due, range(COUNT)))
+        list(threads.map(lambda user: greet.using(id=user).prepare(user).schedule(every=86_400), range(COUNT)))
+    # An import that changes their times makes all due at once.
+    exported = printed("state", "export", "--storage", url)
+    due_now = re.sub(r'"due_ms":\d+', f'"due_ms":{time.time_ns() // 1_000_000}', exported)
+    assert run("state", "import", "--replace", "--storage", url, input=due_now).returncode == 0
+    admin = Admin()
     with worker() as first:
         wait_until(ledger.read_text, "a schedule has come due")
         first.end(signal.SIGKILL)

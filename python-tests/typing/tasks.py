@@ -61,6 +61,9 @@ def blocking() -> None:
     assert_type(buy.using(id=7).signal("approved"), bool)
     assert_type(nightly.start().result(), None)
     quark.Silo(membership="memory://shop", tasks=[count, charge, buy, nightly])
+    assert_type(quark.start_many(charge.prepare(order) for order in (1, 2))[0].result(), str)
+    count.using(id=7).prepare("tea").schedule(cron="0 8 * * *")
+    count.prepare(5)  # type: ignore
     count.start(5)  # type: ignore
     charge.start()  # type: ignore
     charge.using(if_exists="drop")  # type: ignore
