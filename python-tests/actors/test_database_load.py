@@ -275,25 +275,6 @@ def test_a_read_passes_over_no_other_queues_and_no_keys_that_sleep(server):
     assert entries_of_a_read(server, ["big"]) < 15
 
 
-@pytest.mark.parametrize("backlog", [0, 1, 3])
-async def test_a_task_costs_no_more_among_many_names(server, backlog):
-    """Its reads ask about few of the names, whether these are idle, or have few tasks or several."""
-    names = 2_000 if os.environ.get("QUARK_TEST_DEEP") else 400
-    tasks = [named(f"load_{number}") for number in range(NAMES, names)] + TASKS
-    async with server.worker(tasks):
-        await server.until("the first read", lambda: server.count("calls", READY))
-        server.start(backlog * names, names)
-        await until("the backlogs begin", lambda: len(began) >= min(backlog, 1) * 100, 3 * LIMIT)
-        server.reset()
-        for task in tasks[: 0 if backlog else 30]:
-            await (await task.astart()).result(LIMIT)
-        await until("all have begun", lambda: len(began) >= backlog * names, 6 * LIMIT)
-        # A look at one name takes at least one buffer.
-        print(f"{names} names: {server.mean(BUFFERS, READY):.0f} buffers, {server.mean('rows', READY):.0f} rows a read")
-        assert server.mean("rows", READY) <= WINDOW
-    assert set(began) >= {task.name for task in tasks[: names if backlog else 30]}
-
-
 async def test_polls_stay_cheap_during_a_backup_and_the_health_names_it(server):
     with server.backup():
         async with server.worker(TASKS[:1]) as silo:

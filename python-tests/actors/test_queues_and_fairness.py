@@ -8,6 +8,7 @@ import logging
 import pytest
 
 import quark
+from boxes import each_store  # noqa: F401
 from support import LIMIT, gauge, until
 
 pytestmark = pytest.mark.one_python
@@ -43,12 +44,10 @@ async def fair_stays(label: str) -> None:
 TASKS = [fair_work, fair_mail, fair_parent, fair_stays]
 
 
-@pytest.fixture(params=["memory", "sqlite", "redis", "postgres"])
-def options(request, quark_cluster, tmp_path, cluster_name):
+@pytest.fixture
+def options(each_store):
     ran.clear()
-    local = {"memory": quark_cluster.url, "sqlite": f"sqlite:{tmp_path}/quark.db"}
-    storage = local.get(request.param) or request.getfixturevalue(f"{request.param}_url")
-    return {"storage": storage, "cluster": cluster_name, "tasks": TASKS, "drain": 0}
+    return {**each_store, "tasks": TASKS, "drain": 0}
 
 
 @contextlib.contextmanager
@@ -78,15 +77,18 @@ async def test_a_worker_goes_round_the_keys_of_each_priority_across_its_queues(q
     assert " ".join(ran) == "B C B a b c - a b c - a a a a low"
 
 
-async def test_more_keys_than_a_worker_reads_ahead_each_get_one_job_in_a_round(cluster_name, options):
-    keys, url = [f"tenant {number}" for number in range(30)], f"memory://{cluster_name}"
+@pytest.mark.parametrize("server", [None, "redis_url", "postgres_url"])
+async def test_more_keys_than_a_worker_reads_ahead_each_get_one_job_in_a_round(request, cluster_name, server):
+    ran.clear()
+    keys, url = [f"tenant {number}" for number in range(12)], f"memory://{cluster_name}"
+    options = {"storage": request.getfixturevalue(server) if server else url, "cluster": cluster_name, "tasks": TASKS}
     async with quark.Silo("a", membership=url, queues=["none"], **options):
-        jobs = await asyncio.gather(*(fair_work.using(fairness_key=key).astart(key) for key in keys * 3))
+        await asyncio.gather(*(fair_work.using(fairness_key=key).astart(key) for key in keys * 3))
         async with quark.Silo("b", membership=url, max_tasks=2, **options):
-            await ended(*jobs)
+            await until("all have run", lambda: len(ran) == 3 * len(keys))
     assert collections.Counter(ran) == dict.fromkeys(keys, 3)
     # A key whose job begins during a read may get a second one.
-    assert set(ran[:50]) == set(keys)
+    assert set(ran[:20]) == set(keys)
 
 
 async def test_the_children_of_one_tenant_do_not_hold_up_another(quark_cluster, options):
@@ -162,5 +164,5 @@ async def test_a_queue_without_a_worker_is_counted_and_named(cluster_name, tmp_p
 @pytest.mark.parametrize("queues, problem", [("mail", "must be a list"), ([7], "queue=7"), ([""], 'queue=""')])
 async def test_bad_queues_are_refused(queues, problem):
     with pytest.raises((quark.InvalidArgumentError, TypeError), match=problem):
-        async with quark.Silo(membership="memory://bad-queues", storage="memory://", tasks=TASKS, queues=queues):
+        async with quark.Silo(membership="memory://bad", storage="memory://bad", tasks=TASKS, queues=queues):
             pass

@@ -190,7 +190,8 @@ async fn is_updated_by_its_owner(format: u8) {
     server.sql(GUEST).unwrap();
     let (guest, rows) =
         (store(&server.url().replace("postgres@", "shop:word@")), || server.sql("TABLE quark.format"));
-    assert!(refusal(&*guest).await.contains("only the owner of its tables"));
+    let error = refusal(&*guest).await;
+    assert!(error.contains("only the owner of its tables"), "format {format}: {error}");
     let before = rows().unwrap();
     server.sql(&postgres_schema()).unwrap();
     assert_eq!(rows().unwrap(), before);
@@ -238,7 +239,9 @@ async fn commands_write_to_format_10_and_its_update_keeps_its_silos_and_its_gran
     run("GRANT EXECUTE ON FUNCTION quark.start_task TO PUBLIC");
     store_of_records(&server).id().await.unwrap();
     assert_eq!(run("SELECT has_function_privilege('public', 'quark.start_task'::regproc, 'EXECUTE')"), "t");
-    run("REVOKE EXECUTE ON FUNCTION quark.start_task FROM PUBLIC");
+    run(
+        "REVOKE EXECUTE ON FUNCTION quark.start_task, quark.start_task_with, quark.start_tasks_12 FROM PUBLIC",
+    );
     assert_eq!((run(numbered), oldest_format(&server)), (before, OLDEST.to_string()));
     // The dump has no membership.
     visit(&server).await;
@@ -253,6 +256,8 @@ async fn a_routed_task_that_a_command_has_stored_in_format_11_gets_its_columns_w
     let new = definitions(&server);
     run("DROP SCHEMA quark CASCADE");
     run(&std::fs::read_to_string(testdata("0.4.0/tasks.postgres.sql")).unwrap());
+    // Their names have line feeds, so they would count as definitions.
+    run("DELETE FROM quark.entry");
     let mut options = StoreOptions::default();
     options.may_update = false;
     let command = open_with(&server.url().parse().unwrap(), "routes", options).unwrap();
