@@ -12,6 +12,7 @@ import quark.admin
 import quark.sql
 from command_for_tests import ENVIRONMENT, run
 from drivers import database, server  # noqa: F401
+from quark import step
 from support import LIMIT, eventually
 
 OPTIONS = {"priority": 7, "queue": "big", "fairness_key": "acme", "context": {"request": "r-ä"}}
@@ -31,12 +32,12 @@ def decoded(options):
 
 @quark.task(retry=quark.Retry(attempts=1))
 async def with_child(what: str, options: dict) -> None:
-    await quark.step("child", decoded(options), what)
+    await step("child", decoded(options), what)
 
 
 @quark.task(retry=quark.Retry(attempts=1))
 async def with_compensation(what: str, options: dict) -> None:
-    await quark.step("step", int).undo(decoded(options), what)
+    await step("step", int).undo(decoded(options), what)
     raise ValueError("so that it compensates")
 
 

@@ -206,7 +206,7 @@ async fn store_plain(client: &StoreClient, starts: &[&Start]) -> Result<()> {
             match start.has_chosen_id() {
                 true => rows.push(body.requested(id, Queue::OUTSIDE)),
                 false => {
-                    rows.extend(StoredJob::new(id.clone(), Queue::OUTSIDE, now, (**body).clone()).started())
+                    rows.extend(StoredJob::new(id.clone(), Queue::OUTSIDE, now, (**body).clone()).started());
                 }
             }
         }
