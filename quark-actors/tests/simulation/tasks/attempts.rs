@@ -1,4 +1,4 @@
-//! Tasks with an `attempt_timeout`, which are repeated or fail when they are interrupted.
+//! Tasks with an `attempt_timeout`, which are repeated or fail when they are interrupted, and which report their progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +15,8 @@ use crate::plan::{Situation, millis, one_in, up_to};
 
 /// Longer than any piece, and shorter than the wait of a task.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The progress of a task that has done its work.
+const LAST_STAGE: u8 = 4;
 
 /// Runs a piece, at once or as a step behind a wait. If it `hangs`, only a run that follows an interruption returns.
 async fn run(
@@ -26,15 +28,31 @@ async fn run(
     hangs: bool,
 ) -> Result<usize> {
     let hangs = hangs && !job.operation().is_some_and(|operation| operation.was_interrupted);
+    let report = |stage: u8| -> Result<()> {
+        let before = job.progress::<u8>()?;
+        job.report(&stage)?;
+        let after = job.progress::<u8>()?;
+        // A task without steps starts over, and may say so.
+        if after < before && waits {
+            let problem = format!("{piece} has gone from {before:?} to {after:?}");
+            book.run.fail("a replay does not turn progress back", problem);
+        }
+        Ok(())
+    };
     let work = || async {
+        report(3)?;
         book.work(piece, silo).await?;
         if hangs { std::future::pending().await } else { Ok(piece) }
     };
-    if !waits {
-        return work().await;
-    }
-    steps::sleep(&job, "wait", ATTEMPT_TIMEOUT + millis(500)).await?;
-    steps::step(&job, "work", work).await
+    let result = if waits {
+        report(1)?;
+        steps::sleep(&job, "wait", ATTEMPT_TIMEOUT + millis(500)).await?;
+        report(2)?;
+        steps::step(&job, "work", work).await?
+    } else {
+        work().await?
+    };
+    report(LAST_STAGE).map(|()| result)
 }
 
 pub(super) fn tasks(book: &Arc<Book>, silo: SiloId) -> [Task; 2] {
@@ -70,6 +88,13 @@ impl Starter<'_> {
             self.book.run.count(Situation::InterruptedTask);
             job.retry(false).await.map_err(|error| format!("retry: {error}"))?;
         }
-        Ok(())
+        let progress = job.info().await.map(|info| info.progress);
+        match progress {
+            Ok(progress) if progress != Some(LAST_STAGE.to_string()) => {
+                Err(format!("{name} {piece} has ended with the progress {progress:?}"))
+            }
+            // The store may be away.
+            _ => Ok(()),
+        }
     }
 }
