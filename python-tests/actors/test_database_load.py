@@ -228,18 +228,27 @@ def entries_of_a_read(server, queues=()):
         return server.value(passed) - before
 
 
-def add_routed(server, count, change):
-    """Starts tasks, and sets columns of all that are not routed."""
-    server.start(count)
-    routed = f"UPDATE quark.job SET {change} WHERE cluster = %s AND queue IS NULL AND fairness_key IS NULL"
-    server._connection.execute(routed, [server.cluster])
+def add_routed(server, count, queue="NULL", key="NULL", wakes="0"):
+    """Copies the row of one start, which is much faster than so many starts. The columns are SQL, in which `n` counts."""
+    first = server.value("SELECT quark.start_task('load_0', cluster => %s)", server.cluster).split(":")[1]
+    kept = (
+        "cluster, type, part, sender, sent, method, encoding, priority, is_task, arguments, body, is_first, is_delayed"
+    )
+    server._connection.execute(
+        f"""WITH first AS (DELETE FROM quark.job WHERE cluster = %s AND id = %s RETURNING *)
+        INSERT INTO quark.job (journal, number, job, id, queue, fairness_key, wakes, stage, {kept})
+        SELECT nextval('quark.numbers'), nextval('quark.numbers'), uuid_send(gen_random_uuid()), id || n,
+            {queue}, {key}, {wakes}, stage, {kept}
+        FROM first, generate_series(1, %s) n""",
+        [server.cluster, first, count],
+    )
     server._connection.execute("VACUUM ANALYZE quark.job")
 
 
 async def behind_one_tenant(server, backlog):
     """Returns how many tasks begin before another tenant's, and the entries and the rows of a read."""
     began.clear()
-    add_routed(server, backlog, "fairness_key = 'big'")
+    add_routed(server, backlog, key="'big'")
     entries = entries_of_a_read(server)
     async with server.worker(TASKS[:1], drain=0):
         await until("the backlog runs", lambda: len(began) > 50)
@@ -268,9 +277,9 @@ async def test_the_backlog_of_one_tenant_neither_holds_up_another_nor_costs_more
 
 
 def test_a_read_passes_over_no_other_queues_and_no_keys_that_sleep(server):
-    add_routed(server, 300, "queue = 'other'")
-    add_routed(server, 300, "queue = 'big', fairness_key = number, wakes = quark.now_1() + 3600000")
-    add_routed(server, 300, "fairness_key = number")
+    add_routed(server, 300, queue="'other'")
+    add_routed(server, 300, queue="'big'", key="n", wakes="quark.now_1() + 3600000")
+    add_routed(server, 300, key="n")
     server.start(300)
     assert entries_of_a_read(server, ["big"]) < 15
 

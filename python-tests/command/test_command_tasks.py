@@ -91,7 +91,7 @@ def test_commands_start_show_and_signal_tasks_and_name_those_without_a_worker():
     with worker("--queue", "default") as first:
         first.wait_for("^running welcome, pid; jobs are in")
         assert printed("call", "pid") == f"{first.process.pid}\n"
-        assert "--task" in wrong("call", "approve", "5", code=2)
+        assert "--task" in wrong("call", "unknown", "5", code=2)
         job = printed("call", "--task", "approve", "5", "extra=1", "--priority", "7", "--enqueue").strip()
         late = printed("call", "welcome", "Bob", "--delay", "3600", "--enqueue").strip()
         assert "priority  7" in printed("jobs", "show", job) and "due  " in printed("jobs", "show", late)
@@ -108,8 +108,9 @@ def test_commands_start_show_and_signal_tasks_and_name_those_without_a_worker():
 
 
 def test_a_worker_takes_a_queue_that_only_starts_name_and_an_export_keeps_that(folder):
-    job = python("print(pid.using(queue='big', fairness_key='ann').start().id)").stdout.strip()
-    (folder / "export").write_text(printed("state", "export"))
+    first = {"QUARK_STORAGE": f"sqlite:{folder}/first.db"}
+    job = python("print(pid.using(queue='big', fairness_key='ann').start().id)", **first).stdout.strip()
+    (folder / "export").write_text(run("state", "export", env=first).stdout)
     moved = {"QUARK_STORAGE": f"sqlite:{folder}/moved.db"}
     assert run("state", "import", "export", env=moved).returncode == 0
     with contextlib.closing(sqlite3.connect(folder / "moved.db")) as file:
