@@ -1,7 +1,7 @@
 """The native module. Its public classes and functions are exported by ``quark``."""
 
 import asyncio
-from typing import Any, Awaitable, Callable, Dict, Iterable, Iterator, List, Optional, Tuple, Union, final
+from typing import Any, Awaitable, Callable, Dict, Iterable, Iterator, List, Optional, Sequence, Tuple, Union, final
 
 from typing_extensions import disjoint_base
 

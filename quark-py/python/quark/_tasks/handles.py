@@ -75,7 +75,7 @@ class TaskHandle(JobHandle[_Result]):
 
     def _up_to_date(self, ask: Callable[[], Any]) -> Any:
         runner = eager.runner(self._location)
-        return eager.before(self._is_awaited, runner and runner.work_before_question(self.id), ask)
+        return eager.before(self._is_awaited, None if runner is None else runner.work_before_question(self.id), ask)
 
     def _known(self, answer: object) -> Any:
         return asked(self._is_awaited, None, lambda _: answer)
