@@ -133,7 +133,8 @@ stays, sent = add.enqueue(1), add.using(queue_name="mail").enqueue(2)
 print(ended(sent).return_value[0], add.get_result(sent.id).task.queue_name, add.get_result(stays.id).status)
 """
         command = [sys.executable, "manage.py", "quark"]
-        with command_for_tests.child("--queue", "mail", command=command, env=None, cwd=app.folder):
+        with command_for_tests.child("--queue", "mail", command=command, env=None, cwd=app.folder) as worker:
+            worker.wait_for("^running ")
             assert app.view(BEGINNING + code) == "2 mail READY"
 
     def test_a_worker_runs_the_tasks_of_any_module_of_an_app_and_cuts_off_no_job_for_that(app):
