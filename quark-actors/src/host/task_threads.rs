@@ -72,6 +72,12 @@ impl TaskThreads {
         code()
     }
 
+    /// Returns true if some threads run code, and all of that was given up.
+    pub(super) fn are_all_given_up(&self) -> bool {
+        let busy = self.busy();
+        !busy.occupants.is_empty() && busy.occupants.values().all(|one| one.code.is_given_up())
+    }
+
     /// Returns the name of the task for each thread whose code was given up.
     pub(super) fn given_up(&self) -> Vec<String> {
         let busy = self.busy();

@@ -4,18 +4,20 @@
 //! 2. **A worker that can no longer work stops with an error**, so that its supervisor starts another: when code that was given up
 //!    holds all slots, and when its silo has ended.
 //! 3. **A stop ends on time.** If code still runs after the drain and the longest grace, the process ends without it.
-//! 4. **Nothing else ends the process**, and a silo without a `WorkerLife` never does.
+//! 4. **A stop does not spend its drain on code that was given up.** Once no other task runs, it has only a few more seconds.
+//! 5. **Nothing else ends the process**, and a silo without a `WorkerLife` never does.
 
 use std::io::Write as _;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use quark_core::host::{self, StopSignals};
-use quark_core::{Caller, Error, ErrorKind, Result, SILO};
+use quark_core::{Caller, Error, ErrorKind, Result, SILO, Silo};
 use tokio::sync::Notify;
 
 use super::task_threads::TaskThreads;
 use super::worker_settings::WorkerSettings;
+use crate::schedule::worker::running_tasks;
 use crate::task_settings::TaskSettings;
 use crate::task_slots::TaskSlots;
 
@@ -25,6 +27,8 @@ const LOOK: Duration = Duration::from_millis(50);
 const ECHO: Duration = Duration::from_millis(500);
 /// The time beyond drain and grace in which a silo releases its jobs and leaves the cluster.
 const LEAVING: Duration = Duration::from_secs(5);
+/// The rest of a drain in which only code runs that was given up. It is for the last commits, and for actors.
+const SHORT_DRAIN: Duration = Duration::from_secs(3);
 /// The time that the program's code gets to return once the silo has stopped.
 const LAST_WAIT: Duration = Duration::from_secs(2);
 
@@ -64,6 +68,7 @@ impl WorkerTasks {
 pub struct WorkerLife {
     shared: Arc<Shared>,
     greeting: String,
+    drain: Duration,
     _signals: StopSignals,
 }
 
@@ -100,17 +105,31 @@ impl WorkerLife {
             format!("running {}; queues: {queues}; slots: {}", names.join(", "), settings.max_tasks);
         let longest_stop = settings.drain + grace.unwrap_or_default() + LEAVING;
         let shared = Arc::new(Shared { state: Mutex::default(), stop_is_due: Notify::new(), longest_stop });
-        let life = Self { shared: shared.clone(), greeting, _signals: StopSignals::catch()? };
+        let life =
+            Self { shared: shared.clone(), greeting, drain: settings.drain, _signals: StopSignals::catch()? };
         host::start_thread("quark-worker", move || shared.watch())?;
         Ok(life)
     }
 
-    /// Says that the silo has started. The future completes when it is to stop.
-    pub fn serve(&self, silo: &Caller, tasks: WorkerTasks) -> impl Future<Output = ()> + Send + use<> {
-        let shared = self.shared.clone();
-        shared.state().serving = Some((silo.clone(), tasks));
+    /// Takes the silo once it has started. The future stops it when that is due, and must run on its runtime.
+    pub fn serve(&self, silo: Arc<Silo>, tasks: WorkerTasks) -> impl Future<Output = ()> + Send + use<> {
+        let (shared, drain, threads) = (self.shared.clone(), self.drain, tasks.threads.clone());
+        shared.state().serving = Some((silo.caller().clone(), tasks));
         let _ = writeln!(std::io::stdout(), "{}", self.greeting);
-        async move { shared.stop_is_due.notified().await }
+        async move {
+            shared.stop_is_due.notified().await;
+            let shortened = async {
+                while !(threads.are_all_given_up() && running_tasks(silo.caller()).is_empty()) {
+                    tokio::time::sleep(LOOK).await;
+                }
+                silo.stop(drain.min(SHORT_DRAIN)).await;
+            };
+            tokio::select! {
+                biased;
+                () = silo.stop(drain) => {}
+                () = shortened => {}
+            }
+        }
     }
 
     /// Follows the stop of the silo. `free` may wait for the program's code; if that takes long, the process ends.

@@ -1,6 +1,7 @@
 //! Runs tasks in Rust as the whole life of a process.
 
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quark_core::{Error, ErrorKind, Result, Silo, SiloBuilder, SiloConfig, SiloId, host, variable_text};
@@ -123,8 +124,7 @@ impl Worker {
         runtime.block_on(async {
             let silo = Silo::from_config(self.config).storage(storage).queues(settings.queues);
             let silo = (self.extend)(add_tasks(silo, &self.options, &slots, tasks)).start().await?;
-            life.serve(silo.caller(), WorkerTasks::new(slots, threads)).await;
-            silo.stop(settings.drain).await;
+            life.serve(Arc::new(silo), WorkerTasks::new(slots, threads)).await;
             Ok::<_, Error>(())
         })?;
         life.end(|| drop(runtime))

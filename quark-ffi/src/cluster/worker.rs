@@ -46,13 +46,12 @@ fn live(config: &mut quark_config_t, drain_ms: u64) -> Result<()> {
         WorkerLife::begin(&settings, &Vec::from_iter(config.tasks.values().map(TaskFunction::settings)))?;
     let (silo, tasks, open) = start(config)?;
     open();
-    let (stop_is_due, (done, waiter)) =
-        (life.serve(silo.caller(), tasks.expect("a worker has tasks")), host::result_channel());
+    let serving = life.serve(silo.handle()?.core(), tasks.expect("a worker has tasks"));
+    let (done, stopped) = host::result_channel();
     host::handle()?.spawn(async move {
-        stop_is_due.await;
+        serving.await;
         done.send(Ok(()));
     });
-    silo.calls().host.wait(waiter)?;
-    silo.handle()?.stop(settings.drain)?;
+    silo.calls().host.wait(stopped)?;
     life.end(|| silo.free())
 }
