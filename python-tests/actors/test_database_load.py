@@ -231,14 +231,12 @@ def entries_of_a_read(server, queues=()):
 def add_routed(server, count, queue="NULL", key="NULL", wakes="0"):
     """Copies the row of one start, which is much faster than so many starts. The columns are SQL, in which `n` counts."""
     first = server.value("SELECT quark.start_task('load_0', cluster => %s)", server.cluster).split(":")[1]
-    kept = (
-        "cluster, type, part, sender, sent, method, encoding, priority, is_task, arguments, body, is_first, is_delayed"
-    )
+    kept = "cluster, type, part, sender, sent, method, encoding, priority, is_task, arguments, body, is_first"
     server._connection.execute(
         f"""WITH first AS (DELETE FROM quark.job WHERE cluster = %s AND id = %s RETURNING *)
-        INSERT INTO quark.job (journal, number, job, id, queue, fairness_key, wakes, stage, {kept})
+        INSERT INTO quark.job (journal, number, job, id, queue, fairness_key, wakes, stage, is_delayed, {kept})
         SELECT nextval('quark.numbers'), nextval('quark.numbers'), uuid_send(gen_random_uuid()), id || n,
-            {queue}, {key}, {wakes}, stage, {kept}
+            {queue}, {key}, {wakes}, stage, is_delayed, {kept}
         FROM first, generate_series(1, %s) n""",
         [server.cluster, first, count],
     )
