@@ -81,7 +81,7 @@ class _Attempt:
         signals.task_started.send(self._sender, task_result=self._result)
 
     def call(self) -> Any:
-        first = [TaskContext(task_result=self._result)] if self._given.takes_context else []
+        first: list[Any] = [TaskContext(task_result=self._result)] if self._given.takes_context else []
         return self._given.func(*first, *self._args, **self._kwargs)
 
     def succeed(self, value: object) -> None:
