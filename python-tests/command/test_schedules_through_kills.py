@@ -5,13 +5,14 @@ import concurrent.futures
 import os
 import re
 import signal
+import subprocess
 import sys
 import time
 
 import pytest
 
 import quark
-from command_for_tests import CLUSTER, ENVIRONMENT, child, printed, run
+from command_for_tests import CLUSTER, COMMAND, ENVIRONMENT, child
 from quark.admin import Admin
 from workers import wait_until
 
@@ -42,6 +43,11 @@ def test_each_schedule_starts_one_job_through_a_kill(store, request, tmp_path, m
     (tmp_path / "greetings.py").write_text(PROGRAM)
     (ledger := tmp_path / "ledger").touch()
 
+    def state(*words, lines=""):
+        """It may take longer than other commands of the tests."""
+        command = [*COMMAND, "state", *words, "--storage", url]
+        return subprocess.run(command, input=lines, env=ENVIRONMENT, capture_output=True, text=True, check=True).stdout
+
     def worker():
         command = [sys.executable, "-m", "quark"]
         return child("run", "greetings", command=command, env={**ENVIRONMENT, "QUARK_STORAGE": url})
@@ -53,9 +59,9 @@ def test_each_schedule_starts_one_job_through_a_kill(store, request, tmp_path, m
     with concurrent.futures.ThreadPoolExecutor(16) as threads:
         list(threads.map(lambda user: greet.using(id=user).prepare(user).schedule(every=86_400), range(COUNT)))
     # An import that changes their times makes all due at once.
-    exported = printed("state", "export", "--storage", url)
+    exported = state("export")
     due_now = re.sub(r'"due_ms":\d+', f'"due_ms":{time.time_ns() // 1_000_000}', exported)
-    assert run("state", "import", "--replace", "--storage", url, input=due_now).returncode == 0
+    state("import", "--replace", lines=due_now)
     admin = Admin()
     with worker() as first:
         wait_until(ledger.read_text, "a schedule has come due")
