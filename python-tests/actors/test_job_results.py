@@ -165,7 +165,7 @@ async def test_a_wait_for_a_job_that_leaves_no_result_ends_with_that_job(shop, i
         await waiting
 
 
-async def test_a_job_that_has_expired_is_named_at_once_to_its_handle_unless_its_key_keeps_it(quark_cluster):
+async def test_a_job_that_has_expired_is_named_at_once_to_its_handle_and_its_key(quark_cluster):
     kind: Any = type("Order", (Order,), {"keep_jobs": 60})
     async with quark_cluster.silo("a", actors=[kind]) as silo:
         keyed = silo.actor(kind, "a", idempotency_key="k", timeout=BEFORE_NEXT_QUESTION)
@@ -173,9 +173,9 @@ async def test_a_job_that_has_expired_is_named_at_once_to_its_handle_unless_its_
         await keyed.price(2)
         await quark_cluster.advance(120)
         await asyncio.sleep(1)  # A handle goes by the real time.
-        with pytest.raises(quark.InvalidArgumentError, match="no such job is known"):
-            await job.result(BEFORE_NEXT_QUESTION)
-        assert await keyed.price(2) == Receipt(2)
+        for late in (lambda: job.result(BEFORE_NEXT_QUESTION), lambda: keyed.price(2)):
+            with pytest.raises(quark.InvalidArgumentError, match="no such job is known"):
+                await late()
 
 
 async def test_forgetting_removes_outcomes_and_keys(quark_cluster, each_store):

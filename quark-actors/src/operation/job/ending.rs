@@ -250,10 +250,11 @@ impl JobEnd<'_> {
 
         let after = |time: Duration| Some(to_millis((now + time + Duration::from_secs(1)).min(*NEVER)));
         let is_own_key = body.terms.as_ref().is_some_and(|terms| terms.is_own_key);
-        // While its key holds, a start with that key gives out its handle.
-        let key = job.key().filter(|_| body.is_tracked).map(StartKey::kept);
+        // While its key holds, a start with that key gives out its handle. A task has no setting that could shorten that time.
+        let key = job.key().filter(|_| body.is_task()).map(StartKey::kept);
         let kept = options.keep_jobs.max(key.or(is_own_key.then_some(options.keep_keys)).unwrap_or_default());
-        (progress.wakes, progress.kept_until) = (after(kept), after(kept));
+        let known = if body.is_task() { kept } else { options.keep_jobs };
+        (progress.wakes, progress.kept_until) = (after(kept), after(known));
         if progress.is_problem && policy.retention == Retention::UntilDismissed {
             (progress.wakes, progress.kept_until, progress.keep_ms) =
                 (None, None, Some(kept.as_millis() as u64));
