@@ -19,8 +19,6 @@ use crate::run::Run;
 pub(crate) const TYPE: &str = "Invoice";
 const ID: &str = "only";
 const KEEP_JOBS: Duration = Duration::from_secs(90);
-/// The job has a key, and stays as long as that, so that a repeated start gets a handle that works.
-const KEEP_KEYS: Duration = Duration::from_secs(200);
 /// The time after that within which a record must be gone.
 const SWEEP: Duration = Duration::from_secs(90);
 const RECEIPT: u32 = 7;
@@ -43,7 +41,7 @@ pub(crate) struct Facts {
 
 struct Invoice;
 
-#[actor(state = Facts, keep_jobs = KEEP_JOBS, keep_keys = KEEP_KEYS)]
+#[actor(state = Facts, keep_jobs = KEEP_JOBS)]
 impl Invoice {
     #[job(strict)]
     async fn settle(&self, job: Beside<Facts>) -> Result<u32> {
@@ -84,7 +82,7 @@ pub(crate) fn join(options: &Options, builder: SiloBuilder) -> SiloBuilder {
 /// Follows one job from its start until its record is gone.
 pub(crate) async fn follow(run: Arc<Run>) {
     run.count(Feature::RetriedJob);
-    let problem = match timeout(crate::LIMIT + KEEP_KEYS + SWEEP, check(&run)).await {
+    let problem = match timeout(crate::LIMIT + KEEP_JOBS + SWEEP, check(&run)).await {
         Ok(Ok(())) => return,
         Ok(Err(problem)) => problem,
         Err(_) => "its caller still waits".to_owned(),
@@ -135,7 +133,7 @@ async fn check_facts(invoice: &ActorRef) -> Result<(), String> {
 
 /// The job has ended between `retried` and now.
 async fn check_expiry(job: &JobHandle, retried: Instant) -> Result<(), String> {
-    let latest = Instant::now() + KEEP_KEYS + SWEEP;
+    let latest = Instant::now() + KEEP_JOBS + SWEEP;
     while insist(|| job.status()).await.is_ok() {
         if Instant::now() > latest {
             return Err("it does not expire".to_owned());
@@ -143,7 +141,7 @@ async fn check_expiry(job: &JobHandle, retried: Instant) -> Result<(), String> {
         sleep(millis(5_000)).await;
     }
     let kept = retried.elapsed();
-    if kept < KEEP_KEYS { Err(format!("it has expired after {kept:?}")) } else { Ok(()) }
+    if kept < KEEP_JOBS { Err(format!("it has expired after {kept:?}")) } else { Ok(()) }
 }
 
 /// Repeats a request through the faults, until it is answered or found invalid.
