@@ -79,8 +79,8 @@ def current_job() -> CurrentJob:
     A task that is called directly, as in a unit test, gets a stand-in with one attempt.
     """
     if (job := _native_job()) is not None and (facts := job.facts()) is not None:
-        id, sent, *others = facts
-        current = CurrentJob(id, datetime.fromtimestamp(sent, timezone.utc), *others, context=dict(job.start_context))
+        id, sent, priority, attempt, is_last, was_interrupted = facts
+        current = CurrentJob(id, datetime.fromtimestamp(sent, timezone.utc), priority, attempt, is_last, was_interrupted, dict(job.start_context))
         vars(current)["_native"] = job
         return current
     if (call := direct_call.get()) is None:
