@@ -25,12 +25,12 @@ inline std::string class_of([[maybe_unused]] const std::exception &error) {
     int depth = 0;
     for (const char sign : std::string_view(demangled ? demangled.get() : "")) {
         depth += sign == '<';
-        if (depth == 0 && sign != '[') name += sign;
+        if (depth == 0) name += sign;
         depth -= sign == '>';
     }
-    // A function or an unnamed namespace around the class, and a tag of the ABI behind it.
-    if (const std::size_t outer = name.find_last_of(")}"); outer != name.npos) name.erase(0, std::min(name.find("::", outer), name.size()) + 2);
-    return name.substr(0, name.find("abi:cxx"));
+    // Removes a function, a lambda or an unnamed namespace around the class, and a tag of the ABI behind it.
+    if (const std::size_t outer = name.find_last_of("(){}"); outer != name.npos) name.erase(0, std::min(name.find("::", outer), name.size()) + 2);
+    return name.substr(0, name.find_first_of("[]"));
 #else
     return {};
 #endif
