@@ -110,9 +110,9 @@ def test_commands_start_show_and_signal_tasks_and_name_those_without_a_worker():
 def test_a_worker_takes_a_queue_that_only_starts_name_and_an_export_keeps_that(folder):
     first = {"QUARK_STORAGE": f"sqlite:{folder}/first.db"}
     job = python("print(pid.using(queue='big', fairness_key='ann').start().id)", **first).stdout.strip()
-    (folder / "export").write_text(run("state", "export", env=first).stdout)
+    exported = run("state", "export", env=first).stdout
     moved = {"QUARK_STORAGE": f"sqlite:{folder}/moved.db"}
-    assert run("state", "import", "export", env=moved).returncode == 0
+    assert run("state", "import", input=exported, env=moved).returncode == 0
     with contextlib.closing(sqlite3.connect(folder / "moved.db")) as file:
         assert file.execute("SELECT queue, fairness_key FROM job").fetchall() == [("big", "ann")]
     with worker("--queue", "big", "--pool", "process", "--max-tasks", "1", **moved) as big:
