@@ -80,7 +80,8 @@ def current_job() -> CurrentJob:
     """
     if (job := _native_job()) is not None and (facts := job.facts()) is not None:
         id, sent, priority, attempt, is_last, was_interrupted = facts
-        current = CurrentJob(id, datetime.fromtimestamp(sent, timezone.utc), priority, attempt, is_last, was_interrupted, dict(job.start_context))
+        sent = datetime.fromtimestamp(sent, timezone.utc)
+        current = CurrentJob(id, sent, priority, attempt, is_last, was_interrupted, dict(job.start_context))
         vars(current)["_native"] = job
         return current
     if (call := direct_call.get()) is None:
