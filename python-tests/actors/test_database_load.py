@@ -229,7 +229,7 @@ def entries_of_a_read(server, queues=()):
 
 
 def add_routed(server, count, queue="NULL", key="NULL", wakes="0"):
-    """Copies the row of one start, which is faster than many starts. The columns are SQL, in which `n` counts."""
+    """Copies the row of one start, which is faster than starting. The columns are SQL, in which `n` counts."""
     first = server.value("SELECT quark.start_task('load_0', cluster => %s)", server.cluster).split(":")[1]
     kept = "cluster, type, part, sender, sent, method, encoding, priority, is_task, arguments, body, is_first"
     server._connection.execute(
