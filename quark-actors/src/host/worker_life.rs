@@ -129,6 +129,9 @@ impl WorkerLife {
                 () = silo.stop(drain) => {}
                 () = shortened => {}
             }
+            // Not left to the caller, whose thread may hang in a task of an event loop.
+            let mut state = shared.state();
+            (state.deadline, state.serving) = (Some(Instant::now() + LAST_WAIT), None);
         }
     }
 
@@ -137,10 +140,6 @@ impl WorkerLife {
     /// # Errors
     /// The reason why the worker has stopped, unless that was a signal.
     pub fn end(self, free: impl FnOnce()) -> Result<()> {
-        {
-            let mut state = self.shared.state();
-            (state.deadline, state.serving) = (Some(Instant::now() + LAST_WAIT), None);
-        }
         free();
         self.shared.state().failure.clone().map_or(Ok(()), Err)
     }
