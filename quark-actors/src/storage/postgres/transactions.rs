@@ -26,8 +26,8 @@ const SIGNALS: &str =
         AND ($2::text IS NULL OR sender = convert_to($2, 'UTF8') AND note = convert_to($3, 'UTF8'))
     ORDER BY place LIMIT 32";
 const REMOVE_SIGNALS: &str = "quark.remove_signals_11($1, $2::text::int8[])";
-/// Programs without a silo also work with earlier formats. Each read gets the cluster.
-const CAN_START_TASKS: &str = "SELECT to_regproc('quark.start_tasks_12') IS NOT NULL AND $1::text <> ''";
+/// Programs without a silo also work with earlier formats, and a role need not have this privilege. Each read gets the cluster.
+const CAN_START_TASKS: &str = "SELECT has_function_privilege(to_regproc('quark.start_tasks_12')::oid, 'EXECUTE') IS TRUE AND $1::text <> ''";
 const START_TASKS: &str = "SELECT quark.start_tasks_12($1, $2, $3, $4, $5, $6)";
 /// The code with which the store refuses a commit that has joined a transaction.
 const REFUSED: &str = "QK002";

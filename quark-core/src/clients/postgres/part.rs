@@ -91,7 +91,8 @@ AND NOT EXISTS (SELECT FROM pg_proc WHERE proname = '{sign}{format}' AND proname
 
     /// Returns the names of the tables, sequences or functions that the schema creates if `format` is 0, or else the migrations from it.
     ///
-    /// Functions without a number are left out. They are for applications, and a silo needs no privilege to run them.
+    /// Functions without a number are left out, and so are those that the schema revokes. They are for applications, and a silo needs no
+    /// privilege to run them.
     pub(super) fn names_of(&self, kind: &str, format: i32) -> Vec<&'static str> {
         let later = self.migrations.iter().filter(|(to, _)| *to > format).map(|(_, statements)| *statements);
         let scripts = if format == 0 { vec![self.schema] } else { later.collect() };
@@ -99,8 +100,12 @@ AND NOT EXISTS (SELECT FROM pg_proc WHERE proname = '{sign}{format}' AND proname
             let created = line.trim_start().strip_prefix("CREATE ")?.trim_start_matches("OR REPLACE ");
             created.strip_prefix(kind)?.split([' ', ';', '(']).nth(1)
         };
-        let is_needed =
-            |name: &&str| kind != "FUNCTION" || name.ends_with(|last: char| last.is_ascii_digit());
+        let revoking = self.schema.lines().filter(|line| line.trim_start().starts_with("REVOKE EXECUTE"));
+        let revoked: Vec<&str> = revoking.flat_map(|line| line.split([' ', ','])).collect();
+        let is_needed = |name: &&str| {
+            kind != "FUNCTION"
+                || name.ends_with(|last: char| last.is_ascii_digit()) && !revoked.contains(name)
+        };
         scripts.into_iter().flat_map(str::lines).filter_map(name).filter(is_needed).collect()
     }
 }
