@@ -7,6 +7,9 @@
 //! The mark `<!-- continued -->` adds its block to the example before it. So a page can build up one program, which
 //! starts only once.
 //!
+//! With `serves=TASK`, the program is a worker, which never ends by itself. Python starts that task with the argument
+//! "Ann", and its result is the output. The worker must then end well on SIGTERM.
+//!
 //! The language `file` saves a Python program for the `console` blocks of its page. In those blocks, lines that
 //! begin with `$ ` are commands and the rest is expected output.
 
@@ -23,6 +26,8 @@ pub(crate) struct Example {
     /// The time limit, in seconds.
     pub(crate) timeout: u64,
     pub(crate) output: Option<String>,
+    /// The task to start, if the program is a worker.
+    pub(crate) serves: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -121,10 +126,12 @@ fn marked(words: &str, number: usize, count: usize) -> Result<Example> {
         code: String::new(),
         timeout: DEFAULT_TIMEOUT,
         output: None,
+        serves: None,
     };
     for word in words {
         match word.split_once('=') {
             Some(("name", name)) if is_name(name) => name.clone_into(&mut example.name),
+            Some(("serves", task)) if is_name(task) => example.serves = Some(task.to_owned()),
             Some(("timeout", seconds)) => {
                 example.timeout =
                     seconds.parse().map_err(|_| problem(number, &format!("{word} is not in seconds")))?;
@@ -223,6 +230,7 @@ hello
                 code: "print('hello')\n".to_owned(),
                 timeout: 5,
                 output: Some("hello\n".to_owned()),
+                serves: None,
             }
         );
     }

@@ -16,6 +16,11 @@ const LOCAL_REDIS: &str = "redis://localhost";
 /// The same for PostgreSQL.
 const LOCAL_POSTGRES: &str = "postgresql:///shop";
 
+/// Runs the worker `$1` for as long as the Python program `$2` takes, and fails if either does.
+const SERVING: &str = r#"rm -f "$1".db*; export QUARK_STORAGE="sqlite:$1.db"
+"$1" >&2 & python -c "$2"; started=$?
+kill $! && wait $! && exit $started"#;
+
 /// The crates that Rust examples may use.
 const CRATES: [&str; 4] = ["quark_actors", "quark_core", "serde", "tokio"];
 
@@ -98,6 +103,9 @@ impl<'a> Runner<'a> {
             )?,
             Language::Rust => self.rust(&example.name, &code)?,
         };
+        if let Some(task) = &example.serves {
+            program = self.serving(&program, task, example.timeout);
+        }
         let where_from = format!("{page}, line {} ({})", example.line, example.name);
         let printed = output_within(&mut program, Duration::from_secs(example.timeout), &where_from)?;
         match &example.output {
@@ -119,6 +127,18 @@ impl<'a> Runner<'a> {
     fn shell(&self, script: &Path) -> Command {
         let mut shell = process::command("sh");
         shell.arg("-eu").arg(script).env("PATH", &self.path);
+        shell
+    }
+
+    /// Creates a command that starts a task beside its worker, and prints the result.
+    fn serving(&self, worker: &Command, task: &str, timeout: u64) -> Command {
+        // The client gives up first, so that the worker is still stopped.
+        let client = format!(
+            "import quark\n@quark.external_task\ndef {task}(name: str) -> str: ...\nprint({task}.start('Ann').result({}))",
+            timeout.div_ceil(2)
+        );
+        let mut shell = process::command("sh");
+        shell.args(["-c", SERVING, "sh"]).arg(worker.get_program()).arg(client).env("PATH", &self.path);
         shell
     }
 
