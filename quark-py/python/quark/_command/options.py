@@ -111,7 +111,8 @@ class Options(argparse.Namespace):
             if not runs and local_cluster.all_runs():
                 raise self.refused(f"the `quark run` in this folder has its settings from its program; {advice}")
             if not runs:
-                problem = f"no worker runs in this folder; `quark run MODULE` starts one. For workers elsewhere, {advice}"
+                other = "`quark status` and `quark jobs` need none" if storage else f"For workers elsewhere, {advice}"
+                problem = f"no worker runs in this folder; `quark run MODULE` starts one. {other}"
                 raise NoCluster(problem, f"quark {self.command}")
             if storage is not None and runs[0].storage and not local_cluster.is_same(storage, runs[0].storage):
                 output.warn(f"the worker in this folder has the store {runs[0].storage}, and not the one that you name")
