@@ -26,6 +26,7 @@ use crate::base::strings::LazyCString;
 use crate::base::{boundary, pointer};
 use crate::callbacks::call_completion::CallCompletion;
 use crate::callbacks::callback_types::quark_reply_fn;
+use crate::callbacks::event_loop::CallbackLoop;
 
 /// The attempt of a step for which a turn runs.
 #[derive(Clone)]
@@ -297,7 +298,7 @@ impl OpenStep {
         });
         let is_open = kind != StepKind::Turn && receiver.is_empty();
         let open_attempt =
-            self.job.host().callbacks().event_loop().filter(|_| is_open).map(|it| it.open_attempt());
+            self.job.host().callbacks().event_loop().filter(|_| is_open).map(CallbackLoop::open_attempt);
         Box::pin(async move {
             let _open_attempt = open_attempt;
             // A function is waited for, because it may use what the job frees after the step.
