@@ -7,7 +7,7 @@ use quark_core::{Error, Result, TaskDefinition, Text, host};
 use crate::attempt_policy::AttemptPolicy;
 use crate::retry::Retry;
 use crate::settings::Settings;
-use crate::terms::TASK_METHOD;
+use crate::terms::{TASK_METHOD, check_queue};
 
 /// Describes a task in C, C++ or Rust. Not a stable interface.
 #[derive(Clone)]
@@ -55,9 +55,8 @@ impl TaskSettings {
 
     /// Sets the queue of the jobs whose start names none.
     pub fn set_queue(&mut self, queue: &str) -> Result<()> {
-        if Self::queues_in("queue", queue)? != [queue] {
-            return Err(Error::invalid("queue", queue, "must have no comma, and no space at its ends"));
-        }
+        Self::check_name("queue", queue)?;
+        check_queue(queue)?;
         queue.clone_into(&mut self.queue);
         Ok(())
     }

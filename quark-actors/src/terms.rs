@@ -243,7 +243,7 @@ impl Terms {
         if let Some(name) = self.unknown_option() {
             return Err(Error::invalid("option", name, "is of a later release than that of this worker"));
         }
-        self.queue.iter().try_for_each(|queue| host::check_name("queue", queue, MAX_INDEXED))?;
+        self.queue.as_deref().map_or(Ok(()), check_queue)?;
         self.fairness_key.iter().try_for_each(|key| host::check_name("fairness_key", key, MAX_INDEXED))?;
         self.check_context()
     }
@@ -269,6 +269,15 @@ impl Terms {
     pub(crate) fn refusal_of_if_exists(&self, problem: &str) -> Error {
         Error::invalid("if_exists", self.if_exists().name(), problem)
     }
+}
+
+/// Refuses a name that a worker could not give in its list of queues.
+pub(crate) fn check_queue(queue: &str) -> Result<()> {
+    host::check_name("queue", queue, MAX_INDEXED)?;
+    if queue.contains(',') || queue.trim() != queue {
+        return Err(Error::invalid("queue", queue, "must have no comma, and no space at its ends"));
+    }
+    Ok(())
 }
 
 /// Returns the id for a task that has none. Starts with the same key get the same one, because a key belongs to its actor.

@@ -259,6 +259,8 @@ mod tests {
             ("priority", text("high"), "priority=\"high\": must be a whole number, not a string"),
             ("priority", OptionValue::Integer(101), "priority=101: must be -100 to 100"),
             ("queue", text(""), "queue=\"\": must not be empty"),
+            ("queue", text("a,b"), "queue=\"a,b\": must have no comma, and no space at its ends"),
+            ("queue", text("gpu "), "queue=\"gpu \": must have no comma, and no space at its ends"),
             ("fairness_key", text("a\n"), "fairness_key=\"a\\n\": must not contain control characters"),
             ("expires", OptionValue::After(Duration::ZERO), "expires=0: must be above 0"),
             ("context", strings("a", &"x".repeat(4_096)), "context: has 4097 bytes, the limit is 4096"),

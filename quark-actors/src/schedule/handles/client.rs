@@ -137,10 +137,15 @@ impl JobClient {
             let asked = unless_cancelled(self.ask(job.actor(), &question, Some(3 * HOLD)));
             let late = || {
                 let seconds = timeout.unwrap_or_default().as_secs_f64();
-                Error::new(
-                    ErrorKind::Timeout,
-                    format!("the job {job} has not ended within {seconds} s; it goes on{problem}"),
-                )
+                let message = match self {
+                    Self::Silos(caller) if !has_asked && caller.view().silos().next().is_none() => {
+                        format!(
+                            "no silo has come within {seconds} s that could say whether the job {job} has ended"
+                        )
+                    }
+                    _ => format!("the job {job} has not ended within {seconds} s; it goes on{problem}"),
+                };
+                Error::new(ErrorKind::Timeout, message)
             };
             let answer = match end {
                 // A store in memory answers without a wait, which no timeout would interrupt.

@@ -102,7 +102,7 @@ async fn hand(
                     }
                 }
             }
-            let message = "no silo can store the message: none has actors, a store that keeps messages, and a version that knows them";
+            let message = "no silo can store the message: none runs that has actors or tasks, a store that keeps messages, and a version that knows them";
             Err(Error::new(ErrorKind::NoSilo, message))
         }
     };

@@ -80,7 +80,8 @@ class Pending:
 
     def needs_store(self) -> bool:
         """Returns whether `store` has anything to do."""
-        return any(not request.is_rolled_back for request, *_ in (*self._messages, *self._signals))
+        requests = [request for request, _, _ in self._messages] + [request for request, _ in self._signals]
+        return any(not request.is_rolled_back for request in requests)
 
     def store(self) -> None:
         """Follows the commit, and blocks. Raises an error if a store is away, and only logs a refused request."""
