@@ -4,7 +4,6 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_core::host::RetryAdvice;
 use quark_core::{Error, MAX_TIMEOUT, Result, Text};
 
 use crate::collection_rows::{Edits, Index};
@@ -242,9 +241,7 @@ impl TurnChanges {
     ///
     /// [`Job::check_reminders`]: crate::host::Job::check_reminders
     pub fn remind(&mut self, method: impl Into<Text>, schedule: impl Into<Schedule>) -> Result<()> {
-        // No further attempt of a message would get other times.
-        let set = ReminderOp::set(method.into(), schedule.into());
-        self.reminders.push(set.map_err(|error| error.with_retry_advice(RetryAdvice::Never))?);
+        self.reminders.push(ReminderOp::set(method.into(), schedule.into())?);
         Ok(())
     }
 
