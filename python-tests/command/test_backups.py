@@ -33,7 +33,7 @@ async def log_in(storage: str) -> AsyncIterator[Any]:
 def follow(row: str, folder: Path, url: str = "") -> None:
     """Runs the first command in the row of a table that begins with these cells."""
     page = (ROOT / "docs/operating/backups.md").read_text(encoding="utf-8")
-    (command,) = re.findall(rf"^\| {re.escape(row)} \| `([^`]+)`", page.split("## Backups")[1], re.MULTILINE)
+    (command,) = re.findall(rf"^\| {re.escape(row)} \| `([^`]+)`", page, re.MULTILINE)
     (folder / "backup").mkdir(exist_ok=True)
     script = 'quark() { "$PYTHON" -m quark "$@"; }; ' + command.replace("URL", f"'{url}'")
     environment = {**ENVIRONMENT, "PYTHON": sys.executable, "QUARK_STORAGE": url}

@@ -61,7 +61,7 @@ def python(code, **variables):
 
 
 def test_the_first_program_goes_through_a_kill():
-    assert "set QUARK_STORAGE" in python("welcome.start('Ann')").stderr
+    assert "in QUARK_STORAGE" in python("welcome.start('Ann')").stderr
     with worker() as first, contextlib.closing(Child("hello.py", command=[sys.executable])) as program:
         first.wait_for("^hello Ann")
         [job] = [json.loads(line) for line in printed("jobs", "list", "--json").splitlines()]

@@ -22,9 +22,16 @@ def second_attempt_plus(number: int) -> int:
     return number + int(quark.current_job().context["more"])
 
 
-def worker(stage, *more):
+class Probe(quark.Actor[None]):
+    """Declares the job of the probe, so that a step takes it as a child."""
+
+    @quark.job
+    async def work(self, script: str) -> float: ...
+
+
+def worker(stage, *more, actors=()):
     tasks = [answer_plus, second_attempt_plus, *more]
-    return quark.Silo(membership=stage.url, storage=stage.url, cluster=stage.cluster, tasks=tasks)
+    return quark.Silo(membership=stage.url, storage=stage.url, cluster=stage.cluster, tasks=tasks, actors=actors)
 
 
 @scenario()
@@ -72,8 +79,12 @@ async def a_task_is_started_with_terms_signalled_and_awaited_by_its_name(stage):
 async def a_job_reads_the_context_that_it_has_inherited(stage):
     @quark.task(retry=quark.Retry(attempts=1))
     async def ask_probe(script: str) -> None:
-        await quark.step("child", silo.actor("Probe", "ann").work, script)
+        await quark.step("child", silo.actor(Probe, "ann").work, script)
 
-    async with worker(stage, ask_probe) as silo:
-        await ask_probe.using(context={"request": "17"}).astart(f"@context=request=- {stage.outcomes}")
+    class Starter(quark.Actor[None]):
+        async def start(self, script: str) -> None:
+            await self.enqueue(ask_probe.using(context={"request": "17"}), script)
+
+    async with worker(stage, ask_probe, actors=[Starter]) as silo:
+        await silo.actor(Starter, "a").start(f"@context=request=- {stage.outcomes}")
         await stage.outcomes.are("17")
