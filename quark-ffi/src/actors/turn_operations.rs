@@ -5,6 +5,7 @@ use std::ptr;
 
 use quark_actors::host::Command;
 use quark_actors::messages::Operation;
+use quark_core::host;
 
 use crate::actors::turn::{quark_turn_t, read};
 use crate::actors::turn_changes::ask;
@@ -57,6 +58,7 @@ pub unsafe extern "C" fn quark_turn_start_context(
         let (turn, name, text) = unsafe {
             (pointer::borrow(turn, "turn")?, pointer::text(name, "name")?, Out::new(text, "text")?)
         };
+        host::check_fork()?;
         let found = turn.operation().and_then(|operation| operation.context.get(name));
         let none = quark_bytes_view_t { data: ptr::null(), len: 0 };
         text.set(found.map_or(none, |found| quark_bytes_view_t::of(found.as_bytes())));

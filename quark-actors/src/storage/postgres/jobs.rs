@@ -8,8 +8,9 @@ use bytes::Bytes;
 use quark_core::postgres::{Access, FromSql, PostgresError, Row};
 use quark_core::{BoxFuture, Result, Text};
 
+use super::formats::in_any_format;
 use super::lookups::{EntryLookup, JobLookup, StageLookup};
-use super::rows::{in_any_format, select};
+use super::rows::select;
 use super::{Inner, PostgresStore, rows, signed};
 use crate::storage::jobs::{
     Conversion, EntryKey, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart,

@@ -2,6 +2,7 @@
 
 mod batch;
 mod commits;
+mod formats;
 mod job_batch;
 mod jobs;
 mod links;

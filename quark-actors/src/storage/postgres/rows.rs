@@ -12,19 +12,10 @@ use crate::storage::items::{Generation, ItemPage};
 use crate::storage::queues::{DueMessages, MessageId, Progress, Queue, QueueSummary, StoredMessage};
 use crate::storage::{ActorKey, Record, Reminder, Tag, from_millis, to_millis};
 
-/// Makes a statement of a query in which `queue` and `fairness_key` are null if the jobs lack these columns. Commands also read the
-/// formats before 12.
-macro_rules! in_any_format {
-    ($($query:expr),+) => {
-        concat!("SELECT found.* FROM (SELECT NULL::text AS queue, NULL::text AS fairness_key) earlier, LATERAL (", $($query,)+ ") found")
-    };
-}
-pub(super) use in_any_format;
-
 /// Completes a statement that reads jobs without their values.
 macro_rules! select {
     ($rest:literal $(, $values:literal)?) => {
-        $crate::storage::postgres::rows::in_any_format!(
+        $crate::storage::postgres::formats::in_any_format!(
             "SELECT job, type, id, sender, sent, method, encoding, parent, priority, is_task, queue, fairness_key, version, status, holder,
             was_claimed, is_delayed, has_undos, is_problem, news_read, wakes, retry_at, watched, began, ended, attempts, retries, waits_for,
             error, replaced_by, note, number, is_first, news, verdict",
