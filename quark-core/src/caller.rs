@@ -227,10 +227,10 @@ impl Caller {
         Ok(self.view().successors(actor_type, actor_id, most))
     }
 
-    /// Returns a receiver that is notified of each new view. [`View::events_since`] compares two views.
+    /// Returns a receiver that is notified of each new view, once calls go by it. [`View::events_since`] compares two views.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Arc<View>> {
-        self.0.membership().watch()
+        self.0.watch()
     }
 
     /// Returns the health. Never blocks.

@@ -293,14 +293,27 @@ async fn a_request_is_forwarded_once_and_then_refused_with_the_view_of_the_refus
 }
 
 async fn until_views(silo: &Silo, mut holds: impl FnMut(&Arc<View>) -> bool) {
-    let holds = async {
-        silo.watch().wait_for(&mut holds).await.unwrap();
-        // The router's view, which `silo.view()` returns, changes shortly after the view of the membership.
-        while !holds(&silo.view()) {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(LIMIT, holds).await.in_time("the condition holds");
+    tokio::time::timeout(LIMIT, silo.watch().wait_for(&mut holds))
+        .await
+        .in_time("the condition holds")
+        .unwrap();
+}
+
+#[tokio::test]
+async fn calls_go_by_a_view_as_soon_as_a_watcher_has_it() {
+    let start = |id: String| Silo::builder(id).membership("memory://watched-views".parse().unwrap()).start();
+    let (first, mut others) = (start("first".into()).await.unwrap(), Vec::new());
+    // Watchers are woken in an order that differs from one view to the next.
+    for count in 2..40 {
+        let (caller, mut views) = (Caller::clone(&first), first.watch());
+        let seen = tokio::spawn(async move {
+            views.wait_for(|view| view.silos().len() == count).await.unwrap();
+            caller.silos().len()
+        });
+        tokio::task::yield_now().await;
+        others.push(start(count.to_string()).await.unwrap());
+        assert_eq!(seen.await.unwrap(), count);
+    }
 }
 
 #[tokio::test]

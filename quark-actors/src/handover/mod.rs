@@ -159,7 +159,7 @@ impl Handover {
         if let Some(caller) = self.caller.get() {
             // A silo that joined a moment ago may be missing from the view, and may be the only peer.
             let _ = tokio::time::timeout_at(deadline, host::refresh_view(caller)).await;
-            self.reconcile(&caller.watch().borrow().clone());
+            self.reconcile(&caller.view());
         }
     }
 

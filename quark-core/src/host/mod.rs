@@ -74,7 +74,9 @@ pub async fn refresh_view(caller: &crate::Caller) {
 /// Same as [`refresh_view`]. Returns false on a failure.
 pub async fn try_refresh_view(caller: &crate::Caller) -> bool {
     // Failures are reported through the health.
-    caller.0.membership().refresh().await.is_ok()
+    let is_refreshed = caller.0.membership().refresh().await.is_ok();
+    caller.0.catch_up().await;
+    is_refreshed
 }
 
 /// Sets or clears an actor type's problem. The problem is reported in the silo's health.

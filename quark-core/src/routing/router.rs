@@ -52,8 +52,8 @@ pub(crate) struct Router {
     engine: Arc<Engine>,
     membership: Arc<Membership>,
     routes: ArcSwap<Routes>,
-    /// The version of the view currently used for routing.
-    followed: watch::Sender<u64>,
+    /// The view that routing uses. It follows that of the membership.
+    followed: watch::Sender<Arc<View>>,
     placements: Placements,
     inbox: Inbox,
     leaving: AtomicBool,
@@ -99,7 +99,8 @@ impl Router {
         declared_types: Option<Vec<String>>,
         actors: Vec<String>,
     ) -> Arc<Self> {
-        let routes = ArcSwap::from_pointee(Routes::new(membership.view(), engine.local()));
+        let view = membership.view();
+        let routes = ArcSwap::from_pointee(Routes::new(view.clone(), engine.local()));
         Arc::new_cyclic(|this: &Weak<Self>| Self {
             this: this.clone(),
             host_data: std::sync::Mutex::default(),
@@ -108,7 +109,7 @@ impl Router {
             engine,
             membership,
             routes,
-            followed: watch::Sender::default(),
+            followed: watch::Sender::new(view),
             placements,
             inbox,
             leaving: AtomicBool::new(false),
@@ -706,7 +707,12 @@ impl Router {
             }
         }
         self.update_ownership();
-        self.followed.send_replace(view.version());
+        self.followed.send_replace(view);
+    }
+
+    /// Returns a receiver that is notified of each view once requests are routed by it.
+    pub(crate) fn watch(&self) -> watch::Receiver<Arc<View>> {
+        self.followed.subscribe()
     }
 
     /// Applies new views until the membership ends.
@@ -742,12 +748,16 @@ impl Router {
     ) -> Result<()> {
         self.engine.check_running()?;
         let changed = change(&self.membership).await;
-        // The router applies the new view promptly, unless the silo stops in the meantime.
-        let version = self.membership.view().version();
-        let mut followed = self.followed.subscribe();
-        let caught_up = followed.wait_for(|followed| *followed >= version);
-        let _ = tokio::time::timeout(VIEW_UPDATE_LIMIT, caught_up).await;
+        self.catch_up().await;
         changed
+    }
+
+    /// Waits until routing uses the membership's current view. That is prompt, unless the silo stops in the meantime.
+    pub(crate) async fn catch_up(&self) {
+        let version = self.membership.view().version();
+        let mut followed = self.watch();
+        let caught_up = followed.wait_for(|followed| followed.version() >= version);
+        let _ = tokio::time::timeout(VIEW_UPDATE_LIMIT, caught_up).await;
     }
 
     /// Returns true if this silo serves the actors it owns.

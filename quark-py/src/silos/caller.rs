@@ -308,8 +308,7 @@ impl Caller {
         }
     }
 
-    /// Returns the latest view, as a base for [`next_view`](Self::next_view). Calls may still use the previous
-    /// one.
+    /// Returns the latest view, as a base for [`next_view`](Self::next_view).
     fn latest_view<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let view = self.started(py)?.watch().borrow().clone();
         version_and_silos(py, &view)

@@ -210,8 +210,8 @@ class _AsyncMethods(Base):
         """Yields changes to the view until this object is stopped.
 
         Begins with the changes after this call. ``since`` is an earlier list of silos: the changes
-        between it and the current view come first, so ``since=()`` begins with all current silos. Directly after an
-        event, :meth:`silos` may still return the previous view.
+        between it and the current view come first, so ``since=()`` begins with all current silos. Calls that
+        follow an event already go by its view.
         """
         return _events(self._native, self._native.latest_view(), since)
 
