@@ -1,4 +1,7 @@
-"""Measures tasks that do nothing, with each of `task_queues.py`. The worker is one further process."""
+"""Measures tasks that do nothing, with Quark and `other_queues.py`. One further process is the worker.
+
+The size of the load is the number of its slots.
+"""
 
 from __future__ import annotations
 
@@ -10,12 +13,13 @@ import os
 import random
 import sys
 import threading
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from statistics import median
 from subprocess import PIPE
-from time import monotonic
+from time import monotonic, process_time
 
 import meter
+import other_queues
 import task_queues
 import workers
 from meter import Figures, Load, check
@@ -24,29 +28,45 @@ from task_queues import OnPostgres, Queue
 #: The shortest and the longest pause between the starts for an idle worker, in seconds. After shorter ones, Quark's
 #: worker would still poll faster than when it is idle.
 PAUSES = (0.25, 0.35)
+#: The number of starts in bulk, and of those in one transaction.
+IN_BULK, IN_TRANSACTION = 15_000, 2_000
+#: With no more slots, a backlog is shorter, because it drains more slowly.
+FEW_SLOTS = 32
+
+PEERS = {
+    "quark-def": task_queues.QuarkOnThreads,
+    "quark-tenants": task_queues.QuarkWithTenants,
+    "pgqueuer": other_queues.Pgqueuer,
+    "pgqueuer-defaults": other_queues.PgqueuerWithDefaults,
+    "awa": other_queues.Awa,
+    "oban": other_queues.Oban,
+    "procrastinate": other_queues.Procrastinate,
+    "celery": other_queues.Celery,
+}
 
 
-def queue_of(peer: str | None, url: str, run: Callable[[int], None]) -> Queue:
-    return (task_queues.PEERS[peer] if peer else task_queues.Quark)(url, run)
+def queue_of(peer: str | None, url: str, load: Load, run: Callable[[int], None]) -> Queue:
+    return (PEERS[peer] if peer else task_queues.Quark)(url, load.size, run)
 
 
-async def work(peer: str | None, url: str, count: int) -> None:
+async def work(peer: str | None, url: str, load: Load, count: int) -> None:
     """Is the worker. It prints a line at its first and its last run, and all runs when its standard input is closed."""
     runs: list[tuple[int, float]] = []
-    ordinals = itertools.count(1)
+    ordinals, used = itertools.count(1), []
 
     def run(number: int) -> None:
         runs.append((number, monotonic()))
         if next(ordinals) in (1, count):
+            used.append(process_time())
             print(flush=True)
 
     def end_with_input() -> None:
         sys.stdin.read()
-        print(json.dumps(runs), flush=True)
+        print(json.dumps([runs, used[-1] - used[0]]), flush=True)
         os._exit(0)
 
     threading.Thread(target=end_with_input, daemon=True).start()
-    await queue_of(peer, url, run).work()
+    await queue_of(peer, url, load, run).work()
 
 
 class Worker:
@@ -55,6 +75,8 @@ class Worker:
     #: After `running`: when each task has begun, by its number, and when all ends were stored.
     began: dict[int, float]
     ended: float
+    #: Its processor time between the first and the last task.
+    used: float
 
     @contextlib.asynccontextmanager
     async def running(self, queue: Queue, count: int) -> AsyncIterator[None]:
@@ -73,7 +95,7 @@ class Worker:
         finally:
             process.stdin.close()
             output, _ = await process.communicate()
-        runs, done = json.loads(output), await queue.done()
+        (runs, self.used), done = json.loads(output), await queue.done()
         check(sorted(number for number, _ in runs) == list(range(count)), "not each task has run once")
         check(done == count, f"{done} of {count} tasks are stored as done; was the store empty?")
         self.began = dict(runs)
@@ -85,14 +107,26 @@ async def starts(queue: Queue, load: Load) -> Figures:
     return await meter.measure(load, lambda: queue.start(next(numbers)))
 
 
+async def _rate_of(start: Callable[[range], Awaitable[None]], count: int) -> Figures:
+    await start(range(-100, 0))
+    began = monotonic()
+    await start(range(count))
+    return {"rate": count / (monotonic() - began)}
+
+
 async def backlog(queue: Queue, load: Load) -> Figures:
-    """The rate from the beginning of the first task until the end of the last one is stored."""
-    count, worker = max(2, round(queue.pace * load.seconds)), Worker()
-    await queue.fill(count)
+    """The rate from the beginning of the first task until the end of the last one is stored, and the cost of a task."""
+    count = max(2, round(queue.pace * load.seconds / (1 if load.size > FEW_SLOTS else 3)))
+    worker, written = Worker(), await queue.written()
+    await queue.start_in_bulk(range(count))
     await queue.settle()
     async with worker.running(queue, count):
         pass
-    return {"rate": count / (worker.ended - min(worker.began.values()))}
+    return {
+        "rate": count / (worker.ended - min(worker.began.values())),
+        "worker_us": worker.used / count * 1e6,
+        "wal_bytes": (await queue.written() - written) / count,
+    }
 
 
 async def wait(queue: Queue, load: Load) -> Figures:
@@ -118,10 +152,17 @@ async def idle(queue: Queue, load: Load) -> Figures:
     return figures
 
 
-WORKS = {"task-idle": idle, "task-start": starts, "task-backlog": backlog, "task-wait": wait}
+WORKS: dict[str, Callable[[Queue, Load], Awaitable[Figures]]] = {
+    "task-start": starts,
+    "task-start-many": lambda queue, load: _rate_of(queue.start_in_bulk, IN_BULK),
+    "task-start-transaction": lambda queue, load: _rate_of(queue.start_in_transaction, IN_TRANSACTION),
+    "task-backlog": backlog,
+    "task-wait": wait,
+    "task-idle": idle,
+}
 
 
 async def measure(peer: str | None, url: str, load: Load) -> Figures:
-    queue = queue_of(peer, url, lambda _: check(False, "a task has run in its caller"))
+    queue = queue_of(peer, url, load, lambda _: check(False, "a task has run in its caller"))
     async with queue.opened():
         return await WORKS[load.work](queue, load)

@@ -72,8 +72,8 @@ cargo xtask COMMAND
                                  and cases; --list prints the cases; --publish writes docs/reference/speed.md and its chart;
                                  --last takes the results of the last whole run; --python has Quark installed already
   bench --jobs [the same options]
-                                 tasks, beside pgqueuer, Procrastinate and Celery; a job of five steps, beside plain
-                                 INSERTs, DBOS and, if it is on the PATH, `temporal`
+                                 tasks with equal slots, beside pgqueuer, Awa, Oban, Procrastinate and Celery; a job of
+                                 five steps, beside plain INSERTs, DBOS and, if it is on the PATH, `temporal`
   bench --released [--quick] [--only …]
                                  programs without new features, in turns with the released version
   bench --copies                 the remaining copies of a large payload between two Python programs

@@ -26,7 +26,7 @@ pub(super) struct Case {
     pub(super) work: &'static str,
     pub(super) store: Store,
     pub(super) callers: u32,
-    /// The number of actors, followers, rows, messages, steps, children or names of tasks.
+    /// The number of actors, followers, rows, messages, steps, children, slots or names of tasks.
     pub(super) size: u32,
     /// Whether the silo has a process of its own, apart from the callers.
     pub(super) is_apart: bool,

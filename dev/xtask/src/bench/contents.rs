@@ -2,6 +2,7 @@
 
 use super::case::Program::{self, Cpp, Peer, Python, Rust};
 use super::case::{Case, Store};
+use super::queues;
 use super::table::Bound::{AtLeast, AtMost};
 use super::table::{Cell, Figure, Table, thousands};
 
@@ -16,7 +17,6 @@ const STORES: [Store; 3] = [Store::Sqlite, Store::Redis, Store::Postgres];
 const SQL: Program = Peer("sql");
 const DBOS: [(&str, Program); 2] = [("DBOS, `def`", Peer("dbos")), ("DBOS, `async def`", Peer("dbos-async"))];
 const QUEUE: Program = Peer("pgqueuer");
-const TASKS: [(&str, Program); 2] = [("Quark, `async def`", Python), ("Quark, `def`", Peer("quark-def"))];
 
 /// The ways to make a transfer. Only with two of them can a caller go on before the credit is stored.
 pub(super) const BANKS: [(&str, Program, bool); 7] = [
@@ -38,7 +38,7 @@ pub(super) fn growth(many: u32) -> Vec<Table> {
 }
 
 pub(super) fn jobs() -> Vec<Table> {
-    vec![tasks(), workers(), five_steps(), goals_of_jobs()]
+    vec![queues::backlogs(), queues::starts(), queues::defaults(), five_steps(), goals_of_jobs()]
 }
 
 /// Transfers on PostgreSQL. Quark, like its peers, runs in the process of the callers.
@@ -60,12 +60,6 @@ fn after_restart(accounts: u32) -> [Figure; 2] {
 
 fn job(program: Program) -> Case {
     Case::new(program, "job", Store::Postgres).in_one_process()
-}
-
-/// The rates of starts and of a backlog, and the time from a start to its run.
-fn task(program: Program, store: Store) -> [Figure; 3] {
-    let case = |work| Case::new(program, work, store).in_one_process();
-    [rate(case("task-start")), rate(case("task-backlog")), time_alone(case("task-wait"))]
 }
 
 /// The labels of large jobs, with their times and those to compare them with.
@@ -102,51 +96,6 @@ fn time_alone(case: Case) -> Figure {
     Figure::of(case.callers(1), "ms")
 }
 
-fn tasks() -> Table {
-    let mut table = Table::new(
-        "tasks",
-        ["starts a second, 64 callers", "a backlog: tasks a second", "from a start to its run"],
-    );
-    for (name, program) in
-        TASKS.into_iter().chain([("pgqueuer", QUEUE), ("Procrastinate", Peer("procrastinate"))])
-    {
-        table.row(name, task(program, Store::Postgres).map(Cell::Value));
-    }
-    table.row("Celery on Redis", task(Peer("celery"), Store::Redis).map(Cell::Value));
-    table
-}
-
-/// A work of `quark run` with its defaults, and with so many names of tasks.
-fn worker(work: &'static str, names: u32) -> Case {
-    Case::new(Python, work, Store::Postgres).callers(1).size(names).in_one_process()
-}
-
-/// The rate of a backlog, and the transactions of an idle worker.
-fn pgqueuer_with_defaults() -> [Figure; 2] {
-    let case = |work| Case::new(Peer("pgqueuer-defaults"), work, Store::Postgres).in_one_process();
-    [rate(case("task-backlog")), Figure::of(case("task-idle"), "transactions")]
-}
-
-fn workers() -> Table {
-    let mut table = Table::new(
-        "workers",
-        ["a backlog: tasks a second", "rows read for a task of 0.2 s", "idle: transactions a second"],
-    );
-    for (name, names) in [("Quark, `async def`", 1), ("the same with 100 names", 100)] {
-        let [rows, idle] = [("task-rows", "rows"), ("task-rest", "transactions")]
-            .map(|(work, figure)| Figure::of(worker(work, names), figure));
-        table.row(name, [rate(worker("task-bulk", names)), rows, idle].map(Cell::Value));
-    }
-    for (name, work) in
-        [("Quark, `def`", "task-bulk-def"), ("the same with `--pool process`", "task-bulk-pool")]
-    {
-        table.row(name, [Cell::Value(rate(worker(work, 1))), Cell::Empty, Cell::Empty]);
-    }
-    let [backlog, idle] = pgqueuer_with_defaults().map(Cell::Value);
-    table.row("pgqueuer", [backlog, Cell::Empty, idle]);
-    table
-}
-
 fn five_steps() -> Table {
     let mut table = Table::new("jobs", ["one alone", "a second, 64 callers"]);
     let mut row = |name, case| table.row(name, [time_alone(case), rate(case)].map(Cell::Value));
@@ -165,28 +114,7 @@ fn five_steps() -> Table {
 
 fn goals_of_jobs() -> Table {
     let mut table = Table::new(GOALS, COLUMNS_OF_GOALS);
-    for (name, program) in TASKS {
-        let [[_, backlog, wait], [_, its_backlog, its_wait]] =
-            [program, QUEUE].map(|program| task(program, Store::Postgres));
-        let label = format!("{name}: a backlog of tasks / pgqueuer");
-        match program {
-            Python => table.binding_goal(&label, [backlog, its_backlog], AtLeast(1.5), AtLeast(0.87)),
-            // The tasks of pgqueuer are coroutines, and need no thread.
-            _ => table.goal(&label, [backlog, its_backlog], AtLeast(0.87)),
-        }
-        let label = format!("{name}: from a start to its run / pgqueuer");
-        table.binding_goal(&label, [wait, its_wait], AtMost(TIE), AtMost(2.0));
-    }
-    let [its_backlog, _] = pgqueuer_with_defaults();
-    table.goal(
-        "a backlog with the defaults / pgqueuer",
-        [rate(worker("task-bulk", 1)), its_backlog],
-        AtLeast(1.5),
-    );
-    let rows = [100, 1].map(|names| Figure::of(worker("task-rows", names), "rows"));
-    table.binding_goal("rows read for a task with 100 names / with one", rows, AtMost(TIE), AtMost(3.0));
-    let idle = Figure::of(worker("task-rest", 100), "transactions");
-    table.row("transactions a second of an idle worker, of 10 allowed", [Cell::Value(idle)]);
+    queues::add_goals(&mut table);
     for language in LANGUAGES {
         let inserts = [language, SQL].map(job);
         for (name, dbos) in DBOS {

@@ -2,7 +2,7 @@
 //!
 //! Absolute figures vary between machines and over time. Ratios within a run are stable to about 15 %.
 //!
-//! - `contents` has the tables, whose cells (`table`) name the cases (`case`) that are measured.
+//! - `contents` and `queues` have the tables, whose cells (`table`) name the cases (`case`) that are measured.
 //! - `programs` builds and runs the programs in `dev/bench`, on the servers of `stores`.
 //! - `results` keeps the figures; `chart` and `publish` bring them into the manual.
 
@@ -14,6 +14,7 @@ mod contents;
 mod machine;
 mod programs;
 pub(crate) mod publish;
+mod queues;
 mod results;
 mod selection;
 mod stores;
@@ -22,7 +23,7 @@ mod table;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use case::Case;
+use case::{Case, Program};
 pub(crate) use children::call;
 pub(crate) use machine::{background_load, machine};
 use programs::{Build, Programs};
@@ -71,6 +72,11 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     if !last && plan.iter().any(|(case, _)| case.needs_temporal()) && stores::temporal_version().is_none() {
         println!("Temporal is left out: the program `temporal` is not on the PATH.");
         plan.retain(|(case, _)| !case.needs_temporal());
+    }
+    let is_oban = |case: &Case| case.program == Program::Peer("oban");
+    if !last && !list && plan.iter().any(|(case, _)| is_oban(case)) && !build.has_package("oban")? {
+        println!("Oban is left out: it needs Python 3.12, which QUARK_PYTHON can name.");
+        plan.retain(|(case, _)| !is_oban(case));
     }
     if list {
         plan.iter().for_each(|(case, _)| println!("{case}"));
@@ -137,5 +143,9 @@ fn publish_all(part: &str, tables: &[Table], results: &Results) -> Result<()> {
     for table in tables.iter().filter(|table| table.title() != contents::GOALS) {
         publish::tables_of(PAGE, table.title(), &table.markdown(results).unwrap_or_default())?;
     }
-    if part == "costs" { publish::write("docs/images/speed.svg", &chart::transfers(results)) } else { Ok(()) }
+    match part {
+        "costs" => publish::write("docs/images/speed.svg", &chart::transfers(results)),
+        "jobs" => publish::write("docs/images/tasks.svg", &chart::tasks(results)),
+        _ => Ok(()),
+    }
 }

@@ -59,6 +59,14 @@ impl Build {
         Ok(venv.python())
     }
 
+    pub(super) fn has_package(&self, name: &str) -> Result<bool> {
+        let python = match &self.python {
+            Some(given) => given.into(),
+            None => Venv::ready(Needs::Bench)?.python(),
+        };
+        Ok(process::run_quietly(process::command(python).args(["-c", &format!("import {name}")])).is_ok())
+    }
+
     /// Builds the program in Rust, and the library for C if that is wanted.
     fn cargo(&self, with_library: bool) -> Result<()> {
         let mut build = cargo(&["build", "--locked", "-pquark-bench", "--bin=quark-bench"]);
@@ -118,6 +126,8 @@ impl Programs {
         let of_peers = [
             ("sql", "asyncpg"),
             ("pgqueuer", "pgqueuer"),
+            ("awa", "awa-pg"),
+            ("oban", "oban"),
             ("dbos", "dbos"),
             ("temporal", "temporalio"),
             ("procrastinate", "procrastinate"),

@@ -6,7 +6,7 @@ use crate::process::{Failure, Result};
 
 /// The figures of goals and of tasks are the medians of so many rounds. Other cases are measured once.
 const ROUNDS_OF_GOALS: usize = 3;
-/// Transfers, jobs and backlogs of tasks are compared with other software, and use both cores, so they vary most.
+/// Transfers and jobs are compared with other software, and use both cores, so they vary most.
 const ROUNDS_OF_COMPARISONS: usize = 7;
 
 /// The value of `--only`: alternatives between commas, each of words between `+` that must all occur.
@@ -48,12 +48,12 @@ impl Selection {
                 for case in cases {
                     let is_repeated = (matches!(cell, Cell::Goal(..)) && !case.fills_a_store())
                         || case.work.starts_with("task");
-                    let is_comparison = case.work.starts_with("transfer")
-                        || case.work == "job"
-                        || case.work == "task-backlog" && matches!(cell, Cell::Goal(..));
+                    let is_comparison = case.work.starts_with("transfer") || case.work == "job";
                     let rounds = match is_repeated {
                         // These count, and do not depend on the machine.
                         true if matches!(case.work, "task-idle" | "task-rest" | "task-rows") => 1,
+                        // This is a median already.
+                        true if case.work == "task-wait" => 1,
                         true if is_comparison => ROUNDS_OF_COMPARISONS,
                         true => ROUNDS_OF_GOALS,
                         false => 1,
