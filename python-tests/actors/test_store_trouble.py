@@ -8,7 +8,7 @@ import subprocess
 import sys
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
-from typing import Any, AsyncIterator, Iterator, List, Optional, Set
+from typing import Any, Iterator, List
 from urllib.parse import urlsplit
 
 import pytest
@@ -17,6 +17,7 @@ import quark
 from boxes import Box, act, gate, request, runs, time_for_a_mistake
 from boxes import fresh  # noqa: F401
 from quark.testing import Cluster
+from store_relay import Relay
 from support import postgres_program, until
 
 #: The search path lets this `clock_timestamp` hide PostgreSQL's own. A sequence keeps counting when its transaction fails.
@@ -239,43 +240,6 @@ async def test_a_message_that_failed_in_the_future_goes_on_after_a_restart(quark
 
 
 # ---- An answer is lost ----
-
-
-class Relay:
-    """Passes connections on to a server, and can break them instead of passing on its answers."""
-
-    def __init__(self, server: str) -> None:
-        self.loses_answers = False
-        #: The first request with these bytes begins the loss.
-        self.trigger: Optional[bytes] = None
-        self._server = urlsplit(server)
-        self._connections: Set[Any] = set()
-
-    async def _pass_on(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, are_answers: bool) -> None:
-        with contextlib.closing(sink), contextlib.suppress(ConnectionError):
-            while (data := await source.read(1 << 16)) and not (are_answers and self.loses_answers):
-                if self.trigger and self.trigger in data:
-                    self.loses_answers, self.trigger = True, None
-                sink.write(data)
-
-    async def _serve(self, from_silo: asyncio.StreamReader, to_silo: asyncio.StreamWriter) -> None:
-        self._connections.add(asyncio.current_task())
-        with contextlib.closing(to_silo), contextlib.suppress(asyncio.CancelledError):
-            from_store, to_store = await asyncio.open_connection(self._server.hostname, self._server.port)
-            await asyncio.gather(self._pass_on(from_silo, to_store, False), self._pass_on(from_store, to_silo, True))
-
-    @contextlib.asynccontextmanager
-    async def running(self) -> AsyncIterator[str]:
-        """Gives the URL that leads through the relay."""
-        async with await asyncio.start_server(self._serve, "127.0.0.1", 0) as listener:
-            user, at, _ = self._server.netloc.rpartition("@")
-            try:
-                yield self._server._replace(netloc=f"{user}{at}127.0.0.1:{listener.sockets[0].getsockname()[1]}").geturl()
-            finally:
-                listener.close()
-                for connection in self._connections:
-                    connection.cancel()
-                await asyncio.gather(*self._connections)
 
 
 async def test_a_deletion_whose_answer_is_lost_ends_the_turns_of_older_methods(quark_cluster: Cluster, redis_url: str, cluster_name: str) -> None:

@@ -2,8 +2,12 @@
 
 import asyncio
 
+import pytest
+
 import quark
 from behaviour import MARKS, scenario
+from quark.admin import Admin
+from store_relay import Relay
 from support import LIMIT, until
 from test_behaviour_of_steps import killed_afterwards
 
@@ -66,3 +70,58 @@ async def a_running_loser_begins_no_further_step(stage):
     stage.gate.open()
     await stage.outcomes.are("7")
     assert stage.runs.take() == "1"
+
+
+def payment(stage):
+    """Returns a race of a charge that has a compensation, and that an approval lets go on to a payment."""
+    return f"@race=r=@undo=hold=add,@signal=approved=60000,@step=pay={stage.runs}"
+
+
+@scenario()
+async def a_race_is_decided_once_through_an_outage_of_the_store(stage):
+    await stage.stop("a")
+    relay = Relay(stage.url)
+    async with relay.running() as url, killed_afterwards(stage, storage=url):
+        job = await quark.start(stage.client.actor("Probe", "ann").work, f"{payment(stage)} {stage.outcomes}")
+        await stores(job, "r/work/approved")
+        # The commit of the decision takes effect, but its silo cannot learn that.
+        relay.trigger = b"r/stop"
+        await job.signal("event", 7)
+        await until("the store is away", lambda: relay.breaks >= 3)
+        relay.loses_answers = False
+        await stage.outcomes.are("7")
+        await job.result(LIMIT)
+        await until("the undo has run", lambda: stage.stored("card")["count"] >= 2)
+    assert (stage.stored("card")["count"], stage.runs.take()) == (2, "")
+
+
+@scenario()
+async def the_earliest_event_during_a_pause_wins(stage):
+    job = await quark.start(stage.client.actor("Probe", "ann").work, f"{payment(stage)} {stage.outcomes}")
+    await stores(job, "r/work/approved")
+    admin = Admin(stage.url, stage.cluster)
+    await asyncio.to_thread(admin.pause, job.id)
+    await job.signal("event", 7)
+    await job.signal("approved", 1)
+    await asyncio.to_thread(admin.resume, job.id)
+    await stage.outcomes.are("7")
+    await until("the undo has run", lambda: stage.stored("card")["count"] >= 2)
+    assert (stage.stored("card")["count"], stage.runs.take()) == (2, "")
+
+
+@scenario(attempts=1)
+async def the_retry_of_a_later_failure_begins_no_loser(stage):
+    script = f"{payment(stage)} {stage.outcomes} {stage.runs} fail"
+    job = await quark.start(stage.client.actor("Probe", "ann").work, script)
+    await stores(job, "r/work/approved")
+    await job.signal("event", 7)
+    with pytest.raises(quark.JobFailed, match="broken"):
+        await job.result(LIMIT)
+    await until("the undo has run", lambda: stage.stored("card")["count"] >= 2)
+    stage.outcomes.path.write_text("")
+    stage.runs.take()
+    await asyncio.to_thread(Admin(stage.url, stage.cluster).jobs("Probe", status="failed").retry)
+    await stage.outcomes.are("7")
+    await until("the job has run again", stage.runs.path.read_text)
+    assert stage.stored("card")["count"] == 2
+    assert "r/work/pay" not in [step.name for step in await job.steps()]

@@ -15,9 +15,11 @@ pytestmark = MARKS
 
 
 @contextlib.asynccontextmanager
-async def killed_afterwards(stage):
-    """Runs the stage's only silo in a process of its own."""
-    doomed = Host(f"{stage.host.name}-doomed", stage.host.command, stage.gate.path.parent)
+async def killed_afterwards(stage, storage=None):
+    """Runs the stage's only silo in a process of its own, which may reach the store by another URL."""
+    command = list(stage.host.command)
+    command[command.index(stage.url) + 1] = storage or stage.url
+    doomed = Host(f"{stage.host.name}-doomed", command, stage.gate.path.parent)
     with doomed.process:
         try:
             await Stage(doomed, stage.url, stage.cluster, stage.gate.path.parent).start("doomed")

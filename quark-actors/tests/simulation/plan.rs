@@ -231,10 +231,12 @@ listed! {
         PausedJob,
         InterruptedTask,
         ExpiredTask,
+        ScheduledTask,
         /// A task that was started in this way waits behind another of its id.
         DirectTaskInLine,
         TaskOfTurnInLine,
         TaskOfTransactionInLine,
+        TaskOfBulkInLine,
         UndoInLine,
         ChildInLine,
         /// A start with `skip` adds a job, since only a child or an undo is open.

@@ -6,6 +6,7 @@ mod lines;
 mod options;
 mod races;
 mod routes;
+mod schedules;
 mod workflows;
 
 use std::collections::BTreeMap;
@@ -336,6 +337,7 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
         starter.undo().boxed(),
         starter.gamble().boxed(),
         starter.use_a_rare_queue().boxed(),
+        starter.schedule().boxed(),
     ];
     // With all at once, a seed would take long, and most tasks would begin after the faults.
     checks.retain(|_| fastrand::bool());
@@ -359,6 +361,18 @@ struct Starter<'a> {
 impl Starter<'_> {
     fn any(&self) -> &Jobs {
         &self.jobs[fastrand::usize(..2)]
+    }
+
+    /// Repeats a write until it is acknowledged. It takes the way of any silo to the store, to get the faults of that.
+    async fn through_any_store<T, F: Future<Output = Result<T>>>(&self, write: impl Fn(Jobs) -> F) {
+        loop {
+            if let Some(store) = self.book.any_store()
+                && let Ok(Ok(_)) = timeout(millis(3_000), write(Jobs::in_store(&store))).await
+            {
+                return;
+            }
+            sleep(millis(300)).await;
+        }
     }
 
     async fn open(&self) -> Vec<String> {

@@ -2,11 +2,11 @@
 
 use futures_util::future::try_join_all;
 use quark_actors::ActorRef;
-use quark_actors::jobs::{IfExists, Jobs, Request};
+use quark_actors::jobs::{IfExists, Request, Starts};
 use quark_actors::messages::Letter;
 use quark_actors::storage::queues::MessageId;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::workflows::Script;
 use super::{Piece, Starter};
@@ -44,6 +44,7 @@ enum Way {
     Direct,
     Turn,
     Transaction,
+    Bulk,
     Undo,
     Child,
 }
@@ -71,7 +72,7 @@ impl Starter<'_> {
         let (mut starts, mut parents) = (Vec::<Start>::new(), Vec::new());
         for _ in 0..fastrand::usize(2..7) {
             sleep(up_to(pick(&[20, 800].map(millis)))).await;
-            let way = pick(&[Way::Direct, Way::Turn, Way::Transaction, Way::Undo, Way::Child]);
+            let way = pick(&[Way::Direct, Way::Turn, Way::Transaction, Way::Bulk, Way::Undo, Way::Child]);
             let order = |_| Order {
                 id: ID.to_owned(),
                 piece: self.book.add(|piece| {
@@ -84,13 +85,15 @@ impl Starter<'_> {
                     pick(&[Term::Queue, Term::Skip, Term::Replace])
                 },
             };
-            let count = if matches!(way, Way::Turn | Way::Transaction) { pick(&[1, 2, 3]) } else { 1 };
+            let count =
+                if matches!(way, Way::Turn | Way::Transaction | Way::Bulk) { pick(&[1, 2, 3]) } else { 1 };
             let (orders, open) = (Vec::from_iter((0..count).map(order)), self.open_pieces(ID));
             let may_meet = starts.iter().any(|start| !start.way.is_owed() && open.contains(&start.piece));
             match way {
                 Way::Direct => drop(self.start(orders[0].letter()).await?),
                 Way::Turn => self.in_turn(&orders).await?,
                 Way::Transaction => self.in_transaction(&orders).await,
+                Way::Bulk => self.in_bulk(&orders).await,
                 Way::Undo => {
                     let steps = vec![(self.book.add(|piece| piece.is_task = false), orders[0].clone())];
                     let saga = self.start(Script::Undos { steps, refuses: true }.letter()).await?;
@@ -132,19 +135,21 @@ impl Starter<'_> {
         sent.map_err(|error| format!("turn: {error}"))
     }
 
-    /// It takes the way of any silo to the store, to get the faults of that. A repetition has the same ids.
+    /// A repetition has the same ids.
     async fn in_transaction(&self, orders: &[Order]) {
-        let with_ids: Vec<_> = orders.iter().map(|order| (order, MessageId::random())).collect();
-        loop {
+        let with_ids = &Vec::from_iter(orders.iter().map(|order| (order, MessageId::random())));
+        self.through_any_store(|jobs| async move {
             let requests = with_ids.iter().map(|(order, id)| Request::new(order.letter(), *id, true, None));
-            if let Some(store) = self.book.any_store()
-                && timeout(millis(3_000), Jobs::in_store(&store).store_all(requests.collect())).await
-                    == Ok(Ok(()))
-            {
-                return;
-            }
-            sleep(millis(300)).await;
-        }
+            jobs.store_all(requests.collect()).await
+        })
+        .await;
+    }
+
+    async fn in_bulk(&self, orders: &[Order]) {
+        let mut starts = Starts::default();
+        orders.iter().for_each(|order| starts.add(order.letter(), None, None).expect("it is valid"));
+        let starts = &starts;
+        self.through_any_store(|jobs| async move { jobs.start_many(starts).await }).await;
     }
 }
 
@@ -187,6 +192,7 @@ fn judge(
         Way::Direct => Situation::DirectTaskInLine,
         Way::Turn => Situation::TaskOfTurnInLine,
         Way::Transaction => Situation::TaskOfTransactionInLine,
+        Way::Bulk => Situation::TaskOfBulkInLine,
         Way::Undo => Situation::UndoInLine,
         Way::Child => Situation::ChildInLine,
     }))
