@@ -374,6 +374,49 @@ async def test_a_child_that_has_succeeded_and_lost_is_compensated_or_named(clust
     assert (runs, "nothing reverses" in caplog.text) == (["refund child"] * has_undo, not has_undo)
 
 
+@pytest.mark.parametrize("has_undo", [True, False])
+async def test_a_race_that_the_code_cancels_names_the_compensations_that_it_leaves(cluster, caplog, has_undo):
+    async def card():
+        await (compensated("charge") if has_undo else step("charge"))
+        await quark.until("confirmed")
+
+    async def script():
+        racing = asyncio.ensure_future(quark.race("pay", quark.step("card", card), quark.until("transfer")))
+        await quark.until("enough")
+        racing.cancel()
+        await asyncio.wait([racing])
+
+    job = await start(script)
+    await reaches(job, "pay/card/confirmed", "waiting")
+    await cluster.advance(DAY)
+    assert "cancelled without a winner" not in caplog.text, "a suspension is no such cancellation"
+    await job.signal("enough")
+    await job.result(LIMIT)
+    if has_undo:
+        await until("the warning", lambda: "cancelled without a winner" in caplog.text)
+    assert (runs, "cancelled without a winner" in caplog.text) == (["charge"], has_undo)
+
+
+async def test_a_retry_resumes_a_race_whose_error_the_code_has_converted(cluster):
+    async def card():
+        await step("reserve")
+        await step("charge")
+
+    async def script():
+        try:
+            return (await quark.race("pay", quark.step("card", card), quark.until("transfer"))).name
+        except quark.StepFailed:
+            raise LookupError("no payment") from None
+
+    broken.add("charge")
+    job = await start(script)
+    await fails(job, "no payment")
+    broken.clear()
+    await retry(cluster.url)
+    await cluster.advance(60)
+    assert (await job.result(LIMIT), runs.count("reserve")) == ("card", 1)
+
+
 async def test_a_retry_skips_a_signal_that_has_failed_its_race(cluster):
     async def script():
         return (await quark.race("r", quark.until("price").returns(int), quark.sleep("deadline", DAY))).value

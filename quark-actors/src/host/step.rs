@@ -483,6 +483,9 @@ impl Shared {
         if is_open && !self.may_have_won() {
             self.give_signal_back();
         }
+        if is_open && self.plan.kind == StepKind::Race {
+            self.warn_of_cancelled_race();
+        }
         // The decision of a race stands for the marks of its branches.
         if is_open && !self.is_branch() && !self.has_lost() {
             let (level, path, mark) = (self.steps.level(), self.path.clone(), self.cancellation());

@@ -379,6 +379,20 @@ impl Shared {
         }
     }
 
+    /// A race that the job's own code cancels has no losers, so nothing compensates its steps.
+    pub(super) fn warn_of_cancelled_race(&self) {
+        let (journal, job) = (self.journal(), self.job());
+        if !journal.is_leaving()
+            && journal.verdict().is_none()
+            && !self.has_lost()
+            && journal.entries(|all| all.winner(&self.path).is_none() && all.has_undos_within(&self.path))
+            && job.context().is_first_warning(&format!("cancelled race of {}", job.work().method()))
+        {
+            tracing::warn!(target: quark_core::HANDLER, id = %job.stored_job().id(), race = %self.path,
+                "a race was cancelled without a winner, so its steps are compensated only if the job fails; in place of a timeout around the race, give it a sleep as a branch");
+        }
+    }
+
     fn warn_of_lasting_child(&self, step: &StepPath) {
         let job = self.job();
         if job.context().is_first_warning(&format!("lost child of {}", job.work().method())) {

@@ -1034,6 +1034,10 @@ impl Entries {
         self.undos_of(self.steps.keys())
     }
 
+    pub(crate) fn has_undos_within(&self, outer: &StepPath) -> bool {
+        !self.undos_of(self.within(outer)).is_empty()
+    }
+
     pub(super) fn undos_of<'a>(&self, steps: impl Iterator<Item = &'a StepPath>) -> Vec<&Entry> {
         let outcomes =
             steps.filter_map(|step| self.get(step, EntryKind::Outcome)).filter(|entry| entry.undo.is_some());
