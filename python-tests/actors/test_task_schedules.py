@@ -77,6 +77,15 @@ async def test_each_job_has_the_context_delay_expiry_and_queue_of_the_schedule(c
     assert RUNS == [(14, {"tenant": "acme"}), (16, {"tenant": "acme"})]
 
 
+async def test_an_expired_job_in_a_queue_without_a_worker_does_not_hold_up_its_schedule(cluster):
+    await ann.using(queue="typo", expires=60).prepare("lost").aschedule(cron="0 * * * *")
+    async with cluster.silo("a", tasks=[scheduled_digest], queues=["default"]):
+        await pass_hours(cluster, 1)
+        await ann.prepare("corrected").aschedule(cron="0 * * * *")
+        await pass_hours(cluster, 2)
+    assert RUNS == [("corrected", 14, 0, 0), ("corrected", 15, 0, 0)]
+
+
 async def test_a_schedule_is_replaced_and_removed_in_each_store(cluster, each_store):
     place = each_store["storage"], each_store["cluster"]
     async with cluster.silo("a", tasks=[scheduled_digest], **each_store):

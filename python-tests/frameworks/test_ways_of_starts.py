@@ -167,6 +167,7 @@ async def test_an_export_keeps_the_options(db, tmp_path):
         ({"priority": 101}, "priority=101: must be -100 to 100"),
         ({"if_exists": "skip"}, "if_exists='skip': needs an id"),
         ({"queue": ""}, 'queue="": must have 1 to 255 bytes'),
+        ({"queue": "mail,big"}, 'queue="mail,big": must have no comma'),
         ({"fairness_key": 7}, "fairness_key=7: must be a string"),
         ({"context": {"user": 7}}, 'context: the entry "user" must be a string'),
         ({"context": {"a": "ä" * 2048}}, "context: has 4097 bytes, the limit is 4096"),

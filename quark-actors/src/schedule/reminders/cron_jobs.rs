@@ -1,6 +1,6 @@
 //! Starts the job of a due reminder, in the commit that gives the reminder its next time.
 //!
-//! 1. A reminder that repeats starts no job while its last one has not ended. It notes the skipped time in a key of that job.
+//! 1. A reminder that repeats starts no job while its last one has neither ended nor expired. It notes the skipped time in a key of that job.
 //! 2. If that job fails, the commit of its end starts one job for all times that it has made the reminder skip.
 //! 3. The first commit requires that the job is still there, and the second that the key is still as free as it was. So a time that
 //!    is skipped in the instant of the failure is not lost.
@@ -18,7 +18,7 @@ use crate::operation::{Operation, QueuedMessage, StoredWork};
 use crate::persist::{Pages, StoreLink};
 use crate::reminder::DueCall;
 use crate::rows::Rows;
-use crate::schedule::jobs::{order, reads};
+use crate::schedule::jobs::{endings, order, reads};
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::JobId;
 use crate::storage::queues::{MessageId, Queue, StoredKey};
@@ -46,6 +46,7 @@ pub(crate) async fn start(
 ) -> Result<TurnChanges> {
     let rows = if let Some(next) = next
         && let Some(last) = last_job(context.link()?, actor, method, &call.reminder).await?
+        && let Some(last) = unless_expired(context.link()?, last).await?
     {
         skip(context, &last, call, next).await?
     } else {
@@ -56,6 +57,13 @@ pub(crate) async fn start(
     let mut changes = TurnChanges::default();
     changes.rows().append(rows);
     Ok(changes)
+}
+
+/// Ends a job that has expired, because no worker may take its queue. The start that follows wakes those who are concerned.
+async fn unless_expired(link: &StoreLink, last: StoredWork) -> Result<Option<StoredWork>> {
+    let StoredWork::Job(job) = last else { return Ok(Some(last)) };
+    let job = endings::unless_expired(link, job, &|_, _| {}).await?;
+    Ok((!job.status().has_ended()).then(|| job.into()))
 }
 
 /// Stores the `ending` of a job that has failed, together with the job for the times that it has made its reminder skip. Returns what

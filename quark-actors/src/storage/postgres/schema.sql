@@ -1782,6 +1782,8 @@ BEGIN
         ELSIF option <> 'if_exists' THEN
             IF octet_length(options ->> option) NOT BETWEEN 1 AND 255 OR options ->> option ~ '[\u0001-\u001f\u007f-\u009f]' THEN
                 PERFORM quark.refuse_option_12(option, given, 'must have 1 to 255 bytes, and no control characters');
+            ELSIF option = 'queue' AND options ->> option ~ ',|^\s|\s$' THEN
+                PERFORM quark.refuse_option_12(option, given, 'must have no comma, and no space at its ends');
             END IF;
             terms := terms || quark.field_6(CASE option WHEN 'queue' THEN 8 ELSE 11 END, convert_to(options ->> option, 'UTF8'));
         END IF;
