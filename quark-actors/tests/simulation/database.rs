@@ -292,8 +292,8 @@ impl Database {
 
     /// Returns the partitions that have actors. Looking into a thousand empty ones would be most of a run's time.
     pub(crate) fn partitions(&self) -> Vec<u16> {
-        let used: BTreeSet<_> = (0..self.run.plan().actors).map(|actor| key(actor).partition()).collect();
-        used.into_iter().collect()
+        let with_reminders = (0..self.run.plan().actors).map(key).chain([tasks::scheduled_line()]);
+        BTreeSet::from_iter(with_reminders.map(|key| key.partition())).into_iter().collect()
     }
 
     fn read(&self, key: &ActorKey) -> (Option<Record>, Vec<Reminder>) {

@@ -28,6 +28,7 @@ use quark_actors::{__add_type, Beside, Clock, Result, SiloBuilder, Turn, actor};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::lines::Order;
+pub(crate) use self::schedules::scheduled_line;
 pub(crate) use self::workflows::LIMIT_KEYS;
 use self::workflows::{Alarm, Clerk, Gamble, Saga};
 use crate::database::at_once;

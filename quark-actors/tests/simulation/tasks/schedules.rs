@@ -19,6 +19,10 @@ const TASK: &str = "Perishable";
 const ID: &str = "scheduled";
 const INTERVAL: Duration = Duration::from_secs(1);
 
+pub(crate) fn scheduled_line() -> ActorKey {
+    ActorKey::new(TASK, ID)
+}
+
 impl Starter<'_> {
     /// Each time starts at most one job, with the newest start. None follows the removal.
     pub(super) async fn schedule(&self) -> Result<(), String> {
@@ -55,9 +59,8 @@ impl Starter<'_> {
 
     /// Returns the jobs that the schedule has started, the oldest first.
     fn scheduled(&self) -> Vec<JobRow> {
-        let rows = |stage| {
-            at_once(self.memory.find_jobs(JobQuery::OfActor(ActorKey::new(TASK, ID), stage), None, 1_000))
-        };
+        let rows =
+            |stage| at_once(self.memory.find_jobs(JobQuery::OfActor(scheduled_line(), stage), None, 1_000));
         let mut jobs =
             Vec::from_iter([Stage::Delayed, Stage::Ordered, Stage::Ended].into_iter().flat_map(rows));
         jobs.sort_by_key(|job| job.start.sent);
