@@ -1,8 +1,10 @@
 //! An actor type as a handler of its silo: puts its parts together, and sends each request to the one that takes it.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use quark_core::host::{self, CallKey};
 use quark_core::metrics::{JobTrouble, MetricSet, WorkerLoad};
 use quark_core::{BoxFuture, Caller, Error, ErrorKind, Handler, Request, Result, SiloBuilder, Text};
@@ -44,7 +46,11 @@ const LATE: &str =
     "this worker claims no tasks, because those before could not begin: its threads are all blocked or busy";
 
 /// Runs the actors of one type in one silo: activates them, runs their turns one at a time, and deactivates them.
-pub struct ActorType<H: Host>(Arc<Directory<Hosted<H>>>);
+pub struct ActorType<H: Host>(
+    Arc<Directory<Hosted<H>>>,
+    /// The address of the store that it was given, which its other types may share.
+    usize,
+);
 
 impl<H: Host> ActorType<H> {
     /// Creates a type without actors.
@@ -68,18 +74,22 @@ impl<H: Host> ActorType<H> {
         let measured = |store| -> Arc<dyn Store> {
             Arc::new(MeasuredStore::new(store, metrics.store(), health.clone()))
         };
+        let address = options.store.as_ref().map_or(0, |store| Arc::as_ptr(store).addr());
         options.store = options.store.map(measured);
         let context = TypeContext::new(name, options, operations.clamped(), committer);
         let reports = Reports::new(context.clone(), metrics, health);
-        Self(Directory::new(context.clone(), |mailboxes| Hosted::new(host, &context, mailboxes, reports)))
+        Self(
+            Directory::new(context.clone(), |mailboxes| Hosted::new(host, &context, mailboxes, reports)),
+            address,
+        )
     }
 
     /// Adds the type to a silo.
     pub fn join(self, silo: SiloBuilder) -> SiloBuilder {
-        let (directory, context) = (self.0.clone(), self.0.context().clone());
+        let (directory, context, address) = (self.0.clone(), self.0.context().clone(), self.1);
         let mut silo = scanner::add_to(silo.actors(context.name().to_string(), Arc::new(self)), &context);
         if let Some(store) = context.options().store.clone() {
-            silo = silo.storage_id_with_retries(move || store.id());
+            silo = silo.storage_id_with_retries(address, move || store.id());
         }
         if let Err(error) = context.check_settings() {
             silo = silo.storage_id(move || std::future::ready(Err(error)));
@@ -282,7 +292,7 @@ impl<H: Host> Handler for ActorType<H> {
         })
     }
 
-    fn grace(&self) -> std::time::Duration {
+    fn grace(&self) -> Duration {
         self.0.context().operations().attempt_policy.grace().unwrap_or_default()
     }
 
@@ -323,13 +333,27 @@ async fn take_in<H: Host>(directory: Arc<Directory<Hosted<H>>>, mut request: Req
     }
 }
 
+/// Waits for `interval`. Among many tasks, one without work waits longer, and then true is returned.
+async fn pause<H: Host>(directory: &Weak<Directory<Hosted<H>>>, interval: Duration) -> bool {
+    let rest = directory.upgrade().and_then(|this| this.runner().dispatcher().rest(interval));
+    let has_rested = OptionFuture::from(rest).await == Some(true);
+    if !has_rested {
+        tokio::time::sleep(interval).await;
+    }
+    has_rested
+}
+
 /// Runs the watchdog and the watch on the event loop, and updates the silo's health, until the type is dropped.
 async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
     let loop_watch = LoopWatch::default();
     let watch_tasks = async {
         let (mut reported, mut hangs) = (None, HangWatch::default());
-        for round in 1.. {
-            tokio::time::sleep(watchdog::CHECK_INTERVAL).await;
+        let mut round = 0_u64;
+        loop {
+            round += 1;
+            if pause(&directory, watchdog::CHECK_INTERVAL).await {
+                round = round.next_multiple_of(ROUNDS_FOR_HANGS);
+            }
             let Some(this) = directory.upgrade().filter(|this| !this.context().has_reached(Stage::Dropped))
             else {
                 return;
@@ -364,7 +388,7 @@ async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
     let watch_loop = async {
         let mut account = LoopWatch::account();
         loop {
-            tokio::time::sleep(LoopWatch::INTERVAL).await;
+            pause(&directory, LoopWatch::INTERVAL).await;
             let Some(this) = directory.upgrade() else { return };
             let Some(insight) = this.runner().host().insight().filter(|insight| insight.has_loop()) else {
                 return;

@@ -2,15 +2,22 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use quark_core::hints::Hint;
 use quark_core::{Error, Result};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::clock::{Alarm, Clock, Poller};
 use crate::storage::PARTITIONS;
+
+/// Up to so many names, a task without work is looked at as often as any other.
+const FEW_NAMES: usize = 128;
+/// With more, it is left alone for this long for each of them, up to the second duration.
+const PAUSE_PER_NAME: (Duration, Duration) = (Duration::from_micros(250), Duration::from_secs(1));
 
 /// Limits how many tasks a silo runs at once. All [its tasks](crate::ActorType::task) get clones of one.
 #[derive(Clone)]
@@ -23,6 +30,10 @@ struct Shared {
     alarm: Arc<Alarm>,
     /// The partitions that are known to have changed since the worker has last read.
     changed: Mutex<BTreeSet<u16>>,
+    /// Among many names, those that the silo has told of since then.
+    news: Mutex<BTreeSet<Hint>>,
+    /// The number of the worker's tasks.
+    names: AtomicUsize,
     last_taken: Mutex<Option<Instant>>,
     is_closed: AtomicBool,
     /// The store has failed a claim since the worker has last asked.
@@ -41,13 +52,15 @@ impl TaskSlots {
     pub fn new(count: usize, clock: &Clock) -> Result<Self> {
         Self::check(count)?;
         let (free, alarm) = (Arc::new(Semaphore::new(count)), Alarm::new(clock.clone()));
-        let (changed, last_taken, is_closed, has_failure) = Default::default();
+        let (changed, news, names, last_taken, is_closed, has_failure) = Default::default();
         Ok(Self(Arc::new(Shared {
             count,
             free,
             clock: clock.clone(),
             alarm,
             changed,
+            news,
+            names,
             last_taken,
             is_closed,
             has_failure,
@@ -119,9 +132,22 @@ impl TaskSlots {
         self.0.clock.add_poller(Arc::downgrade(&(self.0.clone() as Arc<dyn Poller>)));
     }
 
-    /// Says that a task of this partition may be ready, or a slot free. In a test, all workers hear that, because none may wait for its
+    pub(crate) fn add_name(&self) {
+        self.0.names.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns for how long a task without work is left alone, so that many names cost no more than few; `None` if there are few.
+    pub(crate) fn pause_of_idle_task(&self) -> Option<Duration> {
+        let (names, (each, longest)) = (self.0.names.load(Ordering::Relaxed), PAUSE_PER_NAME);
+        (names > FEW_NAMES).then(|| each.mul_f64(names as f64).min(longest))
+    }
+
+    /// Says that a task with this hint and partition may be ready, or a slot free. In a test, all workers hear that, because none may wait for its
     /// next look.
-    pub(crate) fn wake(&self, partition: u16) {
+    pub(crate) fn wake(&self, task: Hint, partition: u16) {
+        if self.pause_of_idle_task().is_some() {
+            self.0.news.lock().expect("no panic while locked").insert(task);
+        }
         if !self.0.clock.wake_pollers(Some(partition)) {
             self.0.request_poll(Some(partition));
         }
@@ -131,6 +157,11 @@ impl TaskSlots {
     pub(crate) fn add_changed(&self, partitions: BTreeSet<u16>) {
         let known = partitions.into_iter().filter(|partition| *partition < PARTITIONS);
         self.0.changed.lock().expect("no panic while locked").extend(known);
+    }
+
+    /// Returns the tasks that have [woken](Self::wake) the worker since the last call, sorted.
+    pub(crate) fn take_news(&self) -> Vec<Hint> {
+        std::mem::take(&mut *self.0.news.lock().expect("no panic while locked")).into_iter().collect()
     }
 
     pub(crate) fn take_changed(&self) -> Vec<u16> {

@@ -1,6 +1,6 @@
 //! Brings the stored messages and jobs of one type to its actors on this silo, in [rounds](crate::schedule::runs::round).
 
-use std::sync::atomic::{AtomicBool, AtomicI16, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI16, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Once, Weak};
 use std::time::Duration;
 
@@ -8,9 +8,10 @@ use bytes::Bytes;
 use foldhash::HashSet;
 use futures_util::FutureExt as _;
 use prost::Message as _;
+use quark_core::hints::Hint;
 use quark_core::metrics::{JobCause, JobTrouble, RunningTask, WorkerLoad};
 use quark_core::{Caller, Delivered, Request, Result, Text, host};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
 use super::controls::{KnownOrders, Orders};
@@ -38,10 +39,10 @@ use crate::operation::journal::{Departure, Entry, Places, Rest, Slow};
 use crate::operation::{Delivery, Run};
 use crate::persist::Draft;
 use crate::reminder::ReminderOp;
-use crate::storage::ActorKey;
 use crate::storage::commit::Outcome;
 use crate::storage::jobs::FoundTask;
 use crate::storage::queues::MessageId;
+use crate::storage::{ActorKey, hints};
 use crate::type_context::{TypeContext, silo_ended};
 
 /// The number of actors of a type that handle messages at once.
@@ -60,8 +61,9 @@ pub(crate) struct Dispatcher {
     /// The course of the jobs that wait for a place, during the view with this version.
     queue: Mutex<(u64, Option<Growth>)>,
     waiting_tasks: AtomicUsize,
-    /// It has woken the worker since that has last asked.
-    has_woken_worker: AtomicBool,
+    /// Tells the worker of the jobs of this task.
+    hint: Hint,
+    round_begins: Arc<Notify>,
     waiters: Waiters,
     clash: ClashWatch,
     alarm: Arc<Alarm>,
@@ -84,7 +86,8 @@ impl Dispatcher {
             active: ActiveRounds::default(),
             newest_read: NewestRead::default(),
             waiting_tasks: AtomicUsize::default(),
-            has_woken_worker: AtomicBool::default(),
+            hint: hints::task(context.name()),
+            round_begins: Arc::default(),
             waiters: Waiters::default(),
             clash: ClashWatch::default(),
             alarm,
@@ -172,13 +175,15 @@ impl Dispatcher {
 
     /// Does nothing unless this is the type of a task.
     fn wake_worker(&self, id: &Text) {
-        self.has_woken_worker.store(true, Ordering::Release);
-        self.context.task_slots().inspect(|slots| slots.wake(self.context.key(id).partition()));
+        self.context.task_slots().inspect(|slots| slots.wake(self.hint, self.context.key(id).partition()));
     }
 
-    /// Returns true if a job of this task may have become ready since the last call.
-    pub(super) fn take_task_news(&self) -> bool {
-        self.has_woken_worker.swap(false, Ordering::AcqRel)
+    /// For a task without a round, whose [pause](crate::task_slots::TaskSlots::pause_of_idle_task) is longer than `least`: returns a wait for
+    /// the end of that, which gives false as soon as a round begins.
+    pub(crate) fn rest(&self, least: Duration) -> Option<impl Future<Output = bool> + use<>> {
+        let pause = self.context.task_slots()?.pause_of_idle_task().filter(|pause| *pause > least)?;
+        let begins = self.round_begins.clone().notified_owned();
+        self.is_idle().then_some(async move { tokio::time::timeout(pause, begins).await.is_err() })
     }
 
     /// Begins a round that claims a task and runs it. Returns the slot if its id has a round on this silo already.
@@ -245,6 +250,7 @@ impl Dispatcher {
         woken: Option<Instant>,
     ) -> impl Future<Output = ()> + Send + use<> {
         let (this, reading, work) = (self.clone(), self.active.add(kind, &id), self.work());
+        self.round_begins.notify_waiters();
         async move {
             let (context, mailboxes, mut work) = (&this.context, this.mailboxes.upgrade(), work);
             let room = Once::new();

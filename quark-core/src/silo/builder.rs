@@ -35,6 +35,8 @@ pub struct SiloBuilder {
     pub(super) network: Option<LoopbackNetwork>,
     pub(super) storage: Option<StorageSetting>,
     pub(super) storage_ids: Vec<StorageId>,
+    /// The addresses of the stores whose ids those read.
+    known_stores: Vec<usize>,
     pub(super) tasks: TaskDefinitions,
     pub(super) before_joining: Vec<BeforeJoining>,
     pub(super) before_requests: Vec<BeforeRequests>,
@@ -62,6 +64,7 @@ impl SiloBuilder {
             network: None,
             storage: None,
             storage_ids: Vec::new(),
+            known_stores: Vec::new(),
             tasks: TaskDefinitions::default(),
             before_joining: Vec::new(),
             before_requests: Vec::new(),
@@ -270,12 +273,18 @@ impl SiloBuilder {
     }
 
     /// Same as [`storage_id`](Self::storage_id), but calls `read` again after retryable errors, for up to `start_timeout`.
+    /// The store at one `address` is asked only once, however many types have it.
     #[doc(hidden)]
     pub fn storage_id_with_retries(
         mut self,
+        address: usize,
         read: impl Fn() -> BoxFuture<'static, Result<String>> + Send + Sync + 'static,
     ) -> Self {
-        self.storage_ids.push(Box::new(move |limit| Box::pin(super::same_storage::wait_for_id(read, limit))));
+        if !self.known_stores.contains(&address) {
+            self.known_stores.push(address);
+            self.storage_ids
+                .push(Box::new(move |limit| Box::pin(super::same_storage::wait_for_id(read, limit))));
+        }
         self
     }
 

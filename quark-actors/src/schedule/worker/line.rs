@@ -40,6 +40,8 @@ pub(super) struct Line {
     share: Share,
     /// The number of tasks that have begun since.
     begun: usize,
+    /// The number of waiting tasks that the dispatcher was last told.
+    waiting: usize,
     /// The ids that have had a round since the last read was sent. That may show them as they were before their claims.
     busy: HashSet<Text>,
     /// The ids and the numbers of the tasks that have begun, and may not have ended.
@@ -87,6 +89,11 @@ impl Line {
         self.ready.len()
     }
 
+    /// Returns true if nothing of it can begin before a further read.
+    pub(super) fn is_empty(&self) -> bool {
+        self.ready.is_empty() && self.joining.is_empty()
+    }
+
     pub(super) fn begun(&self) -> usize {
         self.begun
     }
@@ -126,10 +133,8 @@ impl Line {
 
     /// Returns true if a read with this share must ask about the name: it has news or its turn, or nothing has asked for `pause`.
     pub(super) fn needs_read(&mut self, share: Share, now: Instant, pause: Duration) -> bool {
-        let has_news = self.dispatcher.upgrade().is_some_and(|dispatcher| dispatcher.take_task_news());
-        let has_tasks = self.more.is_some() || !self.ready.is_empty() || !self.joining.is_empty();
-        let is_needed = has_news
-            || has_tasks && share.skipped().is_none()
+        let has_tasks = self.more.is_some() || !self.is_empty();
+        let is_needed = has_tasks && share.skipped().is_none()
             || self.asked_at.is_none_or(|asked_at| now >= asked_at + pause);
         if is_needed {
             self.asked_at = Some(now);
@@ -167,7 +172,7 @@ impl Line {
         order: impl Fn(&JobRow) -> K,
         is_foreign: impl Fn(&JobRow) -> bool,
     ) {
-        if found.is_empty() && self.ready.is_empty() && self.joining.is_empty() {
+        if found.is_empty() && self.is_empty() {
             (self.more, self.begun) = (self.share.skipped(), 0);
             return self.kept.clear();
         }
@@ -212,11 +217,12 @@ impl Line {
     }
 
     /// Younger tasks may be on their way to an idle worker.
-    pub(super) fn tell_of_waiting(&self, now: SystemTime) {
+    pub(super) fn tell_of_waiting(&mut self, now: SystemTime) {
         let is_old =
             |task: &&FoundTask| task.row().start.sent.max(task.row().due().unwrap_or(now)) + PATIENCE <= now;
-        if let Some(dispatcher) = self.dispatcher.upgrade().filter(|_| self.share.skipped().is_none()) {
-            dispatcher.set_waiting_tasks(self.ready.iter().filter(is_old).count());
+        let waiting = self.ready.iter().filter(is_old).count();
+        if self.share.skipped().is_none() && std::mem::replace(&mut self.waiting, waiting) != waiting {
+            self.dispatcher.upgrade().inspect(|dispatcher| dispatcher.set_waiting_tasks(waiting));
         }
     }
 

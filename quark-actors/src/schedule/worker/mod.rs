@@ -8,15 +8,16 @@
 //! 5. **It keeps only what it can begin.** A task whose code does not begin is released, and none is claimed until the host answers.
 //! 6. **A worker with queues reads only those.** A job is in the queue that its start names, or else in that of its task.
 //! 7. **Within a name and priority, the fairness keys take turns** ([`fair_round`]).
-//! 8. **A task costs no more among many names.** Beyond [`FEW_NAMES`], a read asks only about the names that have news or their turn.
-//!    It asks about each of the others after a pause that grows with their number.
+//! 8. **A task costs no more among many names.** A read then asks only about the names that have news or their turn. It asks about each of
+//!    the others after a [pause](TaskSlots::pause_of_idle_task) that grows with their number.
 
 mod fair_round;
 mod line;
+mod lines;
 mod shares;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::line::Line;
+use self::lines::{Lines, Next};
 use self::shares::Share;
 use super::controls::KnownOrders;
 use super::dispatcher::Dispatcher;
@@ -49,10 +51,6 @@ const LONG_PAUSE: Duration = Duration::from_secs(1);
 const WINDOW: (usize, usize) = (32, 512);
 /// The most workers for which that is multiplied, because the others take some.
 const RIVALS: usize = 4;
-/// Up to so many names, each read asks about all.
-const FEW_NAMES: usize = 128;
-/// With more, a name without news is left out for this long for each of them, but at most for [`LONG_PAUSE`].
-const PAUSE_PER_NAME: Duration = Duration::from_micros(250);
 
 /// The dispatchers of a silo's tasks.
 #[derive(Default)]
@@ -64,13 +62,14 @@ pub(crate) fn add(dispatcher: &Arc<Dispatcher>, caller: &Caller) {
     let Some(slots) = context.task_slots().cloned() else { return };
     let mut all = tasks.0.lock().expect("no panic while locked");
     all.push(Arc::downgrade(dispatcher));
+    slots.add_name();
     // At once, so that a test clock waits for the first look.
     slots.alarm().set(slots.alarm().now());
     if all.len() == 1 {
         slots.follow_clock();
         let (caller, tasks) = (caller.clone(), tasks.clone());
         let (listener, lines) =
-            (context.link().map(StoreLink::listener).unwrap_or_default(), VecDeque::new());
+            (context.link().map(StoreLink::listener).unwrap_or_default(), Lines::default());
         let worker = Worker {
             context: context.clone(),
             caller,
@@ -124,8 +123,8 @@ struct Worker {
     caller: Caller,
     slots: TaskSlots,
     tasks: Arc<Tasks>,
-    /// One for each name, the one that has had a task last at the end.
-    lines: VecDeque<Line>,
+    /// One for each name.
+    lines: Lines,
     /// The queues that it takes; empty for all.
     queues: Vec<Text>,
     read_at: Option<Instant>,
@@ -166,7 +165,7 @@ impl Worker {
                 _ = alarm.wait() => Cause::Alarm,
                 (hints, partitions) = hint => {
                     self.slots.add_changed(partitions);
-                    self.lines.iter_mut().for_each(|line| line.hear(&hints));
+                    self.lines.in_any_order().for_each(|line| line.hear(&hints));
                     Cause::Hint
                 }
                 () = sleep(pause) => Cause::Poll,
@@ -190,7 +189,7 @@ impl Worker {
             if has_begun
                 && occasion != Occasion::News
                 && pause >= longest
-                && let Some(line) = self.lines.back()
+                && let Some(line) = self.lines.last()
             {
                 self.listener.expect(hints::task(line.name()));
             }
@@ -228,9 +227,8 @@ impl Worker {
 
     /// Returns true if a backlog must be read again, so that no slot has to wait for that.
     fn runs_low(&self) -> bool {
-        let Some(highest) = self.lines.iter().filter_map(Line::backlog).max() else { return false };
-        let next = || self.lines.iter().filter(|line| line.backlog() == Some(highest));
-        4 * next().map(Line::len).sum::<usize>() < next().map(Line::begun).sum() || self.age() > FRESH * 4 / 5
+        let Some((ready, begun)) = self.lines.of_urgent_backlogs() else { return false };
+        4 * ready < begun || self.age() > FRESH * 4 / 5
     }
 
     /// Gives a line to each task that has been added.
@@ -248,7 +246,7 @@ impl Worker {
             let name = dispatcher.context().name();
             self.listener.follow(hints::task(name));
             let takes_own_queue = own.queue_of(name).is_none_or(|queue| own.takes(queue));
-            self.lines.push_back(Line::new(&dispatcher, takes_own_queue));
+            self.lines.add(Line::new(&dispatcher, takes_own_queue));
         }
     }
 
@@ -259,6 +257,7 @@ impl Worker {
         KnownOrders::of(&self.caller).let_run(&self.context).await;
         let (demands, queues) = (self.demands(workers), self.queues.clone());
         let query = ReadyQuery { demands, queues, now, changed: self.slots.take_changed(), occasion };
+        self.rest_lines();
         let (mut due, mut next) = (HashMap::<_, Vec<_>>::default(), None);
         for task in self.keep_slots_filled(link.find_tasks(query)).await? {
             match task.row().due() {
@@ -270,7 +269,7 @@ impl Worker {
         }
         self.read_at = Some(Instant::now());
         if let Some((next, name)) = next {
-            self.lines.iter_mut().filter(|line| *line.name() == name).for_each(Line::ask_again);
+            self.lines.in_any_order().filter(|line| *line.name() == name).for_each(Line::ask_again);
             let alarm = self.slots.alarm();
             alarm.set(alarm.now() + next.duration_since(self.context.now()).unwrap_or_default());
         }
@@ -281,19 +280,33 @@ impl Worker {
             (Reverse(priority), is_foreign(row), order_of_tasks(priority, row.due().unwrap_or(now)))
         };
         let has_found = !due.is_empty();
-        for line in &mut self.lines {
-            line.fill(due.remove(line.name()).unwrap_or_default(), order, is_foreign);
+        let (mut has_work, mut has_unread) = (has_found, false);
+        for line in self.lines.in_turn() {
+            let found = if due.is_empty() { None } else { due.remove(line.name()) };
+            line.fill(found.unwrap_or_default(), order, is_foreign);
             line.tell_of_waiting(now);
+            has_work |= line.len() > 0 || line.backlog().is_some();
+            has_unread |= line.len() == 0 && line.backlog().is_some();
         }
-        self.is_idle =
-            !has_found && self.lines.iter().all(|line| line.len() == 0 && line.backlog().is_none());
-        if !has_found && self.lines.iter().any(|line| line.len() == 0 && line.backlog().is_some()) {
+        self.is_idle = !has_work;
+        if !has_found && has_unread {
             // Others have taken the backlogs whose turn it was, and those that were skipped may still be there.
             self.slots.alarm().set(self.slots.alarm().now());
         }
-        // They have had their turn.
-        self.lines.make_contiguous().sort_by_key(Line::is_blocked);
+        self.lines.pass_blocked();
+        self.rest_lines();
         Ok(())
+    }
+
+    /// Returns for how long a read may leave out a name without news; `None` if it must ask about all.
+    fn pause_of_idle_name(&self) -> Option<Duration> {
+        self.slots.pause_of_idle_task().filter(|_| !self.is_exact())
+    }
+
+    fn rest_lines(&mut self) {
+        if self.pause_of_idle_name().is_some() {
+            self.lines.rest();
+        }
     }
 
     /// Returns the number of the workers that reach for the same tasks, including this one.
@@ -310,26 +323,26 @@ impl Worker {
     /// Returns what the next read is to bring.
     fn demands(&mut self, workers: usize) -> Vec<Demand> {
         let (rivals, orders) = (workers.clamp(1, RIVALS), KnownOrders::of(&self.caller));
-        let (window, slots, names) = (self.window() * rivals, self.slots.count() * rivals, self.lines.len());
-        let asks_all = names <= FEW_NAMES || self.is_exact();
+        let (now, pause, news) = (Instant::now(), self.pause_of_idle_name(), self.slots.take_news());
         // Among many names, even one task for each is more than a window.
-        let backlogs: Vec<_> =
-            self.lines.iter().map(if asks_all { Line::backlog } else { Line::rest }).collect();
-        let (now, pause) = (Instant::now(), PAUSE_PER_NAME.mul_f64(names as f64).min(LONG_PAUSE));
+        let backlog = if pause.is_some() { Line::rest } else { Line::backlog };
+        let backlogs: Vec<_> = self.lines.in_turn().map(|line| backlog(line)).collect();
+        let (window, slots) = (self.window() * rivals, self.slots.count() * rivals);
         let shares = match self.is_exact() {
             true => vec![Share::whole(window); backlogs.len()],
             false => Share::all(&backlogs, window, rivals),
         };
         // Rivals would take some of what is kept, and a claim that fails costs more than a read.
-        let may_keep = workers == 1 && !self.is_exact() && self.begun() > 0 && self.age() < 2 * FRESH;
+        let may_keep = workers == 1 && !self.is_exact() && self.lines.begun() > 0 && self.age() < 2 * FRESH;
         let demand = |(line, share): (&mut Line, Share)| {
-            if !asks_all && !line.needs_read(share, now, pause) {
+            line.hear(&news);
+            if pause.is_some_and(|pause| !line.needs_read(share, now, pause)) {
                 return None;
             }
             let may_run = line.can_run() && orders.is_paused(line.name()) == Some(false);
             line.demand(may_run.then_some(share), may_keep, slots)
         };
-        self.lines.iter_mut().zip(shares).filter_map(demand).collect()
+        self.lines.in_turn().zip(shares).filter_map(demand).collect()
     }
 
     /// A test must see each task in its order, and at its time.
@@ -350,7 +363,7 @@ impl Worker {
                     }
                     return found;
                 }
-                true = alarm.wait(), if !self.is_exact() && self.next_line().is_some() => {
+                true = alarm.wait(), if !self.is_exact() && self.lines.next().is_some() => {
                     was_woken = true;
                     if self.age() < FRESH {
                         self.begin_tasks();
@@ -360,49 +373,27 @@ impl Worker {
         }
     }
 
-    /// Returns the number of tasks that have begun since the last read.
-    fn begun(&self) -> usize {
-        self.lines.iter().map(Line::begun).sum()
-    }
-
     /// Returns how many tasks this worker is likely to begin while a read is fresh.
     fn window(&self) -> usize {
         let age = self.age().max(FRESH / 4);
-        let expected = (self.begun() as f64 * FRESH.div_duration_f64(age)) as usize;
+        let expected = (self.lines.begun() as f64 * FRESH.div_duration_f64(age)) as usize;
         self.slots.free() + expected.clamp(WINDOW.0, WINDOW.1)
     }
 
     /// Returns true if it has begun any.
     fn begin_tasks(&mut self) -> bool {
         let (mut has_begun, mut spare) = (false, None);
-        while let Some(place) = self.next_line()
-            && let Some(slot) = spare.take().or_else(|| self.slot_for(&self.lines[place]))
+        while let Some(next) = self.lines.next()
+            && let Some(slot) = spare.take().or_else(|| self.slot_for(next))
         {
-            spare = self.lines[place].begin(slot);
-            if spare.is_none() {
-                has_begun = true;
-                let line = self.lines.remove(place);
-                self.lines.extend(line);
-            }
+            spare = self.lines.begin(next, slot);
+            has_begun |= spare.is_none();
         }
         has_begun
     }
 
     /// Takes a slot, but leaves one for each more urgent task whose delay has just ended.
-    fn slot_for(&self, line: &Line) -> Option<OwnedSemaphorePermit> {
-        let priority = line.next_priority()?;
-        let reserved = self.lines.iter().flat_map(Line::joining).filter(|other| *other > priority).count();
-        if self.slots.free() > reserved { self.slots.take() } else { None }
-    }
-
-    /// Returns `None` if the next task needs a read, because a line has run out of more urgent ones.
-    fn next_line(&self) -> Option<usize> {
-        let unread = self.lines.iter().filter_map(Line::unread).max();
-        let fronts = self
-            .lines
-            .iter()
-            .enumerate()
-            .filter_map(|(place, line)| Some((Reverse(line.next_priority()?), place)));
-        fronts.min().filter(|(Reverse(priority), _)| Some(*priority) >= unread).map(|(_, place)| place)
+    fn slot_for(&self, next: Next) -> Option<OwnedSemaphorePermit> {
+        if self.slots.free() > self.lines.joining_before(next) { self.slots.take() } else { None }
     }
 }
