@@ -144,7 +144,7 @@ async def test_a_failed_child_is_no_problem_and_stays_while_its_parent_may_retry
 
 
 def in_transaction(task, *values):
-    return Message(task, values, {}, has_handle=True).send(None)
+    return Message.of(task, values, {}, has_handle=True).send(None)
 
 
 async def test_an_alias_lives_as_long_as_its_target_and_is_erased_with_it(quark_cluster):

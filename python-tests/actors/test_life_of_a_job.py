@@ -101,7 +101,7 @@ class Stage:
                 await (await life_saga.astart(case, label, options)).result()
         elif way == "transaction":
             task = task_of(case, **options)
-            await task.ajob(Message(task, (case, label), {}, has_handle=True).send(None)).status()
+            await task.ajob(Message.of(task, (case, label), {}, has_handle=True).send(None)).status()
         else:
             with psycopg.connect(self.url) as connection:
                 quark.sql.start(connection, task_of(case, **options), case, label)

@@ -40,7 +40,7 @@ def enqueue(connection: Any, method: Callable[..., Any], /, *values: Any, **name
     """Sends a message or starts a job if the connection's transaction commits:
     ``await quark.sql.enqueue(connection, quark.ref(Account, "ann").deposit, 5)``, or without ``await`` for a blocking connection.
     """
-    return _send(connection, Message(method, values, names, has_handle=False))
+    return _send(connection, Message.of(method, values, names, has_handle=False))
 
 
 @overload
@@ -55,7 +55,7 @@ def start(
 
 def start(connection: Any, method: Callable[..., Any], /, *values: Any, **names: Any) -> Any:
     """Same as :func:`enqueue` for a job, and returns its id for :meth:`quark.Silo.job`."""
-    return _send(connection, Message(method, values, names, has_handle=True))
+    return _send(connection, Message.of(method, values, names, has_handle=True))
 
 
 @overload
@@ -103,8 +103,14 @@ def connection() -> Any:
 
 def _kind(value: Any) -> str:
     """Returns the name of the driver's class from which the value's derives, without importing a driver."""
-    names = (f"{base.__module__.partition('.')[0]}.{base.__name__}" for base in type(value).__mro__)
-    return next((name for name in names if name.startswith(("psycopg.", "psycopg_pool.", "asyncpg."))), type(value).__name__)
+    kind: type = type(value)
+    return _kind_of_class(kind)
+
+
+@functools.lru_cache(maxsize=32)
+def _kind_of_class(kind: type) -> str:
+    names = (f"{base.__module__.partition('.')[0]}.{base.__name__}" for base in kind.__mro__)
+    return next((name for name in names if name.startswith(("psycopg.", "psycopg_pool.", "asyncpg."))), kind.__name__)
 
 
 def _send(connection: Any, message: Any, *cluster: str) -> Any:

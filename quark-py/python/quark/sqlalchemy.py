@@ -50,7 +50,7 @@ def enqueue(session: Any, method: Callable[..., Any], /, *values: Any, **names: 
     """Sends a message or starts a job if the transaction of the session or connection commits:
     ``await quark.sqlalchemy.enqueue(session, quark.ref(Account, "ann").deposit, 5)``, or without ``await`` for a blocking one.
     """
-    return _send(session, Message(method, values, names, has_handle=False))
+    return _send(session, Message.of(method, values, names, has_handle=False))
 
 
 @overload
@@ -63,7 +63,7 @@ def start(
 
 def start(session: Any, method: Callable[..., Any], /, *values: Any, **names: Any) -> Any:
     """Same as :func:`enqueue` for a job, and returns its id for :meth:`quark.Silo.job`."""
-    return _send(session, Message(method, values, names, has_handle=True))
+    return _send(session, Message.of(method, values, names, has_handle=True))
 
 
 @overload

@@ -525,6 +525,16 @@ impl Job {
         result.error().map(|error| error.message().to_owned())
     }
 
+    /// Ends the run of a `quark.job` after [`keep_result`](Self::keep_result). In the pool, that saves a message to the worker.
+    fn finish_with_result(
+        &self,
+        encode: &Bound<'_, PyAny>,
+        reply: Option<&Bound<'_, PyAny>>,
+    ) -> PyResult<Option<Self>> {
+        self.keep_result(encode);
+        self.finish(encode.py(), None, reply, None, None)
+    }
+
     /// Makes this the last turn of the `quark.job` that takes it.
     fn finish_job(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         self.now(py, Command::FinishJob)

@@ -116,6 +116,8 @@ class Job(Protocol):
     def forget(self) -> None: ...
     def keep_result(self, encode: Callable[[], Any]) -> Optional[str]:
         """Calls the function for the result of a `quark.job`, if that is remembered. Returns why it cannot be stored."""
+    def finish_with_result(self, encode: Callable[[], Any], reply: Any) -> "Optional[Job]":
+        """Does that, and ends the run."""
     def finish_job(self) -> None:
         """Makes this the last turn of the `quark.job` that takes it."""
     def steps(self) -> _quark.Steps: ...
@@ -309,8 +311,9 @@ class Runner:
             if view.level is not None:
                 view.level.check_awaited(is_over=True)
             if job.is_job:
-                job.keep_result(functools.partial(method.reply, result))
-            following = job.finish(None, reply)
+                following = job.finish_with_result(functools.partial(method.reply, result), reply)
+            else:
+                following = job.finish(None, reply)
         elif method is self._on_activate:
             following = job.finish(actor, None, *self.leave_turn(actor))
         elif method is self._on_deactivate:

@@ -25,21 +25,10 @@ _START_WITH = "SELECT quark.start_task_with({}, id => {}, options => CAST(CAST({
 
 
 class Message:
-    """A message or a job, checked and ready to be sent. With `has_handle`, sending it returns the id of the job.
+    """A message or a job, checked and ready to be sent. With `has_handle`, sending it returns the id of the job."""
 
-    A `letter` that was prepared takes the place of the arguments.
-    """
-
-    def __init__(
-        self, method: Any, values: Sequence[Any], names: Mapping[str, Any], has_handle: bool, letter: Optional[messages.Letter] = None
-    ) -> None:
-        target = target_of(method)
-        if target is None or not isinstance(target.caller, Unconnected):
-            raise messages.not_a_method(method, 'a reference, as in quark.ref(Account, "ann").deposit, or a function with @quark.task')
-        if has_handle:
-            check_is_job(target)
-        self.letter, self._key, self._has_handle = letter or messages.letter_for(target, values, names), target.key, has_handle
-        self._cluster: Optional[str] = target.caller.cluster
+    def __init__(self, letter: messages.Letter, key: Optional[str], *, has_handle: bool, cluster: Optional[str] = None) -> None:
+        self.letter, self._key, self._has_handle, self._cluster = letter, key, has_handle, cluster
         if self._key is not None:
             note_stored_key(current.get())
         #: The steps of the running job, if that starts its own task and id.
@@ -49,6 +38,17 @@ class Message:
             self._predecessor.note_own_start()
             # The job gets this id unless PostgreSQL or a direct start gives it another.
             self._predecessor.note_successor(_quark.job_id(*self.letter[:2], self._number.hex))
+
+    @classmethod
+    def of(cls, method: Any, values: Sequence[Any], names: Mapping[str, Any], *, has_handle: bool) -> "Message":
+        """Checks and encodes the call of a task, or of the method of a reference."""
+        target = target_of(method)
+        if target is None or not isinstance(target.caller, Unconnected):
+            raise messages.not_a_method(method, 'a reference, as in quark.ref(Account, "ann").deposit, or a function with @quark.task')
+        if has_handle:
+            check_is_job(target)
+        letter = messages.letter_for(target, values, names)
+        return cls(letter, target.key, has_handle=has_handle, cluster=target.caller.cluster)
 
     @property
     def key(self) -> Optional[str]:
@@ -98,7 +98,7 @@ class Message:
     def _statement(self, letter: messages.Letter, cluster: Optional[str]) -> Statement:
         cluster = self.cluster_name(cluster)
         if letter.terms is not None:
-            options = _quark.options_json(letter.terms)
+            options = _quark.options_json(letter.terms) if letter.terms.options else "{}"
             released, common = _released_values(json.loads(options)), (self._key, cluster, bytes(letter.payload), letter.traceparent)
             if not letter.terms.is_task:
                 return Statement(_START_JOB, (*letter[:3], letter.encoding, *(released or ()), *common))

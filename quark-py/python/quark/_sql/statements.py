@@ -1,6 +1,7 @@
 """Calls of Quark's SQL functions through any driver, and the errors that they end with."""
 
 import contextlib
+import functools
 from typing import Any, Callable, Iterator, NamedTuple, Optional, Tuple
 
 from .._runtime.errors import InvalidArgumentError, PayloadTooLargeError
@@ -15,7 +16,12 @@ class Statement(NamedTuple):
 
     def text(self, marker: str) -> str:
         """Returns it with the markers of a driver, in which ``{}`` stands for the value's number: ``%s`` or ``${}``."""
-        return self.template.format(*(marker.format(number + 1) for number in range(len(self.values))))
+        return _with_markers(self.template, marker, len(self.values))
+
+
+@functools.lru_cache(maxsize=128)
+def _with_markers(template: str, marker: str, count: int) -> str:
+    return template.format(*(marker.format(number + 1) for number in range(count)))
 
 
 #: Runs a statement in a transaction, and returns its one value, or an awaitable of that.

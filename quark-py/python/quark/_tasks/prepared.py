@@ -59,7 +59,7 @@ class PreparedStart(Generic[_Result]):
         return schedules.Change(name, _quark.TaskSchedule(self._letter, cron, zone_name(zone), every).store)
 
     def _message(self) -> Message:
-        return Message(self._task, (), {}, has_handle=True, letter=self._letter)
+        return Message(self._letter, self._key, has_handle=True)
 
     def _take_unconfirmed(self) -> Optional[str]:
         return self._unconfirmed.pop(0) if self._unconfirmed else None

@@ -261,7 +261,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
             messages.check_is_outside_of_turns(f"{self.__name__}.start")
         if stores.framework is not None:
             values, names = stores.framework.plain(tuple(values)), stores.framework.plain(dict(names))
-        message = outbox.Message(self, values, names, has_handle=True)
+        message = outbox.Message.of(self, values, names, has_handle=True)
         self._note_start()
         return message, stores.location(self.name)
 
@@ -284,12 +284,13 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         return handle if is_awaited else BlockingJobHandle(handle)
 
     def _quark_target(self) -> Target:
-        method, id, terms = self._definition.method, self._id or "", self._terms
+        name, method, id, terms = self._definition.name, self._definition.method, self._id or "", self._terms
         if added := configuration.context():
             terms = terms.using(context={**added, **terms.options.get("context", {})})
         terms.check(has_id=bool(id))
-        started[self.name] = self._definition
-        return Target(Unconnected(None), self.name, id, METHOD, "json", method.payload, method, None, self._key, terms)
+        if started.get(name) is not self._definition:
+            started[name] = self._definition
+        return Target(Unconnected(None), name, id, METHOD, "json", method.payload, method, None, self._key, terms)
 
     def _quark_kind(self) -> type:
         """Returns the class by which a silo runs it."""

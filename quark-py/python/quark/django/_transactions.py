@@ -189,7 +189,7 @@ class Django:
 
 
 def _message(method: Any, values: Sequence[Any], names: Mapping[str, Any], has_handle: bool) -> Message:
-    return Message(method, Django().plain(tuple(values)), Django().plain(dict(names)), has_handle)
+    return Message.of(method, Django().plain(tuple(values)), Django().plain(dict(names)), has_handle=has_handle)
 
 
 def _has_transaction(connection: Any) -> bool:

@@ -49,7 +49,8 @@ class Pool:
         self._keeper, self._size, self._max_memory, self._on_broken = keeper, size, max_memory, on_broken
         self._grace, self._loop = grace, asyncio.get_running_loop()
         variables = {name: value for name, value in os.environ.items() if name.startswith("QUARK_")}
-        self._welcome = Welcome(silo._native, silo._context.store, variables, dict(environment.defaults))
+        defaults, wants_memory = dict(environment.defaults), max_memory is not None
+        self._welcome = Welcome(silo._native, silo._context.store, variables, defaults, wants_memory)
         self._lock = threading.Lock()
         #: The one that has run last is at the end, and runs next.
         self._idle = [self._new_child() for _ in range(size)]

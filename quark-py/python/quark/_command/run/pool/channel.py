@@ -1,6 +1,8 @@
 """Carries the messages between a worker and a child."""
 
 import contextlib
+import functools
+import importlib
 import io
 import pickle
 import socket
@@ -13,6 +15,8 @@ from .messages import FromChild, ToChild
 
 _Message = TypeVar("_Message", bound=Union[FromChild, ToChild])
 _LENGTH = struct.Struct("Q")
+#: Most messages have fewer bytes.
+_FIRST_READ = 4096
 
 
 class Broken(Exception):
@@ -31,15 +35,25 @@ class _Policy(NamedTuple):
         return self.never
 
 
+def _referred(reference: Any) -> Any:
+    """Stands in a pickle for the function that gives the object of a reference."""
+    raise Broken
+
+
+@functools.lru_cache(maxsize=256)
+def _find(module: str, name: str) -> Any:
+    return functools.reduce(getattr, name.split("."), importlib.import_module(module))
+
+
 class _Pickler(pickle.Pickler):
     def __init__(self, file: io.BytesIO, reference_of: Callable[[Any], Any]) -> None:
         super().__init__(file, pickle.HIGHEST_PROTOCOL)
         self._reference_of = reference_of
 
-    def persistent_id(self, value: Any) -> Any:
-        return self._reference_of(value)
-
     def reducer_override(self, value: Any) -> Any:
+        """Unlike ``persistent_id``, it is not called for each number, string and list."""
+        if (reference := self._reference_of(value)) is not None:
+            return _referred, (reference,)
         if isinstance(value, Retry):
             return _Policy, (value.attempts, value.give_up_after, value.pauses, value._never_names())
         if isinstance(value, BaseException) and "_quark_sent" in vars(value):  # Only the child may have its class.
@@ -52,8 +66,8 @@ class _Unpickler(pickle.Unpickler):
         super().__init__(file)
         self._object_of = object_of
 
-    def persistent_load(self, reference: Any) -> Any:
-        return self._object_of(reference)
+    def find_class(self, module: str, name: str) -> Any:
+        return self._object_of if (module, name) == (__name__, _referred.__name__) else _find(module, name)
 
 
 class Channel:
@@ -76,21 +90,27 @@ class Channel:
 
     def receive(self, expected: type[_Message]) -> _Message:
         try:
-            [length] = _LENGTH.unpack(self._read(_LENGTH.size).read())
-            message = _Unpickler(self._read(length), self._object_of).load()
+            message = _Unpickler(self._read(), self._object_of).load()
         except Exception as error:
             raise Broken from error
         if not isinstance(message, expected):
             raise Broken
         return message
 
-    def _read(self, length: int) -> io.BytesIO:
+    def _read(self) -> io.BytesIO:
+        """The two sides take turns, so no second message can follow in the same read."""
         data = io.BytesIO()
-        while data.tell() < length:
-            if not data.write(self._socket.recv(min(length - data.tell(), 1 << 20))):
-                raise EOFError
-        data.seek(0)
+        while data.tell() < _LENGTH.size:
+            self._append(data, _FIRST_READ)
+        end = _LENGTH.size + _LENGTH.unpack_from(data.getvalue())[0]
+        while data.tell() < end:
+            self._append(data, min(end - data.tell(), 1 << 20))
+        data.seek(_LENGTH.size)
         return data
+
+    def _append(self, data: io.BytesIO, most: int) -> None:
+        if not data.write(self._socket.recv(most)):
+            raise EOFError
 
     def interrupt(self) -> None:
         """Ends a wait of another thread."""

@@ -98,7 +98,7 @@ def _run(load: Callable[[], discovery.Program], sockets: list[socket.socket]) ->
             ending = None
             while True:
                 endings.flush()
-                ending = silo.run(link.next_task(Ready(ending, _memory())))
+                ending = silo.run(link.next_task(Ready(ending, _memory() if welcome.wants_memory else 0)))
     endings.exit_interpreter()
 
 

@@ -12,6 +12,8 @@ from typing import Any, Literal, Optional, Union
 
 from ...._host.lifecycle import Job
 
+EndingMethod = Literal["finish", "finish_with_result", "fail", "reject"]
+
 
 @dataclasses.dataclass
 class Welcome:
@@ -22,6 +24,8 @@ class Welcome:
     #: The settings that the worker has chosen after its import.
     variables: dict[str, str]
     defaults: dict[str, str]
+    #: The worker has a limit for the memory of a child.
+    wants_memory: bool
 
 
 @dataclasses.dataclass
@@ -100,7 +104,7 @@ class NoteStoredKey:
 class Ending:
     """The method of the job that ends its run."""
 
-    method: Literal["finish", "fail", "reject"]
+    method: EndingMethod
     values: Sequence[Any]
     names: Mapping[str, Any]
 
@@ -115,7 +119,7 @@ class Ready:
 
     #: The worker ends the run once it knows what becomes of the child.
     ending: Optional[Ending]
-    #: The child's resident bytes.
+    #: The child's resident bytes, if the worker wants them.
     memory: int
 
 

@@ -9,7 +9,7 @@ import functools
 import inspect
 import threading
 from concurrent.futures import Future
-from typing import Any, Callable, Literal, NamedTuple, Optional, Protocol
+from typing import Any, Callable, NamedTuple, Optional, Protocol
 
 from .... import _quark
 from ...._runtime.owner import should_step_stop
@@ -20,6 +20,7 @@ from .messages import (
     Begun,
     Call,
     Ending,
+    EndingMethod,
     Get,
     JoinTransaction,
     NoteStoredKey,
@@ -97,6 +98,13 @@ class _Encoded(NamedTuple):
     result: Any
     problem: Optional[str] = None
 
+    @classmethod
+    def by(cls, encode: Callable[[], Any]) -> "_Encoded":
+        try:
+            return cls(encode())
+        except TypeError as error:
+            return cls(None, str(error))
+
     def __call__(self) -> Any:
         if self.problem is not None:
             raise TypeError(self.problem)
@@ -113,7 +121,7 @@ class _Job(StandIn):
     def is_cancelled(self) -> bool:
         return self._worker.is_interrupted or bool(self._worker.ask(Get(self, "is_cancelled")))
 
-    def _end(self, method: Literal["finish", "fail", "reject"], /, *values: Any, **names: Any) -> Any:
+    def _end(self, method: EndingMethod, /, *values: Any, **names: Any) -> Any:
         if self.ticket is not None:
             return self._call(method, *values, **names)
         self.ending = Ending(method, values, names)
@@ -124,11 +132,10 @@ class _Job(StandIn):
     reject = functools.partialmethod(_end, "reject")
 
     def keep_result(self, encode: Callable[[], Any]) -> Any:
-        try:
-            encoded = _Encoded(encode())
-        except TypeError as error:
-            encoded = _Encoded(None, str(error))
-        return self._call("keep_result", encoded)
+        return self._call("keep_result", _Encoded.by(encode))
+
+    def finish_with_result(self, encode: Callable[[], Any], reply: Any) -> Any:
+        return self._end("finish_with_result", _Encoded.by(encode), reply)
 
     def on_thread(self, function: Callable[[], object]) -> None:
         threading.Thread(target=function, name="quark-job", daemon=True).start()
