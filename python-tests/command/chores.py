@@ -129,6 +129,15 @@ def starts_with_key() -> list:
 
 
 @quark.task(retry=ONCE)
+def starts_many_and_schedules() -> list:
+    def start(id: str) -> list:
+        pid.using(id=id).prepare().schedule(every=3600)
+        return [job.id for job in quark.start_many([pid.prepare(), pid.prepare()])]
+
+    return start("plain") + quark.step("start", start, "step").retry(ONCE).blocking()
+
+
+@quark.task(retry=ONCE)
 def nests() -> int:
     async def outer() -> int:
         await quark.sleep("pause", 0.01)

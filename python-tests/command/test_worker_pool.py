@@ -9,6 +9,7 @@ import pytest
 import chores
 import quark
 from command_for_tests import printed, wrong
+from quark.admin import Admin
 from support import LIMIT
 from workers import POOL, in_folder, lives, pids, wait_until, worker
 
@@ -41,6 +42,13 @@ def test_the_progress_and_the_traceback_of_a_task_leave_its_process():
             job.result(LIMIT)
     assert job.info().progress == 2
     assert "in page_after" in printed("jobs", "show", job.id, "--storage", os.environ["QUARK_STORAGE"])
+
+
+def test_a_task_starts_many_and_sets_schedules_from_its_process():
+    with worker(*POOL, "--max-tasks", "1"):
+        started = chores.starts_many_and_schedules.start().result(LIMIT)
+        assert len([chores.pid.job(id).result(LIMIT) for id in set(started)]) == 4
+    assert {one.actor_id for one in Admin().schedules(chores.pid)} == {"plain", "step"}
 
 
 def test_a_cancellation_ends_a_task_whose_output_nobody_reads():

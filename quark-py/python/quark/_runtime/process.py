@@ -31,6 +31,11 @@ stores: "weakref.WeakKeyDictionary[_quark.SiloOrClient, tuple[str, str]]" = weak
 types: "weakref.WeakKeyDictionary[_quark.SiloOrClient, set[str]]" = weakref.WeakKeyDictionary()
 
 
+def new_native(kind: Any, /, *values: Any) -> Any:
+    """Creates an object of the native module that is to meet those of a silo. The pool has its worker do that."""
+    return kind(*values)
+
+
 def close_dead_bridges() -> None:
     """Drops the events of closed loops, so that nothing waits for them."""
     with lock:

@@ -6,6 +6,7 @@ from typing import Any, Optional
 
 from .. import _quark
 from .._actors import messages
+from .._runtime import process
 from .._runtime.requests import current
 from . import eager_store, stand_in, turns
 from .outbox import Message
@@ -70,7 +71,9 @@ class Batch:
     def _native(self, first: messages.Letter) -> _quark.Starts:
         letters = [first, *(message.letter for message in self.messages[1:])]
         starts = list(zip(letters, (message.key for message in self.messages), self.ids))
-        return _quark.Starts(starts, None if turns.is_left_over() else current.get())
+        scope = None if turns.is_left_over() else current.get()
+        native: _quark.Starts = process.new_native(_quark.Starts, starts, scope)
+        return native
 
     def _statements(self, native: _quark.Starts, cluster: Optional[str]) -> list[Statement]:
         name = self.messages[0].cluster_name(cluster)

@@ -6,6 +6,7 @@ from typing import Any, Generic, Optional, TypeVar, Union
 from .. import _quark
 from .._actors.messages import Letter
 from .._actors.times import zone_name
+from .._runtime import process
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
@@ -56,7 +57,8 @@ class PreparedStart(Generic[_Result]):
         if self._key is not None:
             problem = "a schedule cannot have one, because only its first run would start"
             raise InvalidArgumentError(f"idempotency_key={shortened(self._key)}: {problem}")
-        return schedules.Change(name, _quark.TaskSchedule(self._letter, cron, zone_name(zone), every).store)
+        native = process.new_native(_quark.TaskSchedule, self._letter, cron, zone_name(zone), every)
+        return schedules.Change(name, native.store)
 
     def _message(self) -> Message:
         return Message(self._letter, self._key, has_handle=True)

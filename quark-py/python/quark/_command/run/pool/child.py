@@ -11,6 +11,7 @@ import threading
 import time
 from typing import Any, Optional
 
+from .... import _quark
 from ...._host.lifecycle import Job, Runner
 from ...._runtime.errors import CallCancelledError
 from ...._runtime.event_loop import bridge
@@ -24,6 +25,7 @@ from .messages import (
     Begin,
     Begun,
     Call,
+    Create,
     FromChild,
     Get,
     JoinTransaction,
@@ -154,6 +156,8 @@ class Child:
             return getattr(question.native, question.attribute)
         if isinstance(question, Call):
             return question.make()
+        if isinstance(question, Create):
+            return getattr(_quark, question.kind)(*question.values)
         if isinstance(question, Begin):
             return asyncio.run_coroutine_threadsafe(self._begin(question.call), self._loop).result()
         if isinstance(question, NoteStoredKey):

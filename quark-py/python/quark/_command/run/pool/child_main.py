@@ -22,7 +22,7 @@ from .. import discovery, logs, processes
 from . import endings, keeper
 from .channel import Broken
 from .link import Link
-from .messages import Ending, Ready, RunTask, Welcome
+from .messages import Create, Ending, Ready, RunTask, Welcome
 
 #: The exit code of `try_import`.
 PORT_IS_TAKEN = errno.EADDRINUSE
@@ -89,6 +89,7 @@ def _run(load: Callable[[], discovery.Program], sockets: list[socket.socket]) ->
         configuration.begin_worker(())
         if welcome.store is not None:
             process.stores[welcome.silo] = welcome.store
+            process.new_native = lambda kind, /, *values: link.ask(Create(kind.__name__, values))
         program = load()
         configuration.keep_for_worker(welcome.defaults)
         if stores.framework is not None:

@@ -59,6 +59,14 @@ class Call:
 
 
 @dataclasses.dataclass
+class Create:
+    """Asks for a new object of a native class."""
+
+    kind: str
+    values: Sequence[Any]
+
+
+@dataclasses.dataclass
 class Begin:
     """Calls a method with the bridge of the worker's event loop. Returns `Begun`, or None if the method does."""
 
@@ -123,7 +131,7 @@ class Ready:
     memory: int
 
 
-Question = Union[Get, Call, Begin, TakeTurn, JoinTransaction, Proceed, NoteStoredKey]
+Question = Union[Get, Call, Create, Begin, TakeTurn, JoinTransaction, Proceed, NoteStoredKey]
 
 
 @dataclasses.dataclass

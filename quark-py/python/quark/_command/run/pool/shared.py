@@ -35,7 +35,9 @@ CLASSES: frozenset[type] = frozenset(
         _quark.Savepoint,
         _quark.Scope,
         _quark.SiloOrClient,
+        _quark.Starts,
         _quark.Steps,
+        _quark.TaskSchedule,
         _quark.Transaction,
         _quark.Witness,
     }
