@@ -348,6 +348,20 @@ async def test_what_cannot_be_checked_is_named_and_jobs_without_steps_do_not_run
     assert report[:2] == (0, [])
 
 
+async def test_a_failed_job_with_steps_is_named_because_a_retry_would_replay_it(quark_cluster):
+    @quark.task(retry=quark.Retry(attempts=1))
+    async def shipping(has_steps: bool) -> None:
+        if has_steps:
+            await quark.step("charge", effect, "charge")
+        await broken()
+
+    async with quark_cluster.silo("old", tasks=[shipping]):
+        jobs = [await shipping.astart(has_steps) for has_steps in (True, False)]
+        await quark_cluster.advance(minutes=1)
+    report = await check(tasks=[shipping])
+    assert [(group.outcome, group.jobs, group.example) for group in report.unchecked] == [("failed", 1, jobs[0].id)]
+
+
 async def test_bad_input_is_named(quark_cluster):
     with pytest.raises(quark.InvalidArgumentError, match="needs the new code"):
         await check()

@@ -25,11 +25,12 @@ use crate::simulated_network::SimulatedNetwork;
 use crate::storage::jobs::{JobClass, JobCursor, JobQuery, JobRow, JobStatus};
 use crate::storage::{Mount, Store};
 
-/// In the order in which a job passes them on its way to a wait.
-const OPEN: &[JobClass] = &[
+/// In the order in which a job passes them on its way to a wait. A failed job is only counted, because a retry would replay it.
+const CLASSES: &[JobClass] = &[
     JobClass::Status(JobStatus::Queued),
     JobClass::Status(JobStatus::Running),
     JobClass::Status(JobStatus::Waiting),
+    JobClass::Status(JobStatus::Failed),
 ];
 const JOBS_PER_BATCH: usize = 250;
 /// A batch takes no further jobs once its journals and states have this size.
@@ -42,7 +43,7 @@ pub struct CheckedJob {
     id: String,
     actor_type: String,
     method: String,
-    /// `waits`, `new step`, `held`, `fails` or `ends`; without a forecast `undecided`, `not suspended` or `unknown type`.
+    /// `waits`, `new step`, `held`, `fails` or `ends`; without a forecast `undecided`, `not suspended`, `failed` or `unknown type`.
     outcome: &'static str,
     /// The step or the error.
     detail: String,
@@ -65,7 +66,7 @@ impl CheckedJob {
     }
 }
 
-/// One pass over the unfinished jobs.
+/// One pass over the unfinished and failed jobs.
 pub struct Check {
     store: Arc<dyn Store>,
     link: StoreLink,
@@ -78,13 +79,13 @@ pub struct Check {
 
 impl Check {
     pub(super) fn new(store: Arc<dyn Store>, link: StoreLink, types: BTreeSet<String>) -> Self {
-        Self { store, link, types, classes: OPEN, after: None }
+        Self { store, link, types, classes: CLASSES, after: None }
     }
 
-    /// Returns the number of unfinished jobs.
+    /// Returns the number of unfinished and failed jobs.
     pub async fn total(&self) -> Result<u64> {
         let counts = self.link.count_jobs(false).await?;
-        Ok(counts.iter().filter(|count| OPEN.contains(&count.class)).map(|count| count.count).sum())
+        Ok(counts.iter().filter(|count| CLASSES.contains(&count.class)).map(|count| count.count).sum())
     }
 
     /// Prepares the next jobs for a silo that has `memory://name` as its membership and its store. Returns `None` at the end.
@@ -128,6 +129,8 @@ impl Check {
             Copied::NoSteps
         } else if !self.types.contains(&*row.id.actor().actor_type) {
             Copied::UnknownType
+        } else if row.state.status == JobStatus::Failed {
+            Copied::Failed
         } else {
             snapshot::copy(&self.link, row, sandbox).await?.map_or(Copied::NotSuspended, Copied::Bytes)
         })
@@ -141,6 +144,7 @@ enum Copied {
     NoSteps,
     UnknownType,
     NotSuspended,
+    Failed,
 }
 
 /// Jobs in a sandbox, which lasts until this is dropped.
@@ -174,6 +178,7 @@ impl CheckBatch {
             (Copied::NoSteps, _) => return None,
             (Copied::UnknownType, _) => ("unknown type", String::new()),
             (Copied::NotSuspended, _) => ("not suspended", String::new()),
+            (Copied::Failed, _) => ("failed", String::new()),
             (_, None) => ("undecided", String::new()),
             (_, Some(Forecast::Waits)) => ("waits", String::new()),
             (_, Some(Forecast::NewStep(step))) => ("new step", step),

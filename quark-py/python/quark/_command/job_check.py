@@ -26,6 +26,7 @@ _FINDINGS = {
 _UNCHECKED = {
     "unknown type": "these modules have no such task or actor",
     "not suspended": "not suspended at the moment",
+    "failed": "it has failed, and `quark jobs retry` would run a renamed step of it again",
     "undecided": "the replay neither ends nor becomes idle",
 }
 
