@@ -397,19 +397,23 @@ async def test_a_race_that_the_code_cancels_names_the_compensations_that_it_leav
     assert (runs, "cancelled without a winner" in caplog.text) == (["charge"], has_undo)
 
 
-async def test_a_retry_resumes_a_race_whose_error_the_code_has_converted(cluster):
+@pytest.mark.parametrize("notifies", [False, True])
+async def test_a_retry_resumes_a_race_whose_error_the_code_has_converted(cluster, notifies):
     async def card():
         await step("reserve")
-        await step("charge")
+        await step("charge").retry(ONCE)
 
     async def script():
         try:
             return (await quark.race("pay", quark.step("card", card), quark.until("transfer"))).name
-        except quark.StepFailed:
-            raise LookupError("no payment") from None
+        except quark.StepFailed as error:
+            if notifies:
+                await step("notify")
+            raise LookupError("no payment") from error
 
     broken.add("charge")
     job = await start(script)
+    await cluster.advance(DAY)
     await fails(job, "no payment")
     broken.clear()
     await retry(cluster.url)

@@ -122,7 +122,9 @@ impl Journal {
         let Inner { entries, way, .. } = &*self.lock();
         let handled =
             entries.of_kind(EntryKind::Handled).map(Entry::path).filter(|path| entries.is_handled(path));
-        let named = handled.filter(|path| way.is_cause(path));
+        // The error of a race, or of a step with steps, names the inner step that has failed.
+        let named =
+            handled.filter(|path| way.is_cause(path) || entries.within(path).any(|step| way.is_cause(step)));
         named.map(|path| entries.with_other_handling(&path)).collect()
     }
 
