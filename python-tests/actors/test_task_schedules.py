@@ -70,7 +70,7 @@ async def test_each_job_has_the_context_delay_expiry_and_queue_of_the_schedule(c
     async def report() -> None:
         RUNS.append((quark.now().hour, dict(quark.current_job().context)))
 
-    options = {"context": {"tenant": "acme"}, "delay": 3_600, "expires": 3_700, "fairness_key": "acme", "queue": "big"}
+    options = {"context": {"tenant": "acme"}, "delay": 3_660, "expires": 3_700, "fairness_key": "acme", "queue": "big"}
     await report.using(id=1, **options).prepare().aschedule(cron="0 13,15 * * *")
     async with cluster.silo("a", tasks=[report]):
         await pass_hours(cluster, 4)
@@ -80,9 +80,9 @@ async def test_each_job_has_the_context_delay_expiry_and_queue_of_the_schedule(c
 async def test_an_expired_job_in_a_queue_without_a_worker_does_not_hold_up_its_schedule(cluster):
     await ann.using(queue="typo", expires=60).prepare("lost").aschedule(cron="0 * * * *")
     async with cluster.silo("a", tasks=[scheduled_digest], queues=["default"]):
-        await pass_hours(cluster, 1)
+        await cluster.advance(hours=1)
         await ann.prepare("corrected").aschedule(cron="0 * * * *")
-        await pass_hours(cluster, 2)
+        await cluster.advance(hours=2)
     assert RUNS == [("corrected", 14, 0, 0), ("corrected", 15, 0, 0)]
 
 
