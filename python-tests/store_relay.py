@@ -38,8 +38,9 @@ class Relay:
         """Gives the URL that leads through the relay."""
         async with await asyncio.start_server(self._serve, "127.0.0.1", 0) as listener:
             user, at, _ = self._server.netloc.rpartition("@")
+            port = listener.sockets[0].getsockname()[1]
             try:
-                yield self._server._replace(netloc=f"{user}{at}127.0.0.1:{listener.sockets[0].getsockname()[1]}").geturl()
+                yield self._server._replace(netloc=f"{user}{at}127.0.0.1:{port}").geturl()
             finally:
                 listener.close()
                 for connection in self._connections:

@@ -362,7 +362,7 @@ async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
             if !this.context().operations().jobs.is_empty() {
                 hosted.dispatcher().watch_queue(caller.view().version());
             }
-            if round % ROUNDS_FOR_HANGS == 0 {
+            if round.is_multiple_of(ROUNDS_FOR_HANGS) {
                 let lost = hosted.host().task_threads().map(|threads| threads.lost(this.context().name()));
                 let jobs = hosted.dispatcher().claimed_jobs().into_iter().filter(|job| !job.is_given_up());
                 let mut running = lost.unwrap_or_default();

@@ -90,7 +90,7 @@ impl Line {
     }
 
     /// Returns true if nothing of it can begin before a further read.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(super) fn awaits_read(&self) -> bool {
         self.ready.is_empty() && self.joining.is_empty()
     }
 
@@ -133,7 +133,7 @@ impl Line {
 
     /// Returns true if a read with this share must ask about the name: it has news or its turn, or nothing has asked for `pause`.
     pub(super) fn needs_read(&mut self, share: Share, now: Instant, pause: Duration) -> bool {
-        let has_tasks = self.more.is_some() || !self.is_empty();
+        let has_tasks = self.more.is_some() || !self.awaits_read();
         let is_needed = has_tasks && share.skipped().is_none()
             || self.asked_at.is_none_or(|asked_at| now >= asked_at + pause);
         if is_needed {
@@ -172,7 +172,7 @@ impl Line {
         order: impl Fn(&JobRow) -> K,
         is_foreign: impl Fn(&JobRow) -> bool,
     ) {
-        if found.is_empty() && self.is_empty() {
+        if found.is_empty() && self.awaits_read() {
             (self.more, self.begun) = (self.share.skipped(), 0);
             return self.kept.clear();
         }

@@ -50,10 +50,10 @@ impl Lines {
         self.awake.make_contiguous().sort_by_key(|line| line.is_blocked());
     }
 
-    /// Lets the empty lines rest.
+    /// Lets the lines rest from which nothing can begin.
     pub(super) fn rest(&mut self) {
         for line in std::mem::take(&mut self.awake) {
-            if line.is_empty() {
+            if line.awaits_read() {
                 self.resting_backlog = self.resting_backlog.max(line.backlog());
                 self.resting_unread = self.resting_unread.max(line.unread());
                 self.resting.push(line);
