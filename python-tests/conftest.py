@@ -6,7 +6,9 @@ import asyncio
 import gc
 import os
 import secrets
+import shutil
 import sys
+import tempfile
 from typing import Generator, Iterator
 
 import pytest
@@ -32,6 +34,14 @@ SERVERS = ("redis_url", "postgres_url", "redis", "postgres")
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--quick", action="store_true", help="leave out the tests that need a server or are marked slow")
     parser.addoption("--share", default="1/1", metavar="I/N", help="run each Nth of the selected tests, from the Ith")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_configure(config: pytest.Config) -> None:
+    """Gives this process a temporary folder of its own. In the shared one, processes disturb each other's clean-up."""
+    if config.option.basetemp is None:
+        folder = config.option.basetemp = tempfile.mkdtemp(prefix="pytest-")
+        config.add_cleanup(lambda: shutil.rmtree(folder, ignore_errors=True))
 
 
 def is_quick(item: pytest.Item) -> bool:

@@ -1,6 +1,7 @@
 """The table of behaviour, in every language: races."""
 
 import asyncio
+import contextlib
 
 import pytest
 
@@ -77,21 +78,31 @@ def payment(stage):
     return f"@race=r=@undo=hold=add,@signal=approved=60000,@step=pay={stage.runs}"
 
 
+async def insist(job, name, value):
+    while True:
+        with contextlib.suppress(quark.StorageUnavailableError):
+            return await job.signal(name, value, idempotency_key=name)
+        await asyncio.sleep(0.05)
+
+
 @scenario()
 async def a_race_is_decided_once_through_an_outage_of_the_store(stage):
     await stage.stop("a")
     relay = Relay(stage.url)
     async with relay.running() as url, killed_afterwards(stage, storage=url):
-        job = await quark.start(stage.client.actor("Probe", "ann").work, f"{payment(stage)} {stage.outcomes}")
+        script = f"{payment(stage)} {stage.gate} {stage.outcomes}"
+        job = await quark.start(stage.client.actor("Probe", "ann").work, script)
         await stores(job, "r/work/approved")
-        # The commit of the decision takes effect, but its silo cannot learn that.
-        relay.trigger = b"r/stop"
-        await job.signal("event", 7)
+        # The outage begins with the commit of the signal, whose silo cannot learn that it has taken effect.
+        relay.trigger = b"event"
+        sent = asyncio.ensure_future(insist(job, "event", 7))
         await until("the store is away", lambda: relay.breaks >= 3)
         relay.loses_answers = False
-        await stage.outcomes.are("7")
-        await job.result(LIMIT)
+        await sent
+        await insist(job, "approved", 1)
         await until("the undo has run", lambda: stage.stored("card")["count"] >= 2)
+        stage.gate.open()
+        await stage.outcomes.are("7")
     assert (stage.stored("card")["count"], stage.runs.take()) == (2, "")
 
 
