@@ -77,7 +77,7 @@ class Nothing:
 class Awa(OnPostgres):
     """COPY for starts in bulk, and a worker that claims as many tasks at a time as it has slots."""
 
-    pace = 3000
+    pace, _started = 3000, 0
 
     def _new_client(self) -> Any:
         import awa
@@ -101,9 +101,11 @@ class Awa(OnPostgres):
 
     async def start(self, number: int) -> None:
         await self._client.insert(Nothing(number))
+        self._started += 1
 
     async def start_in_bulk(self, numbers: Iterable[int]) -> None:
-        await self._client.enqueue_many_copy([Nothing(number) for number in numbers])
+        await self._client.enqueue_many_copy(jobs := [Nothing(number) for number in numbers])
+        self._started += len(jobs)
 
     async def start_in_transaction(self, numbers: Iterable[int]) -> None:
         from awa.bridge import insert_job
@@ -118,10 +120,12 @@ class Awa(OnPostgres):
         await asyncio.Event().wait()
 
     async def is_busy(self) -> bool:
-        return any(queue.total_queued for queue in await self._client.queue_stats())
+        return await self.done() < self._started
 
     async def done(self) -> int:
-        return sum(queue.completed_last_hour for queue in await self._client.queue_stats())
+        """Its count of completed jobs can leave some out."""
+        queues = await self._client.queue_stats()
+        return self._started - sum(max(queue.total_queued, queue.running) + queue.failed for queue in queues)
 
 
 class Oban(OnPostgres):
