@@ -15,7 +15,7 @@ class Processes:
     """Created before the event loop. `target` names the tasks, as ``MODULE:NAME``."""
 
     def __init__(self, target: str) -> None:
-        recipe = Recipe([target], queues=[], verbose=0, name="")
+        recipe = Recipe([target], verbose=0, name="")
         self._keeper = start_method.start_keeper("fork", Program([target]), recipe, own=set())
 
     async def attach(self, silo: Any) -> None:
