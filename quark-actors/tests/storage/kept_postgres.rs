@@ -291,6 +291,35 @@ async fn a_routed_task_that_a_command_has_stored_in_format_11_gets_its_columns_w
 }
 
 #[tokio::test]
+async fn reads_of_jobs_that_wait_for_the_update_from_format_11_succeed() {
+    let server = Postgres::start("").unwrap();
+    let run = |statements: &str| server.sql(statements).unwrap();
+    run(&std::fs::read_to_string(testdata("0.4.0/tasks.postgres.sql")).unwrap());
+    let mut options = StoreOptions::default();
+    options.may_update = false;
+    let earlier = open_with(&server.url().parse().unwrap(), "records", options).unwrap().commits().unwrap();
+    let read = |id: &str| earlier.jobs().unwrap().load_job(ActorKey::new("export", id), None);
+    read("1").await.unwrap();
+    let waits = |mode: &'static str| {
+        let waiting = format!("SELECT true FROM pg_locks WHERE mode = '{mode}' AND NOT granted LIMIT 1");
+        eventually("a statement waits for the table", move || {
+            std::future::ready((run(&waiting) == "t").then_some(()))
+        })
+    };
+
+    let mut application = open_transaction(&server, "SELECT count(*) FROM quark.job");
+    let update = tokio::spawn(store_of_records(&server).id());
+    waits("AccessExclusiveLock").await;
+    let reads = ["2", "3"].map(|id| tokio::spawn(read(id)));
+    waits("AccessShareLock").await;
+    application.wait().unwrap();
+    update.await.unwrap().unwrap();
+    for read in reads {
+        assert!(read.await.unwrap().unwrap().is_none());
+    }
+}
+
+#[tokio::test]
 async fn a_kept_message_of_a_transaction_is_admitted_and_has_its_key() {
     let server = Postgres::start("").unwrap();
     restore(&server, RELEASED);

@@ -49,6 +49,7 @@ pub(super) static STORE_PART: PostgresPart = PostgresPart {
         (11, include_str!("migrations/10_to_11.sql")),
         (12, include_str!("migrations/11_to_12.sql")),
     ],
+    precaution: include_str!("migrations/before_12.sql"),
     oldest: 10,
     oldest_for_commands: 10,
     oldest_server: 14,

@@ -22,6 +22,8 @@ pub struct PostgresPart {
     pub schema: &'static str,
     /// Ascending formats, each with the statements that bring earlier tables and types to it. Without any, the format is 1.
     pub migrations: &'static [(i32, &'static str)],
+    /// Statements that protect running silos from the newest migration. They are committed before it, also if the part is missing.
+    pub precaution: &'static str,
     /// The oldest format whose silos can use a part that `schema` has created. An update leaves that number to the migrations.
     pub oldest: i32,
     /// The oldest format that has all that a program without a silo writes with. A deploy may update that before the first silo.
@@ -54,11 +56,8 @@ impl PostgresPart {
         };
         let migrations: String = self.migrations.iter().map(migration).collect();
         let is_outdated = self.is_before(self.format());
-        format!(
-            "BEGIN ISOLATION LEVEL READ COMMITTED;
-DO $quark$ BEGIN
-PERFORM pg_advisory_xact_lock(1903518066, 0);
-IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'quark') THEN
+        let update = transaction(&format!(
+            "IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'quark') THEN
     CREATE SCHEMA quark;
 END IF;
 IF NOT EXISTS (SELECT FROM pg_tables WHERE schemaname = 'quark' AND tablename = 'format') THEN
@@ -74,10 +73,9 @@ ELSE
 
 {functions}
 END IF;
-END $quark$;
-COMMIT;
 "
-        )
+        ));
+        if self.precaution.is_empty() { update } else { transaction(self.precaution) + &update }
     }
 
     /// Returns a condition in SQL: the part is missing, or older than `format`.
@@ -108,4 +106,16 @@ AND NOT EXISTS (SELECT FROM pg_proc WHERE proname = '{sign}{format}' AND proname
         };
         scripts.into_iter().flat_map(str::lines).filter_map(name).filter(is_needed).collect()
     }
+}
+
+/// Wraps statements of PL/pgSQL in a transaction that only one session runs at a time.
+fn transaction(statements: &str) -> String {
+    format!(
+        "BEGIN ISOLATION LEVEL READ COMMITTED;
+DO $quark$ BEGIN
+PERFORM pg_advisory_xact_lock(1903518066, 0);
+{statements}END $quark$;
+COMMIT;
+"
+    )
 }
