@@ -216,6 +216,33 @@ async def test_an_atomic_task_whose_commit_fails_has_not_ended(db, sql):
     assert db.invoices() == [("ann", 0, 1)]
 
 
+@two_drivers
+async def test_an_atomic_task_does_not_resume_from_the_progress_of_work_that_was_rolled_back(db, sql):
+    def statements():
+        job = quark.current_job()
+        for item in range(job.progress or 0, 3):
+            if (job.attempt, item) == (1, 2):
+                raise ConnectionError("the supplier is down")
+            yield f"INSERT INTO invoice VALUES ('ann', 0, {item})"
+            job.report(item + 1)
+
+    def bill() -> None:
+        for statement in statements():
+            sql.execute(statement)
+
+    async def bill_async() -> None:
+        for statement in statements():
+            await sql.execute(statement)
+
+    retry = quark.Retry(attempts=2, pauses=(0.01, 0.01))
+    billing = quark.task(retry=retry)(sql.atomic(bill_async if sql.is_async else bill))
+    async with db.silo(tasks=[billing]):
+        job = await billing.astart()
+        await job.result(LIMIT)
+        assert (await job.info()).progress == 3
+    assert sorted(db.invoices()) == [("ann", 0, item) for item in range(3)]
+
+
 async def test_an_atomic_task_that_is_cancelled_is_rolled_back(db, sql):
     began = threading.Event()
 

@@ -59,7 +59,10 @@ class CurrentJob:
 
     @property
     def progress(self) -> Any:
-        """What this attempt or an earlier one has reported last, as plain data; None before the first report."""
+        """What this attempt or an earlier one has reported last, as plain data; None before the first report.
+
+        Each attempt of an atomic task begins with None, because the work of the earlier ones was rolled back.
+        """
         return progress.decoded(self._reports().progress())
 
     def _reports(self) -> Any:

@@ -124,6 +124,12 @@ class Definition:
     def _in_last_turn(self) -> Callable[..., Any]:
         """Returns an atomic function as a job whose end, with its result, is stored in the function's transaction."""
 
+        def begin() -> Any:
+            view = running.get()
+            if view.job.progress() is not None:  # The work that an earlier attempt has reported was rolled back.
+                view.job.report(b"null")
+            return view
+
         def kept(view: Any, result: object) -> object:
             if view.job.is_cancelled:
                 raise CallCancelledError(f"{self.name} was cancelled, so its transaction is rolled back")
@@ -132,12 +138,12 @@ class Definition:
             return result
 
         def blocking(*values: Any, **names: Any) -> object:
-            view = running.get()
+            view = begin()
             with Turn(view.actor, is_last=True, is_atomic=True):
                 return kept(view, self.function(*values, **names))
 
         async def awaited(*values: Any, **names: Any) -> object:
-            view = running.get()
+            view = begin()
             async with Turn(view.actor, is_last=True, is_atomic=True):
                 return kept(view, await self.function(*values, **names))
 
