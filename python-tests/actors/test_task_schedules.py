@@ -86,6 +86,19 @@ async def test_an_expired_job_in_a_queue_without_a_worker_does_not_hold_up_its_s
     assert RUNS == [("corrected", 14, 0, 0), ("corrected", 15, 0, 0)]
 
 
+async def test_a_schedule_resumes_when_its_job_in_a_queue_without_a_worker_is_cancelled(cluster):
+    await ann.using(queue="typo").prepare("lost").aschedule(cron="0 * * * *")
+    async with cluster.silo("a", tasks=[scheduled_digest], queues=["default"]) as silo:
+        await cluster.advance(hours=1)
+        await ann.prepare("corrected").aschedule(cron="0 * * * *")
+        await cluster.advance(hours=1)
+        assert RUNS == []
+        [stuck] = [job async for job in silo.jobs(scheduled_digest.name, status="queued")]
+        await scheduled_digest.ajob(stuck.id).cancel()
+        await cluster.advance(hours=1)
+    assert [run[:2] for run in RUNS] == [("corrected", 15)]
+
+
 async def test_a_schedule_is_replaced_and_removed_in_each_store(cluster, each_store):
     place = each_store["storage"], each_store["cluster"]
     async with cluster.silo("a", tasks=[scheduled_digest], **each_store):
