@@ -275,6 +275,27 @@ async def test_a_successor_from_a_transaction_gets_the_unread_signals_of_transac
         assert await renewing.ajob(await first.result(LIMIT)).result(LIMIT) == "b"
 
 
+async def test_a_successor_from_a_transaction_inherits_the_options_that_it_does_not_set(db):
+    @quark.task
+    def moving(more: list) -> None:
+        if more:
+            with psycopg.connect(db.url) as connection:
+                quark.sql.start(connection, moving.using(id=1, **more[0]), more[1:])
+                quark.sql.start(connection, moving.using(id=2), [])
+
+    more = [{"context": {"round": "2"}}, {"queue": "small"}]
+    await moving.using(id=1, queue="big", fairness_key="acme", context={"round": "1", "user": "ann"}).astart(more)
+    listed = "SELECT id, queue, fairness_key, job FROM quark.jobs WHERE status = 'done' AND cluster = %s ORDER BY id, sent"
+    async with db.silo(tasks=[moving]):
+        await until("five jobs have ended", lambda: len(db.rows(listed, db.cluster)) == 5)
+        jobs = [(*row[:3], (await moving.ajob(row[3]).info()).context) for row in db.rows(listed, db.cluster)]
+    assert jobs[1:] == [
+        ("1", "big", "acme", {"round": "2", "user": "ann"}),
+        ("1", "small", "acme", {"round": "2", "user": "ann"}),
+        *2 * [("2", None, None, {})],
+    ]
+
+
 async def test_a_damaged_signal_is_logged_and_holds_up_no_other(db, caplog):
     job = await seats.using(id=7).astart(LIMIT)
     with psycopg.connect(db.url) as connection:

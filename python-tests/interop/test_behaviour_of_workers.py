@@ -91,10 +91,10 @@ async def a_task_takes_bytes_a_step_with_a_limit_and_a_signal_and_resumes_on_ano
 
 
 @scenario(max_tasks=1)
-async def a_retry_skips_a_signal_that_does_not_fit_and_successors_get_the_unread_ones(stage):
+async def a_retry_skips_a_signal_that_does_not_fit_and_successors_get_the_unread_ones_and_the_options(stage):
     await start(stage, errand, str(stage.gate))
     await stage.gate.reached()
-    first = await start(stage, relay.using(id="line"))
+    first = await start(stage, relay.using(id="line", queue="big", context={"user": "ann"}))
     for number in ("two", 2, 1, 0):
         assert await relay.using(id="line").asignal("number", number)
     stage.gate.open()
@@ -104,6 +104,8 @@ async def a_retry_skips_a_signal_that_does_not_fit_and_successors_get_the_unread
     while len(done := [job async for job in stage.client.jobs("relay", status="done")]) < 3:
         await asyncio.sleep(0.02)
     assert [await relay.ajob(job.id).result() for job in sorted(done, key=lambda job: job.ended)] == [2, 1, 0]
+    infos = [await relay.ajob(job.id).info() for job in done]
+    assert [(info.queue, info.context) for info in infos] == 3 * [("big", {"user": "ann"})]
 
 
 @scenario(max_tasks=1)

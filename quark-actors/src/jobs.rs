@@ -111,6 +111,10 @@ impl IntoFuture for Starting {
                 let message = "within a turn, use the actor's own enqueue: start would start the job even if the turn is not stored";
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
+            let letter = match &starter {
+                Some(starter) => starter.passing_on_options(letter),
+                None => letter,
+            };
             // The job of a key may be so old that it is no longer known.
             let (is_new, timeout) = (key.is_none(), timeout.or(jobs.timeout));
             let (jobs, id) = match &jobs.client {

@@ -138,6 +138,12 @@ impl Letter {
         }
     }
 
+    /// Returns true if it starts the task with this name and id.
+    pub(crate) fn starts_task_of(&self, actor: &ActorKey) -> bool {
+        self.terms.as_ref().is_some_and(|terms| terms.is_task)
+            && (&self.to.actor_type, &self.to.actor_id) == (&actor.actor_type, &actor.actor_id)
+    }
+
     pub(crate) fn with_terms(mut self, change: impl FnOnce(&mut Terms)) -> Self {
         change(self.terms.get_or_insert_default());
         self

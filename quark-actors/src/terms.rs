@@ -2,7 +2,8 @@
 //! The schema of PostgreSQL writes them too.
 //!
 //! 1. **An option that is not given is not stored**, so a job without new options has the form that earlier releases know.
-//! 2. **Children, compensations and `on_failure` inherit the context**, and children that are tasks the fairness key.
+//! 2. **Children, compensations and `on_failure` inherit the context**, and children that are tasks the fairness key. A task that
+//!    starts its own id passes on both, and its queue.
 //! 3. **An option that comes after 0.5.0 is named in [`Terms::later_options`].** A worker leaves a job alone if it does not know one.
 
 mod options;
@@ -169,6 +170,13 @@ impl Terms {
         for (name, value) in other {
             self.context.entry(name.clone()).or_insert_with(|| value.clone());
         }
+    }
+
+    /// Adds what the successor of a job with these terms inherits, unless its own start has set that.
+    pub(crate) fn succeed(&mut self, predecessor: &Self) {
+        self.queue = self.queue.take().or_else(|| predecessor.queue.clone());
+        self.fairness_key = self.fairness_key.take().or_else(|| predecessor.fairness_key.clone());
+        self.inherit_context(&predecessor.context);
     }
 
     /// Returns false for terms that a message may have too: the context of the job that it compensates.

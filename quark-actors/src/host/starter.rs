@@ -1,9 +1,11 @@
-//! Tells a task which jobs its code starts, so that it knows its successor.
+//! Tells a task which jobs its code starts, so that it knows its successor, and gives that its options.
 
 use std::sync::Arc;
 
+use crate::letter::Letter;
 use crate::operation::Delivery;
 use crate::operation::job::JobId;
+use crate::terms::{StartOptions, Terms};
 
 tokio::task_local! {
     static RUNNING: Starter;
@@ -26,6 +28,24 @@ impl Starter {
     /// Runs code of the job, and [notes](Self::note) the jobs that it starts.
     pub fn run<T>(self, code: impl FnOnce() -> T) -> T {
         RUNNING.sync_scope(self, code)
+    }
+
+    /// Returns the options that a start of the job's own task and id inherits.
+    #[must_use]
+    pub fn options_of_successor(&self) -> StartOptions {
+        self.terms().map(StartOptions::of_successor).unwrap_or_default()
+    }
+
+    /// Adds [those options](Self::options_of_successor) to a letter, if that starts the job's successor.
+    pub(crate) fn passing_on_options(&self, letter: Letter) -> Letter {
+        match self.terms().filter(|_| letter.starts_task_of(self.0.stored_job().id().actor())) {
+            Some(own) => letter.with_terms(|terms| terms.succeed(own)),
+            None => letter,
+        }
+    }
+
+    fn terms(&self) -> Option<&Terms> {
+        self.0.work().body().terms.as_deref()
     }
 
     /// Records that the job's code has started a job, or does so if its transaction commits.

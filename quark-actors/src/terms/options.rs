@@ -203,6 +203,13 @@ impl StartOptions {
         Value::Object(given.collect()).to_string()
     }
 
+    /// Returns the options that the successor of a job with these terms inherits.
+    pub(crate) fn of_successor(predecessor: &Terms) -> Self {
+        let mut options = Self::default();
+        options.0.succeed(predecessor);
+        options
+    }
+
     /// Adds those options to the terms of a letter.
     pub(crate) fn apply(&self, terms: &mut Terms) {
         for row in &OPTIONS {

@@ -155,6 +155,11 @@ impl Steps {
         id.parse().iter().for_each(|id| self.0.starter().note(id));
     }
 
+    /// Returns the options that a start of the job's own task and id inherits, as a JSON object.
+    fn options_of_successor(&self) -> String {
+        self.0.starter().options_of_successor().json()
+    }
+
     fn note_own_start(&self) {
         self.0.note_own_start();
     }

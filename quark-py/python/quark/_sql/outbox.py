@@ -36,6 +36,8 @@ class Message:
         if (job := running_job()) is not None and (running_task(), job.actor_id) == self.letter[:2]:
             self._predecessor = job.steps()
             self._predecessor.note_own_start()
+            if letter.terms is not None and (inherited := json.loads(self._predecessor.options_of_successor())):
+                self.letter = letter._replace(terms=letter.terms._replace(options=inherited).using(**letter.terms.options))
             # The job gets this id unless PostgreSQL or a direct start gives it another.
             self._predecessor.note_successor(_quark.job_id(*self.letter[:2], self._number.hex))
 
