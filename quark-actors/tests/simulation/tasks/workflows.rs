@@ -257,7 +257,8 @@ impl Starter<'_> {
 
     pub(super) async fn relay_signals(&self) -> Result<(), String> {
         let (last, told) = (fastrand::usize(1..5), |error| format!("relay: {error}"));
-        let first = self.start(Script::Relay { taken: Vec::new(), last }.letter().id(RELAY)).await?;
+        let first = Script::Relay { taken: Vec::new(), last }.letter().id(RELAY);
+        let first = self.start(first.queue("big").context("relay", "first")).await?;
         let mut job = self.jobs[1].job(first.id().clone());
         for number in 0..=last {
             sleep(up_to(pick(&[20, 2_000].map(millis)))).await;
@@ -275,6 +276,10 @@ impl Starter<'_> {
             if let Err(problem) = expect_pieces(&job, &Vec::from_iter(0..=number)).await {
                 self.book.run.fail("a successor gets each unread signal once, and in order", problem);
                 break;
+            }
+            let info = job.info().await.map_err(told)?;
+            if info.queue.as_deref() != Some("big") || !info.context.contains_key("relay") {
+                self.book.run.fail("a successor inherits the queue and the context", format!("{info:?}"));
             }
             let restart = job.steps().await.map_err(told)?.into_iter().find(|step| step.name == "restart");
             if let Some(id) = restart.and_then(|step| serde_json::from_slice::<String>(&step.result?).ok()) {
