@@ -41,11 +41,11 @@ def update(values: Mapping[str, Any]) -> None:
             warn_once(f"late {name}", text, name)
 
 
-def resolve(name: str, of_program: Callable[[], Optional[Choice]] = lambda: None) -> Optional[Choice]:
+def resolve(name: str, of_program: Optional[Callable[[], Optional[Choice]]] = None) -> Optional[Choice]:
     """Chooses ``storage``, ``cluster`` or ``membership``. Returns None if the default applies."""
     if _configured.get(name) is not None:
         return _overrides.get(name) or Choice(_configured[name], CONFIGURE)
-    return of_program() or _of_variable(name)
+    return (None if of_program is None else of_program()) or _of_variable(name)
 
 
 def names_store_beside_postgres() -> bool:

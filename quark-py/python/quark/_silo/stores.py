@@ -125,8 +125,10 @@ framework: Optional[Framework] = None
 
 def sender() -> Optional[Framework]:
     """Returns the framework, unless the running code belongs to a silo or a test that has another store."""
+    if framework is None:
+        return None
     is_elsewhere = stand_in.test_cluster() is None and running_store() is not None
-    return None if framework is None or is_elsewhere and running_store() != framework.location() else framework
+    return None if is_elsewhere and running_store() != framework.location() else framework
 
 
 def location(task: str, *, may_be_eager: bool = True) -> Location:
@@ -156,6 +158,9 @@ def of_cluster(cluster: str) -> Optional[_quark.Jobs]:
 
 
 def _of_settings(task: str) -> Optional[tuple[str, str]]:
+    if not process.stores:
+        chosen = configuration.resolve("storage")
+        return None if chosen is None else _outside_of_silos(chosen, configuration.cluster())
     silos = {native: location for native, location in list(process.stores.items()) if native.is_running}
     # A thread that a test has begun does not know of the test's cluster.
     is_in_test = any(stand_in.store_of(native.network) for native in silos)
@@ -165,15 +170,20 @@ def _of_settings(task: str) -> Optional[tuple[str, str]]:
     found = chosen.value, configuration.cluster()
     if found in silos.values():
         return found
-    if chosen.value.startswith("memory:"):
-        raise InvalidArgumentError(
-            f"{chosen.reason}={chosen.value!r}: is within one process, and this one runs no silo"
-        )
+    found = _outside_of_silos(chosen, found[1])
     if any(task in process.types.get(native, ()) for native in silos):
         text = "%s is started in the store of %s, but this process runs it with another storage or cluster"
         warn_once(f"other store of {task}", text, task, chosen.reason)
-    _compare_once(*found, chosen.reason)
     return found
+
+
+def _outside_of_silos(storage: Choice, cluster: str) -> tuple[str, str]:
+    """Checks a store that no silo of this process has."""
+    url, reason = storage
+    if url.startswith("memory:"):
+        raise InvalidArgumentError(f"{reason}={url!r}: is within one process, and this one runs no silo")
+    _compare_once(url, cluster, reason)
+    return url, cluster
 
 
 def _of_silos(task: str, silos: "dict[_quark.SiloOrClient, tuple[str, str]]") -> Optional[Choice]:

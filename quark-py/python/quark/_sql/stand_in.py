@@ -57,6 +57,8 @@ def make_room_for_actors(cluster: Optional[str]) -> None:
 
 def test_cluster() -> Optional[str]:
     """Returns the name of the running code's test cluster."""
+    if not _held:
+        return None
     return next((name for name in (clock.cluster.get(), *reversed(_for_all)) if name in _held), None)
 
 
