@@ -2,6 +2,7 @@
 //! rows of a silo that has left. It never changes. Databases of the other formats are made from those.
 
 use std::collections::BTreeSet;
+use std::io::Write as _;
 use std::time::{Duration, SystemTime};
 
 use quark_actors::Silo;
@@ -293,30 +294,27 @@ async fn a_routed_task_that_a_command_has_stored_in_format_11_gets_its_columns_w
 #[tokio::test]
 async fn reads_of_jobs_that_wait_for_the_update_from_format_11_succeed() {
     let server = Postgres::start("").unwrap();
-    let run = |statements: &str| server.sql(statements).unwrap();
-    run(&std::fs::read_to_string(testdata("0.4.0/tasks.postgres.sql")).unwrap());
+    server.sql(&std::fs::read_to_string(testdata("0.4.0/tasks.postgres.sql")).unwrap()).unwrap();
     let mut options = StoreOptions::default();
     options.may_update = false;
     let earlier = open_with(&server.url().parse().unwrap(), "records", options).unwrap().commits().unwrap();
-    let read = |id: &str| earlier.jobs().unwrap().load_job(ActorKey::new("export", id), None);
-    read("1").await.unwrap();
-    let waits = |mode: &'static str| {
-        let waiting = format!("SELECT true FROM pg_locks WHERE mode = '{mode}' AND NOT granted LIMIT 1");
-        eventually("a statement waits for the table", move || {
-            std::future::ready((run(&waiting) == "t").then_some(()))
-        })
-    };
+    let read = || earlier.jobs().unwrap().load_job(ActorKey::new("export", "none"), None);
+    read().await.unwrap();
 
+    // The update waits for this transaction, which ends as soon as a read waits behind the update.
     let mut application = open_transaction(&server, "SELECT count(*) FROM quark.job");
+    let until_a_read_waits = "DO $$ BEGIN
+        WHILE NOT EXISTS (SELECT FROM pg_locks WHERE mode = 'AccessShareLock' AND NOT granted) LOOP
+            PERFORM pg_sleep(0.01);
+        END LOOP;
+    END $$;\n";
+    application.stdin.take().unwrap().write_all(until_a_read_waits.as_bytes()).unwrap();
     let update = tokio::spawn(store_of_records(&server).id());
-    waits("AccessExclusiveLock").await;
-    let reads = ["2", "3"].map(|id| tokio::spawn(read(id)));
-    waits("AccessShareLock").await;
-    application.wait().unwrap();
-    update.await.unwrap().unwrap();
-    for read in reads {
-        assert!(read.await.unwrap().unwrap().is_none());
+    while !update.is_finished() {
+        assert!(read().await.unwrap().is_none());
     }
+    update.await.unwrap().unwrap();
+    assert!(application.wait().unwrap().success());
 }
 
 #[tokio::test]
