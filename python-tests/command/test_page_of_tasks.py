@@ -24,13 +24,13 @@ from workers import POOL, in_folder, worker
 pytestmark = pytest.mark.one_python
 
 ONCE = quark.Retry(attempts=1)
-#: Lets the exports end.
+#: Lets the extracts end.
 gate = threading.Event()
 addresses = {}
 
 
 @quark.task(queue="big")
-def export(name: str) -> None:
+def extract(name: str) -> None:
     quark.current_job().report({"done": 3, "total": 9})
     gate.wait()
 
@@ -41,7 +41,7 @@ def address_of(user: str) -> str:
 
 
 @quark.task(retry=ONCE)
-def mail(user: str, password: pydantic.SecretStr = pydantic.SecretStr("")) -> str:  # noqa: B008
+def invite(user: str, password: pydantic.SecretStr = pydantic.SecretStr("")) -> str:  # noqa: B008
     return address_of(user)
 
 
@@ -58,7 +58,7 @@ def onboard(user: str) -> None:
     quark.step("send", address_of, user).blocking()
 
 
-TASKS = [export, mail, sync, onboard]
+TASKS = [extract, invite, sync, onboard]
 
 
 @contextlib.contextmanager
@@ -95,10 +95,10 @@ def failed(job):
 
 
 def test_admin_status_and_the_page_have_the_same_queues_and_workers(office, storage):
-    running = [export.start("a"), export.using(queue="urgent").start("b")]
+    running = [extract.start("a"), extract.using(queue="urgent").start("b")]
     until(lambda: all(job.info().progress for job in running))
-    ready = [export.start("c"), export.start("d"), mail.using(queue="urgent").start("e")]
-    export.using(delay=3600).start("later")
+    ready = [extract.start("c"), extract.start("d"), invite.using(queue="urgent").start("e")]
+    extract.using(delay=3600).start("later")
     admin = Admin(storage, CLUSTER)
     expected = [
         Queue("big", 2, None, 1, 0, ("a",)),
@@ -117,16 +117,16 @@ def test_admin_status_and_the_page_have_the_same_queues_and_workers(office, stor
     until(lambda: without_ages([queue._asdict() for queue in admin.queues()]) == expected)
     [one] = admin.workers()
     assert one[:-1] == ("a", quark.__version__, "active", "healthy", ("big", "default"), True, "thread", 2, 2)
-    assert {job[:3] for job in one.jobs} == {(running[0].id, "export", "big"), (running[1].id, "export", "urgent")}
+    assert {job[:3] for job in one.jobs} == {(running[0].id, "extract", "big"), (running[1].id, "extract", "urgent")}
     text = printed("status", env=environment)
     assert re.search(r"^big +2 +\d+ s +1 +0 +1$", text, re.M) and re.search(
-        r"^a +all +thread +\S+ +2 of 2 +export, ", text, re.M
+        r"^a +all +thread +\S+ +2 of 2 +extract, ", text, re.M
     )
 
     assert {job.id for job in admin.jobs(queue="urgent")} == {running[1].id, ready[2].id}
     assert (ready[2].info().queue, ready[0].info().queue) == ("urgent", None)
     assert office.get("found", queue="big", status="queued")["count"] == 3 and admin.jobs(queue="default").count() == 0
-    assert printed("jobs", "list", "--queue", "big", "--storage", storage).count("export:") == 4
+    assert printed("jobs", "list", "--queue", "big", "--storage", storage).count("extract:") == 4
 
 
 def test_a_worker_is_found_through_its_store_and_its_queues_outlast_it(tmp_path, monkeypatch):
@@ -135,10 +135,10 @@ def test_a_worker_is_found_through_its_store_and_its_queues_outlast_it(tmp_path,
             [one] = Admin().workers()
             assert (one.pool, one.queues, one.takes_all, one.slots, one.jobs) == ("process", ("default",), False, 1, ())
         with quark.blocking.Silo(
-            membership="memory://once", storage=os.environ["QUARK_STORAGE"], cluster=CLUSTER, tasks=[export]
+            membership="memory://once", storage=os.environ["QUARK_STORAGE"], cluster=CLUSTER, tasks=[extract]
         ):
-            until(lambda: Admin()._native.task_queues() == {"export": "big"})
-        export.start("a"), chores.pid.start()
+            until(lambda: Admin()._native.task_queues() == {"extract": "big"})
+        extract.start("a"), chores.pid.start()
         assert Admin().workers() == []
         assert [(queue.name, queue.ready, queue.workers) for queue in Admin().queues()] == [
             ("big", 1, ()),
@@ -154,8 +154,8 @@ def test_the_chart_counts_each_job_once_in_its_minute(request, storage, kind, cl
     with quark.blocking.Silo(membership=f"memory://{cluster_name}", storage=storage, cluster=cluster_name, tasks=TASKS):
         catalog, jobs = quark._quark.Catalog(quark._quark.Store(storage, cluster_name)), []
         for more in (20, 1):
-            done = [mail.start("ann") for _ in range(more)] + [sync.start("ann")]
-            jobs += [*done, failed(mail.start("nobody"))]
+            done = [invite.start("ann") for _ in range(more)] + [sync.start("ann")]
+            jobs += [*done, failed(invite.start("nobody"))]
             [job.result(LIMIT) for job in done]
             expected = {}
             for info in (job.info() for job in jobs):
@@ -227,8 +227,8 @@ async def test_a_traceback_is_limited_quotes_no_secret_and_belongs_to_the_last_f
 
 
 def test_a_list_has_arguments_attempts_and_backoffs_and_stops_on_a_terminal(office, storage):
-    secret = failed(mail.start(f"<i>\x1b[31m{REVERSE}", pydantic.SecretStr("s3cret")))
-    backoff, polite, running = sync.start("bob"), sync.start("polite"), export.start("books")
+    secret = failed(invite.start(f"<i>\x1b[31m{REVERSE}", pydantic.SecretStr("s3cret")))
+    backoff, polite, running = sync.start("bob"), sync.start("polite"), extract.start("books")
     until(lambda: backoff.info().retry_at and polite.info().retry_at and running.info().progress)
     listed = {job["id"]: job for job in office.get("jobs")["jobs"]}
     facts = [
@@ -252,11 +252,11 @@ def test_a_list_has_arguments_attempts_and_backoffs_and_stops_on_a_terminal(offi
     backoff.result(LIMIT)
     assert office.get("job", id=backoff.id)["attempt"] == 2
 
-    newest = [mail.using(delay=3600).start(str(number)) for number in range(21)][-1]
+    newest = [invite.using(delay=3600).start(str(number)) for number in range(21)][-1]
     for filters in ((), ("--status", "queued")):
         text = on_a_terminal("jobs", "list", *filters, "--storage", storage)
-        assert text.count("mail:") == 20 and newest.id in text and "--all lists all" in text
-    assert on_a_terminal("jobs", "list", "--all", "--storage", storage).count("mail:") == 22
+        assert text.count("invite:") == 20 and newest.id in text and "--all lists all" in text
+    assert on_a_terminal("jobs", "list", "--all", "--storage", storage).count("invite:") == 22
 
 
 async def test_a_job_that_waits_in_memory_for_long_is_listed_as_waiting(storage, cluster_name):
@@ -311,21 +311,21 @@ def test_the_log_advises_no_retry_of_a_job_that_has_sent_compensations(tmp_path,
 @in_browser
 async def test_in_a_browser_a_growing_queue_leads_to_the_line_of_a_failure_which_is_retried(office, tmp_path):
     user = f"<i>{REVERSE}"
-    job = await asyncio.to_thread(lambda: failed(mail.using(context={"tenant": user}).start(user)))
+    job = await asyncio.to_thread(lambda: failed(invite.using(context={"tenant": user}).start(user)))
     queue = "[...document.querySelectorAll('main tr')].find(row => row.cells[0].innerText == 'big')?.cells"
     async with Browser(tmp_path / "browser") as browser:
         tab = await browser.open(office.link)
         for count, ready in ((3, 1), (4, 5)):
-            await asyncio.gather(*(export.astart("books") for _ in range(count)))
+            await asyncio.gather(*(extract.astart("books") for _ in range(count)))
             await tab.until(f"{queue}?.[1].innerText == '{ready}' && {queue}[3].innerText.includes('2 busy, 0 free')")
         await sees(tab, "Jobs have failed")
         assert await tab.value("document.querySelectorAll('#chart .failed').length") == 1
         assert not re.search("Messages|requests/s", await tab.value("document.body.innerText"))
         await click(tab, "nav a", "Workers")
-        await click(tab, "main td a", "export/")
+        await click(tab, "main td a", "extract/")
         await tab.until("document.querySelector('main progress')?.value == 3")
         await click(tab, "nav a", "Overview")
-        await click(tab, "main td a", "mail/")
+        await click(tab, "main td a", "invite/")
         await tab.until("document.querySelector('#traceback')?.innerText.includes('return addresses[user]')")
         assert REVERSE not in await tab.value("document.querySelector('main').innerHTML")
         assert not await tab.value("!!document.querySelector('main i')")
@@ -349,8 +349,8 @@ async def test_in_a_browser_a_growing_queue_leads_to_the_line_of_a_failure_which
 def server_with_ended_jobs(url, cluster, count, seconds_apart):
     """Copies one job that is done into the past."""
     addresses["ann"] = "ann@example.org"
-    with quark.blocking.Silo(membership=f"memory://{cluster}", storage=url, cluster=cluster, tasks=[mail]):
-        mail.start("ann").result(LIMIT)
+    with quark.blocking.Silo(membership=f"memory://{cluster}", storage=url, cluster=cluster, tasks=[invite]):
+        invite.start("ann").result(LIMIT)
     with psycopg.connect(url, autocommit=True) as connection:
         listing = (
             "SELECT array_agg(attname::text) FROM pg_attribute WHERE attrelid = 'quark.job'::regclass AND attnum > 0"
@@ -389,7 +389,7 @@ def test_an_open_page_reads_as_little_beside_a_million_jobs_as_beside_100_000():
                 while (chart := page.get("chart", span="day"))["counted_since"] > chart["now"] - 86_400_000:
                     pass
                 assert sum(minute["done"] for minute in chart["minutes"].values()) == count
-                assert page.get("totals")["types"]["mail"]["done"] == count
+                assert page.get("totals")["types"]["invite"]["done"] == count
                 server.execute("SELECT pg_stat_statements_reset()")
                 for _ in range(looks := 35):
                     time.sleep(2)  # As the page does.
