@@ -285,7 +285,9 @@ async def test_a_successor_from_a_transaction_inherits_the_options_that_it_does_
 
     more = [{"context": {"round": "2"}}, {"queue": "small"}]
     await moving.using(id=1, queue="big", fairness_key="acme", context={"round": "1", "user": "ann"}).astart(more)
-    listed = "SELECT id, queue, fairness_key, job FROM quark.jobs WHERE status = 'done' AND cluster = %s ORDER BY id, sent"
+    listed = (
+        "SELECT id, queue, fairness_key, job FROM quark.jobs WHERE status = 'done' AND cluster = %s ORDER BY id, sent"
+    )
     async with db.silo(tasks=[moving]):
         await until("five jobs have ended", lambda: len(db.rows(listed, db.cluster)) == 5)
         jobs = [(*row[:3], (await moving.ajob(row[3]).info()).context) for row in db.rows(listed, db.cluster)]
