@@ -177,14 +177,14 @@ UNITS = {"secs": 1, "millis": 1000, "": 1, "B": 1, "KiB": 1 << 10, "MiB": 1 << 2
 SILO = rust_fields("quark-core/src/silo_config.rs", "SiloConfig")
 TRANSPORT = rust_fields("quark-core/src/transport/config.rs", "TransportConfig")
 MEMBERSHIP = rust_fields("quark-core/src/membership/config.rs", "MembershipConfig")
-OPTIONS = rust_fields("quark-actors/src/options.rs", "Options")
+OPTIONS = rust_fields("quark-actors/src/persist/options.rs", "Options")
 
 
 def test_the_page_has_the_settings_of_rust() -> None:
     fields = {*SILO, *TRANSPORT, *MEMBERSHIP} - {"timing"}
     methods = re.findall(r"pub fn (\w+)", text_of("quark-core/src/silo/builder.rs") + text_of("quark-core/src/caller.rs"))
-    of_actors = re.findall(r"fn (\w+)<A", text_of("quark-actors/src/rust_actors.rs"))
-    of_actors += re.findall(r"fn (tasks\w*)", text_of("quark-actors/src/rust_actors/tasks.rs"))
+    of_actors = re.findall(r"fn (\w+)<A", text_of("quark-actors/src/api/rust_actors.rs"))
+    of_actors += re.findall(r"fn (tasks\w*)", text_of("quark-actors/src/api/rust_actors/tasks.rs"))
     others = {*methods, *of_actors, *OPTIONS} - fields  # The page may name these, but need not.
     compare("Rust", names("Rust") - others, fields)
     for section, struct in (("Network", TRANSPORT), ("Limits", TRANSPORT), ("Membership", MEMBERSHIP)):
@@ -216,7 +216,7 @@ def test_a_default_of_silos_is_that_of_the_code(setting: Setting) -> None:
     rust["handler_threads"] = constant("quark-py/src/silos/constructor_options.rs", r"HANDLER_THREADS: usize = (\d+);")
     rust["max_state"] = OPTIONS["max_state"]
     rust["drain"] = parameters(quark.Silo.stop)["drain"]
-    rust["max_tasks"] = constant("quark-actors/src/task_slots.rs", r"DEFAULT: usize = (\d+);")
+    rust["max_tasks"] = constant("quark-actors/src/values/task_slots.rs", r"DEFAULT: usize = (\d+);")
     rust["callback_threads"] = constant("quark-ffi/src/settings/config.rs", r"callback_threads: (\d+),")
     assert value(setting.default) == rust[setting.name], f"{setting.name} has another default in Rust"
     python = parameters(quark.Silo).get(setting.name) if setting.is_in("Python") else None

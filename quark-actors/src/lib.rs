@@ -31,85 +31,49 @@
 // The macro refers to this crate by name, even when used inside it.
 extern crate self as quark_actors;
 
-mod actor;
-mod actor_type;
-mod attempt_policy;
-mod blob;
-#[doc(hidden)]
-pub mod catalog;
-mod clock;
-mod codec;
-mod collection_rows;
-pub mod collections;
-mod cron;
-mod directory;
-mod dry_run;
-mod following;
-mod handover;
-mod haste;
+// The floors, from the top down: admin, api, host, engine, rules, persist, values, storage, base. Each uses only those below it.
+mod admin;
+mod api;
+mod base;
+mod engine;
 pub mod host;
-mod inspect;
-mod interleave;
-mod job_policy;
-pub mod jobs;
-mod key_reader;
-mod letter;
-mod limit;
-mod long_poll;
-pub mod messages;
-mod operation;
-mod options;
 mod persist;
-mod refusal;
-mod rehearsal;
-mod reminder;
-mod retry;
-mod rows;
-mod rust_actors;
-mod schedule;
-mod sets;
-mod settings;
-mod simulated_network;
-mod step_failed;
-pub mod steps;
+mod rules;
 pub mod storage;
-mod task_settings;
-mod task_slots;
-pub mod tasks;
-mod terms;
-mod turn_changes;
-mod type_context;
-mod typed_calls;
+mod values;
 
-pub use actor::EndReason;
-pub use actor_type::ActorType;
-pub use blob::Blob;
+#[doc(hidden)]
+pub use admin::catalog;
+pub use api::rust_actors::WithActors;
+pub use api::rust_actors::actor_trait::Actor;
+#[doc(hidden)]
+pub use api::rust_actors::actor_trait::assert_no_state;
+#[doc(hidden)]
+pub use api::rust_actors::add_type as __add_type;
+pub use api::rust_actors::async_turns::in_turn;
+#[doc(hidden)]
+pub use api::rust_actors::find_sets::sets_in as __sets_in;
+pub use api::rust_actors::interleaved_methods::Beside;
+#[doc(hidden)]
+pub use api::rust_actors::method_arguments::arguments;
+#[doc(hidden)]
+pub use api::rust_actors::method_errors::IntoMethodError;
+pub use api::rust_actors::method_errors::MethodError;
+#[doc(hidden)]
+pub use api::rust_actors::method_errors::returned as __returned;
+pub use api::rust_actors::turn::Turn;
+pub use api::{collections, jobs, messages, steps, tasks};
+pub use base::blob::Blob;
+pub use base::clock::Clock;
+pub use base::codec::{decode, encode};
 #[doc(hidden)]
 pub use bytes::Bytes as Payload;
-pub use clock::Clock;
-pub use codec::{decode, encode};
-pub use options::OnFailure;
+pub use host::actor_type::ActorType;
+pub use persist::options::OnFailure;
+pub use persist::turn_changes::Timer;
 pub use quark_actors_macros::{Refusal, actor};
 pub use quark_core::*;
-pub use refusal::Refusal;
-pub use reminder::Schedule;
-pub use rust_actors::WithActors;
-pub use rust_actors::actor_trait::Actor;
-#[doc(hidden)]
-pub use rust_actors::actor_trait::assert_no_state;
-#[doc(hidden)]
-pub use rust_actors::add_type as __add_type;
-pub use rust_actors::async_turns::in_turn;
-#[doc(hidden)]
-pub use rust_actors::find_sets::sets_in as __sets_in;
-pub use rust_actors::interleaved_methods::Beside;
-#[doc(hidden)]
-pub use rust_actors::method_arguments::arguments;
-#[doc(hidden)]
-pub use rust_actors::method_errors::IntoMethodError;
-pub use rust_actors::method_errors::MethodError;
-#[doc(hidden)]
-pub use rust_actors::method_errors::returned as __returned;
-pub use rust_actors::turn::Turn;
-pub use turn_changes::Timer;
-pub use typed_calls::{ActorRef, Parts};
+pub use rules::actors::EndReason;
+pub use values::refusal::Refusal;
+pub use values::reminder::Schedule;
+pub use values::typed_calls::{ActorRef, Parts};

@@ -80,27 +80,52 @@ const LAYERS: &[&[&str]] = &[
     &["types"],
 ];
 
-/// The same for `quark-actors`.
-const ACTOR_LAYERS: &[&[&str]] = &[
-    &["catalog"],
-    &["messages", "collections", "steps", "jobs", "tasks"],
-    &["rust_actors"],
-    &["actor_type"],
+/// The floors of `quark-actors`, from top to bottom.
+const FLOORS: &[&[&str]] = &[
+    &["admin"],
+    &["api"],
     &["host"],
-    &["schedule", "interleave", "inspect", "key_reader"],
-    &["directory", "simulated_network"],
-    &["handover", "following"],
-    &["actor"],
-    &["operation"],
-    &["type_context", "task_settings"],
-    &["persist", "turn_changes", "settings"],
-    &["options"],
-    &["rows"],
-    &["letter", "limit", "sets", "collection_rows"],
-    &["reminder", "terms", "task_slots", "job_policy", "attempt_policy"],
-    &["storage", "typed_calls", "refusal", "retry", "step_failed"],
-    &["clock", "codec", "cron", "long_poll", "blob"],
-    &["rehearsal", "dry_run", "haste"],
+    &["engine"],
+    &["rules"],
+    &["persist"],
+    &["values"],
+    &["storage"],
+    &["base"],
+];
+
+/// The layers within those floors. A file belongs to the longest path that fits it. Modules that are joined by `+` import each other.
+const ROOMS: &[&[&str]] = &[
+    &["admin"],
+    &["api/messages", "api/collections", "api/steps", "api/jobs", "api/tasks"],
+    &["api/rust_actors"],
+    &["host/actor_type"],
+    &["host"],
+    &["engine/tasks/worker", "engine/job_requests", "engine/inspect"],
+    &["engine/dispatcher", "engine/actors/interleave", "engine/actors/key_reader"],
+    &["engine/scanner + engine/handles"],
+    &["engine/limits"],
+    &["engine/runs + engine/reminders + engine/messages + engine/job_census"],
+    &["engine/jobs", "engine/tasks/task_clash", "engine/tasks/task_queues"],
+    &["engine/controls", "engine/growth", "engine/wakeup"],
+    &["engine/actors/directory", "engine/actors/simulated_network"],
+    &["engine/actors/handover", "engine/actors/following"],
+    &["rules/actors"],
+    &["rules/runs + rules/jobs + rules/workflows"],
+    &["persist/type_context", "persist/task_settings"],
+    &["persist", "persist/turn_changes", "persist/settings"],
+    &["persist/options"],
+    &["persist/rows"],
+    &["values/letter", "values/limit", "values/sets", "values/collection_rows"],
+    &[
+        "values/reminder",
+        "values/start_options",
+        "values/task_slots",
+        "values/job_policy",
+        "values/attempt_policy",
+    ],
+    &["storage", "values/typed_calls", "values/refusal", "values/retry", "values/step_failed"],
+    &["base/clock", "base/codec", "base/cron", "base/long_poll", "base/blob"],
+    &["base/rehearsal", "base/dry_run", "base/haste"],
 ];
 
 /// The same for `quark-ffi`.
@@ -111,55 +136,107 @@ const FFI_LAYERS: &[&[&str]] =
 const PYTHON_LAYERS: &[&[&str]] =
     &[&["commands"], &["silos"], &["actors"], &["bridge"], &["values"], &["base"]];
 
-/// Returns the modules that this code imports from below a path such as `crate::`.
-fn modules_used<'a>(code: &'a str, below: &str) -> Vec<&'a str> {
+/// Returns the paths that this code names below a path such as `crate::`, with `/` between their parts.
+fn paths_used(code: &str, below: &str) -> Vec<String> {
     let mut used = Vec::new();
-    for path in code.match_indices(below).map(|(at, found)| &code[at + found.len()..]) {
-        let is_name = |c: char| c.is_ascii_lowercase() || c == '_';
-        match path.strip_prefix('{') {
-            // `use crate::{a, b::{c, d}};`
-            Some(several) => {
-                let mut depth = 0;
-                let end = several.find(';').unwrap_or(several.len());
-                for part in several[..end].split_inclusive(['{', '}', ',']) {
-                    let module = part.trim_start().split(|c| !is_name(c)).next().unwrap_or_default();
-                    if depth == 0 && !module.is_empty() {
-                        used.push(module);
+    let starts = code.match_indices(below).filter(|(at, _)| !code[..*at].ends_with(':'));
+    for rest in starts.map(|(at, found)| &code[at + found.len()..]) {
+        // `a::{b, c::{d, e}}` names three paths. Each open brace has the path before it.
+        let (mut path, mut braces) = (String::new(), Vec::new());
+        for c in rest.chars() {
+            match c {
+                '{' => braces.push(path.clone()),
+                ':' | '_' | '0'..='9' | 'a'..='z' | 'A'..='Z' => path.push(c),
+                _ if braces.is_empty() => break,
+                ',' | '}' => {
+                    used.push(std::mem::take(&mut path));
+                    if c == '}' {
+                        braces.pop();
+                    } else {
+                        path.clone_from(&braces[braces.len() - 1]);
                     }
-                    depth += part.matches('{').count() as i32 - part.matches('}').count() as i32;
                 }
+                // The name after `as` must not become a part of the path.
+                ' ' | '\n' if !path.is_empty() && !path.ends_with(':') => path.push(' '),
+                _ => {}
             }
-            None => used.push(path.split(|c| !is_name(c)).next().unwrap_or_default()),
         }
+        used.push(path);
     }
-    used.retain(|module| !module.is_empty());
+    let paths = used.iter().filter_map(|path| path.split(' ').next());
+    paths
+        .filter(|path| !path.is_empty() && !path.ends_with(':'))
+        .map(|path| path.replace("::", "/"))
+        .collect()
+}
+
+/// Returns the paths in its own crate that the code of a file names, from the root of the crate.
+fn imports_of(module: &str, code: &str) -> Vec<String> {
+    let mut used = paths_used(&code.replace("pub(in crate::", "pub(in "), "crate::");
+    // The items that a crate exports at its root belong to no module.
+    used.retain(|path| !path.starts_with(char::is_uppercase));
+    // Within an inline module, `super` is the file itself.
+    let is_inline = |line: &&str| line.starts_with(' ') && line.contains("use super::");
+    let outer: Vec<_> = code.lines().filter(|line| !is_inline(line)).collect();
+    for path in paths_used(&outer.join("\n"), "super::") {
+        let mut parts: Vec<_> = module.split('/').collect();
+        for part in ["super"].into_iter().chain(path.split('/')) {
+            match part {
+                "super" => drop(parts.pop()),
+                _ => parts.push(part),
+            }
+        }
+        used.push(parts.join("/"));
+    }
     used
+}
+
+#[test]
+fn imports_are_found_in_every_form() {
+    let code =
+        "use crate::a::{self, b::{C as D, E},\n f};\nuse super::super::g::H;\nfn i() { crate::j::k(1, 2) }";
+    assert_eq!(imports_of("x/y/z", code), ["a/self", "a/b/C", "a/b/E", "a/f", "j/k", "x/g/H"]);
 }
 
 #[test]
 fn imports_point_downwards() {
     let core = Path::new(env!("CARGO_MANIFEST_DIR"));
     assert!(check_imports(&core.join("src"), LAYERS) > 200);
-    assert!(check_imports(&core.join("../quark-actors/src"), ACTOR_LAYERS) > 50);
+    assert!(check_imports(&core.join("../quark-actors/src"), FLOORS) > 500);
+    assert!(check_imports(&core.join("../quark-actors/src"), ROOMS) > 500);
     assert!(check_imports(&core.join("../quark-ffi/src"), FFI_LAYERS) > 200);
     assert!(check_imports(&core.join("../quark-py/src"), PYTHON_LAYERS) > 100);
+}
+
+/// Returns the layer of a path, and its entry in that layer.
+fn place<'a>(path: &str, layers: &[&[&'a str]]) -> Option<(usize, &'a str)> {
+    let entries = layers
+        .iter()
+        .enumerate()
+        .flat_map(|(layer, entries)| entries.iter().map(move |entry| (layer, *entry)));
+    let modules = entries.flat_map(|place| place.1.split(" + ").map(move |module| (module, place)));
+    let fitting = modules.filter(|(module, _)| Path::new(path).starts_with(module));
+    fitting.max_by_key(|(module, _)| module.len()).map(|(_, place)| place)
 }
 
 /// Returns the number of imports between modules.
 fn check_imports(root: &Path, layers: &[&[&str]]) -> usize {
     let mut files = Vec::new();
     sources(root, &mut files);
-    let layer = |module: &str| layers.iter().position(|layer| layer.contains(&module));
     let mut checked = 0;
     for file in files {
         let name = file.strip_prefix(root).unwrap().to_string_lossy().into_owned();
-        let module = name.split(['/', '.']).next().unwrap();
+        let module = name.trim_end_matches(".rs").trim_end_matches("/mod");
         let Some(code) = product_code(&file, &name) else { continue };
-        let own = layer(module).unwrap_or_else(|| panic!("{name} is in no layer"));
-        for used in modules_used(&code, "crate::").into_iter().filter(|used| *used != module) {
-            let below = layer(used).unwrap_or_else(|| panic!("{name} uses {used}, which is in no layer"));
-            assert!(own < below, "{name} uses {used}, which is not in a lower layer");
-            checked += 1;
+        if code.lines().all(|line| line.is_empty() || line.contains("mod ") && line.ends_with(';')) {
+            continue;
+        }
+        let own = place(module, layers).unwrap_or_else(|| panic!("{name} is in no layer"));
+        for used in imports_of(module, &code) {
+            let other =
+                place(&used, layers).unwrap_or_else(|| panic!("{name} uses {used}, which is in no layer"));
+            assert!(own == other || own.0 < other.0, "{name} uses {used}, which is not in a lower layer");
+            checked += usize::from(own != other);
         }
     }
     checked
@@ -179,7 +256,7 @@ fn product_code(file: &Path, name: &str) -> Option<String> {
 /// The files of one module in `quark-actors` that import each other, because their types hold each other.
 const CIRCLES: &[(&str, &[&str])] = &[
     ("host", &["lending", "preludes", "runner", "task"]),
-    ("rust_actors", &["actor_trait", "async_turns", "commit_and_rollback", "interleaved_methods"]),
+    ("api/rust_actors", &["actor_trait", "async_turns", "commit_and_rollback", "interleaved_methods"]),
     ("storage/redis", &["items", "script"]),
 ];
 
@@ -197,9 +274,15 @@ fn the_files_of_a_module_import_each_other_only_where_that_is_listed() {
         else {
             continue;
         };
-        let absolute = format!("crate::{}::", folder.replace('/', "::"));
-        let used = [modules_used(&code, "super::"), modules_used(&code, &absolute)].concat();
-        imports.extend(used.into_iter().map(|used| [folder, own, used].map(str::to_owned)));
+        // The folders of a floor have their order in `ROOMS`.
+        if name.ends_with("/mod.rs") && !folder.contains('/') && folder != "storage" {
+            continue;
+        }
+        for path in imports_of(&format!("{folder}/{own}"), &code) {
+            let used = path.strip_prefix(&format!("{folder}/")).and_then(|rest| rest.split('/').next());
+            imports
+                .extend(used.filter(|used| *used != own).map(|used| [folder, own, used].map(str::to_owned)));
+        }
     }
     assert!(imports.len() > 200);
     let mut unseen: Vec<_> = imports.iter().cloned().collect();

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use crate::operation::Delivery;
+use crate::rules::runs::Delivery;
 
 /// Answers for one run of a job. It keeps nothing of the job in memory.
 #[derive(Clone)]

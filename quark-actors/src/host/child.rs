@@ -5,17 +5,17 @@ use std::time::SystemTime;
 use quark_core::{Error, ErrorKind, Result};
 
 use super::step_plan::StepPlan;
-use crate::letter::{Letter, OutgoingMessage, Parent};
-use crate::limit::Limit;
-use crate::operation::Delivery;
-use crate::operation::job::{JobId, StoredJob};
-use crate::operation::journal::{Entry, StepPath};
-use crate::retry::Retry;
+use crate::persist::type_context::silo_ended;
+use crate::rules::jobs::{JobId, StoredJob};
+use crate::rules::runs::Delivery;
+use crate::rules::workflows::{Entry, StepPath};
 use crate::storage::commit::RowChange;
 use crate::storage::queues::Queue;
 use crate::storage::{ActorKey, whole_millis};
-use crate::terms::IfExists;
-use crate::type_context::silo_ended;
+use crate::values::letter::{Letter, OutgoingMessage, Parent};
+use crate::values::limit::Limit;
+use crate::values::retry::Retry;
+use crate::values::start_options::IfExists;
 
 /// The most jobs that may wait for each other in a row.
 const MAX_DEPTH: usize = 100;

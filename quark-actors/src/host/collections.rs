@@ -7,7 +7,7 @@ use bytes::Bytes;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 
 use super::save_target::SaveTarget;
-use crate::collection_rows::{Collection, Edits, Index, Item, Kind, MapKey, MapRange, Query, Wanted};
+use crate::values::collection_rows::{Collection, Edits, Index, Item, Kind, MapKey, MapRange, Query, Wanted};
 
 /// The collections of an actor, for one turn or one interleaved method. A turn reads its own writes, which are stored with it.
 /// An interleaved method reads what is stored.

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use quark_core::{BoxFuture, Error, ErrorKind, Result, host};
 
 use super::step::Step;
-use crate::collection_rows::{Item, MapKey, MapRange};
-use crate::letter::Letter;
-use crate::reminder::Schedule;
+use crate::persist::turn_changes::{Then, Timer};
 use crate::storage::queues::MessageId;
 use crate::storage::transactions::Transaction;
-use crate::turn_changes::{Then, Timer};
+use crate::values::collection_rows::{Item, MapKey, MapRange};
+use crate::values::letter::Letter;
+use crate::values::reminder::Schedule;
 
 /// A request to a [`Door`](super::Door). A text is the name of the method, reminder, log or map. Changes are stored with their turn,
 /// and their reply is [`Reply::Done`] unless it says otherwise. Only `Save` and the last four have to be waited for.

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use quark_core::host::RetryAdvice;
 use quark_core::{Error, Result};
 
-use crate::operation::code::StopReason;
-use crate::operation::job::Reported;
-use crate::operation::{Delivery, Event, Interruption};
+use crate::rules::jobs::Reported;
+use crate::rules::runs::code::StopReason;
+use crate::rules::runs::{Delivery, Event, Interruption};
 
 /// One run of a job. Not a stable interface.
 pub struct CurrentJob(Arc<Delivery>);

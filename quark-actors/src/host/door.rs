@@ -7,7 +7,7 @@
 //! 5. In a message, a job and a call with a key, only an explicit refusal refuses. Any other error may be over by the next attempt.
 //!
 //! Two more rules concern requests that do not come through here: a cancelled job gets no turn and, unless its host interrupts it,
-//! makes no call; and a method cannot ask for a turn within its own (`interleave/run.rs`).
+//! makes no call; and a method cannot ask for a turn within its own (`engine/actors/interleave/run.rs`).
 
 use std::sync::{Mutex, MutexGuard};
 
@@ -20,9 +20,9 @@ use super::collections::Collections;
 use super::command::{Command, Pending, Progress, Reply};
 use super::task::{Host, HostTask};
 use super::task_handle::TaskHandle;
-use crate::operation::Operation;
-use crate::refusal::is_refusal;
-use crate::turn_changes::{Savepoint, TurnChanges};
+use crate::persist::turn_changes::{Savepoint, TurnChanges};
+use crate::rules::runs::Operation;
+use crate::values::refusal::is_refusal;
 
 /// Takes the commands of one run of a method or hook, and collects its changes.
 pub struct Door {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quark_core::{Error, Result};
 
-use crate::operation::Delivery;
+use crate::rules::runs::Delivery;
 
 /// Takes the result of one run of a job, before its task is completed.
 #[derive(Clone)]

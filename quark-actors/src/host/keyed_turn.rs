@@ -8,11 +8,11 @@ use bytes::Bytes;
 use quark_core::{Delivered, Error, ErrorKind, Request, Result, host};
 use tokio::sync::oneshot;
 
-use crate::actor::{Answer, Success};
-use crate::directory::{Runner, Slot};
-use crate::operation::Operation;
-use crate::operation::keys::KeyedAttempt;
-use crate::type_context::{Stage, TypeContext};
+use crate::engine::actors::directory::{Runner, Slot};
+use crate::persist::type_context::{Stage, TypeContext};
+use crate::rules::actors::{Answer, Success};
+use crate::rules::runs::Operation;
+use crate::rules::runs::keys::KeyedAttempt;
 
 pub(super) struct KeyedTurn {
     attempt: KeyedAttempt,
@@ -45,7 +45,7 @@ impl KeyedTurn {
         });
     }
 
-    /// `changed` as in a [`Failure`](crate::actor::Failure).
+    /// `changed` as in a [`Failure`](crate::rules::actors::Failure).
     pub(super) fn refuse<R: Runner>(self, slot: &Arc<Slot<R>>, number: u64, changed: bool) {
         self.with_answer(slot, move |slot, attempt, result, request| {
             let rows = attempt.remember(&result);

@@ -1,4 +1,4 @@
-//! The owner's side of a [remote turn](crate::interleave::RemoteTurn). It takes the place of the host for that task.
+//! The owner's side of a [remote turn](crate::engine::actors::interleave::RemoteTurn). It takes the place of the host for that task.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -8,12 +8,12 @@ use tokio::sync::oneshot;
 use super::runner::HostSlot;
 use super::save_target::SaveTarget as _;
 use super::task::{Host, HostTask, Work};
-use crate::actor::Failure;
-use crate::interleave::PATIENCE;
-use crate::interleave::wire::{RUN, WireChanges, WireLent, WireWish, claim_of};
-use crate::type_context::silo_ended;
+use crate::engine::actors::interleave::PATIENCE;
+use crate::engine::actors::interleave::wire::{RUN, WireChanges, WireLent, WireWish, claim_of};
+use crate::persist::type_context::silo_ended;
+use crate::rules::actors::Failure;
 
-/// Runs the turn of a [`LEND`](crate::interleave::wire::LEND) on its borrower.
+/// Runs the turn of a [`LEND`](crate::engine::actors::interleave::wire::LEND) on its borrower.
 pub(super) async fn lend<H: Host>(mut task: HostTask<H>) {
     let Some(Work::Turn(mut request)) = task.take_work() else { return };
     let (slot, number) = (task.slot().clone(), task.number());
@@ -54,7 +54,7 @@ pub(super) async fn lend<H: Host>(mut task: HostTask<H>) {
     next.into_iter().for_each(HostTask::run);
 }
 
-/// Handles [`SAVE`](crate::interleave::wire::SAVE).
+/// Handles [`SAVE`](crate::engine::actors::interleave::wire::SAVE).
 pub(crate) fn save_remote_turn<H: Host>(slot: Option<HostSlot<H>>, mut request: Request) {
     let number = WireChanges::task_of(request.payload().clone());
     let (Some(slot), Ok(Ok(success))) = (slot, WireChanges::read(request.payload().clone())) else {

@@ -1,6 +1,8 @@
 //! The interface for host languages that run actors: the [`Host`] trait, its [tasks](HostTask), the [`Door`] through which a
 //! running method asks anything of Quark, the [`Settings`] of a type, and helpers to set up a silo.
 
+// This floor has what all languages build on. It may use `engine` and the floors below.
+pub(crate) mod actor_type;
 mod cancellation;
 mod child;
 mod collections;
@@ -51,34 +53,36 @@ pub use self::task_threads::{Occupant, TaskThreads};
 pub use self::worker_life::{WorkerLife, WorkerTasks};
 #[doc(hidden)]
 pub use self::worker_settings::WorkerSettings;
-pub use crate::actor::Failure;
+pub use crate::base::cron::Cron;
+pub use crate::engine::actors::following::{Follower, Start, StateListing};
+pub use crate::engine::actors::simulated_network::SimulatedNetwork;
 #[doc(hidden)]
-pub use crate::attempt_policy::AttemptPolicy;
-pub use crate::collection_rows::{Item, KeyPart, MapKey, MapRange, check_name as check_collection_name};
-pub use crate::cron::Cron;
-pub use crate::following::{Follower, Start, StateListing};
+pub use crate::engine::inspect::{Blocker, Insight, Stack};
 #[doc(hidden)]
-pub use crate::inspect::{Blocker, Insight, Stack};
-pub use crate::operation::journal::Witness;
-pub use crate::options::{Options, Supervisor};
+pub use crate::engine::runs::task_log::log_tasks;
+#[doc(hidden)]
+pub use crate::engine::tasks::worker::running_tasks;
 pub use crate::persist::StoredState;
-pub use crate::refusal::is_refusal;
-pub use crate::reminder::DueCall;
+pub use crate::persist::options::{Options, Supervisor};
+pub use crate::persist::settings::{SILENCE_TIMEOUT, SettingKind, SettingValue, Settings};
 #[doc(hidden)]
-pub use crate::schedule::runs::task_log::log_tasks;
+pub use crate::persist::task_settings::TaskSettings;
 #[doc(hidden)]
-pub use crate::schedule::worker::running_tasks;
-pub use crate::sets::Sets;
-pub use crate::settings::{SILENCE_TIMEOUT, SettingKind, SettingValue, Settings};
-pub use crate::simulated_network::SimulatedNetwork;
+pub use crate::persist::turn_changes::Savepoint;
+pub use crate::persist::turn_changes::{Then, TurnChanges};
+pub use crate::rules::actors::Failure;
+pub use crate::rules::workflows::Witness;
 use crate::storage::{self, StorageUrl, Store, StoreOptions};
 #[doc(hidden)]
-pub use crate::task_settings::TaskSettings;
-pub use crate::task_slots::TaskSlots;
-pub use crate::terms::TASK_METHOD;
-#[doc(hidden)]
-pub use crate::turn_changes::Savepoint;
-pub use crate::turn_changes::{Then, TurnChanges};
+pub use crate::values::attempt_policy::AttemptPolicy;
+pub use crate::values::collection_rows::{
+    Item, KeyPart, MapKey, MapRange, check_name as check_collection_name,
+};
+pub use crate::values::refusal::is_refusal;
+pub use crate::values::reminder::DueCall;
+pub use crate::values::sets::Sets;
+pub use crate::values::start_options::TASK_METHOD;
+pub use crate::values::task_slots::TaskSlots;
 
 /// Opens the store of a starting silo. The store uses the credentials of `config` for its kind of server, and removes them from
 /// `config` unless the membership uses that kind too.

@@ -9,14 +9,14 @@ use tokio::sync::oneshot;
 use super::keyed_turn;
 use super::runner::{HostSlot, TaskOf};
 use super::task::{Host, HostTask};
-use crate::actor::{Duty, Entry, Failure, Success};
-use crate::directory::Begun;
-use crate::operation::Purpose;
-use crate::operation::keys::KeyedAttempt;
+use crate::engine::actors::directory::Begun;
+use crate::engine::reminders::declared_crons;
+use crate::engine::reminders::run::{DueWork, ReminderRun};
 use crate::persist::StoreLink;
-use crate::schedule::reminders::declared_crons;
-use crate::schedule::{DueWork, ReminderRun};
-use crate::turn_changes::TurnChanges;
+use crate::persist::turn_changes::TurnChanges;
+use crate::rules::actors::{Duty, Entry, Failure, Success};
+use crate::rules::runs::Purpose;
+use crate::rules::runs::keys::KeyedAttempt;
 
 /// Checks that the actor has not given up a task while it waited for the store. Its object would be outdated.
 fn check_in_time<H: Host>(slot: &HostSlot<H>, number: u64) -> Result<()> {

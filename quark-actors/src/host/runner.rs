@@ -11,19 +11,19 @@ use super::late_claims::LateClaims;
 use super::task::{Host, HostTask};
 use super::task_threads::TaskThreads;
 use super::{lending, preludes};
-use crate::actor::{Duty, Entry, RareAction, Report, Task};
-use crate::directory::{Begun, Mailboxes, Object, Runner, Slot};
-use crate::following::Feeds;
-use crate::inspect::Reports;
-use crate::interleave::{InterleavedRuns, Interleaves, RemoteTurns, TurnRequest, gone_error};
-use crate::key_reader::KeyReader;
-use crate::operation::code::StopReason;
-use crate::operation::{Event, Purpose};
+use crate::engine::actors::directory::{Begun, Mailboxes, Object, Runner, Slot};
+use crate::engine::actors::following::Feeds;
+use crate::engine::actors::interleave::{InterleavedRuns, Interleaves, RemoteTurns, TurnRequest, gone_error};
+use crate::engine::actors::key_reader::KeyReader;
+use crate::engine::dispatcher::Dispatcher;
+use crate::engine::inspect::Reports;
 use crate::persist::Draft;
-use crate::schedule::Dispatcher;
+use crate::persist::turn_changes::TurnChanges;
+use crate::persist::type_context::TypeContext;
+use crate::rules::actors::{Duty, Entry, RareAction, Report, Task};
+use crate::rules::runs::code::StopReason;
+use crate::rules::runs::{Event, Purpose};
 use crate::storage::commit::Outcome;
-use crate::turn_changes::TurnChanges;
-use crate::type_context::TypeContext;
 
 /// A host, with the parts of Quark that work for its type.
 pub(crate) struct Hosted<H: Host> {

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use quark_core::{Error, ErrorKind, Result};
 
-use crate::actor::{Answer, Success};
-use crate::collection_rows::{Index, ItemChanges};
-use crate::directory::{ActorOf, Runner, Slot};
-use crate::interleave::{Interleaves, RemoteTurn};
+use crate::engine::actors::directory::{ActorOf, Runner, Slot};
+use crate::engine::actors::interleave::{Interleaves, RemoteTurn};
+use crate::persist::type_context::TypeContext;
+use crate::rules::actors::{Answer, Success};
 use crate::storage::ActorKey;
-use crate::type_context::TypeContext;
+use crate::values::collection_rows::{Index, ItemChanges};
 
 pub(super) trait SaveTarget: Send + Sync {
     fn context(&self) -> &TypeContext;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::letter::Letter;
-use crate::operation::Delivery;
-use crate::operation::job::JobId;
-use crate::terms::{StartOptions, Terms};
+use crate::rules::jobs::JobId;
+use crate::rules::runs::Delivery;
+use crate::values::letter::Letter;
+use crate::values::start_options::{StartOptions, Terms};
 
 tokio::task_local! {
     static RUNNING: Starter;

@@ -1,5 +1,5 @@
 //! One step or wait of a job. Every host drives it with the same loop: it asks for the [`Next`] thing to do, does that, and
-//! [reports](Report) how it went. All rules are here, and in the [journal](crate::operation::journal).
+//! [reports](Report) how it went. All rules are here, and in the [journal](crate::rules::workflows).
 
 mod attempts;
 mod dry_run;
@@ -24,19 +24,19 @@ use self::lateness::Lateness;
 use self::waits::Overtime;
 use super::step_plan::{StepKind, StepPlan};
 use super::steps::Steps;
-use crate::clock::Clock;
-use crate::haste;
-use crate::letter::{Letter, OutgoingMessage};
-use crate::operation::code::{CodeKind, StepCode};
-use crate::operation::journal::{
+use crate::base::clock::Clock;
+use crate::base::haste;
+use crate::persist::StoredState;
+use crate::persist::turn_changes::TurnChanges;
+use crate::rules::runs::code::{CodeKind, StepCode};
+use crate::rules::runs::{Delivery, History, Operation, Run, digest};
+use crate::rules::workflows::{
     Activity, CATCHING_UP, Cancellation, Entries, Entry, EntryKind, InRace, Journal, LOOK, Mark, StepPath,
 };
-use crate::operation::{Delivery, History, Operation, Run, digest};
-use crate::persist::StoredState;
-use crate::step_failed::StepFailed;
 use crate::storage::commit::RowChange;
 use crate::storage::to_millis;
-use crate::turn_changes::TurnChanges;
+use crate::values::letter::{Letter, OutgoingMessage};
+use crate::values::step_failed::StepFailed;
 
 /// The most steps and waits of one job.
 const MAX_STEPS: usize = 100_000;

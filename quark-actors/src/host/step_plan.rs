@@ -5,10 +5,10 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use quark_core::{Error, Result};
 
-use crate::letter::Letter;
-use crate::limit::Limit;
-use crate::operation::journal::{Goal, StepPath, Thread, Wait};
-use crate::retry::Retry;
+use crate::rules::workflows::{Goal, StepPath, Thread, Wait};
+use crate::values::letter::Letter;
+use crate::values::limit::Limit;
+use crate::values::retry::Retry;
 
 /// What a step does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,15 +11,15 @@ use super::current_job::CurrentJob;
 use super::starter::Starter;
 use super::step_plan::{StepKind, StepPlan};
 use super::task_threads::Occupant;
-use crate::interleave::{InterleavedRun, Interleaves};
-use crate::letter::{Letter, OutgoingMessage};
-use crate::operation::Delivery;
-use crate::operation::journal::{Activity, Journal, Level, StepPath, Witness};
+use crate::engine::actors::interleave::{InterleavedRun, Interleaves};
+use crate::engine::limits::keeper;
+use crate::engine::runs::journal_store::JournalStore;
 use crate::persist::StoredState;
-use crate::rows::Rows;
-use crate::schedule::JournalStore;
-use crate::schedule::limits::keeper;
-use crate::type_context::silo_ended;
+use crate::persist::rows::Rows;
+use crate::persist::type_context::silo_ended;
+use crate::rules::runs::Delivery;
+use crate::rules::workflows::{Activity, Journal, Level, StepPath, Witness};
+use crate::values::letter::{Letter, OutgoingMessage};
 
 /// The actor of a job, whatever its host.
 pub(super) trait JobActor: Send + Sync {
@@ -88,7 +88,7 @@ impl Steps {
     /// Adds to the places of the secrets of the job's type.
     #[doc(hidden)]
     pub fn declare_secrets(&self, places: Vec<quark_core::Text>) {
-        crate::schedule::controls::declare_secrets(self.job().context(), places);
+        crate::engine::controls::declare_secrets(self.job().context(), places);
     }
 
     /// Returns true while the code of this job or attempt only repeats what an earlier run has done, on its way to a stored step.

@@ -8,14 +8,14 @@ use quark_core::{Error, ErrorKind, Result};
 
 use super::collections::Collections;
 use super::save_target::SaveTarget;
-use crate::actor::{Answer, Success};
-use crate::letter::{Letter, OutgoingMessage};
-use crate::operation::Delivery;
+use crate::persist::turn_changes::{Then, TurnChanges};
+use crate::persist::type_context::silo_ended;
+use crate::rules::actors::{Answer, Success};
+use crate::rules::runs::Delivery;
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::transactions::Transaction;
 use crate::storage::{ActorKey, no_transactions};
-use crate::turn_changes::{Then, TurnChanges};
-use crate::type_context::silo_ended;
+use crate::values::letter::{Letter, OutgoingMessage};
 
 /// Does the work of the commands of a `Door`, and of the methods of [`HostTask`](super::HostTask) with the same names.
 pub(super) struct TaskHandle {

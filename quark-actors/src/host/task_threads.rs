@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use quark_core::Text;
 
-use crate::operation::Delivery;
-use crate::operation::code::JobCode;
+use crate::rules::runs::Delivery;
+use crate::rules::runs::code::JobCode;
 
 /// The threads that all tasks of a silo share. Not a stable interface.
 #[derive(Clone)]

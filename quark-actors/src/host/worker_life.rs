@@ -17,9 +17,9 @@ use tokio::sync::Notify;
 
 use super::task_threads::TaskThreads;
 use super::worker_settings::WorkerSettings;
-use crate::schedule::worker::running_tasks;
-use crate::task_settings::TaskSettings;
-use crate::task_slots::TaskSlots;
+use crate::engine::tasks::worker::running_tasks;
+use crate::persist::task_settings::TaskSettings;
+use crate::values::task_slots::TaskSlots;
 
 /// The time between two looks at the signals and the threads.
 const LOOK: Duration = Duration::from_millis(50);

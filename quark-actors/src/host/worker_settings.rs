@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use quark_core::{Error, ErrorKind, MAX_TIMEOUT, MembershipUrl, Result, SiloConfig, variable_text};
 
+use crate::persist::task_settings::TaskSettings;
 use crate::storage::StorageUrl;
-use crate::task_settings::TaskSettings;
-use crate::task_slots::TaskSlots;
+use crate::values::task_slots::TaskSlots;
 
 /// Not a stable interface.
 #[derive(Clone)]

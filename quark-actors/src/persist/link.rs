@@ -10,9 +10,8 @@ use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::writer::Draft;
-use crate::clock::Clock;
-use crate::reminder::ReminderOp;
-use crate::rows::Rows;
+use crate::base::clock::Clock;
+use crate::persist::rows::Rows;
 use crate::storage::commit::{
     Commit, Condition, Found, FoundWithKeys, Outcome, RecordChange, RowChange, StateChange, TransactionStore,
 };
@@ -25,6 +24,7 @@ use crate::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueSummary, StoredKey, StoredMessage,
 };
 use crate::storage::{ActorKey, Committer, Reminder, ReminderChange, Store, Tag, whole_millis};
+use crate::values::reminder::ReminderOp;
 
 /// The most by which the estimate of the store's time differs from it, unless its clock was set.
 pub(crate) const MAX_DRIFT: Duration = Duration::from_secs(1);

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use quark_core::{Delivered, Error, ErrorKind, Result, Text};
 
 use super::{Change, Context, NewState, RecordWriter, StoredState, WriterTask};
-use crate::collection_rows::{Index, ItemChanges};
-use crate::reminder::ReminderOp;
+use crate::values::collection_rows::{Index, ItemChanges};
+use crate::values::reminder::ReminderOp;
 
 /// The number of turns after which no further one begins until the commit under way has ended.
 const MAX_TURNS: usize = 256;

@@ -28,11 +28,11 @@ use quark_core::{Delivered, Error, ErrorKind, Result, Text};
 
 use super::Context;
 use super::tags::OwnTags;
-use crate::collection_rows::Index;
-use crate::reminder::ReminderOp;
-use crate::rows::Rows;
+use crate::persist::rows::Rows;
 use crate::storage::commit::{Found, Head, Outcome, StateChange};
 use crate::storage::{Reminder, Tag};
+use crate::values::collection_rows::Index;
+use crate::values::reminder::ReminderOp;
 
 /// The state of an actor as it was stored.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -25,6 +25,7 @@
     allow(dead_code, unused_imports)
 )]
 
+// This floor has the stores, which make no decisions. It may use only `base`.
 mod adapter;
 mod batches;
 mod by_commits;

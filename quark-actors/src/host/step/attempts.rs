@@ -9,13 +9,13 @@ use quark_core::host::{self, ActorWork, RetryAdvice};
 use quark_core::{BoxFuture, Caller, Delivered, Error, ErrorKind, Result};
 
 use super::{Lateness, Next, Report, Round, Shared};
+use crate::engine::runs::task_log::TaskLog;
 use crate::host::step_plan::StepKind;
-use crate::operation::code::{StepAttempt, StopReason};
-use crate::operation::journal::{Activity, Entry, EntryKind};
-use crate::operation::{Ending, Event, Interruption, Run, RunContext, run_context};
-use crate::schedule::runs::task_log::TaskLog;
-use crate::step_failed::StepFailed;
+use crate::rules::runs::code::{StepAttempt, StopReason};
+use crate::rules::runs::{Ending, Event, Interruption, Run, RunContext, run_context};
+use crate::rules::workflows::{Activity, Entry, EntryKind};
 use crate::storage::{ActorKey, to_millis};
+use crate::values::step_failed::StepFailed;
 
 impl StepAttempt for Shared {
     fn cut_off(self: Arc<Self>, reason: StopReason) -> BoxFuture<'static, ()> {

@@ -1,11 +1,11 @@
-//! Where a step stops in a [dry run](crate::dry_run).
+//! Where a step stops in a [dry run](crate::base::dry_run).
 
 use quark_core::Result;
 
 use super::Shared;
-use crate::dry_run::Forecast;
+use crate::base::dry_run::Forecast;
 use crate::host::step_plan::StepKind;
-use crate::operation::journal::Entries;
+use crate::rules::workflows::Entries;
 
 impl Shared {
     /// Ends a dry run at a step or a wait of which nothing is stored.

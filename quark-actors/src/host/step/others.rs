@@ -7,14 +7,14 @@ use futures_util::future::OptionFuture;
 use quark_core::Result;
 
 use super::{Next, Round, Shared};
-use crate::clock::{Clock, OneTime};
+use crate::base::clock::{Clock, OneTime};
 use crate::host::child;
-use crate::limit::{Limit, OFFER};
-use crate::operation::job::{JobId, PlaceEventKind, Standing, verdicts};
-use crate::operation::journal::{Activity, Entries, Entry, EntryKind};
-use crate::rows::Rows;
-use crate::step_failed::JobError;
-use crate::typed_calls::JSON;
+use crate::persist::rows::Rows;
+use crate::rules::jobs::{JobId, PlaceEventKind, Standing, verdicts};
+use crate::rules::workflows::{Activity, Entries, Entry, EntryKind};
+use crate::values::limit::{Limit, OFFER};
+use crate::values::step_failed::JobError;
+use crate::values::typed_calls::JSON;
 
 impl Shared {
     /// Returns `None` if the step has ended.

@@ -1,4 +1,4 @@
-//! What a step does that its run comes to [in the past](crate::operation::journal), where only a changed program has new ones.
+//! What a step does that its run comes to [in the past](crate::rules::workflows), where only a changed program has new ones.
 
 use std::sync::atomic::Ordering;
 
@@ -7,8 +7,8 @@ use quark_core::{ErrorKind, Result};
 
 use super::{MAX_STEPS, Report, Shared};
 use crate::host::step_plan::IfPast;
-use crate::operation::is_crash;
-use crate::operation::journal::{Arrival, Entry, EntryKind, Mark, StepPath};
+use crate::rules::runs::is_crash;
+use crate::rules::workflows::{Arrival, Entry, EntryKind, Mark, StepPath};
 use crate::storage::ActorKey;
 
 impl Shared {

@@ -1,4 +1,4 @@
-//! A race, and the steps within one. The [journal](crate::operation::journal) knows who leads; this waits for that, and stores it.
+//! A race, and the steps within one. The [journal](crate::rules::workflows) knows who leads; this waits for that, and stores it.
 //!
 //! A race has two commits of its own. The *decision* names the winner, and by that closes the losers for good. The *outcome* follows
 //! when their code has ended, and their undos are sent.
@@ -9,10 +9,10 @@ use bytes::Bytes;
 use quark_core::{BoxFuture, Caller, Error, ErrorKind, Result};
 
 use super::{Next, Report, Round, Shared, Step};
+use crate::engine::runs::old_workers::OldWorkers;
 use crate::host::step_plan::{StepKind, StepPlan};
-use crate::operation::job::{JobId, undos_for_one_commit, verdicts};
-use crate::operation::journal::{Entry, EntryKind, Goal, InRace, Journal, Mark, Standing, StepPath};
-use crate::schedule::runs::old_workers::OldWorkers;
+use crate::rules::jobs::{JobId, undos_for_one_commit, verdicts};
+use crate::rules::workflows::{Entry, EntryKind, Goal, InRace, Journal, Mark, Standing, StepPath};
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::JobCondition;
 

@@ -3,7 +3,7 @@
 use quark_core::Result;
 
 use super::{Report, Shared};
-use crate::operation::journal::{Entry, Misfit, Signal};
+use crate::rules::workflows::{Entry, Misfit, Signal};
 
 impl Shared {
     /// Takes the report on a value that does not fit. Returns true if that is a signal for which the job was retried, and so is skipped.

@@ -8,10 +8,10 @@ use futures_util::future::OptionFuture;
 use quark_core::{Error, ErrorKind, Result};
 
 use super::{Next, Round, Shared};
-use crate::clock::{Clock, OneTime};
+use crate::base::clock::{Clock, OneTime};
 use crate::host::step_plan::StepKind;
-use crate::operation::journal::{Activity, Entries, Entry, EntryKind, Mark, Wait};
 use crate::persist::StoredState;
+use crate::rules::workflows::{Activity, Entries, Entry, EntryKind, Mark, Wait};
 use crate::storage::NEVER;
 
 /// How far a condition has come whose time is over. It times out after the messages that were in time, however busy its actor is.

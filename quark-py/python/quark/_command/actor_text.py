@@ -1,4 +1,4 @@
-"""One actor as text, for ``quark status Cart/ann``. ``quark-actors/src/inspect/details.rs`` describes its details."""
+"""One actor as text, for ``quark status Cart/ann``. ``quark-actors/src/engine/inspect/details.rs`` describes its details."""
 
 from typing import Any, Dict, Iterator, List
 

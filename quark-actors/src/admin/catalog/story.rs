@@ -1,0 +1,78 @@
+//! All that the store knows of one job.
+
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use quark_core::{ErrorKind, Result};
+
+use crate::api::jobs::{JobId, JobInfo, Jobs, StepInfo};
+use crate::engine::jobs::lines;
+use crate::engine::jobs::retries;
+use crate::persist::StoreLink;
+use crate::rules::jobs::Phase;
+
+/// A job with its values and steps.
+#[derive(Clone, Debug)]
+pub struct Story {
+    /// The job.
+    pub job: JobInfo,
+    /// Its steps and waits.
+    pub steps: Vec<StepInfo>,
+    /// The encoding of its arguments and its result.
+    pub encoding: String,
+    /// Empty if Quark 0.2.0 has not kept them.
+    pub arguments: Bytes,
+    /// Empty if there is none.
+    pub result: Bytes,
+    /// The place of its last failure, if its host has told that.
+    pub traceback: Option<String>,
+    /// The reason why it cannot be retried.
+    pub obstacle: Option<String>,
+    /// A retry needs force: it is older than its keys, or has a child that cannot be retried.
+    pub is_too_old: bool,
+    /// It has failed or left an undo in doubt, and is not dismissed.
+    pub is_problem: bool,
+    /// It is the undo of another job.
+    pub is_undo: bool,
+    /// From -100 to 100.
+    pub priority: i16,
+    /// The time at which it joins the order of its id, while it is delayed.
+    pub delayed_until: Option<SystemTime>,
+}
+
+impl Story {
+    pub(super) async fn read(link: &StoreLink, id: JobId) -> Result<Self> {
+        let steps = Jobs::through(link.clone()).job(id.clone()).steps().await?;
+        let job = lines::find(link, &id).await?.into_job();
+        let (record, body) = (job.record(), job.body());
+        let mut obstacle = record.check_retry(false).err().map(|error| error.message().to_owned());
+        if obstacle.is_none() && retries::family(link, &job).await?.has_undone_child {
+            obstacle = Some("has a child that has sent undos, so it can only be run again".to_owned());
+        }
+        let needs_force = obstacle.is_none()
+            && retries::check(link, &job, false)
+                .await
+                .is_err_and(|error| error.kind() == ErrorKind::InvalidArgument);
+        let info = JobInfo::of(&record);
+        // A job that has timed out may have failed before.
+        let errors = [
+            info.error.as_deref().unwrap_or_default(),
+            if info.has_timed_out { &record.history.problem } else { "" },
+        ];
+        let traceback = errors.into_iter().find_map(|error| job.reported()?.traceback_of(error));
+        Ok(Self {
+            traceback: traceback.map(str::to_owned),
+            is_problem: job.row().state.is_problem,
+            is_undo: job.row().start.sender.has_undos(),
+            priority: job.row().start.priority,
+            delayed_until: job.row().state.wakes.filter(|_| Phase::of(job.row()) == Phase::Delayed),
+            steps,
+            job: info,
+            encoding: body.encoding.clone(),
+            arguments: body.arguments.clone(),
+            result: record.outcome().unwrap_or_default(),
+            obstacle,
+            is_too_old: needs_force,
+        })
+    }
+}

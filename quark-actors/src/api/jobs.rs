@@ -1,0 +1,535 @@
+//! Handles of jobs: start one, wait for its result in any process, look at its steps, or cancel it.
+//!
+//! ```
+//! use quark_actors::jobs::{Jobs, start};
+//! use quark_actors::messages::Addressee as _;
+//! use quark_actors::{Beside, Caller, Result, actor};
+//!
+//! struct Report;
+//!
+//! #[actor]
+//! impl Report {
+//!     #[job]
+//!     async fn make(&self, _: Beside<()>, year: u32) -> Result<String> {
+//!         Ok(format!("all was well in {year}"))
+//!     }
+//! }
+//!
+//! async fn example(silo: &Caller) -> Result<String> {
+//!     let id = start(silo, Report::to("sales").make(2026)).idempotency_key("request-17").await?.id().to_string();
+//!     Jobs::of(silo).job(id.parse()?).result(None).await
+//! }
+//! ```
+
+mod info;
+mod signal;
+#[doc(hidden)]
+pub mod stored;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quark_core::host::{self, CallKey, RequestScope};
+use quark_core::{Actor, BoxFuture, Caller, Error, ErrorKind, Result, Text};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+
+pub use self::info::{JobInfo, StepInfo};
+pub use self::signal::Signal;
+use crate::api::rust_actors::turn::Turn;
+use crate::base::clock::Clock;
+use crate::base::codec::encode;
+use crate::engine::handles::book::{Answer, Cursor, Question, Topic};
+use crate::engine::handles::client::JobClient;
+#[doc(hidden)]
+pub use crate::engine::handles::starts::Starts;
+#[doc(hidden)]
+pub use crate::engine::handles::store_client::Request;
+use crate::engine::handles::store_client::StoreClient;
+use crate::engine::messages::intake;
+#[doc(hidden)]
+pub use crate::engine::reminders::task_schedules::TaskSchedule;
+use crate::host::{Command, Starter};
+use crate::persist::StoreLink;
+use crate::rules::jobs::JobRecord;
+pub use crate::rules::jobs::{JobId, JobStatus};
+use crate::rules::workflows;
+use crate::storage::{ActorKey, Store};
+use crate::values::letter::Letter;
+pub use crate::values::start_options::IfExists;
+#[doc(hidden)]
+pub use crate::values::start_options::{OptionKind, OptionValue, StartOptions};
+pub use crate::values::step_failed::JobError;
+
+/// For this long after its start, a job cannot have expired, so a wait for its result need not look for it.
+const JUST_STARTED: Duration = Duration::from_secs(1);
+
+/// Deletes the actor after this turn, with all its jobs and their children, its keys, and the messages that were set aside.
+pub fn forget<S>(turn: &mut Turn<S>) {
+    turn.door.tell(Command::Forget);
+}
+
+/// Starts a job from outside of turns, when awaited, and returns its handle once it is stored.
+pub fn start(caller: &Caller, letter: Letter) -> Starting {
+    Jobs::of(caller).start(letter)
+}
+
+/// See [`start`].
+#[must_use = "a job is started when this is awaited"]
+pub struct Starting {
+    jobs: Jobs,
+    letter: Letter,
+    key: Option<CallKey>,
+    timeout: Option<Duration>,
+    is_in_turn: bool,
+    starter: Option<Starter>,
+}
+
+impl Starting {
+    /// Returns the first job again if one for this actor and method has had this key.
+    pub fn idempotency_key(mut self, key: impl Into<Text>) -> Self {
+        self.key = Some(CallKey::given(key));
+        self
+    }
+
+    /// Sets the time limit for storing the job. Default 30 s, configurable.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self
+    }
+}
+
+impl IntoFuture for Starting {
+    type Output = Result<JobHandle>;
+    type IntoFuture = BoxFuture<'static, Result<JobHandle>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let Self { jobs, letter, key, timeout, is_in_turn, starter } = self;
+        Box::pin(async move {
+            if is_in_turn {
+                let message = "within a turn, use the actor's own enqueue: start would start the job even if the turn is not stored";
+                return Err(Error::new(ErrorKind::InvalidArgument, message));
+            }
+            let letter = match &starter {
+                Some(starter) => starter.passing_on_options(letter),
+                None => letter,
+            };
+            // The job of a key may be so old that it is no longer known.
+            let (is_new, timeout) = (key.is_none(), timeout.or(jobs.timeout));
+            let (jobs, id) = match &jobs.client {
+                JobClient::Silos(caller) => {
+                    let (letter, key) = (letter.for_key(key.as_ref()), key.unwrap_or_else(CallKey::made));
+                    let (sealed, view) = (letter.clone().seal(None, caller)?, caller.view());
+                    let has_silo =
+                        [&sealed.to().actor_type, intake::MESSAGES].iter().any(|name| view.has_actors(name));
+                    let started = match has_silo || jobs.store.is_none() {
+                        true => intake::start(caller, sealed, key.clone(), timeout).await,
+                        false => Err(Error::new(ErrorKind::NoSilo, "no silo runs")),
+                    };
+                    match (started, &jobs.store) {
+                        (Err(error), Some(store)) if error.kind() == ErrorKind::NoSilo => {
+                            let (store, key) = (store.telling(caller), Some(key));
+                            let id = store.start(letter, key, timeout).await?;
+                            (Jobs::with(JobClient::Store(store)), id)
+                        }
+                        (started, _) => (jobs, started?),
+                    }
+                }
+                JobClient::Store(client) => {
+                    let id = client.start(letter, key, timeout).await?;
+                    (jobs, id)
+                }
+            };
+            starter.inspect(|starter| starter.note(&id));
+            Ok(JobHandle { started: is_new.then(Instant::now), ..jobs.job(id) })
+        })
+    }
+}
+
+/// The jobs of a cluster.
+#[derive(Clone)]
+pub struct Jobs {
+    client: JobClient,
+    /// Takes the starts for which there is no silo.
+    store: Option<StoreClient>,
+    timeout: Option<Duration>,
+}
+
+impl Jobs {
+    /// Asks the silos of each job's type, through a silo or a client.
+    #[must_use]
+    pub fn of(caller: &Caller) -> Self {
+        Self::with(JobClient::Silos(caller.clone()))
+    }
+
+    fn with(client: JobClient) -> Self {
+        Self { client, store: None, timeout: None }
+    }
+
+    /// Has starts use the jobs [in a store](Self::in_store) while no silo can take them. Their handles then use that too.
+    #[must_use]
+    pub fn or_in_store(self, jobs: &Self) -> Self {
+        Self { store: jobs.in_store_only().ok().cloned(), ..self }
+    }
+
+    /// Uses the store itself, also while no silo runs. Workers notice a change of a task at once or within seconds, and silos
+    /// that of another job within 10 s.
+    #[must_use]
+    pub fn in_store(store: &Arc<dyn Store>) -> Self {
+        Self::through(StoreLink::for_tool(store))
+    }
+
+    pub(crate) fn through(link: StoreLink) -> Self {
+        Self::with(JobClient::Store(StoreClient::new(link, None)))
+    }
+
+    /// Same as [`in_store`](Self::in_store) for a host: with the clock of a test, and with a silo of this store that tells the cluster of
+    /// changes at once while it runs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_store_with(store: &Arc<dyn Store>, clock: Clock, silo: Option<Caller>) -> Self {
+        Self::with(JobClient::Store(StoreClient::new(StoreLink::for_tool(store).on_clock(clock), silo)))
+    }
+
+    /// Starts a job or a [task](Letter::task) from outside of turns, when awaited, and returns its handle once it is stored.
+    pub fn start(&self, letter: Letter) -> Starting {
+        // Asked now, because the turn may have ended when the future runs.
+        let is_in_turn = RequestScope::current().is_some_and(|scope| scope.is_in_turn());
+        Starting {
+            jobs: self.clone(),
+            letter,
+            key: None,
+            timeout: None,
+            is_in_turn,
+            starter: Starter::running(),
+        }
+    }
+
+    /// Stores what a transaction on another database has sent, after its commit. Not a stable interface.
+    ///
+    /// # Errors
+    /// Those of [`start`](Self::start).
+    #[doc(hidden)]
+    pub async fn store_all(&self, requests: Vec<Request>) -> Result<()> {
+        self.in_store_only()?.store_all(requests).await
+    }
+
+    /// Stores the signals that committed transactions have sent to a task and an id, as silos do soon after. Not a stable interface.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[doc(hidden)]
+    pub async fn take_in_signals(&self, task: &str, id: &str) -> Result<()> {
+        self.in_store_only()?.take_in_signals(&ActorKey::new(task, id)).await
+    }
+
+    /// Stores many starts of tasks, and returns the ids of their jobs. Not a stable interface.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` for a key that was used with other arguments; those of the store, after which some may be stored.
+    #[doc(hidden)]
+    pub async fn start_many(&self, starts: &Starts) -> Result<Vec<JobId>> {
+        starts.store(self.in_store_only()?).await
+    }
+
+    /// Gives a task and an id a schedule, in place of the one that they have. Not a stable interface.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[doc(hidden)]
+    pub async fn schedule(&self, schedule: &TaskSchedule) -> Result<()> {
+        self.in_store_only()?.schedule(schedule).await
+    }
+
+    /// Removes the schedule of a task and an id, if there is one. Not a stable interface.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` for a name or an id that no task can have; those of the store.
+    #[doc(hidden)]
+    pub async fn unschedule(&self, task: &str, id: &str) -> Result<()> {
+        host::check_call(task, id, "")?;
+        self.in_store_only()?.unschedule(&ActorKey::new(task, id)).await
+    }
+
+    fn in_store_only(&self) -> Result<&StoreClient> {
+        match &self.client {
+            JobClient::Store(client) => Ok(client),
+            JobClient::Silos(_) => Err(Error::new(ErrorKind::InvalidArgument, "this needs the store itself")),
+        }
+    }
+
+    /// Sends a [signal](JobHandle::signal) to the oldest job of a task and an id that has not ended. Returns false if there is none.
+    ///
+    /// A job that has started its own id and succeeds passes on those that its [`next_signal`](crate::steps::next_signal) has left.
+    ///
+    /// # Errors
+    /// Those of a handle.
+    pub async fn signal_task(&self, task: &str, id: &str, name: &str, value: impl Serialize) -> Result<bool> {
+        self.signal_task_encoded(task, id, name, encode("value", &value)?).await
+    }
+
+    /// The same with a value in JSON.
+    ///
+    /// # Errors
+    /// Those of a handle.
+    pub async fn signal_task_encoded(&self, task: &str, id: &str, name: &str, value: Bytes) -> Result<bool> {
+        self.send_to_task(task, id, Signal::encoded(name, value)).await
+    }
+
+    /// The same for a signal that may have a key.
+    ///
+    /// # Errors
+    /// Those of a handle.
+    pub async fn send_to_task(&self, task: &str, id: &str, signal: Signal) -> Result<bool> {
+        let signal = signal.sealed()?.for_line();
+        // In two requests, so that the repetition of one cannot reach the next job.
+        loop {
+            let mut line = self.ask_line(task, id, Some(signal.clone())).await?;
+            let Some(job) = line.jobs.pop() else { return Ok(line.has_signal) };
+            if self.client.signal(&job.id.parse()?, signal.clone(), self.timeout).await?.is_none() {
+                return Ok(true);
+            }
+        }
+    }
+
+    async fn ask_line(&self, task: &str, id: &str, signal: Option<workflows::Signal>) -> Result<Answer> {
+        host::check_call(task, id, "")?;
+        let question = Question { topic: Topic::Oldest as i32, signal, ..Question::default() };
+        self.client.ask(&ActorKey::new(task, id), &question, self.timeout).await
+    }
+
+    /// Returns the job that a signal for a task and an id reaches. Not a stable interface.
+    ///
+    /// # Errors
+    /// Those of a handle.
+    #[doc(hidden)]
+    pub async fn oldest(&self, task: &str, id: &str) -> Result<Option<JobId>> {
+        self.ask_line(task, id, None).await?.jobs.pop().map(|job| job.id.parse()).transpose()
+    }
+
+    /// Sets the time limit of each question, except for that about a result. Default 30 s, configurable.
+    #[must_use]
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout: Some(timeout), ..self }
+    }
+
+    /// Returns the handle of a job. Its methods find out whether there is one.
+    #[must_use]
+    pub fn job(&self, id: JobId) -> JobHandle {
+        JobHandle { jobs: self.clone(), id, started: None }
+    }
+
+    /// Returns the newest job of a method that an actor has, or remembers.
+    ///
+    /// # Errors
+    /// Those of a call that reaches no silo or store in time.
+    pub async fn last(&self, actor: impl Into<Actor>, method: &str) -> Result<Option<JobHandle>> {
+        let Actor { actor_type, actor_id } = actor.into();
+        let question =
+            Question { topic: Topic::Last as i32, subject: method.to_owned(), ..Question::default() };
+        let found =
+            self.client.ask(&ActorKey { actor_type, actor_id }, &question, self.timeout).await?.jobs.pop();
+        found.map(|job| Ok(self.job(job.id.parse()?))).transpose()
+    }
+
+    /// Lists the jobs of a type, in no order. In the store, an empty name stands for all types.
+    #[must_use]
+    pub fn list(&self, actor_type: impl Into<Text>, status: Option<JobStatus>) -> JobListing {
+        JobListing { jobs: self.clone(), actor_type: actor_type.into(), status, after: None, is_over: false }
+    }
+}
+
+/// Reads jobs in pages. It is no snapshot: a job that ends meanwhile may come twice, or not at all.
+pub struct JobListing {
+    jobs: Jobs,
+    actor_type: Text,
+    status: Option<JobStatus>,
+    after: Option<Cursor>,
+    is_over: bool,
+}
+
+impl JobListing {
+    /// Returns the next jobs. An empty list marks the end.
+    ///
+    /// # Errors
+    /// Those of a call that reaches no silo or store in time.
+    pub async fn next(&mut self) -> Result<Vec<JobInfo>> {
+        let any = ActorKey::new(self.actor_type.clone(), "quark.jobs");
+        while !self.is_over {
+            let (after, status) = (self.after.clone(), self.status.map(|status| status as i32));
+            let question = Question { topic: Topic::List as i32, after, status, ..Question::default() };
+            let page = self.jobs.client.ask(&any, &question, self.jobs.timeout).await?;
+            (self.is_over, self.after) = (page.next.is_none(), page.next);
+            if !page.jobs.is_empty() {
+                return Ok(page.jobs.iter().map(JobInfo::of).collect());
+            }
+        }
+        Ok(Vec::new())
+    }
+}
+
+/// Refers to a job, wherever it runs.
+///
+/// Its methods fail with `INVALID_ARGUMENT` if the job is not known, and as a call does that reaches no silo or store in time.
+#[derive(Clone)]
+pub struct JobHandle {
+    jobs: Jobs,
+    id: JobId,
+    /// When this handle's own call has stored the job.
+    started: Option<Instant>,
+}
+
+#[expect(clippy::missing_errors_doc, reason = "the type names them for all")]
+impl JobHandle {
+    /// Returns the id, with which any process gets a handle.
+    #[must_use]
+    pub fn id(&self) -> &JobId {
+        &self.id
+    }
+
+    /// Waits until the job has ended, and returns its result. Its error is the job's refusal, a [`JobError`], or `TIMEOUT`,
+    /// after which the job goes on. Without a timeout, it waits through any time without silos. A task that waits for a task gets
+    /// `INVALID_ARGUMENT`.
+    pub async fn result<T: DeserializeOwned>(&self, timeout: Option<Duration>) -> Result<T> {
+        let (_, result) = self.encoded_result(timeout).await?;
+        serde_json::from_slice(if result.is_empty() { b"null" } else { &result }).map_err(|error| {
+            Error::new(
+                ErrorKind::Protocol,
+                format!("the result of the job {} is not what is expected: {error}", self.id),
+            )
+        })
+    }
+
+    /// Same as [`result`](Self::result), with the name of its encoding.
+    pub async fn encoded_result(&self, timeout: Option<Duration>) -> Result<(String, Bytes)> {
+        self.check_may_wait().await?;
+        let is_known = self.started.is_some_and(|started| started.elapsed() < JUST_STARTED);
+        let job = self.jobs.client.outcome(&self.id, is_known, timeout).await?;
+        job.outcome().map(|result| (job.body.encoding, result))
+    }
+
+    /// Python has the same check in its handles, whose questions carry no context.
+    async fn check_may_wait(&self) -> Result<()> {
+        if RequestScope::current().is_some_and(|scope| scope.is_in_task())
+            && self.record().await?.body.is_task()
+        {
+            let message = "result() within a task would wait for another task, and keep the slot that this may need; make that a child step";
+            return Err(
+                Error::new(ErrorKind::InvalidArgument, message).with_retry_advice(host::RetryAdvice::Never)
+            );
+        }
+        Ok(())
+    }
+
+    async fn record(&self) -> Result<JobRecord> {
+        self.jobs.client.about(&self.id, Topic::Status, self.jobs.timeout).await
+    }
+
+    /// Returns how far the job is.
+    pub async fn status(&self) -> Result<JobStatus> {
+        Ok(self.info().await?.status)
+    }
+
+    /// Returns that, with its times, attempts and error.
+    pub async fn info(&self) -> Result<JobInfo> {
+        Ok(JobInfo::of(&self.record().await?))
+    }
+
+    /// Returns its [info](Self::info), and the encoding and the bytes of its arguments. Those are missing if they do not fit into an
+    /// answer, or if an earlier release has not kept or sent them. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn info_with_arguments(&self) -> Result<(JobInfo, Option<(String, Bytes)>)> {
+        let question = Question { wants_arguments: true, ..self.question(Topic::Status) };
+        let job = match self.jobs.client.ask(self.id.actor(), &question, self.jobs.timeout).await {
+            Err(error) if error.kind() == ErrorKind::PayloadTooLarge => self.record().await?,
+            answer => answer?.jobs.pop().unwrap_or_default(),
+        };
+        Ok((JobInfo::of(&job), job.has_arguments.then_some((job.body.encoding, job.body.arguments))))
+    }
+
+    /// Returns the steps and waits that the job has stored, in the order of their first entries.
+    pub async fn steps(&self) -> Result<Vec<StepInfo>> {
+        let (mut job, mut rows, mut after) = (None, Vec::new(), None);
+        loop {
+            let question = Question { after, ..self.question(Topic::Steps) };
+            let mut page = self.jobs.client.ask(self.id.actor(), &question, self.jobs.timeout).await?;
+            job = job.or(page.jobs.pop());
+            rows.append(&mut page.rows);
+            after = page.next;
+            if after.is_none() {
+                return StepInfo::all_of(&job.unwrap_or_default(), rows);
+            }
+        }
+    }
+
+    /// Returns its [info](Self::info) as a JSON object, with its `steps`.
+    pub async fn described(&self) -> Result<String> {
+        #[derive(serde::Serialize)]
+        struct Described {
+            #[serde(flatten)]
+            job: JobInfo,
+            steps: Vec<StepInfo>,
+        }
+        Ok(serde_json::to_string(&Described { job: self.info().await?, steps: self.steps().await? })
+            .unwrap_or_default())
+    }
+
+    /// Cancels the job, unless it has ended. From the return on, no step with an undo and no child begins. The job ends when those
+    /// that have begun have.
+    pub async fn cancel(&self) -> Result<()> {
+        self.jobs.client.about(&self.id, Topic::Cancel, self.jobs.timeout).await.map(drop)
+    }
+
+    /// Stores a value with the job, which its wait for the [signal](crate::steps::signal) of this name gets, now or later. Further values are
+    /// kept for [`next_signal`](crate::steps::next_signal). It fails with `INVALID_ARGUMENT` if the job has ended.
+    pub async fn signal(&self, name: &str, value: impl Serialize) -> Result<()> {
+        self.signal_encoded(name, encode("value", &value)?).await
+    }
+
+    /// The same with a value in JSON.
+    pub async fn signal_encoded(&self, name: &str, value: Bytes) -> Result<()> {
+        self.send(Signal::encoded(name, value)).await
+    }
+
+    /// The same for a signal that may have a key.
+    pub async fn send(&self, signal: Signal) -> Result<()> {
+        let signal = signal.sealed()?;
+        let name = signal.name().to_owned();
+        let Some(ended) = self.jobs.client.signal(&self.id, signal, self.jobs.timeout).await? else {
+            return Ok(());
+        };
+        let status = if ended.status().has_ended() { ended.status().as_str() } else { "forgotten" };
+        Err(Error::invalid(
+            "id",
+            self.id.to_string(),
+            &format!("has ended as {status}, so the signal {name:?} reaches nobody"),
+        ))
+    }
+
+    /// Lets a job that has failed or timed out resume, at the steps that have failed. It cannot if it is a child or has sent undos. It needs `force` if
+    /// it would repeat a call whose key has ended, or has a child that cannot be retried. A job that waits looks again at once.
+    /// One that is held does so too and, with `force`, skips the stored steps that it does not come to.
+    pub async fn retry(&self, force: bool) -> Result<()> {
+        let question = Question { is_forced: force, ..self.question(Topic::Retry) };
+        self.jobs.client.ask(self.id.actor(), &question, self.jobs.timeout).await.map(drop)
+    }
+
+    /// Returns the error of its last attempt if its arguments did not fit, and it has no steps. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn rejection(&self) -> Result<Option<String>> {
+        let job = self.record().await?;
+        Ok(JobInfo::of(&job).error.filter(|_| job.history.is_misfit && !job.history.has_steps))
+    }
+
+    /// Returns its arguments and its priority, from the store itself. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn start_values(&self) -> Result<(Bytes, i16)> {
+        self.jobs.in_store_only()?.start_values(&self.id).await
+    }
+
+    fn question(&self, topic: Topic) -> Question {
+        Question { topic: topic as i32, subject: self.id.message().to_string(), ..Question::default() }
+    }
+}

@@ -1,0 +1,229 @@
+//! Asks about jobs from anywhere: through the silos of their type, or in the store itself.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use quark_core::hints::Listener;
+use quark_core::host::{CallKey, Reason};
+use quark_core::{Actor, Caller, Error, ErrorKind, MAX_TIMEOUT, Result};
+use tokio::time::Instant;
+
+use super::book::{ASK, Answer, Question, Topic};
+use super::store_client::StoreClient;
+use crate::engine::messages::intake;
+use crate::rules::jobs::{JobId, JobRecord};
+use crate::rules::workflows::Signal;
+use crate::storage::{ActorKey, hints};
+
+/// The time for which a silo holds back the answer about an outcome.
+pub(crate) const HOLD: Duration = Duration::from_secs(10);
+/// The first pause between two looks at the store for an outcome, and the longest. A hint ends it.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(250));
+/// Every so many questions about an outcome make sure that the job is still there.
+const CHECK_EVERY: u32 = 6;
+
+#[derive(Clone)]
+pub(crate) enum JobClient {
+    Silos(Caller),
+    Store(StoreClient),
+}
+
+impl JobClient {
+    /// Repeats the question through crashes, moves and updates, until the timeout.
+    pub(crate) async fn ask(
+        &self,
+        actor: &ActorKey,
+        question: &Question,
+        timeout: Option<Duration>,
+    ) -> Result<Answer> {
+        let caller = match self {
+            Self::Silos(caller) => caller,
+            Self::Store(client) => return client.ask(actor, question).await,
+        };
+        let (actor_type, actor_id) = (actor.actor_type.to_string(), actor.actor_id.to_string());
+        let request = Bytes::from(Question { actor_type, actor_id, ..question.clone() }.encode_to_vec());
+        let attempt = |_: &CallKey, left| {
+            let (view, of) = (caller.view(), &actor.actor_type);
+            let has_handler = !view.has_actors(of) && !view.ring(of).is_empty();
+            let has_stand_in = !view.has_actors(of) && view.has_actors(intake::MESSAGES);
+            let receiver = if has_stand_in {
+                intake::stand_in(actor)
+            } else {
+                Actor::from((of.clone(), actor.actor_id.clone()))
+            };
+            let call = caller.call(receiver, ASK, request.clone()).timeout(left);
+            async move {
+                if has_handler {
+                    return Err(Error::invalid("actor_type", of, "has a handler, and only actors have jobs"));
+                }
+                let answer =
+                    if question.topic() == Topic::Outcome { call.long_poll().await } else { call.await };
+                answer.map_err(|error| {
+                    match Reason::of_earlier_release(&error) == Some(Reason::UnknownMethod) {
+                        true if has_stand_in => {
+                            Error::new(ErrorKind::NoSilo, format!("no silo runs the type {of}"))
+                        }
+                        true => too_old(of),
+                        false => error,
+                    }
+                })
+            }
+        };
+        let answer = caller.repeat(CallKey::made(), timeout, attempt).await?;
+        Answer::decode(answer)
+            .map_err(|_| Error::new(ErrorKind::Protocol, "the answer about a job cannot be read"))
+    }
+
+    pub(crate) async fn about(
+        &self,
+        job: &JobId,
+        topic: Topic,
+        timeout: Option<Duration>,
+    ) -> Result<JobRecord> {
+        let question =
+            Question { topic: topic as i32, subject: job.message().to_string(), ..Question::default() };
+        Ok(self.ask(job.actor(), &question, timeout).await?.jobs.pop().unwrap_or_default())
+    }
+
+    /// Stores a signal with a job. Returns the job instead if that has ended.
+    pub(crate) async fn signal(
+        &self,
+        job: &JobId,
+        signal: Signal,
+        timeout: Option<Duration>,
+    ) -> Result<Option<JobRecord>> {
+        let question = Question {
+            topic: Topic::Signal as i32,
+            subject: job.message().to_string(),
+            signal: Some(signal),
+            ..Question::default()
+        };
+        let mut answer = self.ask(job.actor(), &question, timeout).await?;
+        match answer.jobs.pop() {
+            _ if answer.has_signal => Ok(None),
+            Some(open) if !open.status().has_ended() => {
+                let message = format!(
+                    "a silo of {} runs a version of Quark without signals; update it",
+                    job.actor().actor_type
+                );
+                Err(Error::new(ErrorKind::Incompatible, message))
+            }
+            ended => Ok(Some(ended.unwrap_or_default())),
+        }
+    }
+
+    /// Waits until a job has ended. `is_known` if it was there a moment ago.
+    pub(crate) async fn outcome(
+        &self,
+        job: &JobId,
+        is_known: bool,
+        timeout: Option<Duration>,
+    ) -> Result<JobRecord> {
+        let end = timeout.map(|timeout| Instant::now() + timeout.min(MAX_TIMEOUT));
+        let (mut polls, mut pause) = (if is_known { CHECK_EVERY - 1 } else { 0 }, PAUSES.0);
+        let (mut job, mut problem, mut has_asked) = (job.clone(), String::new(), false);
+        let mut listener =
+            if let Self::Store(client) = self { client.listener() } else { Listener::default() };
+        loop {
+            listener.follow(hints::end(&job));
+            let is_known = polls % CHECK_EVERY != 0;
+            let question = Question {
+                topic: Topic::Outcome as i32,
+                subject: job.message().to_string(),
+                is_known,
+                ..Question::default()
+            };
+            let asked = unless_cancelled(self.ask(job.actor(), &question, Some(3 * HOLD)));
+            let late = || {
+                let seconds = timeout.unwrap_or_default().as_secs_f64();
+                let message = match self {
+                    Self::Silos(caller) if !has_asked && caller.view().silos().next().is_none() => {
+                        format!(
+                            "no silo has come within {seconds} s that could say whether the job {job} has ended"
+                        )
+                    }
+                    _ => format!("the job {job} has not ended within {seconds} s; it goes on{problem}"),
+                };
+                Error::new(ErrorKind::Timeout, message)
+            };
+            let answer = match end {
+                // A store in memory answers without a wait, which no timeout would interrupt.
+                Some(end) if has_asked && Instant::now() >= end => return Err(late()),
+                Some(end) => tokio::time::timeout_at(end, asked).await.map_err(|_| late())?,
+                None => asked.await,
+            };
+            has_asked = true;
+            let answer = answer.map(|mut answer| answer.jobs.pop());
+            if let Ok(Some(found)) = &answer {
+                // Another job may run in its place.
+                job = found.id.parse().unwrap_or(job);
+                problem = why_not_ended(found, matches!(self, Self::Store(_)));
+            }
+            match answer {
+                Ok(Some(job)) if job.status().has_ended() => return Ok(job),
+                // The id may have a wrong type, or the store an earlier format.
+                Err(error)
+                    if polls == 0 && matches!(error.kind(), ErrorKind::NoSilo | ErrorKind::Incompatible) =>
+                {
+                    return Err(error);
+                }
+                Err(error) if !self.may_pass(&error) => return Err(error),
+                Ok(_) if matches!(self, Self::Silos(_)) => polls += 1,
+                Ok(_) => {
+                    drop(tokio::time::timeout(pause, listener.next()).await);
+                    pause = PAUSES.1.min(pause + pause / 2);
+                }
+                Err(_) => tokio::time::sleep(HOLD / 20).await,
+            }
+        }
+    }
+
+    /// A job outlasts any time without its silos, and so does the wait for it.
+    fn may_pass(&self, error: &Error) -> bool {
+        use ErrorKind::{Cancelled, InvalidArgument, PayloadTooLarge, Protocol, Unauthenticated};
+        let is_running = !matches!(self, Self::Silos(caller) if !caller.is_running());
+        is_running
+            && error.reason() != Some(Reason::NoTimeLeft)
+            && !matches!(
+                error.kind(),
+                Cancelled | InvalidArgument | PayloadTooLarge | Protocol | Unauthenticated
+            )
+    }
+}
+
+/// Ends a long poll of a job that was cancelled. Its host may be unable to interrupt it.
+async fn unless_cancelled<T>(poll: impl Future<Output = Result<T>>) -> Result<T> {
+    let Some(scope) = quark_core::host::RequestScope::current() else { return poll.await };
+    let cancellation = async {
+        loop {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            if let Some(error) = scope.cancellation() {
+                return Err(error);
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        answer = poll => answer,
+        error = cancellation => error,
+    }
+}
+
+/// Returns the end of the message about a job that has not ended in time. Only the store shows a job as it is at that moment.
+fn why_not_ended(job: &JobRecord, is_fresh: bool) -> String {
+    match &job.history.problem {
+        problem if !problem.is_empty() => format!("; its last error: {problem}"),
+        _ if is_fresh && job.body.is_task() && job.history.began.is_none() => {
+            ", and no worker has begun it yet".to_owned()
+        }
+        _ => String::new(),
+    }
+}
+
+fn too_old(actor_type: &str) -> Error {
+    Error::new(
+        ErrorKind::Incompatible,
+        format!("a silo of {actor_type} runs a version of Quark whose jobs have no results; update it"),
+    )
+}

@@ -1,0 +1,77 @@
+//! Ends a job that has a verdict, or has expired, without a run.
+
+use quark_core::Result;
+
+use super::{lines, reads, retention, signals};
+use crate::engine::wakeup::Wake;
+use crate::persist::StoreLink;
+use crate::persist::rows::Rows;
+use crate::persist::type_context::TypeContext;
+use crate::rules::jobs::{JobEnd, JobId, JobRecord, StoredJob};
+
+/// Returns the rows that end a job with a verdict without a run, and what those get who wait for it; `None` if it has no verdict.
+pub(crate) async fn ending(
+    context: &TypeContext,
+    job: &StoredJob,
+    wake: Wake<'_>,
+) -> Result<Option<(Rows, Option<JobRecord>)>> {
+    let link = context.link()?;
+    // A job is kept by the store's clock, which a new silo may not have read yet.
+    link.now().await?;
+    Box::pin(signals::take_in(link, Some(job.actor()), wake)).await?;
+    let entries = &reads::entries(link, job.id()).await?;
+    Ok(entries.verdict().map(|verdict| {
+        let (history, outcome, dismissal) = (job.history(), &Err(verdict), entries.dismissal());
+        let end =
+            JobEnd { context, job, history, entries, outcome, dismissal, news: None, has_successor: false };
+        (end.rows(""), end.record())
+    }))
+}
+
+/// Cancels a task whose code has not begun in time. Returns false if that does not apply; otherwise the task must be read again.
+pub(crate) async fn expire(link: &StoreLink, job: &StoredJob, wake: Wake<'_>) -> Result<bool> {
+    let Some(verdict) = job.expired(link.now().await?.shown) else { return Ok(false) };
+    if job.may_meet_arrivals() {
+        // If one of them replaces the task or its expiry, the commit fails.
+        lines::take_in(link, job.actor(), wake).await?;
+    }
+    if lines::commit(link, job.actor(), job.rows(vec![verdict]), None, wake).await? {
+        tracing::info!(target: quark_core::HANDLER, id = %job.id(), "a task has expired before it began");
+    }
+    Ok(true)
+}
+
+/// Returns a job as its handle is to see it. No worker may be there to end a task that has expired.
+pub(crate) async fn unless_expired(
+    link: &StoreLink,
+    mut job: StoredJob,
+    wake: Wake<'_>,
+) -> Result<StoredJob> {
+    while job.may_expire() {
+        if StoredJob::ends_at_once(job.row()) {
+            Box::pin(end_cancelled(link, job.id(), wake)).await?;
+            return Ok(reads::load_known(link, job.id()).await?.unwrap_or(job));
+        }
+        if !Box::pin(expire(link, &job, wake)).await? {
+            break;
+        }
+        let Some(changed) = reads::load_known(link, job.id()).await? else { break };
+        job = changed;
+    }
+    Ok(job)
+}
+
+/// Ends a task that was cancelled before its first run, since no worker may be there to. Any other job is left to its silo.
+pub(crate) async fn end_cancelled(link: &StoreLink, id: &JobId, wake: Wake<'_>) -> Result<()> {
+    let needs_no_run = |job: &StoredJob| job.policy().runs_anywhere() && StoredJob::ends_at_once(job.row());
+    let Some(job) = reads::load(link, id).await?.filter(needs_no_run) else { return Ok(()) };
+    let task = &id.actor().actor_type;
+    let context =
+        TypeContext::stand_in_with(task.clone(), retention::options_of(link, task).await?, link.clone());
+    if let Some((rows, record)) = ending(&context, &job, wake).await?
+        && lines::commit(link, id.actor(), rows, None, wake).await?
+    {
+        record.inspect(JobRecord::warn_of_unread_signals);
+    }
+    Ok(())
+}

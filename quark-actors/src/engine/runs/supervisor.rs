@@ -1,0 +1,153 @@
+//! Keeps the time limits of a run, and carries out what its [code](crate::rules::runs::code) says is due.
+
+use std::time::Duration;
+
+use quark_core::ErrorKind;
+use tokio::time::sleep;
+
+use super::journal_store::JournalStore;
+use super::task_log::TaskLog;
+use crate::rules::jobs::verdicts::stop_reason;
+use crate::rules::runs::code::{Hang, Notice, SLOW_END, StopReason};
+use crate::rules::runs::{Delivery, Event, Interruption, Run, State};
+use crate::rules::workflows::Journal;
+use crate::storage::ActorKey;
+
+/// The real time between two looks at a task that has timed out before its code has begun.
+const LOOK: Duration = Duration::from_millis(20);
+
+pub(super) struct Supervisor<'a>(&'a JournalStore);
+
+impl<'a> Supervisor<'a> {
+    pub(super) fn new(store: &'a JournalStore) -> Self {
+        Self(store)
+    }
+
+    fn job(&self) -> &Delivery {
+        self.0.job()
+    }
+
+    fn journal(&self) -> &Journal {
+        self.0.journal()
+    }
+
+    /// Tells the code to stop when a time limit has passed, or the job has a verdict.
+    pub(super) async fn keep_limits(&self) {
+        let attempt = async {
+            if let Some(limit) = self.job().context().operations().attempt_policy.timeout() {
+                Box::pin(self.keep_attempt_timeout(limit)).await;
+            }
+        };
+        tokio::join!(self.keep_timeout(), attempt, self.wind_down());
+    }
+
+    /// Returns when the job's code is given up, and has ended the run then.
+    pub(super) async fn outwait_grace(&self) {
+        let (job, code) = (self.job(), self.job().code());
+        while !code.is_given_up() {
+            for notice in code.notices().await {
+                match notice {
+                    Notice::Overdue(hang) => self.log_overdue(&hang),
+                    Notice::GivenUp(hang) => self.log_given_up(&hang),
+                    Notice::CutOff(attempt, reason) => {
+                        attempt
+                            .upgrade()
+                            .into_iter()
+                            .for_each(|step| job.context().spawn(step.cut_off(reason)));
+                    }
+                }
+            }
+        }
+        code.reason().inspect(|reason| job.cancel(*reason));
+        if code.is_in_process() {
+            // The host ends the run when it has killed the process, so that the next attempt cannot overlap this one.
+            sleep(SLOW_END).await;
+        }
+        job.report(Event::Abandoned);
+    }
+
+    async fn keep_timeout(&self) {
+        if let Some((deadline, verdict)) = self.job().timeout() {
+            let context = self.job().context();
+            let timer =
+                context.options().clock.timer(deadline.duration_since(context.now()).unwrap_or_default());
+            timer.ring().await;
+            // The beginning of a task wakes nobody, which would cost each a change of threads.
+            while self.job().read(Run::waits_for_host) {
+                sleep(LOOK).await;
+            }
+            self.journal().set_verdict(verdict);
+        }
+    }
+
+    /// Counts neither the time in which the run only waits, nor its wait for a slot after that.
+    async fn keep_attempt_timeout(&self, mut left: Duration) {
+        let (job, journal, clock) = (self.job(), self.journal(), &self.job().context().options().clock);
+        job.until(|run| *run.state() != State::Queued && !run.waits_for_host()).await;
+        let _work = loop {
+            let (since, timer) = (clock.instant(), clock.timer(left));
+            tokio::select! {
+                biased;
+                rest = journal.rest_begins() => {
+                    left = left.saturating_sub(clock.instant().saturating_duration_since(since));
+                    drop(timer);
+                    journal.rest_ends(rest).await;
+                }
+                () = timer.ring() => {
+                    left = journal.take_time_without_slot().await;
+                    if left.is_zero() {
+                        break journal.work();
+                    }
+                }
+            }
+        };
+        job.report(Event::Interrupted(Interruption::AttemptTimeout));
+        job.code().wind_down(StopReason::AttemptTimeout);
+        journal.leave();
+        journal.undo_attempts_ended().await;
+        job.cancel(StopReason::AttemptTimeout);
+    }
+
+    /// Ends a job that has a verdict, once its steps with an undo have.
+    async fn wind_down(&self) {
+        let journal = self.journal();
+        journal.gets_verdict().await;
+        if !journal.is_wound_down() {
+            let cancellation = journal.verdict().filter(|verdict| verdict.kind() == ErrorKind::Cancelled);
+            cancellation.inspect(|verdict| self.job().code().wind_down(stop_reason(verdict)));
+            let _work = journal.work();
+            drop(Box::pin(self.0.cancel_children()).await);
+        }
+        journal.wound_down().await;
+        self.job().revoke();
+    }
+
+    fn log_overdue(&self, hang: &Hang) {
+        match TaskLog::of(self.job()) {
+            Some(log) => log.still_runs(hang),
+            None => self.warn(hang, "a job was cancelled or has timed out, but its code still runs and keeps its slot; a thread cannot be interrupted"),
+        }
+    }
+
+    fn log_given_up(&self, hang: &Hang) {
+        match TaskLog::of(self.job()) {
+            // The end of the run says that a stop has interrupted it.
+            _ if hang.reason == StopReason::EndOfDrain => {}
+            Some(log) => log.code_given_up(hang),
+            None if hang.step.is_some() => self.warn(hang, "a step has not ended when it was told to, and is given up; its job is replayed beside it, so its code outside of steps runs again"),
+            None => {
+                self.warn(
+                    hang,
+                    "a cancelled job has not ended, and is given up; the next run may overlap it",
+                );
+            }
+        }
+    }
+
+    fn warn(&self, Hang { step, reason }: &Hang, message: &str) {
+        let (ActorKey { actor_type, actor_id }, method) =
+            (self.job().work().actor(), self.job().work().method());
+        let step = step.as_ref().map(tracing::field::display);
+        tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, step, ?reason, "{message}");
+    }
+}

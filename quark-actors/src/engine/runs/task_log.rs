@@ -1,0 +1,198 @@
+//! One line for each event of a task, for a person who follows a worker's log. Only a program that asks for them gets these lines.
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use quark_core::host::one_line;
+use quark_core::{Error, ErrorKind};
+
+use crate::rules::jobs::{JobStatus, verdicts};
+use crate::rules::runs::code::{Hang, StopReason};
+use crate::rules::runs::{Delivery, Ending, MAX_CRASHES, Run};
+use crate::values::letter::StoredError;
+
+const TASK: &str = "quark::task";
+/// The most bytes of an error in a line.
+const MAX_ERROR: usize = 2_000;
+
+/// Set once the lines are wanted. True if that includes those of tasks without trouble.
+static IS_VERBOSE: OnceLock<bool> = OnceLock::new();
+
+/// Has all silos of this process log what goes wrong with their tasks and, if `is_verbose`, also their starts and successes. Not a stable
+/// interface.
+pub fn log_tasks(is_verbose: bool) {
+    let _ = IS_VERBOSE.set(is_verbose);
+}
+
+/// Writes the lines of one run.
+pub(crate) struct TaskLog<'a> {
+    run: &'a Delivery,
+    is_verbose: bool,
+}
+
+impl<'a> TaskLog<'a> {
+    /// Returns `None` if the run gets no lines.
+    pub(crate) fn of(run: &'a Delivery) -> Option<Self> {
+        let is_verbose = *IS_VERBOSE.get()?;
+        (run.context().is_task() && run.is_job()).then_some(Self { run, is_verbose })
+    }
+
+    fn line(&self, what: &str) -> String {
+        format!("{} {what} ({})", self.run.context().name(), self.run.stored_job().id())
+    }
+
+    fn inform(&self, what: impl FnOnce() -> String) {
+        if self.is_verbose {
+            tracing::info!(target: TASK, "{}", self.line(&what()));
+        }
+    }
+
+    fn warn(&self, what: &str) {
+        tracing::warn!(target: TASK, "{}", self.line(what));
+    }
+
+    fn has_steps(&self) -> bool {
+        self.run.read(|run| run.history().has_steps)
+    }
+
+    fn must_not_repeat(&self) -> bool {
+        self.run.context().operations().attempt_policy.fails_if_interrupted()
+    }
+
+    fn fails_as_interrupted(&self) -> bool {
+        self.must_not_repeat() && self.run.read(|run| run.history().interruption.is_some())
+    }
+
+    pub(crate) fn begins(&self) {
+        self.inform(|| if self.has_steps() { "resumed" } else { "started" }.to_owned());
+    }
+
+    pub(crate) fn still_runs(&self, hang: &Hang) {
+        self.warn(&format!("{}; its {} still runs", self.stop(hang), self.run.code().carrier()));
+    }
+
+    pub(crate) fn code_given_up(&self, hang: &Hang) {
+        let effect = match self.run.code().is_in_process() {
+            true => "its process is killed",
+            false => "its thread may run on beside the next attempt",
+        };
+        self.warn(&format!("{}; it is given up after its grace, and {effect}", self.stop(hang)));
+    }
+
+    /// Says which code was told to stop, and why.
+    fn stop(&self, Hang { step, reason }: &Hang) -> String {
+        let after =
+            |limit: Option<Duration>| limit.map(|it| format!(" after {}", time(it))).unwrap_or_default();
+        let why = match reason {
+            StopReason::JobTimeout => format!("timed out{}", after(self.run.time_limit())),
+            StopReason::AttemptTimeout => {
+                format!("timed out{}", after(self.run.context().operations().attempt_policy.timeout()))
+            }
+            StopReason::StepTimeout => "timed out".to_owned(),
+            StopReason::Cancelled => "was cancelled".to_owned(),
+            StopReason::LostRace => "lost its race".to_owned(),
+            StopReason::LostClaim => "was taken over by another worker".to_owned(),
+            StopReason::EndOfDrain => "outlasted the drain time".to_owned(),
+            StopReason::Left => "was suspended".to_owned(),
+        };
+        match (step, reason) {
+            (None, _) => why,
+            (Some(step), StopReason::StepTimeout | StopReason::LostRace) => {
+                format!("has a step \"{step}\" that {why}")
+            }
+            (Some(step), _) => format!("{why}, and waits for its step \"{step}\", which has a compensation"),
+        }
+    }
+
+    pub(crate) fn step_lost_process(&self, step: &str, error: &Error) {
+        self.warn(&format!("has a step {step:?} whose process was lost: {}", error.message()));
+    }
+
+    pub(crate) fn step_timed_out(&self, step: &str, limit: Duration) {
+        self.warn(&format!("has a step {step:?} that timed out after {}", time(limit)));
+    }
+
+    pub(crate) fn ended(&self, ending: &Ending) {
+        let (failure, pause) =
+            self.run.read(|run| (run.failure().map(text_of), run.pause().unwrap_or_default()));
+        match (ending, failure) {
+            (Ending::Done, _) => self.inform(|| format!("done in {}", time(self.run.time_taken()))),
+            (Ending::Suspended(_), _) => self.inform(|| "waits".to_owned()),
+            (Ending::Repeat(_), None) => self.inform(|| format!("runs again in {}", time(pause))),
+            (Ending::Repeat(_), Some(error)) => {
+                let (attempt, most) =
+                    match self.run.read(|run| (run.history().failures, run.history().crashes)) {
+                        (failures, 0) => (failures.max(1), self.run.max_attempts()),
+                        (_, crashes) => (crashes, Some(MAX_CRASHES)),
+                    };
+                let most = most.map(|most| format!(" of {most}")).unwrap_or_default();
+                self.warn(&format!("failed, attempt {attempt}{most}, again in {}: {error}", time(pause)));
+            }
+            (Ending::Held(_), _) if self.run.stored_job().is_held() => {}
+            (Ending::Held(_), _) => {
+                self.warn(&format!("is held: {}", self.run.read(|run| run.history().problem.clone())));
+            }
+            (Ending::GivenUp(error), _) => self.given_up(error),
+            (Ending::Released, _) if self.run.read(Run::was_withdrawn) => {
+                self.warn("could not begin here, and is left to the next free worker");
+            }
+            (Ending::Released, _) if !self.run.has_begun() => {}
+            // The next run only ends the job, and says so.
+            (Ending::Released, Some(_)) if self.fails_as_interrupted() => {}
+            (Ending::Released, None) if self.has_steps() && self.must_not_repeat() => {
+                self.warn("resumes after its completed steps; its code outside of steps runs again");
+            }
+            (Ending::Released, _) if self.run.code().has_cut_off_step() => {}
+            (Ending::Released, Some(error)) => {
+                self.warn(&format!("failed, and runs again to finish its steps with an undo: {error}"));
+            }
+            (Ending::Released, _) if self.has_steps() => {
+                self.warn("was interrupted, and resumes on the next worker");
+            }
+            (Ending::Released, _) if self.run.max_attempts() == Some(1) => self.warn(
+                "was interrupted, and starts over on the next worker, because a stop uses up no attempt; to prevent that, set if_interrupted to \"fail\"",
+            ),
+            (Ending::Released, _) => self.warn("was interrupted, and starts over on the next worker"),
+            (Ending::Superseded, _) => {}
+        }
+    }
+
+    fn given_up(&self, error: &Error) {
+        let verdict = self.run.journal().and_then(|journal| journal.verdict());
+        let error = verdict.as_ref().unwrap_or(error);
+        let (name, id) = (self.run.context().name(), self.run.stored_job().id());
+        let record = self.run.record(&Ending::GivenUp(error.clone())).unwrap_or_default();
+        let what = match error.kind() {
+            ErrorKind::Cancelled => self.stop(&Hang { step: None, reason: verdicts::stop_reason(error) }),
+            _ if record.status() == JobStatus::Failed || record.is_problem => {
+                format!("failed for good: {}", text_of(error))
+            }
+            _ => format!("ended with {}", text_of(error)),
+        };
+        if record.is_problem && record.has_failed() && self.run.read(Run::has_returned_late) {
+            tracing::error!(target: TASK, "{name} {what}, and then returned; if it has done its work, use quark jobs dismiss {id}");
+        } else if record.is_problem && record.has_failed() && record.obstacle_to_retry(false).is_none() {
+            tracing::error!(target: TASK, "{name} {what}; retry it with quark jobs retry {id}");
+        } else if record.is_problem && record.has_failed() {
+            tracing::error!(target: TASK, "{name} {what}, and cannot be retried; quark jobs show {id} says what to do");
+        } else if record.is_problem {
+            tracing::error!(target: TASK, "{}", self.line(&what));
+        } else if record.has_failed() {
+            self.warn(&format!("{what}; its parent gets that error"));
+        } else {
+            tracing::info!(target: TASK, "{}", self.line(&what));
+        }
+    }
+}
+
+fn text_of(error: &Error) -> String {
+    one_line(Error::from(StoredError::from(error).within(MAX_ERROR)).message())
+}
+
+fn time(time: Duration) -> String {
+    match time.as_secs_f64() {
+        seconds @ ..9.95 => format!("{} s", (10.0 * seconds).round() / 10.0),
+        seconds @ ..120.0 => format!("{seconds:.0} s"),
+        seconds => format!("{:.0} min", seconds / 60.0),
+    }
+}

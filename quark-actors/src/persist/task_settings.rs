@@ -1,0 +1,134 @@
+//! The settings of a task, with their defaults and checks, for all languages.
+
+use std::time::Duration;
+
+use quark_core::{Error, Result, TaskDefinition, Text, host};
+
+use crate::persist::settings::Settings;
+use crate::values::attempt_policy::AttemptPolicy;
+use crate::values::retry::Retry;
+use crate::values::start_options::{TASK_METHOD, check_queue};
+
+/// Describes a task in C, C++ or Rust. Not a stable interface.
+#[derive(Clone)]
+pub struct TaskSettings {
+    name: Text,
+    queue: String,
+    settings: Settings,
+}
+
+#[expect(clippy::missing_errors_doc, reason = "each is `INVALID_ARGUMENT`, and names the value")]
+impl TaskSettings {
+    /// The attempts of a task without a policy of its own, with its first and its longest pause.
+    pub const RETRIES: (u32, Duration, Duration) = (5, Duration::from_secs(10), Duration::from_secs(600));
+
+    /// Checks the name of a task, which was given as this argument.
+    pub fn check_name(argument: &str, name: &str) -> Result<()> {
+        if name.starts_with("quark.") {
+            return Err(Error::invalid(argument, name, "is reserved for Quark"));
+        }
+        let named =
+            |error: Error| Error::new(error.kind(), error.message().replacen("actor_type", argument, 1));
+        host::check_call(name, "-", "").map_err(named)
+    }
+
+    /// Checks a time of a task, which was given as this argument.
+    pub fn check_time(argument: &str, time: Duration) -> Result<Duration> {
+        if time.is_zero() { Err(Error::invalid(argument, 0, "must be above 0")) } else { Ok(time) }
+    }
+
+    /// Returns the defaults.
+    pub fn new(name: &str) -> Result<Self> {
+        Self::check_name("name", name)?;
+        let (mut settings, (attempts, first, longest)) = (Settings::default(), Self::RETRIES);
+        settings.options.methods = vec![(TASK_METHOD.to_owned(), "(…)".to_owned())];
+        settings.operations.jobs = vec![TASK_METHOD.into()];
+        settings.operations.retry_policy = Retry::new().attempts(attempts).pauses(first, longest);
+        Ok(Self { name: name.into(), queue: "default".to_owned(), settings })
+    }
+
+    /// Reads the names of queues from a list with commas, which was given as this argument.
+    pub fn queues_in(argument: &str, list: &str) -> Result<Vec<String>> {
+        let names = list.split(',').map(str::trim);
+        names.map(|name| Self::check_name(argument, name).map(|()| name.to_owned())).collect()
+    }
+
+    /// Sets the queue of the jobs whose start names none.
+    pub fn set_queue(&mut self, queue: &str) -> Result<()> {
+        Self::check_name("queue", queue)?;
+        check_queue(queue)?;
+        queue.clone_into(&mut self.queue);
+        Ok(())
+    }
+
+    /// Replaces the whole policy.
+    pub fn set_retry_policy(&mut self, policy: Retry) -> Result<()> {
+        policy.check()?;
+        self.settings.operations.retry_policy = policy;
+        Ok(())
+    }
+
+    /// Has a job cancelled if it has not ended this long after its first run has begun.
+    pub fn set_timeout(&mut self, timeout: Duration) -> Result<()> {
+        self.settings
+            .operations
+            .job_timeouts
+            .insert(TASK_METHOD.into(), Self::check_time("timeout", timeout)?);
+        Ok(())
+    }
+
+    /// Gives access to `attempt_timeout`, `grace` and `if_interrupted`.
+    pub fn attempt_policy(&mut self) -> &mut AttemptPolicy {
+        &mut self.settings.operations.attempt_policy
+    }
+
+    /// Sets how long a job is remembered after its end.
+    pub fn set_keep_jobs(&mut self, time: Duration) -> Result<()> {
+        self.settings.operations.keep_jobs = Self::check_time("keep_jobs", time)?;
+        Ok(())
+    }
+
+    /// Has a job held before it runs a new step or wait in the past.
+    pub fn set_strict(&mut self) {
+        self.settings.operations.strict_jobs = vec![TASK_METHOD.into()];
+    }
+
+    /// Names the task that is started when a job fails, is refused or times out.
+    pub fn set_on_failure(&mut self, task: &str) -> Result<()> {
+        Self::check_name("on_failure", task)?;
+        if self.name == task {
+            return Err(Error::invalid(
+                "on_failure",
+                task,
+                "is the task itself, so its failures would never end",
+            ));
+        }
+        self.settings.operations.on_failure = Some(task.into());
+        Ok(())
+    }
+
+    /// Returns the name under which its jobs are stored.
+    #[must_use]
+    pub fn name(&self) -> &Text {
+        &self.name
+    }
+
+    /// Returns the settings of its type.
+    #[must_use]
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Returns the error for a call or a message that takes the task for an actor.
+    #[must_use]
+    pub fn no_method(method: &str) -> Error {
+        Error::invalid("method", method, &format!("a task has only {TASK_METHOD}"))
+    }
+
+    /// Returns what a worker tells the others of its tasks. These have no modules, so their language stands in, with brackets that
+    /// no module of Python has.
+    #[must_use]
+    pub fn definition(&self, language: &str) -> TaskDefinition {
+        TaskDefinition::new(format!("<{language}>"), self.queue.clone())
+    }
+}

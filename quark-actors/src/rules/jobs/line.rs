@@ -1,0 +1,262 @@
+//! The jobs of one actor, or of one task and id, and what a [command](Command) or the passing of time does to them. No I/O or clocks.
+//!
+//! 1. **Whoever cannot read the line only adds an *arrival*.** Arrivals are admitted in the order of their rows, before any command.
+//! 2. **Delayed jobs join the order by their times**, and then as they have come.
+//! 3. **`skip` and `replace` lead to an open job of the same method** that has no verdict, and is neither a child nor an undo. `replace`
+//!    takes only one that was never claimed and has the same encoding. It renews its version, so that no claim gets the old arguments.
+//! 4. **`replace` postpones by at most ten times the longest delay** since its count began.
+//! 5. **A start that has found no such job requires that none has come since.**
+//! 6. **A start whose id somebody knows leaves an *alias***: a row without arguments that leads to the job which runs.
+//! 7. **No start leads to a job that has expired.** It cancels that. `replace` gives a job its own expiry and context.
+//! 8. **A plain start does not read a line with many delayed jobs.** It adds an arrival, or a delayed job that earlier arrivals do not meet.
+
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+
+use super::command::{Command, Skipped};
+use super::progress::{JobProgress, new_version};
+use super::stored::{Phase, StoredJob};
+use crate::persist::rows::Rows;
+use crate::storage::commit::{Condition, RowChange};
+use crate::storage::jobs::{EntryKey, JobChange, JobCondition, JobId, JobRow, JobStart, JobStatus, NewJob};
+use crate::storage::{NEVER, from_millis, to_millis};
+use crate::values::start_options::IfExists;
+use crate::values::typed_calls::JSON;
+
+/// Replacements put a job off by at most this many delays.
+const MAX_DELAYS: u32 = 10;
+/// An alias is kept for at least this long if its id stands for a key, or if `keep_jobs` is not known.
+const ALIAS_LIFETIME: Duration = Duration::from_secs(72 * 3600);
+/// The most jobs that one commit admits or lets join, and the size of arguments after which it takes no further one.
+const AT_ONCE: (usize, usize) = (100, 1 << 20);
+
+/// A caller without the class names no encoding.
+fn or_json(encoding: &str) -> &str {
+    if encoding.is_empty() { JSON } else { encoding }
+}
+
+pub(crate) struct Line {
+    /// By their numbers, as the changes so far leave them. They lack their arguments.
+    jobs: Vec<StoredJob>,
+    last_number: u64,
+    now: SystemTime,
+    rows: Rows,
+    /// Those whose versions the rows require.
+    changed: Vec<JobId>,
+    /// The size of the arguments that were admitted.
+    bytes: usize,
+    /// The first job that has joined the order.
+    joined: Option<JobStart>,
+}
+
+impl Line {
+    /// Takes the rows at the stages that the commands [need](Command::stages).
+    pub(crate) fn new(mut rows: Vec<JobRow>, now: SystemTime) -> Self {
+        rows.sort_by_key(|row| row.number);
+        let last_number = rows.last().map_or(0, |row| row.number);
+        let jobs = rows.into_iter().map(StoredJob::listed).filter(|job| !job.is_incomplete()).collect();
+        Self { jobs, last_number, now, rows: Rows::default(), changed: Vec::new(), bytes: 0, joined: None }
+    }
+
+    /// Leaves out a job that is about to end.
+    pub(crate) fn without(mut self, ending: Option<&JobId>) -> Self {
+        self.jobs.retain(|job| Some(job.id()) != ending);
+        self
+    }
+
+    /// Adds the rows of a command for a job, which is given whole. Returns the job that it has come to: for a start, the one that runs.
+    pub(crate) fn apply(&mut self, job: &StoredJob, command: &Command<'_>) -> Result<JobId, Skipped> {
+        match command {
+            Command::Start { is_known } => return Ok(self.start(job, *is_known)),
+            Command::Admit(keep_jobs) => return Ok(self.admit(job, *keep_jobs)),
+            Command::Change(change) => self.rows.append(change.rows(job, &self.jobs, self.now)?),
+        }
+        Ok(job.id().clone())
+    }
+
+    /// Lets the delayed jobs join that were due before the next arrival, and returns that. `None` if none is left for this commit.
+    pub(crate) fn next_arrival(&mut self) -> Option<JobId> {
+        while self.changed.len() < AT_ONCE.0 && self.bytes < AT_ONCE.1 {
+            let arrival = self.at(Phase::Arrived).next();
+            let until = arrival.map_or(self.now, |arrival| arrival.start.sent.min(self.now));
+            let due =
+                self.at(Phase::Delayed).filter(|row| row.state.wakes.is_some_and(|wakes| wakes <= until));
+            let Some(due) = due.min_by_key(|row| row.state.wakes.max(Some(row.start.sent))) else {
+                return arrival.map(|arrival| arrival.id.clone());
+            };
+            // It keeps its time, by which workers take it first.
+            self.change(&due.id.clone(), |progress| progress.is_delayed = false);
+        }
+        None
+    }
+
+    /// Returns the time from which an arrival is to be admitted, or a delayed job to join.
+    pub(crate) fn next_due(&self) -> Option<SystemTime> {
+        self.at(Phase::Arrived).chain(self.at(Phase::Delayed)).filter_map(|row| row.state.wakes).min()
+    }
+
+    /// Returns the rows of all changes, and the first job that they let join the order.
+    pub(crate) fn into_rows(self) -> (Rows, Option<JobStart>) {
+        (self.rows, self.joined)
+    }
+
+    /// Iterates over the jobs in a phase that are not about to end.
+    fn at(&self, phase: Phase) -> impl Iterator<Item = &JobRow> {
+        let rows = self.jobs.iter().map(StoredJob::row);
+        rows.filter(move |row| Phase::of(row) == phase && row.verdict.is_none())
+    }
+
+    fn start(&mut self, job: &StoredJob, is_known: bool) -> JobId {
+        let Some(other) = self.meet(job) else {
+            self.rows.append(job.started_in_line());
+            return job.id().clone();
+        };
+        if is_known {
+            let alias = NewJob { arguments: Bytes::new(), ..job.new_job() };
+            self.rows.push(RowChange::job(job.id(), JobChange::Start(alias)));
+            self.rows
+                .push(job.with(self.alias_of(&other, ALIAS_LIFETIME), new_version(), Bytes::new()).written());
+        }
+        other
+    }
+
+    /// Applies the terms of an arrival as of the time of its start.
+    fn admit(&mut self, arrival: &StoredJob, keep_jobs: Option<Duration>) -> JobId {
+        let (id, start) = (arrival.id(), &arrival.row().start);
+        let delay = arrival.body().delay_from(start.sent);
+        self.bytes += arrival.body().arguments.len();
+        let Some(other) = self.meet(arrival) else {
+            // The clock of its sender may be a little ahead.
+            let time =
+                if delay.is_zero() { start.sent.min(self.now) } else { (start.sent + delay).min(*NEVER) };
+            self.change(id, |progress| {
+                (progress.is_delayed, progress.wakes) = (!delay.is_zero(), Some(to_millis(time)));
+                progress.expires = arrival.expiry();
+            });
+            return id.clone();
+        };
+        let has_key =
+            arrival.key().is_some() || arrival.body().terms.as_ref().is_some_and(|terms| terms.is_own_key);
+        let lifetime = keep_jobs.filter(|_| !has_key).map_or(ALIAS_LIFETIME, |keep| keep.min(ALIAS_LIFETIME));
+        let alias = self.alias_of(&other, lifetime);
+        self.change(id, |progress| *progress = alias);
+        self.rows.extend(arrival.key().map(|key| RowChange::Key(key.released(self.now))));
+        // A turn gets no handle.
+        let is_known = start.sender.sender().is_none();
+        self.rows.push(RowChange::job(
+            id,
+            if is_known { JobChange::Replace(Bytes::new()) } else { JobChange::Forget },
+        ));
+        other
+    }
+
+    /// Carries out the `if_exists` of a job. Returns the one that runs in its place.
+    fn meet(&mut self, job: &StoredJob) -> Option<JobId> {
+        self.cancel_expired();
+        let is_alike = |other: &&StoredJob| {
+            let row = other.row();
+            matches!(Phase::of(row), Phase::Delayed | Phase::Ordered)
+                && row.verdict.is_none()
+                && row.start.method == job.method()
+                && !other.is_owed()
+                && !other.has_passed(job)
+        };
+        let mut alike = self.jobs.iter().filter(is_alike);
+        let other = match job.body().if_exists() {
+            IfExists::Queue => return None,
+            // Only its own row tells whether an undo has succeeded.
+            _ if job.is_owed() => return None,
+            IfExists::Skip => alike.next_back(),
+            IfExists::Replace => alike.rfind(|other| {
+                let JobRow { state, start, .. } = other.row();
+                !state.was_claimed && or_json(&start.encoding) == or_json(&job.body().encoding)
+            }),
+        };
+        let Some(other) = other.cloned() else {
+            self.rows.require(Condition::Job(JobCondition::NoneAfter(self.last_number)));
+            return None;
+        };
+        if job.body().if_exists() == IfExists::Replace {
+            self.replace(&other, job);
+        }
+        Some(other.id().clone())
+    }
+
+    fn cancel_expired(&mut self) {
+        for job in std::mem::take(&mut self.jobs) {
+            match job.expired(self.now) {
+                Some(verdict) => {
+                    self.require_version(&job);
+                    self.rows.push(verdict);
+                }
+                None => self.jobs.push(job),
+            }
+        }
+    }
+
+    fn replace(&mut self, old: &StoredJob, new: &StoredJob) {
+        let (sent, was) = (new.row().start.sent, old.progress());
+        let delay = new.body().delay_from(sent);
+        let since = was.rescheduled.or(was.retried).map_or(old.row().start.sent, from_millis);
+        let wakes = was.wakes.map_or(since, from_millis);
+        // A job that is due after that was not put off by such delays. It is being rescheduled, and the count begins anew.
+        let (since, longest) = if wakes > since + MAX_DELAYS * delay {
+            (sent, delay)
+        } else {
+            let first = || wakes.duration_since(since).unwrap_or_default();
+            (since, was.longest_delay_ms.map_or_else(first, Duration::from_millis).max(delay))
+        };
+        let time = (sent + delay).min(since + MAX_DELAYS * longest).min(*NEVER);
+        // The clock of its sender may be a little ahead, which must not cost the job its place in the order.
+        let time = if delay.is_zero() { time.min(self.now) } else { time };
+        let is_later = time > self.now;
+        self.rows.require(Condition::Job(JobCondition::NoEntry(old.id().message(), EntryKey::VERDICT, 0)));
+        self.rows.push(RowChange::job(old.id(), JobChange::Replace(new.body().arguments.clone())));
+        self.change(old.id(), |progress| {
+            progress.replaced = Some(to_millis(sent));
+            (progress.expires, progress.context) = (new.expiry(), new.body().context().clone());
+            progress.rescheduled = Some(to_millis(since));
+            progress.longest_delay_ms = Some(longest.as_millis() as u64);
+            if is_later || progress.is_delayed {
+                (progress.is_delayed, progress.wakes) = (true, Some(to_millis(time)));
+            }
+        });
+    }
+
+    fn alias_of(&self, other: &JobId, lifetime: Duration) -> JobProgress {
+        JobProgress {
+            status: JobStatus::Cancelled as i32,
+            replaced_by: other.to_string(),
+            ended: Some(to_millis(self.now)),
+            wakes: Some(to_millis(self.now + lifetime)),
+            ..JobProgress::default()
+        }
+    }
+
+    /// Requires the version with which a job was read.
+    fn require_version(&mut self, job: &StoredJob) {
+        if !self.changed.contains(job.id()) {
+            self.changed.push(job.id().clone());
+            self.rows.append(job.rows(Vec::new()));
+        }
+    }
+
+    fn change(&mut self, id: &JobId, change: impl FnOnce(&mut JobProgress)) {
+        let Some(place) = self.jobs.iter().position(|job| job.id() == id) else { return };
+        self.require_version(&self.jobs[place].clone());
+        let job = &mut self.jobs[place];
+        let (mut progress, before) = (job.progress().clone(), Phase::of(job.row()));
+        change(&mut progress);
+        *job = job.with(progress, new_version(), Bytes::new());
+        self.rows.push(job.written());
+        if before != Phase::Ordered && Phase::of(job.row()) == Phase::Ordered {
+            self.joined.get_or_insert_with(|| job.row().start.clone());
+            // The store gives it a new number, behind all others.
+            self.jobs[place..].rotate_left(1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,214 @@
+//! Each state of a job against each command.
+
+use prost::Message as _;
+use quark_core::{TransportConfig, View};
+
+use super::*;
+use crate::rules::jobs::Change;
+use crate::rules::workflows::Entries;
+use crate::storage::ActorKey;
+use crate::storage::jobs::WholeJob;
+use crate::storage::queues::{MessageId, Queue};
+use crate::values::letter::{Body, Letter, Parent};
+use crate::values::start_options::Terms;
+
+const MINUTE: Duration = Duration::from_secs(60);
+const OLD: MessageId = MessageId(1);
+const NEW: MessageId = MessageId(2);
+
+fn now() -> SystemTime {
+    from_millis(1_800_000_000_000)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Arrived,
+    Delayed,
+    Queued,
+    Running,
+    /// It has a verdict, and has not ended yet.
+    Cancelling,
+    Expired,
+    Child,
+    Done,
+    Failed,
+    Cancelled,
+}
+
+fn body(options: impl FnOnce(Letter) -> Letter) -> Body {
+    let letter = options(Letter::task("reindex", (7,)).id("x"));
+    *letter.seal_within(None, &View::default(), TransportConfig::default().max_payload).unwrap().body
+}
+
+fn job(id: MessageId, sent: SystemTime, body: Body) -> StoredJob {
+    StoredJob::new(JobId::new(ActorKey::new("reindex", "x"), id), Queue::OUTSIDE, sent, body)
+}
+
+/// Returns a job as a store has it under this number, after a change of its row.
+fn stored(job: &StoredJob, number: u64, change: impl FnOnce(&mut JobProgress, &mut JobRow)) -> StoredJob {
+    let (mut progress, mut row, new) = (job.progress().clone(), job.row().clone(), job.new_job());
+    change(&mut progress, &mut row);
+    (row.number, row.state) = (number, progress.state(7));
+    StoredJob::of(WholeJob { row, arguments: new.arguments, body: new.body, result: Bytes::new() })
+}
+
+fn arrive(progress: &mut JobProgress, _: &mut JobRow) {
+    (progress.is_delayed, progress.wakes) = (true, Some(0));
+}
+
+fn old(state: State) -> StoredJob {
+    let mut body = body(|letter| letter);
+    body.parent =
+        (state == State::Child).then(|| Box::new(Parent { job: "a:b:c".into(), ..Parent::default() }));
+    stored(&job(OLD, now() - MINUTE, body), 1, |progress, row| match state {
+        State::Arrived => arrive(progress, row),
+        State::Delayed => (progress.is_delayed, progress.wakes) = (true, Some(to_millis(now() + MINUTE))),
+        State::Queued | State::Child => {}
+        State::Running => (progress.status, progress.was_claimed) = (JobStatus::Running as i32, true),
+        State::Cancelling => row.verdict = Some(1),
+        State::Expired => progress.expires = Some(to_millis(now())),
+        State::Done => progress.status = JobStatus::Done as i32,
+        State::Failed => (progress.status, progress.is_problem) = (JobStatus::Failed as i32, true),
+        State::Cancelled => progress.status = JobStatus::Cancelled as i32,
+    })
+}
+
+/// Returns the names of the changes for one job, in their order.
+fn changes(rows: &Rows, job: MessageId) -> String {
+    let name = |change: &JobChange| match change {
+        JobChange::Start(_) => "start",
+        JobChange::Tell { .. } => "cancel",
+        JobChange::Retry { .. } => "retry",
+        JobChange::Update { .. } => "update",
+        JobChange::Replace(_) => "arguments",
+        other => panic!("unexpected: {other:?}"),
+    };
+    let own = rows.changes().iter().filter_map(RowChange::as_job).filter(|(id, _)| id.message() == job);
+    own.map(|(_, change)| name(change)).collect::<Vec<_>>().join(" ")
+}
+
+fn requires(rows: &Rows, condition: JobCondition) -> bool {
+    rows.conditions().contains(&Condition::Job(condition))
+}
+
+#[test]
+fn a_start_and_an_arrival_meet_the_same_jobs() {
+    use State::*;
+    // Whether `skip` and `replace` lead to the old job.
+    let table = [
+        (Arrived, [false, false]),
+        (Delayed, [true, true]),
+        (Queued, [true, true]),
+        (Running, [true, false]),
+        (Cancelling, [false, false]),
+        (Expired, [false, false]),
+        (Child, [false, false]),
+        (Done, [false, false]),
+        (Failed, [false, false]),
+        (Cancelled, [false, false]),
+    ];
+    for (state, [skips, replaces]) in table {
+        for (way, meets) in [(IfExists::Queue, false), (IfExists::Skip, skips), (IfExists::Replace, replaces)]
+        {
+            for is_arrival in [false, true] {
+                let (case, mut rows) =
+                    (format!("{state:?}, {way:?}, arrival: {is_arrival}"), vec![old(state).row().clone()]);
+                let (mut new, mut command) = (
+                    job(NEW, now(), body(|letter| letter.if_exists(way))),
+                    Command::Start { is_known: false },
+                );
+                if is_arrival {
+                    (new, command) = (stored(&new, 2, arrive), Command::Admit(None));
+                    rows.push(new.row().clone());
+                }
+                let (last, mut line) = (rows.len() as u64, Line::new(rows, now()));
+                let runs = line.apply(&new, &command).unwrap().message();
+                let (rows, _) = line.into_rows();
+                assert_eq!(runs, if meets { OLD } else { NEW }, "{case}");
+                let of_old = match way {
+                    _ if state == Expired => "cancel",
+                    IfExists::Replace if meets => "arguments update",
+                    _ => "",
+                };
+                let of_new = [["start", ""], ["update", "update arguments"]][usize::from(is_arrival)]
+                    [usize::from(meets)];
+                assert_eq!((&*changes(&rows, OLD), &*changes(&rows, NEW)), (of_old, of_new), "{case}");
+                assert_eq!(requires(&rows, JobCondition::Version(OLD, 7)), !of_old.is_empty(), "{case}");
+                assert_eq!(
+                    requires(&rows, JobCondition::NoneAfter(last)),
+                    !meets && way != IfExists::Queue,
+                    "{case}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn an_operator_changes_only_the_jobs_that_a_command_is_for() {
+    use State::*;
+    let entries = &Entries::default();
+    // What `cancel`, `retry`, `run-again` and `dismiss` do to the old job; "-" if they are skipped.
+    let table = [
+        (Arrived, ["cancel", "-", "-", "-"]),
+        (Delayed, ["cancel", "-", "-", "-"]),
+        (Queued, ["cancel", "-", "-", "-"]),
+        (Running, ["cancel", "-", "-", "-"]),
+        (Cancelling, ["-", "-", "-", "-"]),
+        (Expired, ["cancel", "-", "-", "-"]),
+        (Child, ["cancel", "-", "-", "-"]),
+        (Done, ["-", "-", "-", "-"]),
+        (Failed, ["-", "retry", "update", "update"]),
+        (Cancelled, ["-", "retry", "update", "-"]),
+    ];
+    for (state, wanted) in table {
+        let commands = [
+            Change::Cancel { is_forced: false },
+            Change::Retry { is_forced: false },
+            Change::RunAgain { entries, is_forced: false },
+            Change::Dismiss,
+        ];
+        let done = commands.map(|change| {
+            let mut line = Line::new(Vec::new(), now());
+            if line.apply(&old(state), &Command::Change(change)).is_err() {
+                return "-".to_owned();
+            }
+            let (rows, _) = line.into_rows();
+            assert!(requires(&rows, JobCondition::Version(OLD, 7)), "{state:?}");
+            changes(&rows, OLD)
+        });
+        assert_eq!(done, wanted, "{state:?}");
+    }
+}
+
+#[test]
+fn replacements_postpone_a_job_by_at_most_ten_delays() {
+    let debounced = || body(|letter| letter.delay(MINUTE).if_exists(IfExists::Replace));
+    let mut row = stored(&job(OLD, now(), debounced()), 1, |_, _| ()).row().clone();
+    for step in 1..20 {
+        let time = now() + step * MINUTE / 2;
+        let mut line = Line::new(vec![row], time);
+        assert_eq!(
+            line.apply(&job(NEW, time, debounced()), &Command::Start { is_known: false }).unwrap().message(),
+            OLD
+        );
+        row = line.jobs[0].row().clone();
+        assert_eq!(row.state.wakes, Some((time + MINUTE).min(now() + 10 * MINUTE)));
+    }
+}
+
+#[test]
+fn a_job_with_an_option_of_a_later_release_is_put_off() {
+    let with_option = |name: &str| {
+        let mut body = body(|letter| letter);
+        // The field 15 of its terms.
+        let terms: &mut Terms = body.terms.as_mut().unwrap();
+        terms.merge(&*[&[15 << 3 | 2, name.len() as u8], name.as_bytes()].concat()).unwrap();
+        stored(&job(OLD, now(), body), 1, |_, _| ()).left_to_later_release(now())
+    };
+    assert!(with_option("queue").is_none());
+    let rows = with_option("weight").unwrap();
+    let Some((_, JobChange::Update { state, .. })) = rows.changes()[0].as_job() else { panic!("no update") };
+    assert_eq!((&*state.waits_for, state.was_claimed), ("a worker that knows the option weight", false));
+    assert!(state.wakes > Some(now()) && state.retry_at == state.wakes);
+}

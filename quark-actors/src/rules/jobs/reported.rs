@@ -1,0 +1,92 @@
+//! What the code of a job has said about itself: its progress, and where it has last failed. No I/O, clocks or locks.
+//!
+//! 1. **The newest progress counts, unless a replay repeats an older one.** The number of steps that the run had begun tells.
+//! 2. **A traceback belongs to one error**, and is not shown beside a later failure that has none.
+//! 3. **A job that has reported nothing stores nothing.**
+
+use bytes::Bytes;
+use prost::Message;
+use quark_core::{Error, ErrorKind, Result};
+
+use crate::rules::workflows::ReplayPosition;
+use crate::values::letter::{MAX_FAILURE, without_middle};
+
+/// The most bytes of a progress.
+const MAX_PROGRESS: usize = 16 << 10;
+/// The characters of an error by which its traceback recognises it.
+const ERROR_START: usize = 200;
+
+/// It is stored, so its form is frozen.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Reported {
+    /// JSON, or empty.
+    #[prost(bytes = "bytes", tag = "1")]
+    progress: Bytes,
+    /// The steps that the job's own code had begun before that progress.
+    #[prost(uint64, tag = "2")]
+    steps_before: u64,
+    #[prost(string, tag = "3")]
+    traceback: String,
+    /// The beginning of the error to which the traceback belongs.
+    #[prost(string, tag = "4")]
+    error: String,
+}
+
+impl Reported {
+    /// # Errors
+    /// `PAYLOAD_TOO_LARGE`, or `INVALID_ARGUMENT` for what is not JSON.
+    pub(crate) fn check_progress(json: &[u8]) -> Result<()> {
+        if json.len() > MAX_PROGRESS {
+            let message = format!("the progress has {} bytes, the limit is {MAX_PROGRESS}", json.len());
+            return Err(Error::new(ErrorKind::PayloadTooLarge, message));
+        }
+        serde_json::from_slice::<&serde_json::value::RawValue>(json).map(drop).map_err(|error| {
+            Error::new(ErrorKind::InvalidArgument, format!("the progress is not JSON: {error}"))
+        })
+    }
+
+    /// Returns false if that changes nothing.
+    pub(crate) fn set_progress(&mut self, json: Bytes, position: ReplayPosition) -> bool {
+        let is_known = (&self.progress, self.steps_before) == (&json, position.steps_begun());
+        if is_known || !self.progress.is_empty() && position.repeats_code_before(self.steps_before) {
+            return false;
+        }
+        (self.progress, self.steps_before) = (json, position.steps_begun());
+        true
+    }
+
+    pub(crate) fn set_traceback(&mut self, error: &str, traceback: String) {
+        self.error = error.chars().take(ERROR_START).collect();
+        self.traceback = without_middle(traceback, MAX_FAILURE);
+    }
+
+    pub(crate) fn progress(&self) -> Option<&Bytes> {
+        Some(&self.progress).filter(|json| !json.is_empty())
+    }
+
+    /// Returns the traceback if `error` is the failure that it belongs to, or quotes that, as the error of a step does.
+    pub(crate) fn traceback_of(&self, error: &str) -> Option<&str> {
+        Some(&*self.traceback).filter(|text| !text.is_empty() && error.contains(&self.error))
+    }
+
+    /// Returns what a job keeps that has succeeded.
+    pub(super) fn after_success(&self) -> Option<Box<Self>> {
+        self.progress().map(|json| Box::new(Self { progress: json.clone(), ..Self::default() }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_progress_is_json_of_at_most_16_kib() {
+        let string = |length: usize| format!("\"{}\"", "x".repeat(length - 2));
+        let kind = |json: &[u8]| Reported::check_progress(json).err().map(|error| error.kind());
+        assert_eq!(kind(string(16_384).as_bytes()), None);
+        assert_eq!(kind(string(16_385).as_bytes()), Some(ErrorKind::PayloadTooLarge));
+        for wrong in [&b""[..], b"{", b"1 2", b"\"\xff\""] {
+            assert_eq!(kind(wrong), Some(ErrorKind::InvalidArgument), "{wrong:?}");
+        }
+    }
+}

@@ -1,0 +1,1020 @@
+//! A message or a job on its way through its actor: the [`Run`] that its dispatcher, its actor and its host all report to.
+
+use std::borrow::Cow;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use quark_core::host::{self, RetryAdvice};
+use quark_core::{Caller, Delivered, Error, ErrorKind, Request, Result, SiloId};
+use tokio::time::{Instant, timeout};
+
+use super::code::{Grace, JobCode, StopReason};
+use super::message::report_given_up;
+use super::reports::Reports;
+use super::run::{Context, Ending, Event, Run, State, is_crash};
+use super::stored_work::StoredWork;
+use super::watched::Watched;
+use super::{Interruption, Operation, OperationKind};
+use crate::base::rehearsal::{Course, Rehearsal};
+use crate::persist::StoredState;
+use crate::persist::rows::Rows;
+use crate::persist::turn_changes::{Then, TurnChanges};
+use crate::persist::type_context::{Stage, TypeContext};
+use crate::rules::jobs::verdicts::{children_cancelled, stop_reason, timed_out};
+use crate::rules::jobs::{JobEnd, JobRecord, StoredJob, places_freed};
+use crate::rules::workflows::{
+    Departure, Dismissal, Entries, Entry, EntryKind, JOB, Journal, Rest, StepPath, state_digest,
+};
+use crate::storage::commit::RowChange;
+use crate::storage::{ActorKey, NEVER, from_millis, whole_millis};
+use crate::values::reminder::DueCall;
+use crate::values::retry::Retry;
+use crate::values::retry::is_turn_timeout;
+use crate::values::task_slots::TaskSlots;
+
+/// A thread that outlasts its turn's timeout counts as hung after this many more of those, and at least this time.
+const OVERDUE: (u32, Duration) = (12, Duration::from_secs(60));
+
+const REMEMBERED: &str =
+    "; if a call with a key was refused, that refusal is remembered, and a retry gets it again";
+
+/// The most steps that a warning names.
+const MAX_NAMED: usize = 10;
+
+/// Tells whether the messages that were read together may still begin. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Reading(Arc<AtomicBool>);
+
+impl Reading {
+    /// Records that the store may have changed: the actor has moved, or a commit has dropped messages or is lost.
+    pub(crate) fn outdate(&self) {
+        self.0.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.0.load(Ordering::Acquire)
+    }
+}
+
+/// Returns the surroundings of an event of a run.
+pub(crate) fn run_context(context: &TypeContext, has_used_key: bool) -> Context<'_> {
+    let operations = context.operations();
+    Context {
+        retry: &operations.retry_policy,
+        give_up_after: Some(operations.give_up_after),
+        keep_keys: operations.keep_keys,
+        now: context.now(),
+        // Tests count on exact pauses.
+        chance: if context.options().clock.is_test_clock() { 0.0 } else { fastrand::f64() },
+        has_used_key,
+    }
+}
+
+pub(crate) struct Delivery {
+    context: Arc<TypeContext>,
+    work: StoredWork,
+    operation: Operation,
+    /// The reminder that has started this job.
+    due_call: Option<Box<DueCall>>,
+    /// What the step of its parent has given in place of the policy of its type.
+    retry: Option<Box<Retry>>,
+    reading: Reading,
+    run: Watched<Run>,
+    key_watch: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
+    /// Only a job has one.
+    journal: Option<Arc<Journal>>,
+    /// Only a job has it. A thread that outlives the run keeps it.
+    code: Option<Arc<JobCode>>,
+    reports: Reports,
+    /// What a job waits for, if it is suspended.
+    rest: OnceLock<Box<Rest>>,
+    result: OnceLock<Result<Bytes>>,
+    /// The error of a message whose turn was given up.
+    overdue: OnceLock<Error>,
+    /// That was known when the last turn ended, which has stored it.
+    has_result_in_turn: AtomicBool,
+    has_started_itself: AtomicBool,
+    stop_calls: Mutex<Option<Box<dyn FnOnce() + Send>>>,
+    /// The method of a job was told to end.
+    is_interrupted: AtomicBool,
+    /// Its host can make it end. A thread can only be told.
+    can_be_interrupted: AtomicBool,
+    interrupt: Mutex<Option<Box<dyn FnOnce() + Send>>>,
+    /// From the withdrawal of a task until its host looks at it.
+    late: Mutex<Option<Box<dyn Send>>>,
+}
+
+impl Delivery {
+    pub(crate) fn new(
+        context: Arc<TypeContext>,
+        work: StoredWork,
+        run: Run,
+        reading: Reading,
+        journal: Option<Arc<Journal>>,
+    ) -> Arc<Self> {
+        let operation = work.operation(run.history());
+        let code = journal.as_ref().map(|_| {
+            let default = context.options().turn_timeout.min(context.job_policy().longest_ending);
+            Arc::new(JobCode::new(Grace::new(context.operations().attempt_policy.grace(), default)))
+        });
+        let (run, (key_watch, rest, result, stop_calls, is_interrupted, can_be_interrupted, interrupt)) =
+            (Watched::new(run), Default::default());
+        Arc::new(Self {
+            context,
+            due_call: work.due_call().map(Box::new),
+            retry: work.retry().map(Box::new),
+            reports: work.job().map(Reports::of).unwrap_or_default(),
+            work,
+            operation,
+            reading,
+            run,
+            key_watch,
+            journal,
+            code,
+            rest,
+            result,
+            overdue: OnceLock::new(),
+            has_result_in_turn: AtomicBool::new(false),
+            has_started_itself: AtomicBool::new(false),
+            stop_calls,
+            is_interrupted,
+            can_be_interrupted,
+            interrupt,
+            late: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn context(&self) -> &Arc<TypeContext> {
+        &self.context
+    }
+
+    pub(crate) fn journal(&self) -> Option<&Arc<Journal>> {
+        self.journal.as_ref()
+    }
+
+    pub(crate) fn code(&self) -> &Arc<JobCode> {
+        self.code.as_ref().expect("only the code of jobs asks")
+    }
+
+    pub(crate) fn work(&self) -> &StoredWork {
+        &self.work
+    }
+
+    /// Returns the row of a job, as this run has claimed it.
+    pub(crate) fn stored_job(&self) -> &StoredJob {
+        self.work.job().expect("only the code of jobs asks")
+    }
+
+    /// The same with what its code has reported since. Whatever replaces the job's state is made of this.
+    pub(crate) fn job_with_reports(&self) -> Cow<'_, StoredJob> {
+        match self.reports.newest() {
+            None => Cow::Borrowed(self.stored_job()),
+            Some(reported) => Cow::Owned(self.stored_job().clone().with_reported(reported)),
+        }
+    }
+
+    pub(crate) fn reports(&self) -> &Reports {
+        &self.reports
+    }
+
+    pub(crate) fn operation(&self) -> &Operation {
+        &self.operation
+    }
+
+    pub(crate) fn due_call(&self) -> Option<&DueCall> {
+        self.due_call.as_deref()
+    }
+
+    pub(crate) fn is_job(&self) -> bool {
+        self.operation.kind == OperationKind::Job
+    }
+
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.reading.is_outdated()
+    }
+
+    // ---- The run -------------------------------------------------------------------------------------------------
+
+    pub(crate) fn report(&self, mut event: Event) {
+        if let Event::Failed(error) | Event::Rejected(error) = &event
+            && self.may_be_due_to_stop(error)
+        {
+            self.report(Event::Interrupted(Interruption::Stop));
+            event = if self.context.operations().attempt_policy.fails_if_interrupted() && self.has_begun() {
+                Event::Failed(Interruption::failure_in_stop(error))
+            } else {
+                self.report(Event::Cancelled);
+                Event::Abandoned
+            };
+        }
+        if let Some(journal) = self.journal.as_ref().filter(|_| !self.is_cancelled()) {
+            if let Some(reason) = self.misfit_of(journal, &event) {
+                self.report(Event::Held(reason));
+            }
+            match event {
+                Event::Returned | Event::Suspended { unsure_since: None, .. } => {
+                    self.check_way();
+                    journal.end_way();
+                }
+                // The error of one step may end the job before other branches have begun.
+                Event::Refused(_) if !journal.entries(Entries::has_errors) => journal.end_way(),
+                _ => {}
+            }
+        }
+        let event = match (event, self.result.get()) {
+            (Event::Returned, Some(Err(error))) => Event::Failed(
+                error.clone().with_delivered(Delivered::Yes).with_retry_advice(RetryAdvice::Never),
+            ),
+            // Its caller waits to hear that the arguments do not fit.
+            (Event::Failed(error), _)
+                if error.kind() == ErrorKind::InvalidArgument && self.is_awaited_and_new() =>
+            {
+                Event::Failed(error.with_retry_advice(RetryAdvice::Never))
+            }
+            (Event::Refused(error), _) if self.was_held_up_by_branch(&error) => {
+                Event::RefusedBefore(error.with_explicit_refusal(true))
+            }
+            (Event::Refused(error), _) => Event::Refused(error.with_explicit_refusal(true)),
+            (event, _) => event,
+        };
+        let cx = self.rules(self.has_used_key());
+        // Nobody waits for a change of the history.
+        let is_awaited = match event {
+            Event::StepsBegin | Event::Progressed | Event::HostWaits => false,
+            Event::CodeBegins => self.context.operations().attempt_policy.timeout().is_some(),
+            _ => true,
+        };
+        self.run.change(|run| {
+            // The next message of the queue may be in the mailbox already.
+            if *run.state() == (State::Committing { has_succeeded: true })
+                && !matches!(event, Event::Committed(_) | Event::Cancelled | Event::Rejected(_))
+            {
+                self.reading.outdate();
+            }
+            run.on(event, &cx);
+            is_awaited
+        });
+    }
+
+    /// Returns why the end of a job's method shows that its code does not fit its journal.
+    fn misfit_of(&self, journal: &Journal, event: &Event) -> Option<String> {
+        let is_before_steps = || self.work.history().has_steps && !journal.has_begun();
+        let error = match event {
+            Event::Failed(error) | Event::Rejected(error)
+                if error.kind() == ErrorKind::InvalidArgument && is_before_steps() =>
+            {
+                return Some(format!("its stored call does not fit: {}", error.message()));
+            }
+            Event::Failed(error) if error.kind() == ErrorKind::HandlerFailed && !is_crash(error) => {
+                Some(error)
+            }
+            Event::Refused(error) => Some(error),
+            Event::Returned => None,
+            _ => return None,
+        };
+        let uncaught = error.and_then(|error| journal.misfit_of_error(JOB, error));
+        uncaught.or_else(|| journal.misfit_of_ending(JOB, error, self.is_strict())).or_else(|| {
+            // Its steps may all be in branches, so that it has no past.
+            let Event::Failed(error) = event else { return None };
+            (self.is_strict() && journal.verdict().is_none() && is_before_steps())
+                .then(|| format!("before its first stored step, it would end with {}", error.message()))
+        })
+    }
+
+    pub(crate) fn is_strict(&self) -> bool {
+        self.context.operations().strict_jobs.iter().any(|job| job == self.work.method())
+    }
+
+    /// Returns true for the error of a step that could leave the method only when a suspension had ended the job's other threads.
+    fn was_held_up_by_branch(&self, error: &Error) -> bool {
+        let is_of_branch =
+            |journal: &Arc<Journal>| journal.has_branches() && journal.entries(|all| all.has_error(error));
+        self.read(|run| *run.state() == State::Stopping) && self.journal.as_ref().is_some_and(is_of_branch)
+    }
+
+    fn rules(&self, has_used_key: bool) -> Context<'_> {
+        run_context(&self.context, has_used_key).with_retry(self.retry.as_deref())
+    }
+
+    /// The arguments of a task may fit the next worker, as during a deploy.
+    fn is_awaited_and_new(&self) -> bool {
+        self.work.body().is_tracked
+            && !self.context.job_policy().runs_anywhere()
+            && !self.read(|run| run.history().has_steps)
+    }
+
+    /// Returns true for an error of work that a stop has cut off, or whose calls find no silo because this is the last one.
+    pub(crate) fn may_be_due_to_stop(&self, error: &Error) -> bool {
+        let context = &self.context;
+        let is_last = |own: Option<&SiloId>| {
+            let view = context.caller().map(Caller::view);
+            view.is_some_and(|view| view.ring(context.name()).silos().all(|id| Some(id) == own))
+        };
+        // The last worker stays in its ring while its tasks end, and the signal that stops it may reach their subprocesses too.
+        let is_closed = context.task_slots().is_some_and(TaskSlots::is_closed);
+        !matches!(error.retry_advice(), Some(RetryAdvice::After(_) | RetryAdvice::Crash))
+            && (context.has_reached(Stage::CutOff)
+                || !context.is_serving() && is_last(None)
+                || is_closed && is_last(context.caller().map(Caller::id)))
+    }
+
+    pub(crate) fn read<R>(&self, query: impl FnOnce(&Run) -> R) -> R {
+        self.run.read(query)
+    }
+
+    pub(crate) async fn until(&self, condition: impl Fn(&Run) -> bool) {
+        self.run.until(condition).await;
+    }
+
+    /// Returns the rows that store an ending of this run.
+    pub(crate) fn rows_for(&self, ending: &Ending) -> Rows {
+        let has_used_key = self.has_used_key();
+        let may_be_remembered =
+            self.read(|run| run.failure().is_none() && run.history().crashes == 0 && has_used_key);
+        let remark = if may_be_remembered { REMEMBERED } else { "" };
+        match (&self.work, &self.journal) {
+            (StoredWork::Job(_), Some(journal)) => {
+                self.rows_of_job(&self.job_with_reports(), journal, &self.shortened(ending), remark)
+            }
+            (StoredWork::Message(message), _) => {
+                self.read(|run| message.ended(ending, run.history(), remark))
+            }
+            (StoredWork::Job(_), None) => unreachable!("a job has a journal"),
+        }
+    }
+
+    fn rows_of_job(&self, job: &StoredJob, journal: &Journal, ending: &Ending, remark: &str) -> Rows {
+        let undecided = journal.undecided();
+        let news = Some(journal.news_seen());
+        if let Some(end) =
+            self.job_end(ending, None, |end| JobEnd { news, ..end }.rows_beside(&undecided, remark))
+        {
+            return self.with_skipped(journal, end);
+        }
+        let (history, rest) = (self.read(|run| run.history().clone()), self.rest.get().map(|rest| &**rest));
+        let (is_paused, resumption) = (journal.is_paused(), journal.entries(Entries::next_pause));
+        let mut rows = job.interrupted(
+            ending,
+            &history,
+            journal.news(),
+            rest,
+            is_paused,
+            journal.entries(Entries::unread_signals),
+        );
+        if is_paused {
+            rows.require(job.journal().lacks(resumption.key(), resumption.number()));
+        }
+        if history.has_steps {
+            rows.extend(self.left_for_next_run(journal, ending));
+        }
+        rows
+    }
+
+    /// Ends the pause or the suspension of a job at its deadline, or at once for a verdict that has come meanwhile.
+    fn shortened(&self, ending: &Ending) -> Ending {
+        let latest = match &self.journal {
+            Some(journal) if journal.has_fresh_verdict() => Some(SystemTime::UNIX_EPOCH),
+            Some(journal) if journal.verdict().is_none() => self.deadline(),
+            _ => None,
+        };
+        match (ending.clone(), latest) {
+            (Ending::Repeat(due), Some(latest)) => Ending::Repeat(due.min(latest)),
+            (Ending::Suspended(due), Some(latest)) => Ending::Suspended(due.min(latest)),
+            (Ending::Held(due), Some(latest)) => Ending::Held(due.min(latest)),
+            (ending, _) => ending,
+        }
+    }
+
+    /// Returns what the ending of a job that goes on later changes in its journal, and tells others.
+    fn left_for_next_run(&self, journal: &Journal, ending: &Ending) -> Vec<RowChange> {
+        let mut changes = match ending {
+            Ending::Repeat(_) => {
+                // Others must not wait for the end of its pause.
+                let freed = journal.entries(|all| places_freed(self.stored_job().journal(), all, true));
+                [freed, self.added(&journal.after_failure())].concat()
+            }
+            Ending::Held(_) => journal.entries(|all| places_freed(self.stored_job().journal(), all, true)),
+            Ending::Suspended(_) => self.added(&journal.skipped()),
+            Ending::Released => self.added(&journal.cancellations()),
+            _ => Vec::new(),
+        };
+        if let Some(verdict) = journal.verdict() {
+            changes.extend(self.added(&[Entry::of_verdict(verdict)]));
+            // The run may have ended before it has told them, and the job may wait for them.
+            changes.extend(journal.entries(|all| children_cancelled(all, "was cancelled with its parent")));
+        }
+        changes
+    }
+
+    fn added(&self, entries: &[Entry]) -> Vec<RowChange> {
+        entries.iter().map(|entry| self.stored_job().journal().added(entry)).collect()
+    }
+
+    fn with_skipped(&self, journal: &Journal, end: Rows) -> Rows {
+        let entries = [journal.skipped(), journal.causes()].concat();
+        if entries.is_empty() {
+            return end;
+        }
+        let mut rows = Rows::from(self.added(&entries));
+        rows.append(end);
+        rows
+    }
+
+    /// Asks about the end of a job; `None` for any other ending. `dismissal` is what the same commit does to its actor.
+    fn job_end<T>(
+        &self,
+        ending: &Ending,
+        dismissal: Option<Dismissal>,
+        query: impl FnOnce(JobEnd<'_>) -> T,
+    ) -> Option<T> {
+        let journal = self.journal.as_ref()?;
+        let outcome = &match ending {
+            Ending::Done => Ok(self.result.get().cloned().and_then(Result::ok).unwrap_or_default()),
+            Ending::GivenUp(error) => Err(journal.verdict().unwrap_or_else(|| error.clone())),
+            _ => return None,
+        };
+        let (context, history) = (&*self.context, &self.read(|run| run.history().clone()));
+        let job = &*self.job_with_reports();
+        Some(journal.entries(|entries| {
+            query(JobEnd {
+                context,
+                job,
+                history,
+                entries,
+                outcome,
+                dismissal: dismissal.max(entries.dismissal()),
+                news: None,
+                has_successor: journal.succession().passes_signals_on(),
+            })
+        }))
+    }
+
+    /// Records that the job's code has started its own task and id.
+    pub(crate) fn note_own_start(&self) {
+        self.has_started_itself.store(true, Ordering::Release);
+    }
+
+    /// Returns true if arrivals must meet the job before it ends. One that it has sent itself would then end their chain.
+    pub(crate) fn ends_after_arrivals(&self) -> bool {
+        self.stored_job().may_meet_arrivals() && !self.has_started_itself.load(Ordering::Acquire)
+    }
+
+    /// Returns the next undos that do not fit into the ending commit, with the entry that counts them.
+    pub(crate) fn first_undos(&self) -> Option<(Entry, Rows)> {
+        let (undos, entry) =
+            self.job_end(&self.read(|run| run.ending().cloned())?, None, |end| end.next_undos())?;
+        let mut rows = self.rows_with(entry.as_ref()?);
+        rows.extend(undos);
+        Some((entry?, rows))
+    }
+
+    /// Returns what those get who wait for a job that has ended in this way; `None` if it is not remembered.
+    pub(crate) fn record(&self, ending: &Ending) -> Option<JobRecord> {
+        // A result that has come after its last turn is not stored.
+        let has_result = !self.read(Run::has_finished) || self.has_result_in_turn.load(Ordering::Acquire);
+        Some(self.job_end(ending, None, |end| end.record())??.shortened(has_result))
+    }
+
+    /// Logs an ending that needs an operator. Returns true if a job's row says so, or no longer does.
+    /// `has_task_log` if the log of tasks has a line for its failure.
+    pub(crate) fn report_ending(&self, ending: &Ending, has_task_log: bool) -> bool {
+        if let (StoredWork::Message(message), Ending::GivenUp(error)) = (&self.work, ending) {
+            report_given_up(&message.job_id(), message.body(), error);
+        }
+        if matches!(ending, Ending::Done | Ending::GivenUp(_) | Ending::Suspended(_)) {
+            self.warn_of_skipped();
+        }
+        let is_held = matches!(ending, Ending::Held(_));
+        let has_changed = is_held != self.work.history().is_held;
+        if is_held && has_changed {
+            let (ActorKey { actor_type, actor_id }, method) = (self.work.actor(), self.work.method());
+            let (id, reason) = (self.stored_job().id(), self.read(|run| run.history().problem.clone()));
+            tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, reason,
+                "a job is held, because its code does not fit what it has stored; it resumes after a rollback or a fix");
+        }
+        self.job_end(ending, None, |end| end.report(has_task_log)) == Some(true) || has_changed
+    }
+
+    /// A deploy may change the way of thousands of jobs alike, so a silo names only the first.
+    fn warn_of_skipped(&self) {
+        let skipped = self.journal.as_ref().map(|journal| journal.skipped()).unwrap_or_default();
+        let steps: Vec<_> = skipped.iter().take(MAX_NAMED).map(|mark| mark.path().to_string()).collect();
+        let (ActorKey { actor_type, actor_id }, method) = (self.work.actor(), self.work.method());
+        let kind = || format!("skipped {method} {}", steps.concat().replace(char::is_numeric, ""));
+        if !steps.is_empty() && self.context.is_first_warning(&kind()) {
+            let (id, count) = (self.stored_job().id(), skipped.len());
+            tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, ?steps, count,
+                "a job has skipped steps that an earlier run has stored; unless a deploy has changed it, put what decides its way into a step");
+        }
+    }
+
+    /// For a job with steps, only the keys of its calls outside of them count.
+    fn has_used_key(&self) -> bool {
+        match self.journal.as_ref().filter(|journal| journal.is_used()) {
+            Some(journal) => journal.has_used_key(None),
+            None => self.key_watch.get().is_some_and(|watch| watch()),
+        }
+    }
+
+    /// Lets the method begin with this request. Returns false if it must not.
+    pub(crate) fn begin(&self, request: &Request) -> bool {
+        let _ = self.key_watch.set(Box::new(host::key_watch(request)));
+        if self.context.is_task() {
+            host::mark_as_task(request);
+        }
+        if let Some(journal) = &self.journal {
+            let stopper = || -> Box<dyn FnOnce() + Send> {
+                let (stop, method) = (host::call_stopper(request), request.envelope().method_name.clone());
+                Box::new(move || stop(cancelled_error(&method).with_delivered(Delivered::No)))
+            };
+            // For a host that cannot interrupt the method.
+            self.on_cancel(stopper());
+            *self.stop_calls.lock().expect("no panic while locked") = Some(stopper());
+            journal.count_calls(Box::new(host::call_counter(request)));
+            self.rehearsal().inspect(|(rehearsal, course)| rehearsal.begin_run(*course));
+        }
+        self.report(if self.is_outdated() { Event::Cancelled } else { Event::Begun });
+        let may_begin = self.read(|run| *run.state() == State::Running);
+        if !may_begin {
+            // A job that was cancelled in this very moment would wait for the end of its method.
+            self.report(Event::Abandoned);
+        }
+        may_begin
+    }
+
+    /// Lets the code of a task begin. Returns false if it must not, because the run was withdrawn or cancelled meanwhile.
+    pub(crate) fn begin_code(&self) -> bool {
+        self.report(Event::CodeBegins);
+        self.late.lock().expect("no panic while locked").take();
+        let may_begin = self.has_begun();
+        if !may_begin {
+            self.cancel(StopReason::Left);
+        }
+        may_begin
+    }
+
+    /// Releases a task whose code has not begun, and keeps `late` until its host looks at it.
+    pub(crate) fn withdraw(&self, late: impl Send + 'static) {
+        let mut kept = self.late.lock().expect("no panic while locked");
+        self.report(Event::Withdrawn);
+        if self.read(Run::was_withdrawn) {
+            *kept = Some(Box::new(late));
+        }
+    }
+
+    pub(crate) fn has_begun(&self) -> bool {
+        self.read(|run| run.began().is_some())
+    }
+
+    /// Returns true once nothing waits for the method any longer.
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.read(|run| !matches!(run.state(), State::Running | State::Stopping))
+    }
+
+    pub(crate) fn time_taken(&self) -> Duration {
+        self.read(Run::began)
+            .and_then(|began| self.context.now().duration_since(began).ok())
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn is_last_attempt(&self) -> bool {
+        let rules = self.rules(false);
+        self.read(|run| run.is_last_attempt(&rules))
+    }
+
+    pub(crate) fn max_attempts(&self) -> Option<u32> {
+        self.rules(false).retry.max_attempts()
+    }
+
+    // ---- The turn of a message -----------------------------------------------------------------------------------
+
+    /// Adds the end of the message to the rows of its turn. Returns the function that takes the result of their commit.
+    pub(crate) fn end_with(
+        self: Arc<Self>,
+        ending: Ending,
+        rows: &mut Rows,
+    ) -> impl FnOnce(&Result<bool>) + use<> {
+        rows.append(self.rows_for(&ending));
+        if let StoredWork::Message(message) = &self.work {
+            rows.set_message(message.queue(), message.sent());
+        }
+        self.report(Event::HandedIn { has_succeeded: ending == Ending::Done });
+        move |stored| {
+            let is_late =
+                |error: &&Error| is_turn_timeout(error) && !self.can_be_interrupted.load(Ordering::SeqCst);
+            let late = self.overdue.get().or(stored.as_ref().err().filter(is_late));
+            self.report(match (stored, late) {
+                (Ok(_), _) => Event::Committed(ending),
+                // It has had its effects outside, and would take as long again.
+                (Err(_), Some(late)) if ending == Ending::Done => {
+                    let message = format!(
+                        "{}, and then returned; it is not repeated, and nothing is stored",
+                        late.message()
+                    );
+                    Event::Failed(Error::new(late.kind(), message).with_retry_advice(RetryAdvice::Never))
+                }
+                (Err(error), _) => Event::Failed(error.clone()),
+            });
+        }
+    }
+
+    /// Records that the host can end the turn at its timeout. If it returns just after that, it has failed as if it had been ended.
+    pub(crate) fn may_interrupt_turn(&self) {
+        self.can_be_interrupted.store(true, Ordering::SeqCst);
+    }
+
+    /// Takes the error with which the silo has answered in place of the method. A message whose thread still runs is not repeated beside
+    /// that, unless it seems to hang, or its actor has to leave.
+    pub(crate) fn reject(self: Arc<Self>, error: Error) {
+        if self.is_job() || !is_turn_timeout(&error) || self.read(|run| *run.state() != State::Running) {
+            return self.report(Event::Rejected(error));
+        }
+        let _ = self.overdue.set(error.clone());
+        self.context.clone().spawn(async move {
+            let (context, actor) = (&self.context, self.work.actor());
+            let end =
+                Instant::now() + context.options().turn_timeout.saturating_mul(OVERDUE.0).max(OVERDUE.1);
+            let is_here = || {
+                context.is_serving()
+                    && context
+                        .caller()
+                        .is_some_and(|caller| caller.owns(&actor.actor_type, &actor.actor_id) == Ok(true))
+            };
+            while is_here() && Instant::now() < end {
+                if timeout(Duration::from_millis(100), self.until(|run| *run.state() != State::Running))
+                    .await
+                    .is_ok()
+                {
+                    return;
+                }
+            }
+            self.report(Event::Rejected(error));
+        });
+    }
+
+    // ---- Jobs ----------------------------------------------------------------------------------------------------
+
+    /// Makes the commit of a job's turn depend on this run's claim. Returns the function that takes its result.
+    pub(crate) fn guard(self: Arc<Self>, changes: &mut TurnChanges) -> impl FnOnce(&Result<bool>) + use<> {
+        // After a deletion it gets no further turn, and must not begin again. That would drop its undos, so then the deletion is refused.
+        let is_last = changes.ends_job()
+            || changes.then() == Some(Then::Delete) && !self.read(|run| run.history().has_undos);
+        let held = self.held_after(Event::TurnOffered { is_last });
+        let entry = changes.take_step().zip(self.journal.as_ref()).map(|((path, value, undo), journal)| {
+            let entry = Entry::with_outcome(&StepPath::stored(path), EntryKind::Outcome, Ok(value));
+            undo.into_iter().fold(entry, |entry, undo| entry.with_undo(undo, journal.next_undo()))
+        });
+        let mut rows = entry.as_ref().map_or(held, |entry| self.rows_with(entry));
+        if let Some(journal) = self.journal.as_ref().filter(|_| is_last) {
+            rows = Rows::from(self.added(entry.as_slice()));
+            rows.append(self.end_in_turn(journal, changes));
+        }
+        if !self.read(|run| run.history().has_undos) {
+            rows.require(
+                self.stored_job().journal().lacks(EntryKind::Dismissed.key(&StepPath::default()), 0),
+            );
+        }
+        changes.rows().append(rows);
+        match (&self.journal, &entry) {
+            (Some(journal), Some(entry)) => journal.offer(entry),
+            (Some(journal), None) => journal.add_turn(),
+            (None, _) => {}
+        }
+        move |stored| {
+            // After a conflict, another run may have the job, or nobody. Only the next run finds out about an entry in doubt.
+            let is_in_doubt = entry.is_some()
+                && stored.as_ref().is_err_and(|error| error.delivered() == Delivered::Unknown);
+            if is_in_doubt || stored.as_ref().is_err_and(|error| error.kind() == ErrorKind::Conflict) {
+                self.leave();
+            }
+            self.report(Event::TurnDecided { is_last, is_stored: stored.is_ok() });
+            if let Some((journal, entry)) = self.journal.as_ref().zip(entry) {
+                journal.decide(entry, (!is_in_doubt).then_some(stored.is_ok()));
+            }
+        }
+    }
+
+    /// Returns the rows that end a job in the commit of its last turn.
+    fn end_in_turn(&self, journal: &Journal, changes: &TurnChanges) -> Rows {
+        self.has_result_in_turn.store(self.result.get().is_some(), Ordering::Release);
+        let dismissal = match changes.then() {
+            Some(Then::Delete) if changes.forgets() => Some(Dismissal::Erased),
+            Some(Then::Delete) => Some(Dismissal::Dropped),
+            _ => None,
+        };
+        let undecided = journal.undecided();
+        let end = self.job_end(&Ending::Done, dismissal, |end| end.rows_beside(&undecided, ""));
+        self.with_skipped(journal, end.unwrap_or_default())
+    }
+
+    /// Reports an event. Returns the rows that require the claim, and store the history if the event has changed it.
+    pub(crate) fn held_after(&self, event: Event) -> Rows {
+        let before = self.read(|run| run.history().clone());
+        self.report(event);
+        self.read(|run| match run.history() {
+            now if *now == before => self.stored_job().held(None),
+            now => self.job_with_reports().held(Some(now)),
+        })
+    }
+
+    /// Returns the rows that add an entry to the journal.
+    pub(crate) fn rows_with(&self, entry: &Entry) -> Rows {
+        let mut rows = match entry.kind() {
+            EntryKind::Outcome => self.held_after(Event::Progressed),
+            // Beside other steps, it says nothing about the one that ends the silo.
+            EntryKind::Attempt
+                if self.journal.as_ref().is_some_and(|it| !it.has_more_open_than(entry.path().depth())) =>
+            {
+                self.held_after(Event::AttemptFailed)
+            }
+            EntryKind::Begun if entry.promises_undo() => self.held_after(Event::Promised),
+            _ => self.stored_job().held(None),
+        };
+        let news_read = self.journal.as_ref().map_or(0, |journal| journal.news().count);
+        let stamped = self.journal.as_ref().map(|journal| journal.stamped(entry, self.context.now()));
+        rows.push(self.stored_job().journal().added_after(stamped.as_ref().unwrap_or(entry), news_read));
+        rows
+    }
+
+    /// Ends a run as soon as its running steps are stored, so at once if there are none.
+    pub(crate) fn leave(&self) {
+        if self.journal.as_ref().is_none_or(|journal| journal.leave()) {
+            self.cancel(StopReason::Left);
+        }
+    }
+
+    /// The same for a run that cannot follow its journal.
+    pub(crate) fn hold(&self, reason: String) {
+        self.report(Event::Held(reason));
+        self.leave();
+    }
+
+    /// The same for a move or a stop. A thread that has begun no step goes on to its end, or to its first step: it cannot be
+    /// interrupted, and would only have its effect twice. So does any task that is outside of its steps, also beside a wait.
+    pub(crate) fn hand_over(&self) {
+        let goes_on = self.leave_at_next_step(Departure::HandOver)
+            && (self.context.job_policy().runs_anywhere() || !self.can_be_interrupted.load(Ordering::SeqCst));
+        if goes_on {
+            self.journal.iter().for_each(|journal| journal.doubt(false));
+        } else {
+            self.leave();
+        }
+    }
+
+    /// The same for an operator's pause, which interrupts no job without steps.
+    pub(crate) fn set_paused(&self, reason: Departure, is_paused: bool) {
+        if !is_paused {
+            self.journal.iter().for_each(|journal| journal.lift(reason));
+        } else if !self.leave_at_next_step(reason) {
+            self.leave();
+        }
+    }
+
+    /// Returns true if the run may go on until then.
+    fn leave_at_next_step(&self, reason: Departure) -> bool {
+        // Only an actor that moves has callers who would wait for the code behind its job's steps.
+        let may_have_passed = self.context.job_policy().runs_anywhere();
+        self.journal.as_ref().is_some_and(|journal| journal.leave_at_next_step(reason, may_have_passed))
+            && self.read(|run| *run.state() == State::Running)
+    }
+
+    /// Ends a [hand-over](Self::hand_over) that waits for the method, because that turns out to be ready to end early.
+    fn hurry_hand_over(&self) {
+        if !self.context.job_policy().runs_anywhere()
+            && self.journal.as_ref().is_some_and(|journal| journal.leaves_at_next_step())
+        {
+            self.leave();
+        }
+    }
+
+    /// Ends the run of a job that only waits. `unsure_since` as in [`Event::Suspended`].
+    pub(crate) fn suspend(&self, rest: Rest, unsure_since: Option<SystemTime>) {
+        let default = &self.context.options().default_state;
+        let (due, watched) = match &rest.seen[..] {
+            [] => (rest.until.unwrap_or(*NEVER), None),
+            [seen] => (
+                rest.until.unwrap_or(*NEVER),
+                Some(state_digest(seen.as_ref().map_or(default, |seen| &seen.data))),
+            ),
+            _ => (SystemTime::UNIX_EPOCH, None),
+        };
+        let _ = self.rest.set(Box::new(rest));
+        self.report(Event::Suspended { due, watched, unsure_since });
+        self.cancel(StopReason::Left);
+    }
+
+    /// Gives a job the entries of a verdict that this silo has just stored.
+    pub(crate) fn tell(&self, verdict: Vec<Entry>) {
+        let Some(journal) = &self.journal else { return };
+        journal.take_news(verdict, None);
+        // A job that has yet to read its entries may have steps to settle.
+        if journal.is_wound_down() && self.read(|run| *run.state() == State::Running && !run.is_finishing()) {
+            self.revoke();
+        }
+    }
+
+    /// Ends a job with its verdict.
+    pub(crate) fn revoke(&self) {
+        if let Some(verdict) = self.journal.as_ref().and_then(|journal| journal.verdict()) {
+            let reason = stop_reason(&verdict);
+            self.report(Event::Revoked(verdict));
+            self.cancel(reason);
+        }
+    }
+
+    /// Has a job that is given up run once more, if one of its steps with an undo has no outcome. A hold does not put off a verdict.
+    pub(crate) fn defer_if_unsettled(&self) {
+        if self.read(|run| matches!(run.state(), State::Recording(Ending::Held(_)))) {
+            self.revoke();
+        }
+        if let (Some(journal), State::Recording(Ending::GivenUp(error))) =
+            (&self.journal, self.read(|run| run.state().clone()))
+            && journal.needs_another_run()
+        {
+            journal.set_verdict(error);
+            self.report(Event::Deferred);
+        }
+    }
+
+    /// Returns the time at which a job is cancelled, and its verdict then.
+    pub(crate) fn timeout(&self) -> Option<(SystemTime, Error)> {
+        let timeout = self.time_limit()?;
+        Some((from_millis(self.work.history().began?) + timeout, timed_out(timeout)))
+    }
+
+    pub(crate) fn time_limit(&self) -> Option<Duration> {
+        let given = self.work.body().terms.as_ref().and_then(|terms| terms.timeout());
+        given.or_else(|| self.context.operations().job_timeouts.get(self.work.method()).copied())
+    }
+
+    fn deadline(&self) -> Option<SystemTime> {
+        self.timeout().map(|(deadline, _)| whole_millis(deadline + Duration::from_micros(999)))
+    }
+
+    /// Returns true for a job whose result somebody may ask for.
+    pub(crate) fn is_remembered(&self) -> bool {
+        self.job_end(&Ending::Done, None, |end| end.is_remembered()) == Some(true)
+    }
+
+    /// Returns why the result that the method has given cannot be stored.
+    pub(crate) fn result_error(&self) -> Option<Error> {
+        self.result.get()?.clone().err()
+    }
+
+    /// Takes what the method of a job is about to return.
+    pub(crate) fn keep_result(&self, result: Result<Bytes>) {
+        let (limit, method) = (self.context.policy().max_state, self.work.method());
+        let result = result.and_then(|result| match result.len() {
+            size if size > limit => {
+                let message = format!(
+                    "the result of the job {method} has {size} bytes, the limit is max_state={limit}"
+                );
+                Err(Error::new(ErrorKind::PayloadTooLarge, message))
+            }
+            _ => Ok(result),
+        });
+        let is_nothing = result.as_ref().is_ok_and(|result| matches!(&result[..], b"" | b"null" | b"\xc0"));
+        if !is_nothing
+            && self.result.get().is_none()
+            && self.read(Run::has_finished)
+            && self.context.is_first_warning(&format!("result of {method}"))
+        {
+            tracing::warn!(target: quark_core::HANDLER, actor_type = %self.context.name(), method,
+                "a job has returned a result after its last turn, which has ended it without one");
+        }
+        let _ = self.result.set(result);
+    }
+
+    /// Returns the state on which the suspension of a job depends.
+    pub(crate) fn watched(&self) -> Option<Option<StoredState>> {
+        self.rest.get()?.seen.first().filter(|_| self.read(|run| run.history().watched.is_some())).cloned()
+    }
+
+    pub(crate) fn rehearsal(&self) -> Option<(&Rehearsal, Course)> {
+        Some((self.context.options().clock.rehearsal()?, (self.context.epoch(), self.work.id().0)))
+    }
+
+    /// In a rehearsal, returns a stored step that this run has not come to.
+    pub(crate) fn left_out(&self) -> Option<StepPath> {
+        let ((rehearsal, course), journal) =
+            self.rehearsal().zip(self.journal.as_ref().filter(|journal| journal.verdict().is_none()))?;
+        journal.ahead(|path| rehearsal.is_left_out(course, path.as_str()))
+    }
+
+    pub(crate) fn check_way(&self) {
+        if let Some(path) = self.left_out() {
+            self.report_deviation(&format!("has left out its stored step \"{path}\""));
+        }
+    }
+
+    pub(crate) fn report_deviation(&self, what: &str) {
+        let (ActorKey { actor_type, actor_id }, method) = (self.work.actor(), self.work.method());
+        if let Some((rehearsal, _)) = self.rehearsal() {
+            rehearsal.report(format!(
+                "the job {method} of {actor_type}/{actor_id} {what} after a restart; put what differs from run to run into a step"
+            ));
+        }
+    }
+
+    /// Ends a run that has not begun, or tells the code of a job to stop.
+    pub(crate) fn cancel(&self, reason: StopReason) {
+        if let Some((code, journal)) = self.code.as_ref().zip(self.journal.as_ref()) {
+            if self.read(|run| *run.state() == State::Running) {
+                Interruption::of(reason, journal.is_used())
+                    .inspect(|how| self.report(Event::Interrupted(*how)));
+            }
+            code.tell(reason);
+        }
+        self.report(Event::Cancelled);
+        self.tell_host();
+    }
+
+    /// Begins the grace that follows the time for a stop. A thread learns of that only if it [asks](Self::should_stop), so its work
+    /// counts if it ends in time without.
+    pub(crate) fn end_drain(&self) {
+        if self.can_be_interrupted.load(Ordering::SeqCst) || self.code().is_in_process() || !self.has_begun()
+        {
+            self.cancel(StopReason::EndOfDrain);
+        } else {
+            self.code().tell(StopReason::EndOfDrain);
+        }
+    }
+
+    /// Answers the program's own question whether its code is to stop.
+    pub(crate) fn should_stop(&self) -> bool {
+        self.hurry_hand_over();
+        self.code().reason().filter(|_| !self.is_cancelled()).inspect(|reason| self.cancel(*reason));
+        self.is_cancelled()
+    }
+
+    fn tell_host(&self) {
+        self.is_interrupted.store(true, Ordering::Release);
+        if let Some(journal) = &self.journal {
+            // A method without steps may still make calls when its host has interrupted it.
+            let stop_calls = self.stop_calls.lock().expect("no panic while locked").take();
+            stop_calls.filter(|_| journal.is_used()).into_iter().for_each(|stop| stop());
+            journal.close();
+        }
+        let interrupt = self.interrupt.lock().expect("no panic while locked").take();
+        if let Some(interrupt) = interrupt {
+            interrupt();
+        }
+    }
+
+    /// Cancels a job whose claim is gone, unless its own last turn may be the reason.
+    pub(crate) fn cancel_unclaimed(&self) {
+        if !self.read(Run::is_finishing) {
+            self.cancel(StopReason::LostClaim);
+        }
+    }
+
+    /// Sets the function with which the host ends the method of a job.
+    pub(crate) fn set_interrupt(&self, interrupt: Box<dyn FnOnce() + Send>) {
+        self.can_be_interrupted.store(true, Ordering::SeqCst);
+        self.on_cancel(interrupt);
+        self.hurry_hand_over();
+    }
+
+    fn on_cancel(&self, interrupt: Box<dyn FnOnce() + Send>) {
+        *self.interrupt.lock().expect("no panic while locked") = Some(interrupt);
+        if self.is_cancelled() {
+            self.tell_host();
+        }
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.is_interrupted.load(Ordering::Acquire)
+    }
+
+    /// Also true in the moment before the method is interrupted, in which its steps and turns already fail.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.read(|run| *run.state() == State::Stopping) || self.is_cancelled()
+    }
+
+    /// # Errors
+    /// `INVALID_ARGUMENT` after the job's last turn; `CANCELLED` if this run holds the job no more.
+    pub(crate) fn check_may_take_turn(&self) -> Result<()> {
+        if self.read(Run::has_finished) {
+            return Err(self.finished_error());
+        }
+        if self.read(|run| *run.state() == State::Running) { Ok(()) } else { Err(self.cancelled_error()) }
+    }
+
+    pub(crate) fn finished_error(&self) -> Error {
+        let message = format!("the job {} has taken its last turn", self.work.method());
+        Error::new(ErrorKind::InvalidArgument, message)
+    }
+
+    pub(crate) fn cancelled_error(&self) -> Error {
+        cancelled_error(self.work.method())
+    }
+}
+
+fn cancelled_error(method: &str) -> Error {
+    Error::new(
+        ErrorKind::Cancelled,
+        format!("the job {method} was cancelled, or begins again on another silo"),
+    )
+}

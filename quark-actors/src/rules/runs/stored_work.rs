@@ -1,0 +1,151 @@
+//! What messages and jobs have in common in the store. No I/O or clocks.
+
+use std::time::SystemTime;
+
+use quark_core::Error;
+
+use super::history::History;
+use super::message::{QueuedMessage, method_of};
+use super::{Operation, OperationKind};
+use crate::persist::rows::Rows;
+use crate::rules::jobs::StoredJob;
+use crate::storage::ActorKey;
+use crate::storage::queues::MessageId;
+use crate::values::letter::Body;
+use crate::values::reminder::DueCall;
+use crate::values::retry::Retry;
+
+#[derive(Clone)]
+pub(crate) enum StoredWork {
+    Message(Box<QueuedMessage>),
+    Job(StoredJob),
+}
+
+impl From<QueuedMessage> for StoredWork {
+    fn from(message: QueuedMessage) -> Self {
+        Self::Message(Box::new(message))
+    }
+}
+
+impl From<StoredJob> for StoredWork {
+    fn from(job: StoredJob) -> Self {
+        Self::Job(job)
+    }
+}
+
+/// Returns the job that a message is, as its start will store it.
+impl From<&QueuedMessage> for StoredJob {
+    fn from(message: &QueuedMessage) -> Self {
+        Self::new(message.job_id(), message.sender_queue().clone(), message.sent(), message.body().clone())
+    }
+}
+
+impl StoredWork {
+    pub(crate) fn job(&self) -> Option<&StoredJob> {
+        if let Self::Job(job) = self { Some(job) } else { None }
+    }
+
+    pub(crate) fn kind(&self) -> OperationKind {
+        if self.job().is_some() { OperationKind::Job } else { OperationKind::Message }
+    }
+
+    pub(crate) fn actor(&self) -> &ActorKey {
+        match self {
+            Self::Message(message) => message.actor(),
+            Self::Job(job) => job.actor(),
+        }
+    }
+
+    pub(crate) fn id(&self) -> MessageId {
+        match self {
+            Self::Message(message) => message.id(),
+            Self::Job(job) => job.id().message(),
+        }
+    }
+
+    /// Returns its sender; `None` if it came from outside of actors, or is an `on_error`.
+    pub(crate) fn sender(&self) -> Option<ActorKey> {
+        match self {
+            Self::Message(message) => message.sender_queue().sender(),
+            Self::Job(job) => job.row().start.sender.sender(),
+        }
+    }
+
+    pub(crate) fn sent(&self) -> SystemTime {
+        match self {
+            Self::Message(message) => message.sent(),
+            Self::Job(job) => job.row().start.sent,
+        }
+    }
+
+    /// Returns the time of its next attempt; the epoch if it does not wait for a time.
+    pub(crate) fn due(&self) -> SystemTime {
+        match self {
+            Self::Message(message) => message.due(),
+            Self::Job(job) => job.row().due().unwrap_or(SystemTime::UNIX_EPOCH),
+        }
+    }
+
+    /// It has no method if it cannot be read.
+    pub(crate) fn body(&self) -> &Body {
+        match self {
+            Self::Message(message) => message.body(),
+            Self::Job(job) => job.body(),
+        }
+    }
+
+    pub(crate) fn method(&self) -> &str {
+        method_of(self.body())
+    }
+
+    pub(crate) fn history(&self) -> &History {
+        match self {
+            Self::Message(message) => message.history(),
+            Self::Job(job) => job.history(),
+        }
+    }
+
+    /// Returns the reminder that has started this job.
+    pub(crate) fn due_call(&self) -> Option<DueCall> {
+        self.body().due_call.as_deref().map(DueCall::from)
+    }
+
+    /// Returns the policy that the step of its parent has given it.
+    pub(crate) fn retry(&self) -> Option<Retry> {
+        Some(self.body().terms.as_ref()?.retry.as_ref()?.into())
+    }
+
+    pub(crate) fn operation(&self, history: &History) -> Operation {
+        Operation {
+            id: self.id().to_string().into(),
+            kind: self.kind(),
+            attempt: history.attempts.saturating_add(1),
+            cause: self.body().cause.clone().map(Error::from),
+            is_own: self.body().is_own,
+            was_interrupted: history.was_interrupted,
+            context: self.body().context().clone(),
+        }
+    }
+
+    /// Returns the rows that store a history with a claim, and the work as they leave it.
+    pub(crate) fn claimed(&self, history: &History) -> (Rows, Self) {
+        match self {
+            Self::Message(message) => {
+                let (rows, claimed) = message.claimed(history);
+                (rows, claimed.into())
+            }
+            Self::Job(job) => {
+                let (rows, claimed) = job.claimed(history);
+                (rows, claimed.into())
+            }
+        }
+    }
+
+    /// Returns the rows that require it to be as it was read, wherever it stands.
+    pub(crate) fn unchanged(&self) -> Rows {
+        match self {
+            Self::Message(message) => message.rows_at(false, Vec::new()),
+            Self::Job(job) => job.rows(Vec::new()),
+        }
+    }
+}
