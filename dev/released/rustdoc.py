@@ -17,6 +17,8 @@ SKIPPED = ["quark_core", "host"]
 HIDDEN = ("quark_actors::postgres::", "quark_actors::variable_text")
 #: Compiler traits that programs do not name, and negative implementations.
 UNNAMED = re.compile(r"impl(<.*?>)? (!\w+|Freeze|RefUnwindSafe|StructuralPartialEq|UnsafeUnpin|UnwindSafe) for ")
+#: Two released names of the type `HostAssignment`. Each has its own facts, but declarations may spell the type in any of the three ways.
+ALIASES = re.compile(r"\b(Job|HostTask)<")
 
 
 class Page(HTMLParser):
@@ -61,7 +63,7 @@ class Page(HTMLParser):
 def tidy(declaration: str) -> str:
     """Returns a declaration as one line, without attributes and without the names of a function's arguments."""
     line = " ".join(re.sub(r"#\[.*?\]\n", "", declaration).split())
-    line = line.replace("( ", "(").replace(", )", ")").rstrip(",")
+    line = ALIASES.sub("HostAssignment<", line).replace("( ", "(").replace(", )", ")").rstrip(",")
     angles = 0
     for start, char in enumerate(line.replace("->", "  ") if re.search(r"\bfn \w", line) else ""):
         angles += (char == "<") - (char == ">")

@@ -41,7 +41,7 @@ use self::method_errors::{panicked, until_cancelled};
 use self::turn::{Saves, Turn};
 use self::unknown_fields::UnknownFields;
 use crate::host::actor_type::ActorType;
-use crate::host::{Door, Failure, Host, Job, Options, StoredState, TaskSlots, Work, open_store};
+use crate::host::{Door, Failure, Host, HostAssignment, Options, StoredState, TaskSlots, Work, open_store};
 use crate::persist::settings::OperationOptions;
 
 /// Adds actors to a silo.
@@ -107,10 +107,10 @@ struct RustHost(Arc<dyn AnyType>);
 
 /// The part of the host that knows the type of its actors.
 trait AnyType: Send + Sync {
-    fn starters(&self) -> &Starters<RustJob>;
-    fn queue(&self, job: RustJob);
+    fn starters(&self) -> &Starters<RustAssignment>;
+    fn queue(&self, assignment: RustAssignment);
     fn set_caller(&self, caller: Caller);
-    fn begin(self: Arc<Self>, job: RustJob);
+    fn begin(self: Arc<Self>, assignment: RustAssignment);
     fn refuse(&self, change: Erased, error: Error);
     fn silence_timeout(&self) -> Duration;
     fn operation_options(&self) -> OperationOptions;
@@ -133,9 +133,9 @@ impl RustHost {
         actors.join(silo).before_requests(move |caller| {
             of_type.set_caller(caller.clone());
             let this = Arc::downgrade(&of_type);
-            of_type.starters().run(&tokio::runtime::Handle::current(), move |job| {
+            of_type.starters().run(&tokio::runtime::Handle::current(), move |assignment| {
                 if let Some(of_type) = this.upgrade() {
-                    of_type.begin(job);
+                    of_type.begin(assignment);
                 }
             });
         })
@@ -145,7 +145,7 @@ impl RustHost {
 struct Shared<A: Actor> {
     new: Box<dyn Fn(&str) -> A + Send + Sync>,
     hasher: RandomState,
-    starters: Starters<RustJob>,
+    starters: Starters<RustAssignment>,
     caller: OnceLock<Caller>,
     operations: OperationOptions,
     schema: u32,
@@ -156,7 +156,7 @@ struct Shared<A: Actor> {
 impl<A: Actor> Shared<A> {
     fn turn(
         &self,
-        job: &RustJob,
+        assignment: &RustAssignment,
         state: A::State,
         unknown_fields: UnknownFields,
         before: Bytes,
@@ -164,13 +164,13 @@ impl<A: Actor> Shared<A> {
         Some(Turn {
             state,
             unknown_fields,
-            id: job.actor_id().clone(),
+            id: assignment.actor_id().clone(),
             caller: self.caller.get()?.clone(),
-            door: Door::of(job),
+            door: Door::of(assignment),
             saves: Saves { before, is_unsure: false, error: None },
             is_turn: is_turn::<A>,
-            reminder: job.due_call().cloned(),
-            operation: job.operation().cloned().map(Box::new),
+            reminder: assignment.due_call().cloned(),
+            operation: assignment.operation().cloned().map(Box::new),
             is_refused: false,
         })
     }
@@ -204,9 +204,9 @@ struct Live<A: Actor> {
 }
 
 impl<A: Actor> Live<A> {
-    fn begin_turn(&self, shared: &Shared<A>, job: &RustJob) -> Option<Turn<A::State>> {
+    fn begin_turn(&self, shared: &Shared<A>, assignment: &RustAssignment) -> Option<Turn<A::State>> {
         let (state, encoded) = self.state.lock().expect("no panic while locked").take()?;
-        shared.turn(job, state, self.unknown_fields.clone(), encoded)
+        shared.turn(assignment, state, self.unknown_fields.clone(), encoded)
     }
 
     fn keep(&self, state: A::State, encoded: Bytes) {
@@ -223,8 +223,8 @@ impl Host for RustHost {
     const CANCELS_TURNS: bool = true;
 
     #[inline]
-    fn run(&self, job: RustJob) {
-        self.0.queue(job);
+    fn run(&self, assignment: RustAssignment) {
+        self.0.queue(assignment);
     }
 
     fn refuse(&self, change: Erased, error: Error) {
@@ -249,21 +249,21 @@ impl<A: Actor> AnyType for Shared<A> {
         A::PRIVATE
     }
 
-    fn starters(&self) -> &Starters<RustJob> {
+    fn starters(&self) -> &Starters<RustAssignment> {
         &self.starters
     }
 
-    fn queue(&self, job: RustJob) {
+    fn queue(&self, assignment: RustAssignment) {
         // Fails only before the silo starts.
-        drop(self.starters.push(job, |job| self.hasher.hash_one(job.actor_id())));
+        drop(self.starters.push(assignment, |assignment| self.hasher.hash_one(assignment.actor_id())));
     }
 
     fn set_caller(&self, caller: Caller) {
         let _ = self.caller.set(caller);
     }
 
-    fn begin(self: Arc<Self>, job: RustJob) {
-        begin(self, job);
+    fn begin(self: Arc<Self>, assignment: RustAssignment) {
+        begin(self, assignment);
     }
 
     fn refuse(&self, change: Erased, error: Error) {
@@ -283,17 +283,17 @@ fn ticket<A: Actor>(change: Erased) -> Ticket<A::State> {
     *change.downcast().expect("a ticket stays with its type")
 }
 
-/// Polls a job once inline, so that jobs start in order, and spawns a task if it is still pending.
-fn begin<A: Actor>(shared: Arc<Shared<A>>, job: RustJob) {
+/// Polls an assignment once inline, so that assignments start in order, and spawns a task if it is still pending.
+fn begin<A: Actor>(shared: Arc<Shared<A>>, assignment: RustAssignment) {
     let work = async move {
-        let mut next = Some(job);
-        while let Some(job) = next {
-            next = run(&shared, job).await;
+        let mut next = Some(assignment);
+        while let Some(assignment) = next {
+            next = run(&shared, assignment).await;
             // Yields to the other actors on this thread.
             tokio::task::coop::consume_budget().await;
         }
     };
-    // A panic outside of the actor's methods must not end the task that starts the other actors. The job is dropped, which
+    // A panic outside of the actor's methods must not end the task that starts the other actors. The assignment is dropped, which
     // fails it.
     let mut work = Box::pin(AssertUnwindSafe(work).catch_unwind());
     if work.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
@@ -301,16 +301,16 @@ fn begin<A: Actor>(shared: Arc<Shared<A>>, job: RustJob) {
     }
 }
 
-type RustJob = Job<RustHost>;
+type RustAssignment = HostAssignment<RustHost>;
 
-/// Runs a job and returns the actor's next one. Rare kinds of work are boxed, because every call allocates and moves this
+/// Runs an assignment and returns the actor's next one. Rare kinds of work are boxed, because every call allocates and moves this
 /// future.
-async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob) -> Option<RustJob> {
-    let (work, object) = (job.take_work()?, job.object().cloned());
+async fn run<A: Actor>(shared: &Shared<A>, mut assignment: RustAssignment) -> Option<RustAssignment> {
+    let (work, object) = (assignment.take_work()?, assignment.object().cloned());
     match (work, object.as_deref().and_then(|object| object.downcast_ref::<Live<A>>())) {
-        (Work::Start, _) => Box::pin(activate(shared, job)).await,
+        (Work::Start, _) => Box::pin(activate(shared, assignment)).await,
         (Work::Turn(mut request), Some(live)) => {
-            let mut turn = live.begin_turn(shared, &job)?;
+            let mut turn = live.begin_turn(shared, &assignment)?;
             let ended = {
                 let (method, arguments) = (request.method_name(), request.payload());
                 let is_own = turn.operation.as_ref().is_some_and(|operation| operation.is_own);
@@ -318,19 +318,19 @@ async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob) -> Option<RustJob> 
                     false => live.actor.turn(&mut turn, method, arguments).left_future(),
                     true => live.actor.scheduled(&mut turn, method, arguments).right_future(),
                 }));
-                until_cancelled(&mut job, run).await
+                until_cancelled(&mut assignment, run).await
             };
             quark_core::host::end_turn(&mut request);
-            end_turn(job, live, turn, ended, |ended| answer(request, ended))
+            end_turn(assignment, live, turn, ended, |ended| answer(request, ended))
         }
         (Work::Granted(change), Some(live)) => {
-            Box::pin(granted(shared, job, live, ticket::<A>(change))).await
+            Box::pin(granted(shared, assignment, live, ticket::<A>(change))).await
         }
-        (Work::Timer(method), Some(live)) => Box::pin(tick(shared, job, live, method)).await,
+        (Work::Timer(method), Some(live)) => Box::pin(tick(shared, assignment, live, method)).await,
         (Work::Interleaved(request), Some(live)) => {
-            Box::pin(run_interleaved(shared, job, live, request)).await
+            Box::pin(run_interleaved(shared, assignment, live, request)).await
         }
-        (Work::End(reason), Some(live)) => Box::pin(deactivate(shared, job, live, reason)).await,
+        (Work::End(reason), Some(live)) => Box::pin(deactivate(shared, assignment, live, reason)).await,
         (_, None) => None,
     }
 }
@@ -338,35 +338,39 @@ async fn run<A: Actor>(shared: &Shared<A>, mut job: RustJob) -> Option<RustJob> 
 /// Runs the turn of an interleaved method.
 async fn granted<A: Actor>(
     shared: &Shared<A>,
-    job: RustJob,
+    assignment: RustAssignment,
     live: &Live<A>,
     ticket: Ticket<A::State>,
-) -> Option<RustJob> {
-    let mut turn = match job.is_loan().then(|| load(shared, &job, &live.actor)) {
-        None => live.begin_turn(shared, &job)?,
-        Some(Ok((state, unknown_fields, before))) => shared.turn(&job, state, unknown_fields, before)?,
-        Some(Err(error)) => return job.failed(|error| ticket.deny(error), Failure::refusal(error)),
+) -> Option<RustAssignment> {
+    let mut turn = match assignment.is_loan().then(|| load(shared, &assignment, &live.actor)) {
+        None => live.begin_turn(shared, &assignment)?,
+        Some(Ok((state, unknown_fields, before))) => {
+            shared.turn(&assignment, state, unknown_fields, before)?
+        }
+        Some(Err(error)) => return assignment.failed(|error| ticket.deny(error), Failure::refusal(error)),
     };
     let change: TurnFn<A::State> = match ticket {
         Ticket::Closure(change) => change,
-        Ticket::Async(method) => return async_turns::give(job, live, turn, method).await,
+        Ticket::Async(method) => return async_turns::give(assignment, live, turn, method).await,
     };
     match std::panic::catch_unwind(AssertUnwindSafe(|| change(Ok(&mut turn)))) {
-        Ok(on_turn_end) => end_turn(job, live, turn, Ok(Bytes::new()), |ended| on_turn_end(ended.map(drop))),
-        Err(panic) => end_turn(job, live, turn, Err(panicked(&*panic)), drop),
+        Ok(on_turn_end) => {
+            end_turn(assignment, live, turn, Ok(Bytes::new()), |ended| on_turn_end(ended.map(drop)))
+        }
+        Err(panic) => end_turn(assignment, live, turn, Err(panicked(&*panic)), drop),
     }
 }
 
 async fn tick<A: Actor>(
     shared: &Shared<A>,
-    mut job: RustJob,
+    mut assignment: RustAssignment,
     live: &Live<A>,
     method: Text,
-) -> Option<RustJob> {
-    let (mut turn, scope) = (live.begin_turn(shared, &job)?, job.take_scope()?);
+) -> Option<RustAssignment> {
+    let (mut turn, scope) = (live.begin_turn(shared, &assignment)?, assignment.take_scope()?);
     let run = live.actor.scheduled(&mut turn, &method, b"");
-    let ended = until_cancelled(&mut job, pin!(scope.wrap(run))).await;
-    end_turn(job, live, turn, ended, drop)
+    let ended = until_cancelled(&mut assignment, pin!(scope.wrap(run))).await;
+    end_turn(assignment, live, turn, ended, drop)
 }
 
 /// Returns true for the methods that timers and reminders can call.

@@ -149,22 +149,22 @@ mod tests {
     }
 
     #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-    struct Line {
+    struct Row {
         count: u32,
         note: String,
     }
 
     #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
     struct Basket {
-        first: Line,
-        others: Vec<Line>,
+        first: Row,
+        others: Vec<Row>,
         coupon: String,
     }
 
     #[test]
     fn new_fields_get_their_values_from_the_default_state() {
         let basket: Basket = decode_state(br#"{"first":{"count":2},"others":[]}"#).unwrap();
-        assert_eq!(basket, Basket { first: Line { count: 2, note: String::new() }, ..Basket::default() });
+        assert_eq!(basket, Basket { first: Row { count: 2, note: String::new() }, ..Basket::default() });
         let error = decode_state::<Basket>(br#"{"others":[{"count":2}]}"#).unwrap_err();
         assert!(error.message().contains("`note`") && error.message().contains("#[serde(default)]"));
     }

@@ -9,7 +9,7 @@ use foldhash::HashSet;
 use futures_util::FutureExt as _;
 use prost::Message as _;
 use quark_core::hints::Hint;
-use quark_core::metrics::{JobCause, JobTrouble, RunningTask, WorkerLoad};
+use quark_core::metrics::{JobCause, JobTrouble, RunningAssignment, WorkerLoad};
 use quark_core::{Caller, Delivered, Request, Result, Text, host};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
@@ -38,7 +38,7 @@ use crate::persist::type_context::{TypeContext, silo_ended};
 use crate::rules::jobs::JobId;
 use crate::rules::jobs::verdicts::{self, cancellation};
 use crate::rules::runs::{Delivery, Run};
-use crate::rules::workflows::{Departure, Entry, Places, Rest, Slow};
+use crate::rules::workflows::{Departure, Entry, JobSlots, Rest, Slow};
 use crate::storage::commit::Outcome;
 use crate::storage::jobs::FoundTask;
 use crate::storage::queues::MessageId;
@@ -57,7 +57,7 @@ pub(crate) struct Dispatcher {
     rounds: [Mutex<Rounds>; 4],
     active: ActiveRounds,
     newest_read: NewestRead,
-    places: Places,
+    places: JobSlots,
     /// The course of the jobs that wait for a place, during the view with this version.
     queue: Mutex<(u64, Option<Growth>)>,
     waiting_tasks: AtomicUsize,
@@ -79,7 +79,7 @@ impl Dispatcher {
             0
         });
         Arc::new(Self {
-            places: Places::new(&context, alarm.clone()),
+            places: JobSlots::new(&context, alarm.clone()),
             rounds: [MAX_ROUNDS, jobs, MAX_ROUNDS, MAX_ROUNDS]
                 .map(|at_once| Mutex::new(Rounds::new(at_once))),
             queue: Mutex::default(),
@@ -523,7 +523,7 @@ impl Dispatcher {
                 && !job.is_given_up()
                 && job.journal().is_some_and(|journal| !journal.is_resting())
         });
-        let jobs = working.map(|job| RunningTask {
+        let jobs = working.map(|job| RunningAssignment {
             id: job.stored_job().id().to_string(),
             task: self.context.name().to_string(),
             queue: job.stored_job().row().start.queue.to_string(),

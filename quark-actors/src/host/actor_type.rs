@@ -349,7 +349,7 @@ async fn pause<H: Host>(directory: &Weak<Directory<Hosted<H>>>, interval: Durati
 /// Runs the watchdog and the watch on the event loop, and updates the silo's health, until the type is dropped.
 async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
     let loop_watch = LoopWatch::default();
-    let watch_tasks = async {
+    let watch_assignments = async {
         let (mut reported, mut hangs) = (None, HangWatch::default());
         let mut round = 0_u64;
         loop {
@@ -401,5 +401,5 @@ async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
             }
         }
     };
-    tokio::join!(watch_tasks, watch_loop);
+    tokio::join!(watch_assignments, watch_loop);
 }

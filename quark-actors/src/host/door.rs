@@ -16,17 +16,17 @@ use futures_util::TryFutureExt as _;
 use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 use tokio::sync::oneshot;
 
+use super::assignment::{Host, HostAssignment};
+use super::assignment_handle::AssignmentHandle;
 use super::collections::Collections;
 use super::command::{Command, Pending, Progress, Reply};
-use super::task::{Host, HostTask};
-use super::task_handle::TaskHandle;
 use crate::persist::turn_changes::{Savepoint, TurnChanges};
 use crate::rules::runs::Operation;
 use crate::values::refusal::is_refusal;
 
 /// Takes the commands of one run of a method or hook, and collects its changes.
 pub struct Door {
-    handle: TaskHandle,
+    handle: AssignmentHandle,
     /// The collections of an interleaved method or a job; `None` in a turn or a hook.
     beside: Option<Collections>,
     needs_explicit_refusal: bool,
@@ -34,13 +34,13 @@ pub struct Door {
 }
 
 impl Door {
-    /// Opens the door for the work of a task.
+    /// Opens the door for the work of an assignment.
     #[must_use]
-    pub fn of<H: Host>(task: &HostTask<H>) -> Self {
+    pub fn of<H: Host>(assignment: &HostAssignment<H>) -> Self {
         Self {
-            handle: task.handle(),
-            beside: task.is_interleaved().then(|| task.collections(&TurnChanges::default())),
-            needs_explicit_refusal: task.operation().is_some_and(Operation::needs_explicit_refusal),
+            handle: assignment.handle(),
+            beside: assignment.is_interleaved().then(|| assignment.collections(&TurnChanges::default())),
+            needs_explicit_refusal: assignment.operation().is_some_and(Operation::needs_explicit_refusal),
             changes: Mutex::default(),
         }
     }
@@ -169,7 +169,7 @@ impl Door {
         self.changes().roll_back(to)
     }
 
-    /// Returns the changes with which to complete the task.
+    /// Returns the changes with which to complete the assignment.
     #[must_use]
     pub fn into_changes(self) -> TurnChanges {
         self.changes.into_inner().expect("no panic while locked")

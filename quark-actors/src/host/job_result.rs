@@ -7,7 +7,7 @@ use quark_core::{Error, Result};
 
 use crate::rules::runs::Delivery;
 
-/// Takes the result of one run of a job, before its task is completed.
+/// Takes the result of one run of a job, before its assignment is completed.
 #[derive(Clone)]
 pub struct JobResult(Arc<Delivery>);
 

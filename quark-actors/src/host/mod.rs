@@ -1,8 +1,10 @@
-//! The interface for host languages that run actors: the [`Host`] trait, its [tasks](HostTask), the [`Door`] through which a
+//! The interface for host languages that run actors: the [`Host`] trait, its [assignments](HostAssignment), the [`Door`] through which a
 //! running method asks anything of Quark, the [`Settings`] of a type, and helpers to set up a silo.
 
 // This floor has what all languages build on. It may use `engine` and the floors below.
 pub(crate) mod actor_type;
+mod assignment;
+mod assignment_handle;
 mod cancellation;
 mod child;
 mod collections;
@@ -20,8 +22,6 @@ mod starter;
 mod step;
 mod step_plan;
 mod steps;
-mod task;
-mod task_handle;
 mod task_threads;
 mod worker_life;
 mod worker_settings;
@@ -31,6 +31,7 @@ use std::sync::Arc;
 pub use quark_core::host::inheriting;
 use quark_core::{MembershipUrl, Result, SiloConfig};
 
+pub use self::assignment::{Host, HostAssignment, Turns, Work};
 pub use self::cancellation::Cancellation;
 pub use self::collections::Collections;
 pub use self::command::{Command, Pending, Reply};
@@ -46,7 +47,8 @@ pub use self::starter::Starter;
 pub use self::step::{Next, Report, Step};
 pub use self::step_plan::{IfPast, StepKind, StepPlan};
 pub use self::steps::Steps;
-pub use self::task::{Host, HostTask, Job, Turns, Work};
+// Released names of the same type.
+pub use self::assignment::{HostAssignment as HostTask, HostAssignment as Job};
 #[doc(hidden)]
 pub use self::task_threads::{Occupant, TaskThreads};
 #[doc(hidden)]

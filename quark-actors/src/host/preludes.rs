@@ -1,4 +1,4 @@
-//! What Quark finds out from the store before a host gets a task: whether a key has its answer, and whether a reminder is still due.
+//! What Quark finds out from the store before a host gets an assignment: whether a key has its answer, and whether a reminder is still due.
 
 use std::sync::Arc;
 
@@ -6,9 +6,9 @@ use bytes::Bytes;
 use quark_core::{Delivered, Error, ErrorKind, Result, host};
 use tokio::sync::oneshot;
 
+use super::assignment::{Host, HostAssignment};
 use super::keyed_turn;
-use super::runner::{HostSlot, TaskOf};
-use super::task::{Host, HostTask};
+use super::runner::{AssignmentOf, HostSlot};
 use crate::engine::actors::directory::Begun;
 use crate::engine::reminders::declared_crons;
 use crate::engine::reminders::run::{DueWork, ReminderRun};
@@ -18,7 +18,7 @@ use crate::rules::actors::{Duty, Entry, Failure, Success};
 use crate::rules::runs::Purpose;
 use crate::rules::runs::keys::KeyedAttempt;
 
-/// Checks that the actor has not given up a task while it waited for the store. Its object would be outdated.
+/// Checks that the actor has not given up an assignment while it waited for the store. Its object would be outdated.
 fn check_in_time<H: Host>(slot: &HostSlot<H>, number: u64) -> Result<()> {
     if slot.read(|actor| actor.is_with_host(number)) {
         return Ok(());
@@ -28,23 +28,29 @@ fn check_in_time<H: Host>(slot: &HostSlot<H>, number: u64) -> Result<()> {
 }
 
 /// Returns the turn of a call with a key if that is known to be free. Otherwise it asks the store.
-pub(super) fn keyed_call<H: Host>(slot: &HostSlot<H>, task: TaskOf<H>) -> Begun<HostTask<H>> {
-    let Duty::Turn(request, Purpose::Keyed(keyed)) = &task.duty else { return Begun::Skipped };
+pub(super) fn keyed_call<H: Host>(
+    slot: &HostSlot<H>,
+    assignment: AssignmentOf<H>,
+) -> Begun<HostAssignment<H>> {
+    let Duty::Turn(request, Purpose::Keyed(keyed)) = &assignment.duty else { return Begun::Skipped };
     let now = slot.context().link().ok().and_then(StoreLink::known_time);
     match now.map(|now| KeyedAttempt::of(request, keyed.0.clone(), slot.context(), now)) {
         Some(attempt) if slot.runner().key_reader().is_free(slot.id(), &attempt) => {
-            Begun::Task(HostTask::of_keyed_call(slot.clone(), task, attempt))
+            Begun::Assignment(HostAssignment::of_keyed_call(slot.clone(), assignment, attempt))
         }
         _ => {
-            slot.context().spawn(look_up_key(slot.clone(), task));
+            slot.context().spawn(look_up_key(slot.clone(), assignment));
             Begun::Elsewhere
         }
     }
 }
 
 /// Gives the turn of a call with a key its remembered answer, or else runs it.
-async fn look_up_key<H: Host>(slot: HostSlot<H>, mut task: TaskOf<H>) {
-    let (Duty::Turn(request, Purpose::Keyed(keyed)), number) = (&mut task.duty, task.number) else { return };
+async fn look_up_key<H: Host>(slot: HostSlot<H>, mut assignment: AssignmentOf<H>) {
+    let (Duty::Turn(request, Purpose::Keyed(keyed)), number) = (&mut assignment.duty, assignment.number)
+    else {
+        return;
+    };
     let looked_up = async {
         let link = slot.context().link()?;
         let attempt = KeyedAttempt::of(request, keyed.0.clone(), slot.context(), link.now().await?);
@@ -52,13 +58,13 @@ async fn look_up_key<H: Host>(slot: HostSlot<H>, mut task: TaskOf<H>) {
         check_in_time(&slot, number)?;
         Result::<_>::Ok((attempt.recall(stored)?, attempt))
     };
-    match (looked_up.await, task) {
-        (Ok((None, attempt)), task) => HostTask::of_keyed_call(slot, task, attempt).run(),
-        (Ok((Some((answer, rows)), attempt)), TaskOf::<H> { duty: Duty::Turn(request, _), .. }) => {
+    match (looked_up.await, assignment) {
+        (Ok((None, attempt)), assignment) => HostAssignment::of_keyed_call(slot, assignment, attempt).run(),
+        (Ok((Some((answer, rows)), attempt)), AssignmentOf::<H> { duty: Duty::Turn(request, _), .. }) => {
             let answer = keyed_turn::answer(attempt, slot.context(), request, answer);
             slot.tell(|actor, cx| actor.done_without_state(cx, number, false, rows, answer));
         }
-        (Err(error), TaskOf::<H> { duty: Duty::Turn(request, _), .. }) => {
+        (Err(error), AssignmentOf::<H> { duty: Duty::Turn(request, _), .. }) => {
             request.refuse(error);
             slot.tell(|actor, cx| actor.skip(cx, number));
         }
@@ -67,8 +73,8 @@ async fn look_up_key<H: Host>(slot: HostSlot<H>, mut task: TaskOf<H>) {
 }
 
 /// Turns the notice of a reminder into the call of its method, and runs that, if the reminder is still due.
-pub(super) async fn reminder<H: Host>(slot: HostSlot<H>, mut task: TaskOf<H>) {
-    let (Duty::Turn(request, _), number) = (&mut task.duty, task.number) else { return };
+pub(super) async fn reminder<H: Host>(slot: HostSlot<H>, mut assignment: AssignmentOf<H>) {
+    let (Duty::Turn(request, _), number) = (&mut assignment.duty, assignment.number) else { return };
     let amend = |reminder| {
         let (sender, receiver) = oneshot::channel();
         slot.tell(|actor, cx| {
@@ -84,11 +90,11 @@ pub(super) async fn reminder<H: Host>(slot: HostSlot<H>, mut task: TaskOf<H>) {
             let (method, arguments, encoding) = running.call();
             host::redirect(request, method, arguments, encoding);
             slot.tell(|actor, _| actor.call_reminder(number, running));
-            HostTask::of_reminder(slot, task, *run).run();
+            HostAssignment::of_reminder(slot, assignment, *run).run();
         }
         Ok(Some((running, DueWork::Store(changes)))) => {
             slot.tell(|actor, _| actor.call_reminder(number, running));
-            store_without_host(&slot, task, changes);
+            store_without_host(&slot, assignment, changes);
         }
         ended => {
             match ended {
@@ -101,10 +107,10 @@ pub(super) async fn reminder<H: Host>(slot: HostSlot<H>, mut task: TaskOf<H>) {
 }
 
 /// Stores the cron reminders that the type declares.
-pub(super) async fn declaration<H: Host>(slot: HostSlot<H>, mut task: TaskOf<H>) {
-    let (Duty::Turn(request, _), number) = (&mut task.duty, task.number) else { return };
+pub(super) async fn declaration<H: Host>(slot: HostSlot<H>, mut assignment: AssignmentOf<H>) {
+    let (Duty::Turn(request, _), number) = (&mut assignment.duty, assignment.number) else { return };
     match declared_crons::changes(slot.context(), request.payload()) {
-        Ok(changes) => store_without_host(&slot, task, changes),
+        Ok(changes) => store_without_host(&slot, assignment, changes),
         Err(error) => {
             host::refuse_in_place(request, error);
             slot.tell(|actor, cx| actor.skip(cx, number));
@@ -113,14 +119,14 @@ pub(super) async fn declaration<H: Host>(slot: HostSlot<H>, mut task: TaskOf<H>)
 }
 
 /// Ends a turn that runs no method.
-fn store_without_host<H: Host>(slot: &HostSlot<H>, task: TaskOf<H>, changes: TurnChanges) {
-    let Duty::Turn(mut request, _) = task.duty else { return };
+fn store_without_host<H: Host>(slot: &HostSlot<H>, assignment: AssignmentOf<H>, changes: TurnChanges) {
+    let Duty::Turn(mut request, _) = assignment.duty else { return };
     let answer = Box::new(move |stored| match stored {
         Ok(_) => drop(request.reply(Bytes::new())),
         Err(error) => request.refuse(error),
     });
     slot.tell(|actor, cx| {
-        actor.done(cx, task.number, Success { state: None, changes }, answer);
+        actor.done(cx, assignment.number, Success { state: None, changes }, answer);
         if slot.context().is_task() {
             actor.retire();
         }
@@ -128,7 +134,7 @@ fn store_without_host<H: Host>(slot: &HostSlot<H>, task: TaskOf<H>, changes: Tur
 }
 
 /// Returns true if an actor without a state would start for a request that may have nothing to run. Its start could undo a deletion.
-pub(super) fn may_be_needless<H: Host>(slot: &HostSlot<H>, start: &TaskOf<H>) -> bool {
+pub(super) fn may_be_needless<H: Host>(slot: &HostSlot<H>, start: &AssignmentOf<H>) -> bool {
     let may_be_void = |purpose: &Purpose| match purpose {
         Purpose::Keyed(keyed) => !keyed.0.is_made() || keyed.0.is_in_doubt(),
         other => matches!(other, Purpose::Reminder),
@@ -138,9 +144,9 @@ pub(super) fn may_be_needless<H: Host>(slot: &HostSlot<H>, start: &TaskOf<H>) ->
 }
 
 /// Answers such requests, and starts the actor if any other is left.
-pub(super) async fn start<H: Host>(slot: HostSlot<H>, task: TaskOf<H>) {
-    let number = task.number;
-    while check_in_time(&slot, number).is_ok() && may_be_needless(&slot, &task) {
+pub(super) async fn start<H: Host>(slot: HostSlot<H>, assignment: AssignmentOf<H>) {
+    let number = assignment.number;
+    while check_in_time(&slot, number).is_ok() && may_be_needless(&slot, &assignment) {
         match answer_first(&slot, number).await {
             Ok(true) => {}
             Ok(false) => break,
@@ -150,7 +156,7 @@ pub(super) async fn start<H: Host>(slot: HostSlot<H>, task: TaskOf<H>) {
         }
     }
     if slot.read(|actor| actor.waiting() > 0 && actor.is_with_host(number)) {
-        return HostTask::new(slot, task).run();
+        return HostAssignment::new(slot, assignment).run();
     }
     slot.runner().key_reader().forget(slot.id());
     slot.tell(|actor, cx| actor.skip_start(cx, number));

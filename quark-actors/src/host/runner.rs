@@ -1,4 +1,4 @@
-//! Turns what an actor asks for into tasks for its host, reads and commits.
+//! Turns what an actor asks for into assignments for its host, reads and commits.
 
 use std::sync::{Arc, Weak};
 
@@ -7,8 +7,8 @@ use quark_core::host::{self, CallKey};
 use quark_core::{Error, Request, Text};
 use tokio::sync::oneshot;
 
+use super::assignment::{Host, HostAssignment};
 use super::late_claims::LateClaims;
-use super::task::{Host, HostTask};
 use super::task_threads::TaskThreads;
 use super::{lending, preludes};
 use crate::engine::actors::directory::{Begun, Mailboxes, Object, Runner, Slot};
@@ -20,7 +20,7 @@ use crate::engine::inspect::Reports;
 use crate::persist::Draft;
 use crate::persist::turn_changes::TurnChanges;
 use crate::persist::type_context::TypeContext;
-use crate::rules::actors::{Duty, Entry, RareAction, Report, Task};
+use crate::rules::actors::{Assignment, Duty, Entry, RareAction, Report};
 use crate::rules::runs::code::StopReason;
 use crate::rules::runs::{Event, Purpose};
 use crate::storage::commit::Outcome;
@@ -37,7 +37,7 @@ pub(crate) struct Hosted<H: Host> {
 }
 
 pub(super) type HostSlot<H> = Arc<Slot<Hosted<H>>>;
-pub(super) type TaskOf<H> = Task<Object<Hosted<H>>, TurnRequest<Hosted<H>>>;
+pub(super) type AssignmentOf<H> = Assignment<Object<Hosted<H>>, TurnRequest<Hosted<H>>>;
 
 impl<H: Host> Hosted<H> {
     pub(crate) fn new(
@@ -84,7 +84,7 @@ impl<H: Host> Hosted<H> {
     /// Runs the turn that another silo gives to an interleaved method of this one.
     pub(crate) fn run_remote_turn(&self, request: Request) {
         if let Some((asked, turn)) = self.remote_turns.begin(request) {
-            HostTask::of_remote_turn(asked, turn).run();
+            HostAssignment::of_remote_turn(asked, turn).run();
         }
     }
 }
@@ -92,32 +92,34 @@ impl<H: Host> Hosted<H> {
 impl<H: Host> Runner for Hosted<H> {
     type Object = H::Object;
     type Ticket = TurnRequest<Self>;
-    type Task = HostTask<H>;
+    type Assignment = HostAssignment<H>;
 
     const CANCELS_TURNS: bool = H::CANCELS_TURNS;
 
-    fn begin(slot: &HostSlot<H>, mut task: TaskOf<H>) -> Begun<HostTask<H>> {
+    fn begin(slot: &HostSlot<H>, mut assignment: AssignmentOf<H>) -> Begun<HostAssignment<H>> {
         let context = slot.context();
-        if let Duty::Turn(request, purpose) | Duty::Interleaved(request, purpose) = &mut task.duty
+        if let Duty::Turn(request, purpose) | Duty::Interleaved(request, purpose) = &mut assignment.duty
             && !take_up(request, purpose)
         {
             return Begun::Skipped;
         }
-        match &task.duty {
-            Duty::Start(_) if preludes::may_be_needless(slot, &task) => {
-                context.spawn(preludes::start(slot.clone(), task));
+        match &assignment.duty {
+            Duty::Start(_) if preludes::may_be_needless(slot, &assignment) => {
+                context.spawn(preludes::start(slot.clone(), assignment));
             }
-            Duty::Turn(_, Purpose::Keyed(_)) => return preludes::keyed_call(slot, task),
-            Duty::Turn(_, Purpose::Reminder) => context.spawn(preludes::reminder(slot.clone(), task)),
-            Duty::Turn(_, Purpose::Declaration) => context.spawn(preludes::declaration(slot.clone(), task)),
+            Duty::Turn(_, Purpose::Keyed(_)) => return preludes::keyed_call(slot, assignment),
+            Duty::Turn(_, Purpose::Reminder) => context.spawn(preludes::reminder(slot.clone(), assignment)),
+            Duty::Turn(_, Purpose::Declaration) => {
+                context.spawn(preludes::declaration(slot.clone(), assignment))
+            }
             Duty::Turn(_, Purpose::RemoteTurn) => {
-                context.spawn(lending::lend(HostTask::new(slot.clone(), task)));
+                context.spawn(lending::lend(HostAssignment::new(slot.clone(), assignment)));
             }
             Duty::Interleaved(_, purpose) => {
                 if slot.runner().host.late_claims().is_some() {
                     purpose.delivery().inspect(|delivery| delivery.report(Event::HostWaits));
                 }
-                HostTask::new(slot.clone(), task).run();
+                HostAssignment::new(slot.clone(), assignment).run();
             }
             Duty::Granted { ticket, is_loan } => {
                 let allowed = match ticket.method.run().job() {
@@ -126,29 +128,33 @@ impl<H: Host> Runner for Hosted<H> {
                     Some(job) => job.check_may_take_turn(),
                     None => Ok(()),
                 };
-                let Err(error) = allowed else { return Begun::Task(HostTask::new(slot.clone(), task)) };
-                if let Duty::Granted { ticket, .. } = task.duty {
+                let Err(error) = allowed else {
+                    return Begun::Assignment(HostAssignment::new(slot.clone(), assignment));
+                };
+                if let Duty::Granted { ticket, .. } = assignment.duty {
                     ticket.method.refuse(error);
                 }
                 return Begun::Skipped;
             }
             Duty::Start(_) | Duty::End(_) => {
-                let (is_start, task) =
-                    (matches!(task.duty, Duty::Start(_)), HostTask::new(slot.clone(), task));
-                let next = match task.host().blank_object() {
-                    Some(object) if is_start => task.started(object, TurnChanges::default()),
-                    Some(_) => task.ended(None, TurnChanges::default()),
-                    None => Some(task),
+                let (is_start, assignment) = (
+                    matches!(assignment.duty, Duty::Start(_)),
+                    HostAssignment::new(slot.clone(), assignment),
+                );
+                let next = match assignment.host().blank_object() {
+                    Some(object) if is_start => assignment.started(object, TurnChanges::default()),
+                    Some(_) => assignment.ended(None, TurnChanges::default()),
+                    None => Some(assignment),
                 };
-                return next.map_or(Begun::Elsewhere, Begun::Task);
+                return next.map_or(Begun::Elsewhere, Begun::Assignment);
             }
-            _ => return Begun::Task(HostTask::new(slot.clone(), task)),
+            _ => return Begun::Assignment(HostAssignment::new(slot.clone(), assignment)),
         }
         Begun::Elsewhere
     }
 
-    fn run(task: HostTask<H>) {
-        task.run();
+    fn run(assignment: HostAssignment<H>) {
+        assignment.run();
     }
 
     fn perform(slot: &HostSlot<H>, action: RareAction<Object<Self>, TurnRequest<Self>>) {

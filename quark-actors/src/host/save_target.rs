@@ -1,4 +1,4 @@
-//! Where the changes of a running task go: to its actor on this silo, or to the silo that has given a remote turn.
+//! Where the changes of a running assignment go: to its actor on this silo, or to the silo that has given a remote turn.
 
 use std::sync::Arc;
 

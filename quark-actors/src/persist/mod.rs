@@ -22,4 +22,4 @@ pub(crate) use self::pipeline::Pipeline;
 pub(crate) use self::policy::{Context, Policy};
 pub(crate) use self::tags::Signature;
 pub use self::writer::StoredState;
-pub(crate) use self::writer::{Action, Change, Draft, Finding, NewState, RecordWriter, WriterTask};
+pub(crate) use self::writer::{Action, Change, Draft, Finding, NewState, RecordWriter, WriterCommand};

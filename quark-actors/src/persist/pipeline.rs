@@ -1,10 +1,10 @@
 //! The turns of one actor that have ended, but are not stored yet. No I/O, clocks or locks.
 //!
 //! 1. **Two groups.** One is with the [writer](RecordWriter), as one commit. Turns that end meanwhile form the next, which leaves
-//!    as soon as the first is stored. A group is bounded; a turn that does not fit waits like any other task.
+//!    as soon as the first is stored. A group is bounded; a turn that does not fit waits like any other command.
 //! 2. **Sight.** The next turn begins with the changes of both groups. The writer has what is stored.
 //! 3. **Answers.** A turn that has seen a group is answered after its commit, also if it has changed nothing.
-//! 4. **Order.** The writer's other tasks are held back until both groups are stored.
+//! 4. **Order.** The writer's other commands are held back until both groups are stored.
 //! 5. **Failure.** A commit that fails takes the next group with it, and all that the object still wants stored before its end.
 //!    Only the turns with changes in that commit can be in doubt; the others are certainly not stored.
 
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use quark_core::{Delivered, Error, ErrorKind, Result, Text};
 
-use super::{Change, Context, NewState, RecordWriter, StoredState, WriterTask};
+use super::{Change, Context, NewState, RecordWriter, StoredState, WriterCommand};
 use crate::values::collection_rows::{Index, ItemChanges};
 use crate::values::reminder::ReminderOp;
 
@@ -22,7 +22,7 @@ const MAX_TURNS: usize = 256;
 const MAX_ROWS: usize = 2_000;
 const MAX_BYTES: usize = 2 << 20;
 
-/// Boxed, because most actors have no such turns. `W` waits for a turn or a task.
+/// Boxed, because most actors have no such turns. `W` waits for a turn or a command.
 pub(crate) struct Pipeline<W>(Option<Box<Unstored<W>>>);
 
 struct Unstored<W> {
@@ -33,7 +33,7 @@ struct Unstored<W> {
     next: Option<Next<W>>,
     /// The turns that have ended since the last group has left.
     turns: usize,
-    held: Vec<(WriterTask, W)>,
+    held: Vec<(WriterCommand, W)>,
     /// The error for all that builds on a commit which has failed.
     failure: Option<Error>,
 }
@@ -78,7 +78,7 @@ impl<W> Pipeline<W> {
         let shares = change.rows.transaction().is_none();
         fits && shares
             && match &self.0 {
-                None => !writer.has_tasks() && self.is_change(writer, change),
+                None => !writer.has_commands() && self.is_change(writer, change),
                 Some(this) => {
                     let has_room = this.next.as_ref().is_none_or(|next| next.takes(change));
                     has_room && this.held.is_empty() && this.failure.is_none()
@@ -129,39 +129,39 @@ impl<W> Pipeline<W> {
 
     // ---- The writer's side ---------------------------------------------------------------------------------------
 
-    /// Passes any other task on to the writer, now or after the groups. Returns the waiter with its result if it has one already.
+    /// Passes any other command on to the writer, now or after the groups. Returns the waiter with its result if it has one already.
     pub(crate) fn write(
         &mut self,
         cx: &Context<'_>,
         writer: &mut RecordWriter<W>,
-        mut task: WriterTask,
+        mut command: WriterCommand,
         waiter: W,
     ) -> Option<(W, Result<bool>)> {
         if let Some(this) = &mut self.0 {
             match &this.failure {
-                Some(error) if is_of_turn(&task) => return Some((waiter, Err(error.clone()))),
+                Some(error) if is_of_turn(&command) => return Some((waiter, Err(error.clone()))),
                 Some(_) => self.0 = None,
                 None => {
-                    this.held.push((task, waiter));
+                    this.held.push((command, waiter));
                     return None;
                 }
             }
         }
-        let result = writer.at_once(cx, &mut task);
+        let result = writer.at_once(cx, &mut command);
         if result.is_none() {
-            writer.push(task, waiter);
+            writer.push(command, waiter);
             return None;
         }
         Some(waiter).zip(result)
     }
 
-    /// Returns the task that stores the next group, if that may leave. Its result goes to [`commit_ended`](Self::commit_ended).
-    pub(crate) fn next_commit(&mut self) -> Option<WriterTask> {
+    /// Returns the command that stores the next group, if that may leave. Its result goes to [`commit_ended`](Self::commit_ended).
+    pub(crate) fn next_commit(&mut self) -> Option<WriterCommand> {
         let this = self.0.as_mut().filter(|this| this.sent.is_none())?;
         let Next { members, change, .. } = this.next.take()?;
         let (keys, items) = (change.rows.keys().cloned().collect(), change.rows.items().cloned());
         (this.sent, this.turns) = (Some(Sent { members, keys, items }), 0);
-        Some(WriterTask::EndTurn(change))
+        Some(WriterCommand::EndTurn(change))
     }
 
     /// Returns the waiters about which the commit has decided, with their results.
@@ -180,13 +180,13 @@ impl<W> Pipeline<W> {
             .collect();
         if result.is_err() {
             let next = this.next.take().into_iter().flat_map(|next| next.members).map(|member| member.waiter);
-            let of_turn = this.held.iter().take_while(|(task, _)| is_of_turn(task)).count();
+            let of_turn = this.held.iter().take_while(|(command, _)| is_of_turn(command)).count();
             let doomed = next.chain(this.held.drain(..of_turn).map(|(_, waiter)| waiter));
             ended.extend(doomed.map(|waiter| (waiter, of_others.clone())));
         }
-        // After a failure, a turn may still run. Tasks that are left show that its object was given up.
+        // After a failure, a turn may still run. Commands that are left show that its object was given up.
         if this.next.is_none() && (result.is_ok() || !this.held.is_empty()) {
-            this.held.drain(..).for_each(|(task, waiter)| writer.push(task, waiter));
+            this.held.drain(..).for_each(|(command, waiter)| writer.push(command, waiter));
             self.0 = None;
         }
         ended
@@ -272,8 +272,8 @@ fn size_of(change: &Change) -> (usize, usize) {
     (rows + change.reminders.len(), bytes + change.reminders.iter().map(ReminderOp::bytes).sum::<usize>())
 }
 
-fn is_of_turn(task: &WriterTask) -> bool {
-    matches!(task, WriterTask::Save(_) | WriterTask::EndTurn(_) | WriterTask::Watch(..))
+fn is_of_turn(command: &WriterCommand) -> bool {
+    matches!(command, WriterCommand::Save(_) | WriterCommand::EndTurn(_) | WriterCommand::Watch(..))
 }
 
 fn built_on_failure(cx: &Context<'_>, cause: &Error) -> Error {

@@ -1,6 +1,6 @@
 //! The record of one actor as a state machine. No I/O, clocks or locks.
 //!
-//! 1. **One queue.** Tasks are done in the order in which they came, and one request to the store is under way at a time. A commit
+//! 1. **One queue.** Commands are done in the order in which they came, and one request to the store is under way at a time. A commit
 //!    is built when it is sent, from the newest state. So an earlier write never overtakes a later one.
 //! 2. **Changes.** A state has changed if its bytes or its schema have. Without a change, nothing is written.
 //! 3. **Deferral.** With `save_every`, the end of a turn that changes only the state is answered at once. The state is then
@@ -15,7 +15,7 @@
 //!    items: it cannot bring those, so that is a conflict.
 //! 7. **Conflict.** Any other tag ends the writes of the object. So does its deletion.
 //! 8. **Collections.** Their index is stored with the record, and changes of them must build on the one that was stored last.
-//! 9. **Watches.** A suspended job may watch any state that was read, or that a [watch](WriterTask::Watch) was stored on. The first
+//! 9. **Watches.** A suspended job may watch any state that was read, or that a [watch](WriterCommand::Watch) was stored on. The first
 //!    commit of another state says so.
 //! 10. **Tasks** have no state, and few take a turn. So their record is read only before their first write.
 
@@ -78,7 +78,7 @@ impl Change {
 }
 
 /// A step in the life of an object that concerns its record. Each object begins with `Open` and ends with `Close`.
-pub(crate) enum WriterTask {
+pub(crate) enum WriterCommand {
     /// Gets the state for a new object. `is_contested` if an earlier owner may still run the actor.
     Open { is_contested: bool },
     /// The same under rule 10.
@@ -104,7 +104,7 @@ pub(crate) enum Action<W> {
     Read,
     /// Send this commit, then call [`RecordWriter::commit_ended`].
     Commit(Draft),
-    /// The task of this waiter has ended.
+    /// The command of this waiter has ended.
     Answer(W, Result<bool>),
     /// Call [`RecordWriter::wake`] after this time.
     WakeAfter(Duration),
@@ -172,7 +172,7 @@ pub(crate) enum Finding {
     },
 }
 
-/// The request to the store that a task needs next.
+/// The request to the store that a command needs next.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Need {
     Read,
@@ -180,7 +180,7 @@ enum Need {
     Settle,
     /// The unsaved state alone.
     Flush,
-    /// The change of the task.
+    /// The change of the command.
     Write,
     Amend,
 }
@@ -208,7 +208,7 @@ struct Doubt {
     /// The tags that settle it, on top of itself and on top of anything else. So each tag stands for one content.
     if_stored: Tag,
     if_not: Tag,
-    /// Its task has not ended yet.
+    /// Its command has not ended yet.
     is_new: bool,
 }
 
@@ -258,7 +258,7 @@ enum Wake {
     Due,
 }
 
-/// Owns the state of one actor, and all of its writes. `W` waits for a task.
+/// Owns the state of one actor, and all of its writes. `W` waits for a command.
 pub(crate) struct RecordWriter<W> {
     /// The state that the next turn begins with.
     state: Option<StoredState>,
@@ -278,9 +278,9 @@ pub(crate) struct RecordWriter<W> {
     must_fence: bool,
     is_leaving: bool,
     wake: Wake,
-    /// The first task is the one in progress.
-    queue: VecDeque<(WriterTask, W)>,
-    /// The result of the first task, if a request to the store has decided it.
+    /// The first command is the one in progress.
+    queue: VecDeque<(WriterCommand, W)>,
+    /// The result of the first command, if a request to the store has decided it.
     result: Option<Box<Result<bool>>>,
     sent: Option<Box<Sent>>,
     trouble: Option<Box<Trouble>>,
@@ -325,29 +325,29 @@ impl<W> RecordWriter<W> {
         self.state.is_none() && !self.must_fence && !self.is_busy()
     }
 
-    pub(crate) fn has_tasks(&self) -> bool {
+    pub(crate) fn has_commands(&self) -> bool {
         !self.queue.is_empty()
     }
 
-    /// Returns true while a commit that no task waits for is under way.
+    /// Returns true while a commit that no command waits for is under way.
     pub(crate) fn is_writing_by_itself(&self) -> bool {
         self.sent.as_ref().is_some_and(|sent| sent.is_background)
     }
 
-    // ---- Tasks ---------------------------------------------------------------------------------------------------
+    // ---- Commands ------------------------------------------------------------------------------------------------
 
-    /// Does a task if that needs no waiting. Otherwise returns `None`, and the task must be [pushed](Self::push).
-    pub(crate) fn at_once(&mut self, cx: &Context<'_>, task: &mut WriterTask) -> Option<Result<bool>> {
+    /// Does a command if that needs no waiting. Otherwise returns `None`, and the command must be [pushed](Self::push).
+    pub(crate) fn at_once(&mut self, cx: &Context<'_>, command: &mut WriterCommand) -> Option<Result<bool>> {
         if !self.queue.is_empty() {
             return None;
         }
-        let result = self.attempt(cx, task).ok()?;
-        Some(self.finish(task, result))
+        let result = self.attempt(cx, command).ok()?;
+        Some(self.finish(command, result))
     }
 
-    pub(crate) fn push(&mut self, task: WriterTask, waiter: W) {
+    pub(crate) fn push(&mut self, command: WriterCommand, waiter: W) {
         self.queue.reserve_exact(1);
-        self.queue.push_back((task, waiter));
+        self.queue.push_back((command, waiter));
     }
 
     /// Records that the time of [`Action::WakeAfter`] has passed.
@@ -363,16 +363,16 @@ impl<W> RecordWriter<W> {
         if self.sent.is_some() {
             return None;
         }
-        if let Some((mut task, waiter)) = self.queue.pop_front() {
+        if let Some((mut command, waiter)) = self.queue.pop_front() {
             let decided = self.result.take().map(|result| *result);
-            return Some(match decided.map_or_else(|| self.attempt(cx, &mut task), Ok) {
+            return Some(match decided.map_or_else(|| self.attempt(cx, &mut command), Ok) {
                 Ok(result) => {
                     self.queue.shrink_to_fit();
-                    Action::Answer(waiter, self.finish(&mut task, result))
+                    Action::Answer(waiter, self.finish(&mut command, result))
                 }
                 Err(need) => {
-                    let action = self.send(cx, need, Some(&task));
-                    self.queue.push_front((task, waiter));
+                    let action = self.send(cx, need, Some(&command));
+                    self.queue.push_front((command, waiter));
                     action
                 }
             });
@@ -389,16 +389,16 @@ impl<W> RecordWriter<W> {
         None
     }
 
-    /// Takes a task as far as it goes without the store. Returns its result, or what it needs.
-    fn attempt(&mut self, cx: &Context<'_>, task: &mut WriterTask) -> Result<Result<bool>, Need> {
-        let is_deferrable = matches!(task, WriterTask::EndTurn(_)) && cx.policy.save_every.is_some();
-        let is_last = matches!(task, WriterTask::Close(_));
-        let (change, flushes) = match task {
-            WriterTask::OpenUnread if self.stage == Stage::Closed && self.is_empty() => {
+    /// Takes a command as far as it goes without the store. Returns its result, or what it needs.
+    fn attempt(&mut self, cx: &Context<'_>, command: &mut WriterCommand) -> Result<Result<bool>, Need> {
+        let is_deferrable = matches!(command, WriterCommand::EndTurn(_)) && cx.policy.save_every.is_some();
+        let is_last = matches!(command, WriterCommand::Close(_));
+        let (change, flushes) = match command {
+            WriterCommand::OpenUnread if self.stage == Stage::Closed && self.is_empty() => {
                 self.stage = Stage::Unread;
                 return Ok(Ok(true));
             }
-            WriterTask::Open { .. } | WriterTask::OpenUnread => {
+            WriterCommand::Open { .. } | WriterCommand::OpenUnread => {
                 return match self.stage {
                     _ if !cx.policy.has_store => Ok(Ok(true)),
                     Stage::Closed | Stage::Unread => Err(self.debt().unwrap_or(Need::Read)),
@@ -406,8 +406,8 @@ impl<W> RecordWriter<W> {
                     Stage::Open => Ok(Ok(true)),
                 };
             }
-            WriterTask::Amend(_) => return Err(Need::Amend),
-            WriterTask::Watch(seen, change) => {
+            WriterCommand::Amend(_) => return Err(Need::Amend),
+            WriterCommand::Watch(seen, change) => {
                 return match self.debt() {
                     _ if self.stage != Stage::Open || self.barrier().is_some() => Ok(Ok(false)),
                     Some(need) if change.is_empty() || need == Need::Settle => Err(need),
@@ -415,25 +415,25 @@ impl<W> RecordWriter<W> {
                     _ => Err(Need::Write),
                 };
             }
-            WriterTask::Settle => {
+            WriterCommand::Settle => {
                 return if self.doubt().is_some() { Err(Need::Settle) } else { Ok(Ok(true)) };
             }
-            WriterTask::EndTurn(_) | WriterTask::Save(_) | WriterTask::Close(_)
+            WriterCommand::EndTurn(_) | WriterCommand::Save(_) | WriterCommand::Close(_)
                 if self.are_carried_rows_in_doubt() =>
             {
                 return Err(Need::Settle);
             }
-            WriterTask::EndTurn(change) => {
+            WriterCommand::EndTurn(change) => {
                 self.add_carried(change);
                 // A job acts on what its turn has seen.
                 let is_of_job = change.rows.has_conditions();
                 (change, is_of_job)
             }
-            WriterTask::Save(change) => {
+            WriterCommand::Save(change) => {
                 self.add_carried(change);
                 (change, true)
             }
-            WriterTask::Close(change) => {
+            WriterCommand::Close(change) => {
                 if matches!(self.barrier(), Some(Barrier::Deleted)) {
                     // Messages to others leave nothing of the actor behind.
                     let mut rows = std::mem::take(&mut change.rows);
@@ -525,18 +525,18 @@ impl<W> RecordWriter<W> {
         Ok(())
     }
 
-    /// Ends a task. Returns its result as the waiter gets it.
-    fn finish(&mut self, task: &mut WriterTask, result: Result<bool>) -> Result<bool> {
+    /// Ends a command. Returns its result as the waiter gets it.
+    fn finish(&mut self, command: &mut WriterCommand, result: Result<bool>) -> Result<bool> {
         let doubt = self.trouble.as_mut().and_then(|trouble| trouble.doubt.as_mut());
         let is_in_doubt = doubt.is_some_and(|doubt| std::mem::take(&mut doubt.is_new));
-        match (&mut *task, &result) {
-            (WriterTask::Save(change), Err(_)) => {
+        match (&mut *command, &result) {
+            (WriterCommand::Save(change), Err(_)) => {
                 let trouble = self.trouble();
                 trouble.carried.append(&mut change.reminders);
                 let kept = if is_in_doubt { &mut trouble.rows_in_doubt } else { &mut trouble.carried_rows };
                 kept.append(std::mem::take(&mut change.rows));
             }
-            (WriterTask::Settle, _) if self.trouble.is_some() => {
+            (WriterCommand::Settle, _) if self.trouble.is_some() => {
                 let trouble = self.trouble();
                 trouble.drop_carried();
                 if let Err(error) = &result {
@@ -544,11 +544,11 @@ impl<W> RecordWriter<W> {
                     trouble.barrier.get_or_insert_with(|| Barrier::Failed(error.clone()));
                 }
             }
-            (WriterTask::Close(_), _) => self.close(result.as_ref().err()),
+            (WriterCommand::Close(_), _) => self.close(result.as_ref().err()),
             _ => {}
         }
-        match task {
-            WriterTask::Open { .. } | WriterTask::OpenUnread | WriterTask::Amend(_) => result,
+        match command {
+            WriterCommand::Open { .. } | WriterCommand::OpenUnread | WriterCommand::Amend(_) => result,
             _ => result.map_err(after_method),
         }
     }
@@ -592,8 +592,8 @@ impl<W> RecordWriter<W> {
 
     // ---- Requests to the store -----------------------------------------------------------------------------------
 
-    fn send(&mut self, cx: &Context<'_>, need: Need, task: Option<&WriterTask>) -> Action<W> {
-        let is_background = task.is_none();
+    fn send(&mut self, cx: &Context<'_>, need: Need, command: Option<&WriterCommand>) -> Action<W> {
+        let is_background = command.is_none();
         let mut sent = Sent {
             need,
             is_background,
@@ -604,7 +604,7 @@ impl<W> RecordWriter<W> {
             has_rows: false,
             ends_watch: false,
         };
-        let is_watch = need == Need::Write && matches!(task, Some(WriterTask::Watch(..)));
+        let is_watch = need == Need::Write && matches!(command, Some(WriterCommand::Watch(..)));
         let mut draft = Draft {
             tags: None,
             state: StateChange::Keep,
@@ -614,19 +614,19 @@ impl<W> RecordWriter<W> {
             ends_watch: false,
         };
         let mut writes_state = need == Need::Flush;
-        match (need, task) {
+        match (need, command) {
             (Need::Read, _) => {
                 self.sent = Some(Box::new(sent));
                 return Action::Read;
             }
-            (Need::Amend, Some(WriterTask::Amend(reminder))) => draft.amends = Some(reminder.clone()),
+            (Need::Amend, Some(WriterCommand::Amend(reminder))) => draft.amends = Some(reminder.clone()),
             (
                 Need::Write,
                 Some(
-                    WriterTask::Save(change)
-                    | WriterTask::EndTurn(change)
-                    | WriterTask::Close(change)
-                    | WriterTask::Watch(_, change),
+                    WriterCommand::Save(change)
+                    | WriterCommand::EndTurn(change)
+                    | WriterCommand::Close(change)
+                    | WriterCommand::Watch(_, change),
                 ),
             ) => {
                 draft.reminders.clone_from(&change.reminders);
@@ -694,7 +694,8 @@ impl<W> RecordWriter<W> {
         (self.tag, self.has_record, self.state) = (tag, state.is_some(), state);
         self.may_be_watched = self.has_record;
         (self.own_tags, self.has_written_rows) = (OwnTags::new(&cx.policy.signature, tag), false);
-        let is_contested = matches!(self.queue.front(), Some((WriterTask::Open { is_contested: true }, _)));
+        let is_contested =
+            matches!(self.queue.front(), Some((WriterCommand::Open { is_contested: true }, _)));
         let is_fenced = tag.is_some_and(|tag| cx.policy.signature.is_on(tag));
         self.stage =
             if self.must_fence || is_contested && !is_fenced { Stage::Unfenced } else { Stage::Open };
@@ -825,7 +826,7 @@ impl<W> RecordWriter<W> {
 
     // ---- Moves ---------------------------------------------------------------------------------------------------
 
-    /// Records that the actor leaves this silo. Returns true if it needs a [`WriterTask::Close`], although it has no object.
+    /// Records that the actor leaves this silo. Returns true if it needs a [`WriterCommand::Close`], although it has no object.
     pub(crate) fn leave(&mut self) -> bool {
         let will_close = self.stage != Stage::Closed || !self.queue.is_empty();
         self.is_leaving = will_close || self.has_debts();

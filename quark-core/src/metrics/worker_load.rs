@@ -12,14 +12,14 @@ pub struct WorkerLoad {
     /// The slots that are taken.
     pub busy: usize,
     /// The tasks whose code runs.
-    pub jobs: Vec<RunningTask>,
+    pub jobs: Vec<RunningAssignment>,
 }
 
 /// The job of a task whose code runs. Not a stable interface.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-pub struct RunningTask {
+pub struct RunningAssignment {
     /// The id of the job.
     pub id: String,
     /// The name of its task.

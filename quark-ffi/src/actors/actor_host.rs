@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quark_actors::host::{
-    Failure, Host, Job, LateClaims, Settings, TASK_METHOD, TaskSettings, TaskThreads, Work,
+    Failure, Host, HostAssignment, LateClaims, Settings, TASK_METHOD, TaskSettings, TaskThreads, Work,
 };
 use quark_actors::messages::OperationOptions;
 use quark_core::{Error, ErrorKind, Result, host};
@@ -125,7 +125,7 @@ impl ActorHost {
     }
 
     /// Returns the reason why the program must not get the request of this work.
-    fn objection(&self, job: &Job<Self>) -> Option<Error> {
+    fn objection(&self, job: &HostAssignment<Self>) -> Option<Error> {
         let method = job.request()?.method_name();
         if self.task_pool.is_some() {
             return (method != TASK_METHOD).then(|| TaskSettings::no_method(method));
@@ -167,7 +167,7 @@ impl Host for ActorHost {
 
     const TAKES_LOANS: bool = true;
 
-    fn run(&self, mut job: Job<Self>) {
+    fn run(&self, mut job: HostAssignment<Self>) {
         // A loop, because a mailbox may be full of such calls.
         while let Some(error) = self.objection(&job) {
             let Some(Work::Turn(request) | Work::Interleaved(request)) = job.take_work() else { return };

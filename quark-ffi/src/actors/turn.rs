@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use quark_actors::host::{Command, Door, DueCall, Job, Step, StepKind, StoredState, Work};
+use quark_actors::host::{Command, Door, DueCall, HostAssignment, Step, StepKind, StoredState, Work};
 use quark_actors::messages::{Operation, OperationKind};
 use quark_core::host::RequestScope;
 use quark_core::{Error, Text};
@@ -59,14 +59,14 @@ pub struct quark_turn_t {
 
 /// The task of a turn.
 pub(crate) enum TurnTask {
-    Own(Job<ActorHost>),
+    Own(HostAssignment<ActorHost>),
     /// The job of an actor, which its open steps use too.
-    Shared(Arc<Job<ActorHost>>),
+    Shared(Arc<HostAssignment<ActorHost>>),
 }
 
 impl TurnTask {
     /// Takes the task in order to end it. If a step still uses it, that drops it later, which is a failure.
-    pub(crate) fn take(self) -> Option<Job<ActorHost>> {
+    pub(crate) fn take(self) -> Option<HostAssignment<ActorHost>> {
         match self {
             Self::Own(job) => Some(job),
             Self::Shared(job) => Arc::into_inner(job),
@@ -75,7 +75,7 @@ impl TurnTask {
 }
 
 impl Deref for TurnTask {
-    type Target = Job<ActorHost>;
+    type Target = HostAssignment<ActorHost>;
 
     fn deref(&self) -> &Self::Target {
         match self {
@@ -115,7 +115,7 @@ impl quark_turn_t {
     }
 
     /// Takes the work of a job; `None` if there is none.
-    pub(crate) fn new(mut job: Job<ActorHost>) -> Option<Box<Self>> {
+    pub(crate) fn new(mut job: HostAssignment<ActorHost>) -> Option<Box<Self>> {
         let kind = match job.take_work()? {
             Work::Start => TurnKind::Start,
             Work::Turn(request) => {

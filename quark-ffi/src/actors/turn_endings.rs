@@ -4,7 +4,7 @@ use std::ffi::{c_char, c_void};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_actors::host::{Command, Failure, Job};
+use quark_actors::host::{Command, Failure, HostAssignment};
 use quark_actors::messages::{Operation, RetryLater};
 use quark_core::host::RetryAdvice;
 use quark_core::{Error, ErrorKind, Result, host};
@@ -145,7 +145,7 @@ impl TurnKind {
     }
 }
 
-fn run(next: Option<Job<ActorHost>>) {
+fn run(next: Option<HostAssignment<ActorHost>>) {
     if let Some(next) = next {
         next.run();
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quark_actors::host::{Job, Next, Report, Step, StepKind, Steps, is_refusal};
+use quark_actors::host::{HostAssignment, Next, Report, Step, StepKind, Steps, is_refusal};
 use quark_actors::messages::Operation;
 use quark_core::host::{self, RequestScope, RetryAdvice};
 use quark_core::{BoxFuture, Error, ErrorKind, Result};
@@ -51,7 +51,7 @@ impl Attempt {
 
 /// A step that has begun.
 pub(super) struct OpenStep {
-    job: Arc<Job<ActorHost>>,
+    job: Arc<HostAssignment<ActorHost>>,
     step: Arc<Step>,
     kind: StepKind,
     timeout: Option<Duration>,
@@ -96,7 +96,7 @@ pub(super) enum Waiting {
 /// The job, or an attempt of a step, as the place in which steps begin.
 #[derive(Clone)]
 pub(super) struct Level {
-    job: Arc<Job<ActorHost>>,
+    job: Arc<HostAssignment<ActorHost>>,
     steps: Steps,
     scope: RequestScope,
     waiting: Waiting,

@@ -8,7 +8,7 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use quark_actors::host::{
-    Host, Insight, Job as CoreJob, LateClaims, Occupant, Options, Settings, TaskSlots, TaskThreads, Work,
+    Host, HostAssignment, Insight, LateClaims, Occupant, Options, Settings, TaskSlots, TaskThreads, Work,
 };
 use quark_actors::messages::OperationOptions;
 use quark_actors::{ActorType, Clock};
@@ -164,7 +164,7 @@ enum ThreadWork {
 
 /// A job, or the denial of a turn that an interleaved method requested.
 pub(crate) enum ActorTask {
-    Job(CoreJob<PythonHost>),
+    Job(HostAssignment<PythonHost>),
     Refused(Py<PyAny>, Error),
 }
 
@@ -206,7 +206,7 @@ impl Host for PythonHost {
     const DROPS_WITH_ITS_LOOP: bool = true;
     const HAS_ATOMIC_TASKS: bool = true;
 
-    fn run(&self, job: CoreJob<Self>) {
+    fn run(&self, job: HostAssignment<Self>) {
         self.push(ActorTask::Job(job));
     }
 

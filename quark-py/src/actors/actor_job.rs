@@ -9,7 +9,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyCFunction};
 use quark_actors::Timer;
 use quark_actors::host::{
-    Command, CurrentJob, Door, Failure, Job as CoreJob, Pending, Then, TurnChanges, Turns, Work,
+    Command, CurrentJob, Door, Failure, HostAssignment, Pending, Then, TurnChanges, Turns, Work,
 };
 use quark_actors::messages::{Operation, OperationKind};
 use quark_actors::storage::transactions;
@@ -35,7 +35,7 @@ use crate::values::times::Times;
 #[pyclass(frozen, module = "quark")]
 pub(crate) struct Job {
     /// `None` once the step has ended.
-    job: Mutex<Option<(CoreJob<PythonHost>, Door)>>,
+    job: Mutex<Option<(HostAssignment<PythonHost>, Door)>>,
     turns: Option<Turns<PythonHost>>,
     /// The context that outgoing calls inherit. `None` for a method call, which uses its request's context.
     scope: Option<RequestScope>,
@@ -153,7 +153,7 @@ impl Job {
     }
 
     /// Takes the step in order to end it. Returns it with its changes, including a requested deactivation or deletion.
-    fn take(&self, end: Option<&str>) -> PyResult<(CoreJob<PythonHost>, TurnChanges)> {
+    fn take(&self, end: Option<&str>) -> PyResult<(HostAssignment<PythonHost>, TurnChanges)> {
         if let Some(request) = &self.request {
             request.get().end_turn();
         }
@@ -164,11 +164,11 @@ impl Job {
         Ok((job, door.into_changes()))
     }
 
-    fn next(py: Python<'_>, job: Option<CoreJob<PythonHost>>) -> Option<Self> {
+    fn next(py: Python<'_>, job: Option<HostAssignment<PythonHost>>) -> Option<Self> {
         job.map(|job| Self::new(py, ActorTask::Job(job)))
     }
 
-    fn with<T>(&self, read: impl FnOnce(&CoreJob<PythonHost>) -> T) -> Option<T> {
+    fn with<T>(&self, read: impl FnOnce(&HostAssignment<PythonHost>) -> T) -> Option<T> {
         self.job.lock().expect("no panic while locked").as_ref().map(|(job, _)| read(job))
     }
 
@@ -208,20 +208,20 @@ impl Job {
     /// Schema and data of the last stored state; None if there is none.
     #[getter]
     fn state<'py>(&self, py: Python<'py>) -> Option<(u32, Bound<'py, PyBytes>)> {
-        let stored = self.with(CoreJob::state).flatten();
+        let stored = self.with(HostAssignment::state).flatten();
         stored.map(|stored| (stored.schema, PyBytes::new(py, &stored.data)))
     }
 
     /// True if the step is a `quark.job` whose run was cancelled.
     #[getter]
     fn is_cancelled(&self) -> bool {
-        self.with(CoreJob::is_cancelled).unwrap_or(false)
+        self.with(HostAssignment::is_cancelled).unwrap_or(false)
     }
 
     /// True if the step is a `quark.job` for which nothing waits any longer, or has ended.
     #[getter]
     fn is_given_up(&self) -> bool {
-        self.with(CoreJob::is_given_up).unwrap_or(true)
+        self.with(HostAssignment::is_given_up).unwrap_or(true)
     }
 
     /// Returns the fields of a `quark.CurrentJob`; `None` outside of a running job.
@@ -246,7 +246,7 @@ impl Job {
 
     /// Takes the progress of a `quark.job`, in JSON.
     fn report(&self, py: Python<'_>, json: &[u8]) -> PyResult<()> {
-        match self.with(CoreJob::current_job).flatten() {
+        match self.with(HostAssignment::current_job).flatten() {
             Some(job) => job.report(json.to_vec()).or_raise(py),
             None => Self::check_progress(py, json),
         }
@@ -258,24 +258,24 @@ impl Job {
     }
 
     fn progress<'py>(&self, py: Python<'py>) -> Option<Bound<'py, PyBytes>> {
-        self.with(CoreJob::current_job)??.progress().map(|json| PyBytes::new(py, &json))
+        self.with(HostAssignment::current_job)??.progress().map(|json| PyBytes::new(py, &json))
     }
 
     /// Says where a `quark.job`, or one of its steps, has failed with this message.
     fn note_traceback(&self, error: &str, traceback: String) {
-        if let Some(job) = self.with(CoreJob::current_job).flatten() {
+        if let Some(job) = self.with(HostAssignment::current_job).flatten() {
             job.note_traceback(error, traceback);
         }
     }
 
     /// Says that the task runs in a process of the pool.
     fn run_in_process(&self) {
-        self.with(CoreJob::current_job).flatten().inspect(CurrentJob::run_in_process);
+        self.with(HostAssignment::current_job).flatten().inspect(CurrentJob::run_in_process);
     }
 
     /// Says how that process has ended before its task, and blocks until that is charged to the running step or to the job.
     fn process_ended<'py>(&self, py: Python<'py>, how: &str) -> PyResult<Bound<'py, PyAny>> {
-        let job = self.with(CoreJob::current_job).flatten().ok_or_else(ended)?;
+        let job = self.with(HostAssignment::current_job).flatten().ok_or_else(ended)?;
         let error = Error::new(ErrorKind::HandlerFailed, format!("its process {how}"));
         run(py, None, async {
             job.process_ended(error).await;
@@ -285,7 +285,7 @@ impl Job {
 
     /// Precedes the code of a task. Returns false if that must not run.
     fn begin_code(&self) -> bool {
-        self.with(CoreJob::begin_code).unwrap_or(false)
+        self.with(HostAssignment::begin_code).unwrap_or(false)
     }
 
     /// Raises the error with which the turn was denied, if it was.
@@ -514,13 +514,13 @@ impl Job {
     /// The names of the exceptions that end a child at once, if its parent has given it a policy.
     #[getter]
     fn given_never(&self) -> Option<Vec<String>> {
-        self.with(CoreJob::given_never).flatten()
+        self.with(HostAssignment::given_never).flatten()
     }
 
     /// Calls `encode` for the result of a `quark.job`, if that is remembered. Returns the reason why it cannot be stored.
     fn keep_result(&self, encode: &Bound<'_, PyAny>) -> Option<String> {
         let encoded = || call_python(encode, ()).and_then(|result| args::payload("result", &result));
-        let result = self.with(CoreJob::job_result).flatten()?;
+        let result = self.with(HostAssignment::job_result).flatten()?;
         result.keep(|| encoded().map_err(|error| error.to_string().into()));
         result.error().map(|error| error.message().to_owned())
     }
@@ -542,7 +542,7 @@ impl Job {
 
     /// Returns where the steps of a `quark.job` begin.
     fn steps(&self, py: Python<'_>) -> PyResult<Steps> {
-        self.with(CoreJob::steps).ok_or_else(ended)?.map(Steps).or_raise(py)
+        self.with(HostAssignment::steps).ok_or_else(ended)?.map(Steps).or_raise(py)
     }
 
     /// Makes this turn a step of the `quark.job` that takes it.

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyMemoryView};
-use quark_actors::host::{Cancellation, DueCall, Host, Job};
+use quark_actors::host::{Cancellation, DueCall, Host, HostAssignment};
 use quark_actors::messages::{Operation, OperationKind};
 use quark_core::host::{self, RequestScope};
 use quark_core::{Error, Request as CoreRequest, Text};
@@ -57,7 +57,7 @@ impl Request {
     }
 
     /// Creates the request for the method that `job` runs.
-    pub(crate) fn of_actor(request: CoreRequest, job: &Job<impl Host>) -> Self {
+    pub(crate) fn of_actor(request: CoreRequest, job: &HostAssignment<impl Host>) -> Self {
         let purpose = job
             .operation()
             .map(|operation| Purpose::new(Some(operation), job.due_call(), job.cancellation()));

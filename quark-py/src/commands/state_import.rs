@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
-use quark_actors::collections::stored::{Content, Import, Line, Verdict};
+use quark_actors::collections::stored::{Content, Import, ImportLine, ImportOutcome};
 use quark_actors::host::{Item, MapKey};
 use quark_actors::storage::{ActorKey, Reminder};
 use quark_core::Result;
@@ -23,7 +23,7 @@ type Done = (bool, Vec<String>);
 type Written = (Vec<Option<Done>>, Option<(usize, String)>);
 
 /// Reads a line. The inner error says why it cannot be imported.
-fn to_line((kind, line, data): &Parsed<'_>) -> PyResult<Result<Line>> {
+fn to_line((kind, line, data): &Parsed<'_>) -> PyResult<Result<ImportLine>> {
     let text = |name: &str| line.getattr(name)?.extract::<String>();
     let number = |name: &str| line.getattr(name)?.extract::<u64>();
     let data = bytes::Bytes::copy_from_slice(data.as_bytes());
@@ -65,14 +65,14 @@ fn to_line((kind, line, data): &Parsed<'_>) -> PyResult<Result<Line>> {
             }
         }
     };
-    Ok(Ok(Line { actor: ActorKey::new(text("type")?, text("id")?), content }))
+    Ok(Ok(ImportLine { actor: ActorKey::new(text("type")?, text("id")?), content }))
 }
 
-fn from_verdict(verdict: Verdict) -> Done {
+fn from_verdict(verdict: ImportOutcome) -> Done {
     match verdict {
-        Verdict::Written => (true, Vec::new()),
-        Verdict::Replaced(collections) => (true, collections),
-        Verdict::Kept | Verdict::Foreign => (false, Vec::new()),
+        ImportOutcome::Written => (true, Vec::new()),
+        ImportOutcome::Replaced(collections) => (true, collections),
+        ImportOutcome::Kept | ImportOutcome::Foreign => (false, Vec::new()),
     }
 }
 

@@ -12,7 +12,7 @@ use futures_util::future::try_join_all;
 use quark_core::Result;
 
 pub use self::import::{Import, Imported};
-pub use self::line::{Content, Line, Verdict};
+pub use self::line::{Content, ImportLine, ImportOutcome};
 use crate::storage::commit::Found;
 use crate::storage::items::PAGE_BYTES;
 use crate::storage::{ActorKey, Committer, Store};

@@ -13,7 +13,7 @@ use super::commit_and_rollback::end_turn;
 use super::interleaved_methods::{Beside, Ticket, no_turn};
 use super::method_errors::{MethodError, interrupted, panicked};
 use super::turn::Turn;
-use super::{Live, RustJob};
+use super::{Live, RustAssignment};
 
 /// Same as [`Beside::in_turn`] for a closure that awaits, so that a job can read and write a collection in one turn. The actor's
 /// other turns wait meanwhile. If the future is dropped, the turn stores nothing more.
@@ -93,14 +93,18 @@ impl<S> Drop for Held<S> {
 
 /// Passes a turn to its method, and ends it when it comes back.
 pub(super) async fn give<A: Actor>(
-    mut job: RustJob,
+    mut assignment: RustAssignment,
     live: &Live<A>,
     turn: Turn<A::State>,
     method: oneshot::Sender<Result<Given<A::State>>>,
-) -> Option<RustJob> {
+) -> Option<RustAssignment> {
     let ((actor, back), (cancel, cancelled)) = (oneshot::channel(), oneshot::channel());
-    job.on_cancel(move || cancel.send(()).unwrap_or(()));
-    drop(method.send(Ok(Given { held: Held(Some((turn, actor))), scope: job.take_scope()?, cancelled })));
+    assignment.on_cancel(move || cancel.send(()).unwrap_or(()));
+    drop(method.send(Ok(Given {
+        held: Held(Some((turn, actor))),
+        scope: assignment.take_scope()?,
+        cancelled,
+    })));
     let (turn, ended, answer) = back.await.ok()?;
-    end_turn(job, live, turn, ended, |stored| drop(answer.send(stored)))
+    end_turn(assignment, live, turn, ended, |stored| drop(answer.send(stored)))
 }

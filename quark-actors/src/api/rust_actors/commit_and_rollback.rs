@@ -6,16 +6,16 @@ use quark_core::{Error, Result};
 use super::actor_trait::Actor;
 use super::method_errors::{MethodError, caller_error};
 use super::turn::Turn;
-use super::{Live, RustJob, decode};
+use super::{Live, RustAssignment, decode};
 use crate::host::Failure;
 
 pub(super) fn end_turn<A: Actor>(
-    job: RustJob,
+    assignment: RustAssignment,
     live: &Live<A>,
     turn: Turn<A::State>,
     ended: Result<Bytes, MethodError>,
     answer: impl FnOnce(Result<Bytes>) + Send + 'static,
-) -> Option<RustJob> {
+) -> Option<RustAssignment> {
     let encoded = turn.unknown_fields.encode(&turn.state);
     let mut value = None;
     let (error, is_failure, encoded) = match (ended, encoded) {
@@ -28,13 +28,17 @@ pub(super) fn end_turn<A: Actor>(
         (Ok(reply), Ok(encoded)) => {
             let changed = turn.saves.changed(encoded);
             live.keep(turn.state, changed.clone().unwrap_or(turn.saves.before));
-            return job.done(|stored| answer(stored.map(|()| reply)), changed, turn.door.into_changes());
+            return assignment.done(
+                |stored| answer(stored.map(|()| reply)),
+                changed,
+                turn.door.into_changes(),
+            );
         }
         (Ok(_), Err(error)) => (error, true, None),
         (Err(error), encoded) => {
             let is_failure = error.is_failure(&turn.door);
             let own = turn.saves.error.clone().or_else(|| turn.door.read_error());
-            (caller_error(error, own.as_ref(), job.operation()), is_failure, encoded.ok())
+            (caller_error(error, own.as_ref(), assignment.operation()), is_failure, encoded.ok())
         }
     };
     let before = turn.saves.before;
@@ -49,5 +53,5 @@ pub(super) fn end_turn<A: Actor>(
     };
     // A timeout replaces the refusal.
     let outcome = |error: Error| value.filter(|(own, _)| *own == error).map(|(_, reply)| reply).ok_or(error);
-    job.failed_after_saves(|error| answer(outcome(error)), failure)
+    assignment.failed_after_saves(|error| answer(outcome(error)), failure)
 }

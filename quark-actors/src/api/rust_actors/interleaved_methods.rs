@@ -17,7 +17,7 @@ use super::job_steps::JobSteps;
 use super::job_wakers::watched;
 use super::method_errors::{MethodError, caller_error, panicked};
 use super::turn::Turn;
-use super::{Live, RustHost, RustJob, Shared, answer};
+use super::{Live, RustAssignment, RustHost, Shared, answer};
 use crate::base::codec::encode;
 use crate::host::{Door, DueCall, Failure, JobResult, TurnChanges, Turns};
 use crate::rules::runs::{Operation, OperationKind};
@@ -178,29 +178,29 @@ impl<S> Deref for Beside<S> {
 
 pub(super) async fn run_interleaved<A: Actor>(
     shared: &Shared<A>,
-    job: RustJob,
+    assignment: RustAssignment,
     live: &Live<A>,
     mut request: Request,
-) -> Option<RustJob> {
-    let (id, caller) = (job.actor_id().clone(), shared.caller.get()?.clone());
-    let stored = match shared.read(&live.actor, job.state()) {
+) -> Option<RustAssignment> {
+    let (id, caller) = (assignment.actor_id().clone(), shared.caller.get()?.clone());
+    let stored = match shared.read(&live.actor, assignment.state()) {
         Ok(stored) => stored,
         Err(error) => {
-            return job.failed(|error| answer(request, Err(error)), Failure::new(error, false));
+            return assignment.failed(|error| answer(request, Err(error)), Failure::new(error, false));
         }
     };
-    let turns = Arc::new(job.turns());
+    let turns = Arc::new(assignment.turns());
     let not_stored = Arc::new(Mutex::new(None));
     let parts = request.parts();
     let reader = parts.as_ref().ok().cloned();
-    let is_job = job.operation().is_some_and(|operation| operation.kind == OperationKind::Job);
-    let (schema, object) = (shared.schema, job.object().filter(|_| is_job).cloned());
+    let is_job = assignment.operation().is_some_and(|operation| operation.kind == OperationKind::Job);
+    let (schema, object) = (shared.schema, assignment.object().filter(|_| is_job).cloned());
     let steps = object.and_then(|object| {
         let read = move |stored| {
             let live = object.downcast_ref::<Live<A>>().expect("an object stays with its type");
             Shared::read_as(schema, &live.actor, stored)
         };
-        Some(Box::new(JobSteps::new(job.steps().ok()?, read)))
+        Some(Box::new(JobSteps::new(assignment.steps().ok()?, read)))
     });
     let of_job = steps.as_deref().map(JobSteps::steps);
     let beside = Beside {
@@ -210,18 +210,18 @@ pub(super) async fn run_interleaved<A: Actor>(
         turns,
         not_stored: not_stored.clone(),
         parts,
-        operation: job.operation().cloned(),
-        reminder: job.due_call().cloned(),
-        door: Door::of(&job),
+        operation: assignment.operation().cloned(),
+        reminder: assignment.due_call().cloned(),
+        door: Door::of(&assignment),
         steps,
-        result: job.job_result(),
+        result: assignment.job_result(),
     };
     let (cancel, cancelled) = oneshot::channel();
     let cancelled_error = || Error::new(ErrorKind::Cancelled, "the job was cancelled");
     if is_job {
         // Its future is dropped only at an await, and it may make a call before that.
         let stop_calls = quark_core::host::call_stopper(&request);
-        job.on_cancel(move || {
+        assignment.on_cancel(move || {
             stop_calls(cancelled_error().with_delivered(Delivered::No));
             let _ = cancel.send(());
         });
@@ -245,15 +245,17 @@ pub(super) async fn run_interleaved<A: Actor>(
     };
     quark_core::host::end_turn(&mut request);
     match ended.unwrap_or_else(|panic| Err(panicked(&*panic))) {
-        Ok(reply) => job.done(|done| answer(request, done.map(|()| reply)), None, TurnChanges::default()),
+        Ok(reply) => {
+            assignment.done(|done| answer(request, done.map(|()| reply)), None, TurnChanges::default())
+        }
         Err(error) => {
             // The method has run, and its earlier turns may be stored. So a turn that was denied is its own failure.
             let own = not_stored.lock().expect("no panic while locked").take();
             let own = own.filter(|error| error.delivered() != Delivered::No);
-            let is_refusal = !error.is_failure(&Door::of(&job));
-            let error = caller_error(error, own.as_ref(), job.operation());
+            let is_refusal = !error.is_failure(&Door::of(&assignment));
+            let error = caller_error(error, own.as_ref(), assignment.operation());
             let failure = Failure { error, changed: false, is_refusal };
-            job.failed(|error| answer(request, Err(error)), failure)
+            assignment.failed(|error| answer(request, Err(error)), failure)
         }
     }
 }

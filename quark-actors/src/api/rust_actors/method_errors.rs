@@ -9,7 +9,7 @@ use std::task::Poll;
 use futures_util::FutureExt as _;
 use quark_core::{Error, ErrorKind, Result};
 
-use crate::host::{Door, Host, Job};
+use crate::host::{Door, Host, HostAssignment};
 use crate::rules::runs::Operation;
 use crate::values::retry::RetryLater;
 
@@ -127,9 +127,9 @@ pub mod returned {
     }
 }
 
-/// Runs a method until the silo cancels its job. A panic is a failure.
+/// Runs a method until the silo cancels its assignment. A panic is a failure.
 pub(super) async fn until_cancelled<H: Host, T>(
-    job: &mut Job<H>,
+    assignment: &mut HostAssignment<H>,
     method: impl Future<Output = Result<T, MethodError>> + Unpin,
 ) -> Result<T, MethodError> {
     let mut method = AssertUnwindSafe(method).catch_unwind();
@@ -138,7 +138,7 @@ pub(super) async fn until_cancelled<H: Host, T>(
         Poll::Ready(ended) => ended,
         Poll::Pending => {
             let (cancel, cancelled) = tokio::sync::oneshot::channel();
-            job.on_cancel(move || cancel.send(()).unwrap_or(()));
+            assignment.on_cancel(move || cancel.send(()).unwrap_or(()));
             tokio::select! {
                 biased;
                 ended = method => ended,

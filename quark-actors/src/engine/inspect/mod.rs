@@ -1,4 +1,4 @@
-//! What operators learn about the actors of a type: metrics, errors, details, and the watches on their tasks and their event loop.
+//! What operators learn about the actors of a type: metrics, errors, details, and the watches on their assignments and their event loop.
 
 mod details;
 mod hangs;

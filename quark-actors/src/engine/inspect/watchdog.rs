@@ -1,4 +1,4 @@
-//! Watches the running tasks of a type: lets their actors enforce timeouts, and breaks deadlocks.
+//! Watches the running assignments of a type: lets their actors enforce timeouts, and breaks deadlocks.
 //!
 //! A request that comes back to its own actor is detected by its call chain. Two turns that call each other's actors share no
 //! chain, so each actor asks the other whether its call is queued there.
@@ -17,7 +17,7 @@ use crate::rules::actors::{Entry, cycle};
 pub(crate) const WAITS: &str = "quark.waits";
 /// The interval between checks.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// Long tasks for which nobody waits are looked at in one of this many checks.
+/// Long assignments for which nobody waits are looked at in one of this many checks.
 const SELDOM: u32 = 20;
 /// The turn duration after which deadlock detection starts.
 const DEADLOCK_CHECK_AFTER: Duration = Duration::from_millis(100);
@@ -34,10 +34,10 @@ pub(crate) fn longest_queue<R: Runner>(directory: &Directory<R>) -> Option<(Text
     waiting.filter(|(_, waiting)| *waiting > 0).max_by_key(|(_, waiting)| *waiting)
 }
 
-/// Inspects the actors that are in a task, for the `round`th time. Returns a problem for the silo's health, if there is one.
+/// Inspects the actors that are in an assignment, for the `round`th time. Returns a problem for the silo's health, if there is one.
 pub(crate) fn check<R: Runner>(directory: &Directory<R>, round: u64) -> Option<String> {
     let listed = directory.watched().take(round.is_multiple_of(SELDOM.into()));
-    // A task that its host has not begun is a victim, not a cause.
+    // An assignment that its host has not begun is a victim, not a cause.
     let slow = listed.filter_map(|(list, slot)| Some((inspect(&slot, list)?, slot)));
     let (has_begun, slot) = slow.max_by_key(|(has_begun, _)| *has_begun)?;
     let (name, id) = (slot.context().name(), slot.id());
@@ -49,21 +49,21 @@ pub(crate) fn check<R: Runner>(directory: &Directory<R>, round: u64) -> Option<S
     })
 }
 
-/// Checks a task for timeout and deadlock. For a slow one that a request or handover waits for, returns whether its host has
+/// Checks an assignment for timeout and deadlock. For a slow one that a request or handover waits for, returns whether its host has
 /// begun it.
 fn inspect<R: Runner>(slot: &Arc<Slot<R>>, list: Watch) -> Option<bool> {
     let (mut slow, mut suspects) = (None, Vec::new());
     slot.watch(list, |actor, cx| {
-        let Some(task) = actor.inspect(cx, slot.begun()) else { return Watch::Off };
-        if !task.is_awaited {
-            return if task.slack > 2 * SELDOM * CHECK_INTERVAL { Watch::Seldom } else { Watch::Often };
+        let Some(assignment) = actor.inspect(cx, slot.begun()) else { return Watch::Off };
+        if !assignment.is_awaited {
+            return if assignment.slack > 2 * SELDOM * CHECK_INTERVAL { Watch::Seldom } else { Watch::Often };
         }
-        slow = (task.took >= SLOW_TURN).then(|| slot.begun() == task.number);
-        if task.took >= DEADLOCK_CHECK_AFTER
-            && (task.took.as_millis() / CHECK_INTERVAL.as_millis()).is_power_of_two()
+        slow = (assignment.took >= SLOW_TURN).then(|| slot.begun() == assignment.number);
+        if assignment.took >= DEADLOCK_CHECK_AFTER
+            && (assignment.took.as_millis() / CHECK_INTERVAL.as_millis()).is_power_of_two()
         {
             let chains = actor.queue().map(Entry::chain).filter(|chain| !chain.is_empty());
-            suspects = chains.map(|chain| (slot.turn(task.number), Text::from(chain))).collect();
+            suspects = chains.map(|chain| (slot.turn(assignment.number), Text::from(chain))).collect();
         }
         Watch::Often
     });

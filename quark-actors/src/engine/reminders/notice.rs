@@ -14,8 +14,8 @@ use crate::values::retry::Retry;
 
 /// The method of the call.
 pub(crate) const REMIND: &str = "quark.remind";
-/// Begins the data of an error that has a [`Verdict`].
-const VERDICT: &[u8] = b"quark.verdict";
+/// Begins the data of an error that has a [`FailureReport`].
+const VERDICT: &[u8] = b"quark.report";
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Notice {
@@ -37,7 +37,7 @@ pub(crate) struct Notice {
 }
 
 #[derive(Message)]
-struct Verdict {
+struct FailureReport {
     #[prost(message, required, tag = "1")]
     history: History,
     #[prost(uint64, tag = "2")]
@@ -45,9 +45,9 @@ struct Verdict {
 }
 
 /// Returns the error of a reminder's call with the history so far, and the pause until the next call.
-pub(crate) fn with_verdict(error: Error, history: History, pause: Duration) -> Error {
-    let verdict = Verdict { history, pause_ms: pause.as_millis().try_into().unwrap_or(u64::MAX) };
-    error.with_data([VERDICT, &verdict.encode_to_vec()].concat())
+pub(crate) fn with_report(error: Error, history: History, pause: Duration) -> Error {
+    let report = FailureReport { history, pause_ms: pause.as_millis().try_into().unwrap_or(u64::MAX) };
+    error.with_data([VERDICT, &report.encode_to_vec()].concat())
 }
 
 impl Notice {
@@ -82,12 +82,12 @@ impl Notice {
     /// Makes this the notice that follows a failed call. Returns the time until that is sent.
     pub(crate) fn record(&mut self, error: &Error, now: SystemTime) -> Duration {
         let mut history = self.history();
-        let pause = if let Some(verdict) =
-            error.data().strip_prefix(VERDICT).and_then(|rest| Verdict::decode(rest).ok())
+        let pause = if let Some(report) =
+            error.data().strip_prefix(VERDICT).and_then(|rest| FailureReport::decode(rest).ok())
         {
-            history = verdict.history;
+            history = report.history;
             self.is_last_unknown = history.crashes > 0;
-            Duration::from_millis(verdict.pause_ms)
+            Duration::from_millis(report.pause_ms)
         } else if error.kind() == ErrorKind::Overloaded {
             // A call that only had to wait says nothing about those before it.
             return Retry::new().pause(history.pauses.saturating_sub(1), 0.0);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use quark_core::{Error, ErrorKind, Result, Text, host};
 
-use super::notice::{Notice, with_verdict};
+use super::notice::{Notice, with_report};
 use super::{cron_jobs, declared_crons};
 use crate::base::cron::Cron;
 use crate::engine::runs::suspects::{LATE, Suspects};
@@ -172,7 +172,7 @@ impl ReminderRun {
             }
             _ => return error,
         }
-        with_verdict(error, history, self.run.pause().unwrap_or_default())
+        with_report(error, history, self.run.pause().unwrap_or_default())
     }
 }
 

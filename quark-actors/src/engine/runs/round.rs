@@ -25,7 +25,7 @@ use crate::engine::jobs::{endings, erasures, gatherings, lines, order, pauses, r
 use crate::engine::wakeup::{NewestRead, Wakeup};
 use crate::rules::jobs::StoredJob;
 use crate::rules::runs::{Ending, QueuedMessage};
-use crate::rules::workflows::{Journal, Places};
+use crate::rules::workflows::{JobSlots, Journal};
 use crate::storage::jobs::{FoundTask, JobRow};
 use crate::storage::queues::{DueMessages, PageSize, Queue, StoredMessage};
 
@@ -53,7 +53,7 @@ enum Progress {
 pub(crate) struct Round<'a> {
     pub(crate) courier: Courier<'a>,
     pub(crate) newest_read: &'a NewestRead,
-    pub(crate) places: &'a Places,
+    pub(crate) places: &'a JobSlots,
     /// Lets another round begin while this one goes on.
     pub(crate) make_room: &'a (dyn Fn() + Sync),
     /// Takes the priority of the round's job. Returns true if a round with a higher one waits for room.

@@ -10,11 +10,11 @@ use crate::rules::jobs::JobRecord;
 use crate::storage::queues::MessageId;
 
 /// The id of an actor, and that of its job.
-type Job = (Text, MessageId);
+type JobKey = (Text, MessageId);
 
 /// The questions that wait for the end of a job. An entry lasts as long as one of them does.
 #[derive(Default)]
-pub(crate) struct Waiters(Mutex<BTreeMap<Job, Awaited>>);
+pub(crate) struct Waiters(Mutex<BTreeMap<JobKey, Awaited>>);
 
 #[derive(Default)]
 struct Awaited {
@@ -24,23 +24,23 @@ struct Awaited {
 
 pub(crate) struct Waiter<'a> {
     all: &'a Waiters,
-    job: Job,
+    job: JobKey,
     record: Option<watch::Receiver<Option<JobRecord>>>,
     is_witness: bool,
 }
 
 impl Waiters {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Job, Awaited>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<JobKey, Awaited>> {
         self.0.lock().expect("no panic while locked")
     }
 
-    pub(crate) fn add(&self, job: Job) -> Waiter<'_> {
+    pub(crate) fn add(&self, job: JobKey) -> Waiter<'_> {
         let record = Some(self.lock().entry(job.clone()).or_default().record.subscribe());
         Waiter { all: self, job, record, is_witness: false }
     }
 
     /// Adds the round of a job that has just been stored. While that lasts, questions need not look for the job in the store.
-    pub(crate) fn add_witness(&self, job: Job) -> Waiter<'_> {
+    pub(crate) fn add_witness(&self, job: JobKey) -> Waiter<'_> {
         let mut waiter = self.add(job);
         waiter.is_witness = true;
         self.lock().entry(waiter.job.clone()).and_modify(|awaited| awaited.is_open = true);
@@ -48,7 +48,7 @@ impl Waiters {
     }
 
     /// Returns true if a question or a witness waits for the job.
-    pub(crate) fn has(&self, job: &Job) -> bool {
+    pub(crate) fn has(&self, job: &JobKey) -> bool {
         self.lock().contains_key(job)
     }
 

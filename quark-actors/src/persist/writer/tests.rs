@@ -46,7 +46,7 @@ impl Bench {
         let record = Some((Tag(7), Some(StoredState { data: "0".into(), schema: 1 })));
         let (writer, answers, written) = Default::default();
         let mut this = Self { policy, writer, record, request: None, answers, losses: 0, written, rows: 0 };
-        this.task("open", WriterTask::Open { is_contested: false }).answer_all().answers.clear();
+        this.command("open", WriterCommand::Open { is_contested: false }).answer_all().answers.clear();
         this
     }
 
@@ -54,11 +54,11 @@ impl Bench {
         Self::open(Some(Duration::from_secs(1)), 1)
     }
 
-    fn task(&mut self, name: &'static str, task: WriterTask) -> &mut Self {
-        let mut task = task;
-        match self.writer.at_once(&context(&self.policy), &mut task) {
+    fn command(&mut self, name: &'static str, command: WriterCommand) -> &mut Self {
+        let mut command = command;
+        match self.writer.at_once(&context(&self.policy), &mut command) {
             Some(result) => self.answers.push((name, result.map_err(|error| error.kind()))),
-            None => self.writer.push(task, name),
+            None => self.writer.push(command, name),
         }
         self.drive()
     }
@@ -146,9 +146,11 @@ impl Bench {
 #[test]
 fn the_record_of_a_task_is_read_only_before_its_first_write() {
     let mut bench = Bench { writer: RecordWriter::default(), ..Bench::open(None, 1) };
-    bench.task("open", WriterTask::OpenUnread).task("nothing", WriterTask::EndTurn(Change::default()));
+    bench
+        .command("open", WriterCommand::OpenUnread)
+        .command("nothing", WriterCommand::EndTurn(Change::default()));
     assert!(bench.request.is_none());
-    bench.task("write", WriterTask::EndTurn(set("1"))).answer_all();
+    bench.command("write", WriterCommand::EndTurn(set("1"))).answer_all();
     assert_eq!(bench.answers, [("open", Ok(true)), ("nothing", Ok(true)), ("write", Ok(true))]);
     assert_eq!((bench.written, bench.losses), (vec!["1".to_owned()], 0));
 }
@@ -156,19 +158,21 @@ fn the_record_of_a_task_is_read_only_before_its_first_write() {
 #[test]
 fn a_deferred_write_never_follows_a_later_save_or_deletion() {
     let deletion = Change { state: NewState::Deleted, ..Change::default() };
-    for (last, written) in [(WriterTask::Save(set("3")), "3"), (WriterTask::EndTurn(deletion), "deleted")] {
+    for (last, written) in
+        [(WriterCommand::Save(set("3")), "3"), (WriterCommand::EndTurn(deletion), "deleted")]
+    {
         let mut bench = Bench::deferring();
         bench
-            .task("1", WriterTask::EndTurn(set("1")))
+            .command("1", WriterCommand::EndTurn(set("1")))
             .wake()
-            .task("2", WriterTask::EndTurn(set("2")))
-            .task("last", last);
+            .command("2", WriterCommand::EndTurn(set("2")))
+            .command("last", last);
         assert_eq!(bench.answers, [("1", Ok(true)), ("2", Ok(true))]);
         bench
             .answer_all()
             .wake()
             .answer_all()
-            .task("close", WriterTask::Close(Change::default()))
+            .command("close", WriterCommand::Close(Change::default()))
             .answer_all();
         assert_eq!(bench.written, ["1", written]);
         assert!(bench.writer.is_empty());
@@ -179,9 +183,9 @@ fn a_deferred_write_never_follows_a_later_save_or_deletion() {
 fn a_save_without_a_change_waits_for_the_deferred_write() {
     let mut bench = Bench::deferring();
     bench
-        .task("turn", WriterTask::EndTurn(set("1")))
+        .command("turn", WriterCommand::EndTurn(set("1")))
         .wake()
-        .task("save", WriterTask::Save(Change::default()));
+        .command("save", WriterCommand::Save(Change::default()));
     assert_eq!(bench.answers.len(), 1);
     assert_eq!(bench.answer_all().answers[1], ("save", Ok(true)));
     assert_eq!(bench.written, ["1"]);
@@ -191,8 +195,8 @@ fn a_save_without_a_change_waits_for_the_deferred_write() {
 fn equal_bytes_are_a_change_only_with_another_schema() {
     for (schema, writes) in [(1, 0), (2, 1)] {
         let state = NewState::Set(StoredState { data: "0".into(), schema });
-        let task = WriterTask::EndTurn(Change { state, ..Change::default() });
-        assert_eq!(Bench::open(None, schema).task("turn", task).answer_all().written.len(), writes);
+        let command = WriterCommand::EndTurn(Change { state, ..Change::default() });
+        assert_eq!(Bench::open(None, schema).command("turn", command).answer_all().written.len(), writes);
     }
 }
 
@@ -200,13 +204,13 @@ fn equal_bytes_are_a_change_only_with_another_schema() {
 fn a_commit_in_doubt_is_stored_before_the_next_object_or_never() {
     for is_early in [true, false] {
         let mut bench = Bench::open(None, 1);
-        let lost = bench.task("turn", WriterTask::EndTurn(set("1"))).lose_answer();
+        let lost = bench.command("turn", WriterCommand::EndTurn(set("1"))).lose_answer();
         if is_early {
             bench.apply(&lost);
         }
         // The store is still away when the object ends.
-        bench.task("close", WriterTask::Close(Change::default())).lose_answer();
-        bench.task("open", WriterTask::Open { is_contested: false }).answer_all();
+        bench.command("close", WriterCommand::Close(Change::default())).lose_answer();
+        bench.command("open", WriterCommand::Open { is_contested: false }).answer_all();
         assert_ne!(
             bench.record.as_ref().unwrap().0,
             lost.tags.unwrap().1,
@@ -220,10 +224,10 @@ fn a_commit_in_doubt_is_stored_before_the_next_object_or_never() {
 #[test]
 fn the_last_hook_writes_nothing_over_a_commit_in_doubt() {
     let mut bench = Bench::open(None, 1);
-    let lost = bench.task("turn", WriterTask::EndTurn(set("1"))).lose_answer();
+    let lost = bench.command("turn", WriterCommand::EndTurn(set("1"))).lose_answer();
     bench.apply(&lost);
-    bench.task("settle", WriterTask::Settle).lose_answer();
-    bench.task("close", WriterTask::Close(set("0 and the hook"))).answer_all().wake().answer_all();
+    bench.command("settle", WriterCommand::Settle).lose_answer();
+    bench.command("close", WriterCommand::Close(set("0 and the hook"))).answer_all().wake().answer_all();
     assert_eq!(bench.answers.last(), Some(&("close", Err(ErrorKind::StorageUnavailable))));
     assert_eq!(bench.written, ["1"]);
     assert!(bench.writer.is_empty());
@@ -233,11 +237,11 @@ fn the_last_hook_writes_nothing_over_a_commit_in_doubt() {
 fn an_unsaved_state_outlives_its_object_unless_the_actor_leaves() {
     for leaves in [false, true] {
         let mut bench = Bench::deferring();
-        bench.task("turn", WriterTask::EndTurn(set("1")));
+        bench.command("turn", WriterCommand::EndTurn(set("1")));
         if leaves {
             assert!(!bench.writer.leave());
         }
-        bench.task("close", WriterTask::Close(Change::default())).lose_answer();
+        bench.command("close", WriterCommand::Close(Change::default())).lose_answer();
         let luggage = bench.writer.luggage();
         bench.wake().answer_all();
         assert_eq!((bench.losses, bench.written.len()), if leaves { (1, 0) } else { (0, 1) });
@@ -248,22 +252,22 @@ fn an_unsaved_state_outlives_its_object_unless_the_actor_leaves() {
 #[test]
 fn an_actor_that_arrives_in_doubt_is_fenced_even_without_a_record() {
     let mut bench = Bench::open(None, 1);
-    bench.task("close", WriterTask::Close(Change::default())).record = None;
+    bench.command("close", WriterCommand::Close(Change::default())).record = None;
     bench.writer.adopt(&context(&bench.policy), Some(StoredState { data: Bytes::new(), schema: 0 }));
-    bench.task("open", WriterTask::Open { is_contested: false }).answer_all();
+    bench.command("open", WriterCommand::Open { is_contested: false }).answer_all();
     assert!(matches!(bench.record, Some((_, None))));
     assert_eq!(bench.state(), None);
     // The tombstone is swept.
     bench.record = None;
-    assert_eq!(bench.task("turn", WriterTask::EndTurn(set("1"))).answer_all().written, ["1"]);
+    assert_eq!(bench.command("turn", WriterCommand::EndTurn(set("1"))).answer_all().written, ["1"]);
 }
 
 #[test]
 fn the_reminders_of_a_failed_save_are_stored_with_the_end_of_their_turn() {
     let mut bench = Bench::deferring();
     let change = Change { reminders: vec![ReminderOp::Cancel("close".into())], ..set("1") };
-    bench.task("save", WriterTask::Save(change)).lose_answer();
-    bench.task("turn", WriterTask::EndTurn(set("2")));
+    bench.command("save", WriterCommand::Save(change)).lose_answer();
+    bench.command("turn", WriterCommand::EndTurn(set("2")));
     let Some(Action::Commit(settling)) = bench.request.take() else { panic!("the doubt comes first") };
     let outcome = bench.apply(&settling);
     bench.writer.commit_ended(&context(&bench.policy), Ok(outcome));
@@ -273,8 +277,8 @@ fn the_reminders_of_a_failed_save_are_stored_with_the_end_of_their_turn() {
 #[test]
 fn a_conflict_reports_the_unsaved_state_and_ends_all_writes() {
     let mut bench = Bench::deferring();
-    bench.task("1", WriterTask::EndTurn(set("1"))).record = Some((Tag(8), None));
-    bench.wake().answer_all().task("2", WriterTask::EndTurn(set("2")));
+    bench.command("1", WriterCommand::EndTurn(set("1"))).record = Some((Tag(8), None));
+    bench.wake().answer_all().command("2", WriterCommand::EndTurn(set("2")));
     assert_eq!((bench.losses, bench.answers[1]), (1, ("2", Err(ErrorKind::Conflict))));
     assert!(bench.written.is_empty());
 }
@@ -289,8 +293,8 @@ fn a_store_that_was_set_back_behind_messages_is_not_repaired() {
     for (change, answer) in [(set("1"), Ok(true)), (with_rows("1"), Err(ErrorKind::Conflict))] {
         let mut bench = Bench::open(None, 1);
         let backup = bench.record.clone();
-        bench.task("first", WriterTask::EndTurn(change)).answer_all().record = backup;
-        bench.task("second", WriterTask::EndTurn(set("2"))).answer_all();
+        bench.command("first", WriterCommand::EndTurn(change)).answer_all().record = backup;
+        bench.command("second", WriterCommand::EndTurn(set("2"))).answer_all();
         assert_eq!(bench.answers, [("first", Ok(true)), ("second", answer)]);
     }
 }
@@ -299,11 +303,11 @@ fn a_store_that_was_set_back_behind_messages_is_not_repaired() {
 fn the_messages_of_a_save_in_doubt_go_with_its_turn_only_if_it_was_not_stored() {
     for is_stored in [false, true] {
         let mut bench = Bench::open(None, 1);
-        let in_doubt = bench.task("save", WriterTask::Save(with_rows("1"))).lose_answer();
+        let in_doubt = bench.command("save", WriterCommand::Save(with_rows("1"))).lose_answer();
         if is_stored {
             bench.apply(&in_doubt);
         }
-        bench.task("turn", WriterTask::EndTurn(set("2"))).answer_all();
+        bench.command("turn", WriterCommand::EndTurn(set("2"))).answer_all();
         assert_eq!((bench.rows, bench.answers.pop()), (1, Some(("turn", Ok(true)))));
     }
 }

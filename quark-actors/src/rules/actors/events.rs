@@ -13,7 +13,7 @@ use crate::persist::turn_changes::TurnChanges;
 use crate::persist::{self, Draft, Policy, StoredState};
 use crate::rules::runs::Purpose;
 
-/// Cancels a running task.
+/// Cancels a running assignment.
 pub(crate) type Cancel = Box<dyn FnOnce() + Send>;
 /// Gets the result of a write.
 pub(crate) type Answer = Box<dyn FnOnce(Result<bool>) + Send>;
@@ -33,7 +33,7 @@ pub(crate) struct Context<'a, O, T> {
     pub(crate) record: persist::Context<'a>,
     /// The time on the type's clock, which tests can move.
     pub(crate) now: Duration,
-    /// The time on the system's clock, for the timeouts of tasks.
+    /// The time on the system's clock, for the timeouts of assignments.
     pub(crate) elapsed: Duration,
     pub(crate) right: &'a dyn Fn() -> Right,
     /// The host may be unable to end a turn, so the actor must be able to answer in its place.
@@ -104,8 +104,8 @@ pub(crate) struct Claim {
 }
 
 /// A unit of work for a host.
-pub(crate) struct Task<O, T> {
-    /// Names the task in its events. For an interleaved method, the [number](Origin::number) of its object.
+pub(crate) struct Assignment<O, T> {
+    /// Names the assignment in its events. For an interleaved method, the [number](Origin::number) of its object.
     pub(crate) number: u64,
     pub(crate) duty: Duty<T>,
     pub(crate) object: Option<O>,
@@ -126,7 +126,7 @@ pub(crate) enum Duty<T> {
     End(EndReason),
 }
 
-/// What a task that has succeeded leaves to store.
+/// What an assignment that has succeeded leaves to store.
 #[derive(Default)]
 pub(crate) struct Success {
     /// `None` if the state has not changed.
@@ -183,7 +183,7 @@ pub(crate) struct Luggage {
 
 /// Something to do after an event, in order and without the actor's lock.
 pub(crate) enum Action<O, T> {
-    Run(Task<O, T>),
+    Run(Assignment<O, T>),
     Answer(Answer, Result<bool>),
     /// Anything that is not part of an ordinary turn; boxed, because actions are moved several times.
     Rare(Box<RareAction<O, T>>),
@@ -207,7 +207,7 @@ pub(crate) enum RareAction<O, T> {
     Orphaned(u64),
     /// The interleaved methods that run get no further turn, and see no further state.
     MayBeDeleted,
-    /// A task was given up although it still runs (1), or such a task has ended (-1).
+    /// An assignment was given up although it still runs (1), or such an assignment has ended (-1).
     Stuck(isize),
     /// A turn has failed, which concerns the supervisor.
     Failed(Error),
@@ -227,8 +227,8 @@ pub(crate) enum Report {
 }
 
 impl<O, T> Context<'_, O, T> {
-    /// Returns true if the event has begun a task.
-    pub(crate) fn has_task(&self) -> bool {
+    /// Returns true if the event has begun an assignment.
+    pub(crate) fn has_assignment(&self) -> bool {
         self.actions.iter().any(|action| matches!(action, Action::Run(_)))
     }
 

@@ -53,7 +53,7 @@ pub(crate) enum TurnEnd {
     },
 }
 
-/// The next task of the lifecycle.
+/// The next assignment of the lifecycle.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Next<R> {
     Start,
@@ -180,7 +180,7 @@ impl<R> ActorLifecycle<R> {
             .collect()
     }
 
-    /// Returns the next task, for the caller to execute. After each change, call it until it returns `None`. An actor
+    /// Returns the next assignment, for the caller to execute. After each change, call it until it returns `None`. An actor
     /// that `restarts` begins without a request. `may_go_on` is asked before the turn of a request and, with `None`, before an end.
     pub(crate) fn next(
         &mut self,
@@ -342,16 +342,16 @@ mod tests {
 
     const NOW: Duration = Duration::from_secs(100);
 
-    fn tasks(lifecycle: &mut ActorLifecycle<u32>) -> Vec<Next<u32>> {
+    fn assignments(lifecycle: &mut ActorLifecycle<u32>) -> Vec<Next<u32>> {
         std::iter::from_fn(|| lifecycle.next(false, || true, |_| true)).collect()
     }
 
     fn alive() -> ActorLifecycle<u32> {
         let mut lifecycle = ActorLifecycle::default();
         lifecycle.push(1);
-        assert_eq!(tasks(&mut lifecycle), [Next::Start]);
+        assert_eq!(assignments(&mut lifecycle), [Next::Start]);
         lifecycle.started();
-        assert_eq!(tasks(&mut lifecycle), [Next::Turn(1)]);
+        assert_eq!(assignments(&mut lifecycle), [Next::Turn(1)]);
         lifecycle
     }
 
@@ -360,9 +360,9 @@ mod tests {
         let mut lifecycle = alive();
         lifecycle.push(2);
         lifecycle.push_interleaved(3);
-        assert_eq!(tasks(&mut lifecycle), [Next::Interleaved(3)]);
+        assert_eq!(assignments(&mut lifecycle), [Next::Interleaved(3)]);
         lifecycle.turn_ended(TurnEnd::Done, OnFailure::Resume, NOW);
-        assert_eq!(tasks(&mut lifecycle), [Next::Turn(2)]);
+        assert_eq!(assignments(&mut lifecycle), [Next::Turn(2)]);
     }
 
     #[test]
@@ -371,16 +371,16 @@ mod tests {
         lifecycle.push(2);
         lifecycle.end(EndReason::Moved);
         lifecycle.end(EndReason::Idle);
-        assert_eq!(tasks(&mut lifecycle), []);
+        assert_eq!(assignments(&mut lifecycle), []);
         lifecycle.turn_ended(TurnEnd::Done, OnFailure::Resume, NOW);
-        assert_eq!(tasks(&mut lifecycle), [Next::End(EndReason::Moved)]);
+        assert_eq!(assignments(&mut lifecycle), [Next::End(EndReason::Moved)]);
         assert!(lifecycle.ended());
-        assert_eq!(tasks(&mut lifecycle), [Next::Start]);
+        assert_eq!(assignments(&mut lifecycle), [Next::Start]);
         lifecycle.started();
-        assert_eq!(tasks(&mut lifecycle), [Next::Turn(2)]);
+        assert_eq!(assignments(&mut lifecycle), [Next::Turn(2)]);
         lifecycle.end(EndReason::Moved);
         lifecycle.turn_ended(TurnEnd::Failed { changed: true }, OnFailure::Resume, NOW);
-        assert_eq!(tasks(&mut lifecycle), [Next::End(EndReason::Failed)]);
+        assert_eq!(assignments(&mut lifecycle), [Next::End(EndReason::Failed)]);
         assert!(lifecycle.ended(), "it moves all the same");
     }
 
@@ -396,7 +396,7 @@ mod tests {
             lifecycle.push(2);
             let left = lifecycle.turn_ended(TurnEnd::Failed { changed }, policy, NOW);
             assert_eq!(left.len(), refused, "{policy:?}");
-            assert_eq!(tasks(&mut lifecycle)[0] == Next::End(EndReason::Failed), ends, "{policy:?}");
+            assert_eq!(assignments(&mut lifecycle)[0] == Next::End(EndReason::Failed), ends, "{policy:?}");
         }
     }
 
@@ -404,7 +404,7 @@ mod tests {
     fn a_failed_start_refuses_all_queued_requests_and_backs_off() {
         let mut lifecycle = ActorLifecycle::default();
         lifecycle.push(1);
-        assert_eq!(tasks(&mut lifecycle), [Next::Start]);
+        assert_eq!(assignments(&mut lifecycle), [Next::Start]);
         lifecycle.push_interleaved(2);
         assert_eq!(lifecycle.start_failed(NOW, false), [2, 1]);
         assert!(lifecycle.is_paused(NOW) && !lifecycle.is_paused(NOW + Duration::from_millis(100)));
@@ -437,8 +437,8 @@ mod tests {
                     (9, _) => lifecycle.end(EndReason::Moved),
                     _ => {}
                 }
-                for task in tasks(&mut lifecycle) {
-                    match task {
+                for assignment in assignments(&mut lifecycle) {
+                    match assignment {
                         Next::Turn(request) => {
                             prop_assert_eq!(running.replace(request), None);
                             turns.push(request);

@@ -2,29 +2,29 @@
 //!
 //! These rules hold for every host language.
 //!
-//! 1. **Tasks.** One task runs at a time: a start, a turn or an end. Its host reports a success or a failure; the actor decides
-//!    what is stored, who is answered, and whether the object ends. Reports of a task that was given up change nothing.
-//! 2. **Time.** A task that outlasts its timeout has failed. It is cancelled if its host can do that; otherwise, or if it does not
+//! 1. **Assignments.** One assignment runs at a time: a start, a turn or an end. Its host reports a success or a failure; the actor decides
+//!    what is stored, who is answered, and whether the object ends. Reports of an assignment that was given up change nothing.
+//! 2. **Time.** An assignment that outlasts its timeout has failed. It is cancelled if its host can do that; otherwise, or if it does not
 //!    end then, it is given up together with its object.
 //! 3. **Failures** concern their own caller alone, unless `on_failure` says otherwise. An object whose state differs from the
 //!    stored one ends. Its timers stay, and start the next one.
 //! 4. **Turns belong to the actor.** An interleaved method whose object has ended gets its turns as *loans*: it is given the stored
 //!    state, and the present object ends if that comes back changed. After a deletion it gets none.
-//! 5. **Chains.** A request that would wait for a task which waits for it is refused. A task waits for nothing once its host has
+//! 5. **Chains.** A request that would wait for an assignment which waits for it is refused. An assignment waits for nothing once its host has
 //!    reported.
 //! 6. **Operations.** The turn of a message or of a call with a key has one commit, also for a refusal. The failure of a message or
 //!    a job refuses no call.
 //! 7. **Overlap.** The turn of a message, and with `overlap_saves` that of a call, may begin while earlier ones are in the
-//!    [`Pipeline`], and ends by joining them, unless it changes timers or ends its object. Any other task waits until they are
+//!    [`Pipeline`], and ends by joining them, unless it changes timers or ends its object. Any other assignment waits until they are
 //!    stored. If they are not, the object ends.
 //! 8. **Retries** of messages come many at once, and often take long to fail again. So calls, ticks and other turns alternate with
 //!    them: each passes the messages behind one retry. Messages keep their order, and so do the others.
 
+mod assignment;
 mod events;
 mod lifecycle;
 mod restart_backoff;
 mod survivors;
-mod task;
 mod timers;
 mod view;
 
@@ -34,22 +34,22 @@ use std::time::Duration;
 use quark_core::host::{self, Reason, RequestScope, Turn};
 use quark_core::{Delivered, Error, ErrorKind, Request, Result, SiloId, Text};
 
+use self::assignment::{RunningAssignment, TimeCheck};
 pub use self::events::Failure;
 pub(crate) use self::events::{
-    Action, Actions, Answer, Cancel, Claim, Context, Duty, Entry, Luggage, RareAction, Report, Right,
-    Success, Task, Ticket,
+    Action, Actions, Answer, Assignment, Cancel, Claim, Context, Duty, Entry, Luggage, RareAction, Report,
+    Right, Success, Ticket,
 };
 pub use self::lifecycle::EndReason;
 use self::lifecycle::{ActorLifecycle, Next, Phase, TurnEnd};
 pub(crate) use self::survivors::Origin;
 use self::survivors::Survivors;
-use self::task::{RunningTask, Verdict};
 use self::timers::Timers;
 pub(crate) use self::view::{Agenda, Description};
 use crate::persist::options::OnFailure;
 use crate::persist::rows::Rows;
 use crate::persist::turn_changes::{Then, Timer, TurnChanges};
-use crate::persist::{self, Change, Finding, NewState, Pipeline, RecordWriter, StoredState, WriterTask};
+use crate::persist::{self, Change, Finding, NewState, Pipeline, RecordWriter, StoredState, WriterCommand};
 use crate::rules::runs::{OperationKind, Purpose};
 use crate::storage::Reminder;
 use crate::storage::commit::{Found, Outcome};
@@ -67,10 +67,10 @@ pub(crate) struct Actor<O, T> {
     pipeline: Pipeline<Waiting<O>>,
     writer: RecordWriter<Waiting<O>>,
     object: Option<O>,
-    /// The number of the task that has started the object.
+    /// The number of the assignment that has started the object.
     origin: u64,
-    /// The running task, or the last one.
-    task: RunningTask,
+    /// The running assignment, or the last one.
+    assignment: RunningAssignment,
     kind: TurnKind,
     /// What the running turn belongs to, unless that is a reminder.
     operation: Option<OperationKind>,
@@ -112,7 +112,7 @@ enum TurnKind {
     Reminder(Box<RunningReminder>),
 }
 
-/// What goes on when the writer has done a task. All but the last three belong to the task with this number.
+/// What goes on when the writer has done a command. All but the last three belong to the assignment with this number.
 enum Waiting<O> {
     Opened(u64, Box<RequestScope>),
     Started(u64, O, Box<TurnChanges>),
@@ -126,11 +126,11 @@ enum Waiting<O> {
     Nothing,
 }
 
-/// The state of a running task, for the watchdog.
+/// The state of a running assignment, for the watchdog.
 pub(crate) struct Inspection {
     pub(crate) number: u64,
     pub(crate) took: Duration,
-    /// A request or a move waits for the task.
+    /// A request or a move waits for the assignment.
     pub(crate) is_awaited: bool,
     /// The time until the actor must be inspected again.
     pub(crate) slack: Duration,
@@ -145,7 +145,7 @@ impl<O, T> Default for Actor<O, T> {
             writer: RecordWriter::default(),
             object: None,
             origin: 0,
-            task: RunningTask::default(),
+            assignment: RunningAssignment::default(),
             kind: TurnKind::Call,
             operation: None,
             activated_at: Duration::ZERO,
@@ -225,7 +225,7 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     /// # Errors
-    /// `ACTIVATION_FAILED` during a pause; `REENTRANT` if a task of this actor is in the chain.
+    /// `ACTIVATION_FAILED` during a pause; `REENTRANT` if an assignment of this actor is in the chain.
     fn admit(&self, cx: &Context<'_, O, T>, chain: &str) -> Result<()> {
         if self.lifecycle.is_paused(cx.now) {
             return Err(pause_error(cx));
@@ -235,7 +235,7 @@ impl<O: Clone, T> Actor<O, T> {
         }
         let own = self.turn(cx);
         let is_this = |turn: &Turn| turn.actor_type == own.actor_type && turn.actor_id == own.actor_id;
-        if self.task.is_with_host() {
+        if self.assignment.is_with_host() {
             let turns: Vec<_> = Turn::parse_chain(chain).skip_while(|turn| *turn != own).collect();
             if !turns.is_empty() {
                 return Err(cycle(turns.iter().chain([&own])));
@@ -276,7 +276,7 @@ impl<O: Clone, T> Actor<O, T> {
         entries
     }
 
-    // ---- Beginning tasks -----------------------------------------------------------------------------------------
+    // ---- Beginning assignments -----------------------------------------------------------------------------------
 
     /// Does all that the last event has made possible. Must follow each event.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_, O, T>) {
@@ -326,9 +326,10 @@ impl<O: Clone, T> Actor<O, T> {
         !std::mem::replace(&mut self.awaits_right, true)
     }
 
-    fn new_task(&mut self, cx: &Context<'_, O, T>) -> u64 {
-        (self.task, self.kind, self.operation) = (RunningTask::begin(cx.elapsed), TurnKind::Call, None);
-        self.task.number()
+    fn new_assignment(&mut self, cx: &Context<'_, O, T>) -> u64 {
+        (self.assignment, self.kind, self.operation) =
+            (RunningAssignment::begin(cx.elapsed), TurnKind::Call, None);
+        self.assignment.number()
     }
 
     fn run(&mut self, cx: &mut Context<'_, O, T>, number: u64, mut duty: Duty<T>) {
@@ -336,32 +337,33 @@ impl<O: Clone, T> Actor<O, T> {
             Duty::Interleaved(..) => {}
             // The hand-over waits for a message, so that must end even if its method blocks a thread.
             Duty::Turn(request, purpose) if cx.answers_early || purpose.delivery().is_some() => {
-                self.task.hand_to_host(cx.elapsed, host::share_answer(request));
+                self.assignment.hand_to_host(cx.elapsed, host::share_answer(request));
             }
-            _ => self.task.hand_to_host(cx.elapsed, None),
+            _ => self.assignment.hand_to_host(cx.elapsed, None),
         }
         let state = if matches!(duty, Duty::Turn(..)) { self.newest_state() } else { self.state() };
-        cx.actions.push(Action::Run(Task { number, duty, object: self.object.clone(), state }));
+        cx.actions.push(Action::Run(Assignment { number, duty, object: self.object.clone(), state }));
     }
 
     fn begin_start(&mut self, cx: &mut Context<'_, O, T>, right: Right) {
-        (self.origin, self.is_outdated) = (self.new_task(cx), false);
+        (self.origin, self.is_outdated) = (self.new_assignment(cx), false);
         let first = self.lifecycle.queue().find_map(Entry::request);
         let scope = Box::new(RequestScope::of_hook(first, self.turn(cx)));
-        let task = match cx.record.policy.is_task && self.first_waiting().is_some_and(Entry::is_stored) {
-            true => WriterTask::OpenUnread,
-            false => WriterTask::Open { is_contested: right == Right::Contested },
+        let assignment = match cx.record.policy.is_task && self.first_waiting().is_some_and(Entry::is_stored)
+        {
+            true => WriterCommand::OpenUnread,
+            false => WriterCommand::Open { is_contested: right == Right::Contested },
         };
-        self.write(cx, task, Waiting::Opened(self.origin, scope));
+        self.write(cx, assignment, Waiting::Opened(self.origin, scope));
     }
 
     fn begin_turn(&mut self, cx: &mut Context<'_, O, T>, entry: Entry<T>) {
-        let number = self.new_task(cx);
+        let number = self.new_assignment(cx);
         match entry {
             Entry::Request(mut request, purpose) => {
                 self.waiting_bytes -= request.payload().len();
                 host::set_turn(&mut request, number);
-                self.task.set_method(&request.envelope().method_name);
+                self.assignment.set_method(&request.envelope().method_name);
                 self.operation = purpose.kind();
                 if purpose.overlaps(cx.overlap_saves) {
                     self.kind = TurnKind::Overlapping;
@@ -369,7 +371,7 @@ impl<O: Clone, T> Actor<O, T> {
                 self.run(cx, number, Duty::Turn(request, purpose));
             }
             Entry::Ticket(ticket) => {
-                self.task.set_method(&Text::const_new(view::INTERLEAVED_TURN));
+                self.assignment.set_method(&Text::const_new(view::INTERLEAVED_TURN));
                 self.operation = ticket.is_of_job.then_some(OperationKind::Job);
                 let is_loan = ticket.claim.origin != self.origin;
                 match if is_loan { self.lend(cx, number, ticket.claim) } else { Ok(()) } {
@@ -382,7 +384,7 @@ impl<O: Clone, T> Actor<O, T> {
             }
             Entry::Tick(method) => {
                 self.kind = TurnKind::Tick;
-                self.task.set_method(&method);
+                self.assignment.set_method(&method);
                 if self.extras().timers.unqueue(&method) {
                     self.run(cx, number, Duty::Tick(method));
                 } else {
@@ -402,7 +404,7 @@ impl<O: Clone, T> Actor<O, T> {
         if claim.has_state && self.writer.state().is_none() {
             return Err(deleted_error(cx));
         }
-        if self.task.number() == number {
+        if self.assignment.number() == number {
             self.kind = TurnKind::Loan;
         }
         self.extras().survivors.remember(Origin { number: claim.origin, is_deleted: false }, cx.now);
@@ -412,7 +414,7 @@ impl<O: Clone, T> Actor<O, T> {
     /// Makes the running turn the call of a reminder, which is then rescheduled or deleted with its commit.
     pub(crate) fn call_reminder(&mut self, number: u64, reminder: RunningReminder) {
         if self.is_with_host(number) {
-            self.task.set_method(&reminder.call().0);
+            self.assignment.set_method(&reminder.call().0);
             self.kind = TurnKind::Reminder(Box::new(reminder));
         }
     }
@@ -425,14 +427,14 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     fn begin_end(&mut self, cx: &mut Context<'_, O, T>, reason: EndReason) {
-        let number = self.new_task(cx);
+        let number = self.new_assignment(cx);
         cx.report(Report::Ended(reason));
         if reason != EndReason::Failed || self.lifecycle.leaves() {
             self.cancel_timers();
         }
         let is_deleted = std::mem::take(&mut self.may_be_deleted) || reason == EndReason::Deleted;
         self.orphan_methods(cx, is_deleted);
-        self.write(cx, WriterTask::Settle, Waiting::Settled(number, reason));
+        self.write(cx, WriterCommand::Settle, Waiting::Settled(number, reason));
     }
 
     /// Lets the running interleaved methods go on without their object.
@@ -450,13 +452,17 @@ impl<O: Clone, T> Actor<O, T> {
 
     // ---- Reports of hosts ----------------------------------------------------------------------------------------
 
-    /// Sets the function that cancels a task. It is called at once if the task has failed already.
+    /// Sets the function that cancels an assignment. It is called at once if the assignment has failed already.
     pub(crate) fn set_cancel(&mut self, cx: &mut Context<'_, O, T>, number: u64, cancel: Cancel) {
-        let due = if self.task.number() == number { self.task.set_cancel(cancel) } else { Some(cancel) };
+        let due = if self.assignment.number() == number {
+            self.assignment.set_cancel(cancel)
+        } else {
+            Some(cancel)
+        };
         due.into_iter().for_each(|cancel| cx.ask(RareAction::Cancel(cancel)));
     }
 
-    /// Stores the changes of a task that goes on.
+    /// Stores the changes of an assignment that goes on.
     pub(crate) fn save(
         &mut self,
         cx: &mut Context<'_, O, T>,
@@ -471,7 +477,7 @@ impl<O: Clone, T> Actor<O, T> {
         if let TurnKind::Reminder(reminder) = &mut self.kind {
             reminder.see(&mut change.reminders);
         }
-        self.write(cx, WriterTask::Save(change), Waiting::Saved(number, answer));
+        self.write(cx, WriterCommand::Save(change), Waiting::Saved(number, answer));
     }
 
     /// Replaces a reminder before its call. Answers false if its time has changed meanwhile.
@@ -483,13 +489,13 @@ impl<O: Clone, T> Actor<O, T> {
         answer: Answer,
     ) {
         if self.is_with_host(number) {
-            self.write(cx, WriterTask::Amend(Box::new(reminder)), Waiting::Answer(answer));
+            self.write(cx, WriterCommand::Amend(Box::new(reminder)), Waiting::Answer(answer));
         } else {
             cx.actions.push(Action::Answer(answer, Ok(false)));
         }
     }
 
-    /// See [`WriterTask::Watch`].
+    /// See [`WriterCommand::Watch`].
     pub(crate) fn watch(
         &mut self,
         cx: &mut Context<'_, O, T>,
@@ -499,7 +505,7 @@ impl<O: Clone, T> Actor<O, T> {
     ) {
         self.write(
             cx,
-            WriterTask::Watch(seen, Change { rows, ..Change::default() }),
+            WriterCommand::Watch(seen, Change { rows, ..Change::default() }),
             Waiting::Answer(answer),
         );
     }
@@ -515,9 +521,13 @@ impl<O: Clone, T> Actor<O, T> {
             cx.ask(RareAction::Drop(object));
             return drop(self.failed(cx, number, Failure::new(error, true)));
         }
-        self.task.take_back();
+        self.assignment.take_back();
         let change = self.change(success.state, success.changes.take_stored());
-        self.write(cx, WriterTask::Save(change), Waiting::Started(number, object, Box::new(success.changes)));
+        self.write(
+            cx,
+            WriterCommand::Save(change),
+            Waiting::Started(number, object, Box::new(success.changes)),
+        );
     }
 
     /// Ends a turn or an end that has succeeded. `answer` gets the result of the commit.
@@ -526,7 +536,7 @@ impl<O: Clone, T> Actor<O, T> {
         if let Err(error) = self.check_in_time(cx, number) {
             return self.done_too_late(cx, number, Failure::new(error, state.is_some()), answer);
         }
-        self.task.take_back();
+        self.assignment.take_back();
         if self.lifecycle.phase() == Phase::Ending {
             let state = state.filter(|state| !self.is_outdated || Some(state) != self.writer.state());
             let mut change = self.change(state, changes);
@@ -548,7 +558,7 @@ impl<O: Clone, T> Actor<O, T> {
             self.pipeline.add(&self.writer, change, Waiting::Answer(answer));
             return self.turn_over(cx, TurnEnd::Done, None);
         }
-        self.write(cx, WriterTask::EndTurn(change), Waiting::TurnEnded(number, answer, then, timers));
+        self.write(cx, WriterCommand::EndTurn(change), Waiting::TurnEnded(number, answer, then, timers));
     }
 
     /// Ends a turn that stores only `rows`: a refusal, or an answer that was remembered. `changed` as in a [`Failure`].
@@ -563,13 +573,13 @@ impl<O: Clone, T> Actor<O, T> {
         if let Err(error) = self.check_in_time(cx, number) {
             return self.done_too_late(cx, number, Failure::new(error, changed), answer);
         }
-        self.task.take_back();
+        self.assignment.take_back();
         let change = Change { rows, ..Change::default() };
         if !changed && self.may_end_ahead(cx, &change) {
             self.pipeline.add(&self.writer, change, Waiting::Answer(answer));
             return self.turn_over(cx, TurnEnd::Refused { changed }, None);
         }
-        self.write(cx, WriterTask::EndTurn(change), Waiting::Refused { number, answer, changed });
+        self.write(cx, WriterCommand::EndTurn(change), Waiting::Refused { number, answer, changed });
     }
 
     fn may_end_ahead(&self, cx: &Context<'_, O, T>, change: &Change) -> bool {
@@ -591,19 +601,19 @@ impl<O: Clone, T> Actor<O, T> {
         cx.actions.insert(at, Action::Answer(answer, Err(error)));
     }
 
-    /// Ends a task that has not succeeded. Returns the error for its caller.
+    /// Ends an assignment that has not succeeded. Returns the error for its caller.
     pub(crate) fn failed(&mut self, cx: &mut Context<'_, O, T>, number: u64, mut failure: Failure) -> Error {
         if let Err(error) = self.check_in_time(cx, number) {
             if !self.is_with_host(number) {
                 cx.ask(RareAction::Stuck(-1));
                 return error;
             }
-            if !self.task.was_interrupted() {
+            if !self.assignment.was_interrupted() {
                 cx.report(Report::TimedOut(error.clone()));
             }
             (failure.error, failure.is_refusal) = (error, false);
         }
-        self.task.take_back();
+        self.assignment.take_back();
         // A loan runs on another object.
         let changed = failure.changed && !matches!(self.kind, TurnKind::Loan);
         match self.lifecycle.phase() {
@@ -621,7 +631,7 @@ impl<O: Clone, T> Actor<O, T> {
     /// Ends a turn in which nothing has run.
     pub(crate) fn skip(&mut self, cx: &mut Context<'_, O, T>, number: u64) {
         if self.is_with_host(number) {
-            self.task.take_back();
+            self.assignment.take_back();
             self.turn_over(cx, TurnEnd::Refused { changed: false }, None);
         } else {
             cx.ask(RareAction::Stuck(-1));
@@ -631,9 +641,9 @@ impl<O: Clone, T> Actor<O, T> {
     /// Ends a start for which nothing waits any more, before its host has had it.
     pub(crate) fn skip_start(&mut self, cx: &mut Context<'_, O, T>, number: u64) {
         if self.is_with_host(number) {
-            self.task.take_back();
+            self.assignment.take_back();
             self.drop_object(cx);
-            self.write(cx, WriterTask::Close(Change::default()), Waiting::Nothing);
+            self.write(cx, WriterCommand::Close(Change::default()), Waiting::Nothing);
         } else {
             cx.ask(RareAction::Stuck(-1));
         }
@@ -649,14 +659,14 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     /// # Errors
-    /// `HANDLER_FAILED` if the task was given up, or has outlasted its timeout.
+    /// `HANDLER_FAILED` if the assignment was given up, or has outlasted its timeout.
     fn check_in_time(&self, cx: &Context<'_, O, T>, number: u64) -> Result<()> {
         if !self.is_with_host(number) {
             return Err(
                 cx.error(ErrorKind::HandlerFailed, "took too long and was given up; nothing is stored")
             );
         }
-        let is_late = self.task.is_late(cx.elapsed, self.task_limit(cx).1);
+        let is_late = self.assignment.is_late(cx.elapsed, self.assignment_limit(cx).1);
         if is_late { Err(self.timeout_error(cx)) } else { Ok(()) }
     }
 
@@ -697,10 +707,10 @@ impl<O: Clone, T> Actor<O, T> {
         }
     }
 
-    // ---- Ending tasks --------------------------------------------------------------------------------------------
+    // ---- Ending assignments --------------------------------------------------------------------------------------
 
-    fn write(&mut self, cx: &mut Context<'_, O, T>, task: WriterTask, waiting: Waiting<O>) {
-        if let Some((waiting, result)) = self.pipeline.write(&cx.record, &mut self.writer, task, waiting) {
+    fn write(&mut self, cx: &mut Context<'_, O, T>, command: WriterCommand, waiting: Waiting<O>) {
+        if let Some((waiting, result)) = self.pipeline.write(&cx.record, &mut self.writer, command, waiting) {
             self.written(cx, waiting, result);
         }
     }
@@ -709,15 +719,15 @@ impl<O: Clone, T> Actor<O, T> {
         let (has_changes, deletes) = (!change.is_empty(), matches!(change.state, NewState::Deleted));
         self.write(
             cx,
-            WriterTask::Close(change),
-            Waiting::Closed { number: self.task.number(), has_changes, deletes },
+            WriterCommand::Close(change),
+            Waiting::Closed { number: self.assignment.number(), has_changes, deletes },
         );
     }
 
     fn drive_writer(&mut self, cx: &mut Context<'_, O, T>) {
         loop {
-            if let Some(task) = self.pipeline.next_commit() {
-                self.writer.push(task, Waiting::Pipeline);
+            if let Some(assignment) = self.pipeline.next_commit() {
+                self.writer.push(assignment, Waiting::Pipeline);
             }
             let Some(action) = self.writer.next(&cx.record) else { return };
             match action {
@@ -757,9 +767,9 @@ impl<O: Clone, T> Actor<O, T> {
         }
     }
 
-    /// Goes on after a task of the writer.
+    /// Goes on after a command of the writer.
     fn written(&mut self, cx: &mut Context<'_, O, T>, waiting: Waiting<O>, result: Result<bool>) {
-        let current = self.task.number();
+        let current = self.assignment.number();
         match waiting {
             Waiting::Opened(number, scope) if number == current => match result {
                 Ok(_) => self.run(cx, number, Duty::Start(scope)),
@@ -860,15 +870,15 @@ impl<O: Clone, T> Actor<O, T> {
             let waiting = self.withdraw(|_| true);
             cx.refuse(waiting, |cx| start_error(cx, error));
         }
-        cx.report(Report::Started(self.task.took(cx.elapsed), error));
+        cx.report(Report::Started(self.assignment.took(cx.elapsed), error));
     }
 
     fn start_failed(&mut self, cx: &mut Context<'_, O, T>, error: &Error) {
-        cx.report(Report::Started(self.task.took(cx.elapsed), Some(error.clone())));
+        cx.report(Report::Started(self.assignment.took(cx.elapsed), Some(error.clone())));
         let waiting = self.lifecycle.start_failed(cx.now, error.kind() == ErrorKind::StorageUnavailable);
         let waiting = self.unqueued(waiting);
         cx.refuse(waiting, |cx| start_error(cx, error));
-        self.write(cx, WriterTask::Close(Change::default()), Waiting::Nothing);
+        self.write(cx, WriterCommand::Close(Change::default()), Waiting::Nothing);
     }
 
     fn turn_stored(
@@ -901,7 +911,7 @@ impl<O: Clone, T> Actor<O, T> {
 
     fn turn_over(&mut self, cx: &mut Context<'_, O, T>, how: TurnEnd, error: Option<&Error>) {
         if let Some(error) = error {
-            cx.report(Report::TurnFailed(self.task.method().clone(), error.clone()));
+            cx.report(Report::TurnFailed(self.assignment.method().clone(), error.clone()));
         }
         if !matches!(self.kind, TurnKind::Tick) {
             self.last_used = cx.now;
@@ -909,7 +919,7 @@ impl<O: Clone, T> Actor<O, T> {
         if let TurnKind::Reminder(reminder) = std::mem::take(&mut self.kind)
             && let Some(cleared) = reminder.acquitted().filter(|_| how != TurnEnd::Done)
         {
-            self.write(cx, WriterTask::Amend(Box::new(cleared)), Waiting::Nothing);
+            self.write(cx, WriterCommand::Amend(Box::new(cleared)), Waiting::Nothing);
         }
         let mut policy = cx.options.on_failure;
         if matches!(self.operation, Some(OperationKind::Message | OperationKind::Job)) {
@@ -1004,15 +1014,17 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     fn has_clock_work(&self) -> bool {
-        let is_in_task = match self.lifecycle.phase() {
+        let is_in_assignment = match self.lifecycle.phase() {
             Phase::Starting | Phase::Ending => true,
             Phase::Turn => matches!(self.kind, TurnKind::Tick),
             Phase::Absent | Phase::Idle => false,
         };
-        is_in_task || self.timers().is_some_and(Timers::has_queued_tick) || self.writer.is_writing_by_itself()
+        is_in_assignment
+            || self.timers().is_some_and(Timers::has_queued_tick)
+            || self.writer.is_writing_by_itself()
     }
 
-    fn task_limit(&self, cx: &Context<'_, O, T>) -> (&'static str, Duration) {
+    fn assignment_limit(&self, cx: &Context<'_, O, T>) -> (&'static str, Duration) {
         match self.lifecycle.phase() {
             Phase::Turn => ("turn_timeout", cx.options.turn_timeout),
             _ => ("start_timeout", cx.options.start_timeout),
@@ -1020,47 +1032,48 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     fn timeout_error(&self, cx: &Context<'_, O, T>) -> Error {
-        let (name, limit) = self.task_limit(cx);
+        let (name, limit) = self.assignment_limit(cx);
         cx.error(ErrorKind::HandlerFailed, &format!("took longer than {name}={}", limit.as_secs_f64()))
             .with_reason(matches!(self.lifecycle.phase(), Phase::Turn).then_some(Reason::TurnTimeout))
     }
 
-    /// Enforces the timeout of the running task, if there is one. `begun` is the last task that a host has begun to run.
+    /// Enforces the timeout of the running assignment, if there is one. `begun` is the last assignment that a host has begun to run.
     pub(crate) fn inspect(&mut self, cx: &mut Context<'_, O, T>, begun: u64) -> Option<Inspection> {
-        if !self.is_in_task() {
+        if !self.is_in_assignment() {
             return None;
         }
-        let (number, took, mut slack) = (self.task.number(), self.task.took(cx.elapsed), Duration::ZERO);
-        match self.task.check(cx.elapsed, self.task_limit(cx).1, begun == number) {
-            Verdict::Wait(time) => slack = time,
-            Verdict::Interrupt => {
+        let (number, took, mut slack) =
+            (self.assignment.number(), self.assignment.took(cx.elapsed), Duration::ZERO);
+        match self.assignment.check(cx.elapsed, self.assignment_limit(cx).1, begun == number) {
+            TimeCheck::Wait(time) => slack = time,
+            TimeCheck::Interrupt => {
                 let error = self.timeout_error(cx);
                 cx.report(Report::TimedOut(error.clone()));
                 self.interrupt(cx, error);
             }
-            Verdict::GiveUp => self.give_up(cx, self.timeout_error(cx)),
+            TimeCheck::GiveUp => self.give_up(cx, self.timeout_error(cx)),
         }
         Some(Inspection { number, took, is_awaited: self.is_awaited(), slack })
     }
 
-    /// Ends the running task, because the silo's time for its stop is over.
+    /// Ends the running assignment, because the silo's time for its stop is over.
     pub(crate) fn cut_off(&mut self, cx: &mut Context<'_, O, T>) {
-        if self.task.is_with_host() {
+        if self.assignment.is_with_host() {
             let problem = "took too long for the stop of its silo, and was given up; nothing is stored";
             self.interrupt(cx, cx.error(ErrorKind::HandlerFailed, problem));
         }
     }
 
     fn interrupt(&mut self, cx: &mut Context<'_, O, T>, error: Error) {
-        match self.task.take_cancel() {
+        match self.assignment.take_cancel() {
             Some(cancel) => cx.ask(RareAction::Cancel(cancel)),
             None => self.give_up(cx, error),
         }
     }
 
-    /// Goes on without a task that still runs, and without its object, which it may still change.
+    /// Goes on without an assignment that still runs, and without its object, which it may still change.
     fn give_up(&mut self, cx: &mut Context<'_, O, T>, error: Error) {
-        if let Some(answer) = self.task.give_up() {
+        if let Some(answer) = self.assignment.give_up() {
             cx.ask(RareAction::AnswerEarly(answer, error.clone()));
         }
         cx.ask(RareAction::Stuck(1));
@@ -1078,7 +1091,7 @@ impl<O: Clone, T> Actor<O, T> {
             _ => {}
         }
         self.drop_object(cx);
-        self.write(cx, WriterTask::Close(Change::default()), Waiting::Nothing);
+        self.write(cx, WriterCommand::Close(Change::default()), Waiting::Nothing);
     }
 
     // ---- Moves ---------------------------------------------------------------------------------------------------
@@ -1092,7 +1105,7 @@ impl<O: Clone, T> Actor<O, T> {
         let waiting = self.withdraw(|_| true);
         cx.give_back(waiting);
         if self.writer.leave() && !has_object {
-            self.write(cx, WriterTask::Close(Change::default()), Waiting::Nothing);
+            self.write(cx, WriterCommand::Close(Change::default()), Waiting::Nothing);
         }
         has_something
     }
@@ -1210,25 +1223,25 @@ impl<O: Clone, T> Actor<O, T> {
         self.origin == origin && self.is_serving()
     }
 
-    /// Returns true until the object with this number has had its last task.
+    /// Returns true until the object with this number has had its last assignment.
     pub(crate) fn has_object(&self, origin: u64) -> bool {
         self.origin == origin && self.object.is_some()
     }
 
     /// Returns true if the actor has an object, or still writes for one.
     pub(crate) fn is_live(&self) -> bool {
-        self.lifecycle.phase() != Phase::Absent || self.writer.has_tasks()
+        self.lifecycle.phase() != Phase::Absent || self.writer.has_commands()
     }
 
     pub(crate) fn is_starting(&self) -> bool {
         self.lifecycle.phase() == Phase::Starting
     }
 
-    pub(crate) fn is_in_task(&self) -> bool {
+    pub(crate) fn is_in_assignment(&self) -> bool {
         !matches!(self.lifecycle.phase(), Phase::Absent | Phase::Idle)
     }
 
-    /// Returns true if a request or a move waits for the running task.
+    /// Returns true if a request or a move waits for the running assignment.
     pub(crate) fn is_awaited(&self) -> bool {
         self.lifecycle.waiting() > 0 || self.lifecycle.leaves()
     }
@@ -1267,17 +1280,17 @@ impl<O: Clone, T> Actor<O, T> {
     }
 
     pub(crate) fn is_with_host(&self, number: u64) -> bool {
-        self.task.number() == number && self.task.is_with_host()
+        self.assignment.number() == number && self.assignment.is_with_host()
     }
 
     fn is_serving(&self) -> bool {
         matches!(self.lifecycle.phase(), Phase::Idle | Phase::Turn)
     }
 
-    /// Returns the running task as an entry of a call chain.
+    /// Returns the running assignment as an entry of a call chain.
     fn turn(&self, cx: &Context<'_, O, T>) -> Turn {
         let (actor_type, actor_id) = (cx.record.policy.actor_type.clone(), cx.record.actor_id.into());
-        Turn { actor_type, actor_id, number: self.task.number() }
+        Turn { actor_type, actor_id, number: self.assignment.number() }
     }
 
     fn timers(&self) -> Option<&Timers> {

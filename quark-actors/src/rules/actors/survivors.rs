@@ -10,7 +10,7 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(3600);
 /// An ended object, as the next owner is told of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Origin {
-    /// The number of the task that has started the object.
+    /// The number of the assignment that has started the object.
     pub(crate) number: u64,
     /// The actor has deleted itself since, so the object's methods get no more turns.
     pub(crate) is_deleted: bool,

@@ -19,7 +19,7 @@ pub(crate) struct Description {
     phase: &'static str,
     /// The time since activation.
     age: f64,
-    /// The duration of the running task; `None` while idle.
+    /// The duration of the running assignment; `None` while idle.
     turn: Option<f64>,
     /// The time since the last call; `None` unless idle.
     idle: Option<f64>,
@@ -32,7 +32,7 @@ pub(crate) struct Description {
 impl Description {
     /// Returns `None` if the actor has no object.
     pub(crate) fn of<O: Clone, T>(actor: &Actor<O, T>, cx: &Context<'_, O, T>) -> Option<Self> {
-        let took = actor.task.took(cx.elapsed);
+        let took = actor.assignment.took(cx.elapsed);
         let (phase, began) = match actor.lifecycle.phase() {
             Phase::Absent => return None,
             Phase::Starting => ("starting", cx.elapsed - took),
@@ -43,8 +43,8 @@ impl Description {
         Some(Self {
             phase,
             age: cx.elapsed.saturating_sub(began).as_secs_f64(),
-            turn: actor.is_in_task().then_some(took.as_secs_f64()),
-            idle: (!actor.is_in_task()).then(|| cx.now.saturating_sub(actor.last_used).as_secs_f64()),
+            turn: actor.is_in_assignment().then_some(took.as_secs_f64()),
+            idle: (!actor.is_in_assignment()).then(|| cx.now.saturating_sub(actor.last_used).as_secs_f64()),
             waiting: actor.lifecycle.waiting(),
             state: actor.writer.state().map(|stored| stored.data.len()),
         })
@@ -68,7 +68,7 @@ struct Running {
     /// Empty for a start and an end.
     method: String,
     seconds: f64,
-    /// The task reads or writes the state, and not the program's code runs.
+    /// The assignment reads or writes the state, and not the program's code runs.
     waits_for_store: bool,
 }
 
@@ -101,9 +101,9 @@ impl Agenda {
         };
         let running = kind.map(|kind| Running {
             kind,
-            method: actor.task.method().to_string(),
-            seconds: actor.task.took(cx.elapsed).as_secs_f64(),
-            waits_for_store: !actor.task.is_with_host(),
+            method: actor.assignment.method().to_string(),
+            seconds: actor.assignment.took(cx.elapsed).as_secs_f64(),
+            waits_for_store: !actor.assignment.is_with_host(),
         });
         let timers =
             actor.timers().into_iter().flat_map(super::Timers::list).map(|(method, every, due)| Tick {

@@ -27,12 +27,12 @@ use self::verdict::Verdict;
 use super::departure::{Departure, Departures};
 use super::entries::{Entries, Entry, EntryKind};
 use super::idleness::Idleness;
+use super::job_slots::JobSlots;
 use super::open_steps::{Activity, Level, OpenSteps, Rest, Wait};
 use super::order::Order;
 use super::pace::{Slow, Stopwatches};
 use super::path::StepPath;
 use super::pending_entries::PendingEntries;
-use super::places::Places;
 use super::succession::Succession;
 use super::way::Way;
 use crate::rules::runs::watched::Watched;
@@ -43,7 +43,7 @@ type CallCounter = Box<dyn Fn() -> (u32, u32) + Send + Sync>;
 
 pub(crate) struct Journal {
     inner: Mutex<Inner>,
-    places: Places,
+    places: JobSlots,
     idleness: Idleness,
     succession: Succession,
     calls: OnceLock<CallCounter>,
@@ -126,7 +126,11 @@ impl Inner {
 
 impl Journal {
     /// Waits for a place, unless it is given one. `is_used` if the job is known to have steps.
-    pub(crate) async fn new(places: Places, place: Option<OwnedSemaphorePermit>, is_used: bool) -> Arc<Self> {
+    pub(crate) async fn new(
+        places: JobSlots,
+        place: Option<OwnedSemaphorePermit>,
+        is_used: bool,
+    ) -> Arc<Self> {
         let place = if place.is_some() { place } else { places.take().await };
         let holdings = Holdings::new(place, &places);
         Arc::new(Self {

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use quark_core::{Error, ErrorKind, Result, Text};
 
-use super::line::{Content, Verdict};
+use super::line::{Content, ImportOutcome};
 use crate::storage::commit::{Commit, Found, RecordChange, RowChange, StateChange};
 use crate::storage::{ActorKey, Reminder, ReminderChange, Tag, whole_millis};
 use crate::values::collection_rows::{Collection, Edits, Index, Item, Kind, MapKey};
@@ -85,7 +85,7 @@ impl Draft {
         content: &Content,
         stored: &Stored,
         keeps_collections: bool,
-    ) -> Result<Verdict> {
+    ) -> Result<ImportOutcome> {
         if let Content::Entry { encoding, .. } | Content::Pair { encoding, .. } = content {
             self.check_encoding(encoding)?;
         }
@@ -109,7 +109,7 @@ impl Draft {
             Content::Entry { log, position, item, .. } => self.append(log, *position, item)?,
             Content::Pair { map, key, item, .. } => self.set_pair(map, key, item, stored)?,
         };
-        Ok(if is_written { Verdict::Written } else { Verdict::Kept })
+        Ok(if is_written { ImportOutcome::Written } else { ImportOutcome::Kept })
     }
 
     /// Returns `None` if nothing has changed.
@@ -133,14 +133,14 @@ impl Draft {
         Some(Commit { actor: self.actor, record: Some(record), conditions: Vec::new(), rows })
     }
 
-    fn set_state(&mut self, encoding: Text, state: StateChange) -> Verdict {
+    fn set_state(&mut self, encoding: Text, state: StateChange) -> ImportOutcome {
         let verdict = match &self.record {
-            None => Verdict::Written,
-            Some(_) if self.replace => Verdict::Replaced(
+            None => ImportOutcome::Written,
+            Some(_) if self.replace => ImportOutcome::Replaced(
                 self.index().collections().iter().map(|collection| collection.name().to_owned()).collect(),
             ),
-            Some(record) if record.silo != WRITER => return Verdict::Foreign,
-            Some(_) => return Verdict::Kept,
+            Some(record) if record.silo != WRITER => return ImportOutcome::Foreign,
+            Some(_) => return ImportOutcome::Kept,
         };
         self.record = Some(Head { encoding, silo: WRITER.into(), written: SystemTime::now() });
         self.state = state;

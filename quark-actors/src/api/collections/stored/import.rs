@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 
 use super::StoredCollections;
 use super::draft::{Draft, Stored};
-use super::line::{Content, Line, Verdict};
+use super::line::{Content, ImportLine, ImportOutcome};
 use crate::engine::jobs::reads;
 use crate::persist::StoreLink;
 use crate::storage::commit::{Commit, Found};
@@ -31,7 +31,7 @@ pub struct Import {
     collections: StoredCollections,
     replace: bool,
     /// The actor of the last line with a state, and that line's verdict.
-    last_state: Option<(ActorKey, Verdict)>,
+    last_state: Option<(ActorKey, ImportOutcome)>,
     loads: Semaphore,
     pages: Semaphore,
 }
@@ -39,14 +39,14 @@ pub struct Import {
 /// What became of a batch.
 pub struct Imported {
     /// The verdict of each line; `None` if the failure has kept it from the store.
-    pub verdicts: Vec<Option<Verdict>>,
+    pub verdicts: Vec<Option<ImportOutcome>>,
     /// The index of the first line that cannot be imported, with the reason.
     pub failure: Option<(usize, Error)>,
 }
 
 /// The lines of one actor, as far as they can be imported.
 struct Plan {
-    verdicts: Vec<(usize, Verdict)>,
+    verdicts: Vec<(usize, ImportOutcome)>,
     failure: Option<(usize, Error)>,
     commit: Option<Commit>,
 }
@@ -75,7 +75,7 @@ impl Import {
     ///
     /// # Errors
     /// Those of the store. Any of the lines may then be stored.
-    pub async fn write(&mut self, lines: &[Line]) -> Result<Imported> {
+    pub async fn write(&mut self, lines: &[ImportLine]) -> Result<Imported> {
         let imported = self.commit(lines).await?;
         let last_state = lines.iter().rposition(|line| matches!(line.content, Content::State { .. }));
         if let Some(at) = last_state {
@@ -84,7 +84,7 @@ impl Import {
         Ok(imported)
     }
 
-    async fn commit(&self, lines: &[Line]) -> Result<Imported> {
+    async fn commit(&self, lines: &[ImportLine]) -> Result<Imported> {
         let mut imported = Imported { verdicts: vec![None; lines.len()], failure: None };
         let (mut waiting, mut is_first_attempt) = (self.by_actor(lines), true);
         while !waiting.is_empty() {
@@ -117,7 +117,7 @@ impl Import {
         Ok(imported)
     }
 
-    fn by_actor<'a>(&self, lines: &'a [Line]) -> Vec<Vec<Placed<'a>>> {
+    fn by_actor<'a>(&self, lines: &'a [ImportLine]) -> Vec<Vec<Placed<'a>>> {
         let mut by_actor = BTreeMap::<_, Vec<_>>::new();
         let mut last_state = self.last_state.as_ref().map(|(actor, _)| actor);
         for (at, line) in lines.iter().enumerate() {
@@ -142,7 +142,8 @@ impl Import {
         };
         let mut draft = Draft::new(actor.clone(), found, self.replace)?;
         let stored = if self.replace { Stored::default() } else { self.stored(actor, own, &draft).await? };
-        let mut is_foreign = matches!(&self.last_state, Some((last, Verdict::Foreign)) if last == actor);
+        let mut is_foreign =
+            matches!(&self.last_state, Some((last, ImportOutcome::Foreign)) if last == actor);
         let mut verdicts = Vec::new();
         for Placed { at, line, follows_state } in own {
             let verdict = match draft.add(&line.content, &stored, is_foreign && *follows_state) {
@@ -155,7 +156,7 @@ impl Import {
                 Err(error) => return Err(error),
             };
             if matches!(line.content, Content::State { .. }) {
-                is_foreign = verdict == Verdict::Foreign;
+                is_foreign = verdict == ImportOutcome::Foreign;
             }
             verdicts.push((*at, verdict));
         }
@@ -222,7 +223,7 @@ impl Import {
 /// A line with its place in the batch.
 struct Placed<'a> {
     at: usize,
-    line: &'a Line,
+    line: &'a ImportLine,
     /// The last state before it is that of its actor.
     follows_state: bool,
 }

@@ -7,7 +7,7 @@ use crate::values::collection_rows::{Item, MapKey};
 
 /// A part of what is stored with an actor's record.
 #[derive(Clone, Debug)]
-pub struct Line {
+pub struct ImportLine {
     /// The actor.
     pub actor: ActorKey,
     /// The part.
@@ -50,7 +50,7 @@ pub enum Content {
 
 /// What became of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ImportOutcome {
     /// It is stored.
     Written,
     /// It has replaced a state. The actor keeps the collections with these names.

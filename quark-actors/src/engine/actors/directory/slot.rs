@@ -14,7 +14,7 @@ use crate::base::clock::WorkGuard;
 use crate::engine::actors::handover::RingKey;
 use crate::persist;
 use crate::persist::type_context::{Stage, TypeContext, silo_ended};
-use crate::rules::actors::{Action, Actions, Actor, Context, Duty, Entry, RareAction, Right, Task};
+use crate::rules::actors::{Action, Actions, Actor, Assignment, Context, Duty, Entry, RareAction, Right};
 use crate::storage::ActorKey;
 
 /// Carries out what the actors of a directory ask for.
@@ -23,14 +23,17 @@ pub(crate) trait Runner: Sized + Send + Sync + 'static {
     type Object: Send + Sync + 'static;
     /// An interleaved method that waits for a turn.
     type Ticket: Send + 'static;
-    /// A task that is ready to run.
-    type Task;
+    /// An assignment that is ready to run.
+    type Assignment;
 
     /// Each turn that waits can be cancelled. Otherwise the actor must be able to answer in its place.
     const CANCELS_TURNS: bool;
 
-    fn begin(slot: &Arc<Slot<Self>>, task: Task<Object<Self>, Self::Ticket>) -> Begun<Self::Task>;
-    fn run(task: Self::Task);
+    fn begin(
+        slot: &Arc<Slot<Self>>,
+        assignment: Assignment<Object<Self>, Self::Ticket>,
+    ) -> Begun<Self::Assignment>;
+    fn run(assignment: Self::Assignment);
     fn perform(slot: &Arc<Slot<Self>>, action: RareAction<Object<Self>, Self::Ticket>);
 
     /// Ends the work beside turns for the actors that match, because they leave. Returns those that still
@@ -54,9 +57,9 @@ pub(crate) trait Runner: Sized + Send + Sync + 'static {
     fn cut_off(&self);
 }
 
-/// What has become of a task.
+/// What has become of an assignment.
 pub(crate) enum Begun<T> {
-    Task(T),
+    Assignment(T),
     /// It goes on by itself.
     Elsewhere,
     /// It has nothing to run.
@@ -71,7 +74,7 @@ pub(crate) type Cx<'a, R> = Context<'a, Object<R>, <R as Runner>::Ticket>;
 pub(crate) struct Slot<R: Runner> {
     directory: Arc<Directory<R>>,
     ring_key: RingKey,
-    /// The number of the last task that a host has begun to run.
+    /// The number of the last assignment that a host has begun to run.
     begun: AtomicU64,
     guarded: Mutex<Guarded<R>>,
 }
@@ -123,12 +126,12 @@ impl<R: Runner> Slot<R> {
         &self.directory.runner
     }
 
-    /// Returns a task as an entry of a call chain.
+    /// Returns an assignment as an entry of a call chain.
     pub(crate) fn turn(&self, number: u64) -> Turn {
         Turn { actor_type: self.context().name().clone(), actor_id: self.id().clone(), number }
     }
 
-    /// Records the task that a host has begun to run.
+    /// Records the assignment that a host has begun to run.
     pub(crate) fn set_begun(&self, number: u64) {
         self.begun.store(number, Ordering::Relaxed);
     }
@@ -143,7 +146,7 @@ impl<R: Runner> Slot<R> {
         query(&self.guarded.lock().expect("no panic while an actor is locked").actor)
     }
 
-    /// Gives the actor an event, and runs all tasks that follow.
+    /// Gives the actor an event, and runs all assignments that follow.
     pub(crate) fn tell<T>(self: &Arc<Self>, event: impl FnOnce(&mut ActorOf<R>, &mut Cx<'_, R>) -> T) -> T {
         let (result, aftermath) = self.apply(event);
         aftermath.finish(self).into_iter().for_each(R::run);
@@ -223,8 +226,8 @@ impl<R: Runner> Slot<R> {
         }
         let is_listed = context.has_reached(Stage::Dropped)
             || *watch == Watch::Often
-            || *watch == Watch::Seldom && !actor.is_awaited() && !cx.has_task();
-        if actor.is_in_task() && !is_listed {
+            || *watch == Watch::Seldom && !actor.is_awaited() && !cx.has_assignment();
+        if actor.is_in_assignment() && !is_listed {
             *watch = Watch::Often;
             directory.watched.add(Watch::Often, self);
         }
@@ -275,17 +278,18 @@ impl<R: Runner> Slot<R> {
 }
 
 impl<R: Runner> Aftermath<R> {
-    /// Carries out the actions. The next task is returned, so that a host can run it without changing threads.
-    pub(crate) fn finish(mut self, slot: &Arc<Slot<R>>) -> Option<R::Task> {
+    /// Carries out the actions. The next assignment is returned, so that a host can run it without changing threads.
+    pub(crate) fn finish(mut self, slot: &Arc<Slot<R>>) -> Option<R::Assignment> {
         // A loop, because a mailbox may hold a thousand requests whose callers have given up.
         let (mut next, mut rest) = (None, Vec::new());
         loop {
             for action in self.actions.drain(..) {
                 match action {
-                    Action::Run(task) => {
-                        let (number, is_turn) = (task.number, !matches!(task.duty, Duty::Interleaved(..)));
-                        match R::begin(slot, task) {
-                            Begun::Task(task) => next = Some(task),
+                    Action::Run(assignment) => {
+                        let (number, is_turn) =
+                            (assignment.number, !matches!(assignment.duty, Duty::Interleaved(..)));
+                        match R::begin(slot, assignment) {
+                            Begun::Assignment(assignment) => next = Some(assignment),
                             Begun::Elsewhere => {}
                             Begun::Skipped if is_turn => {
                                 rest.push(slot.apply(|actor, cx| actor.skip(cx, number)).1);

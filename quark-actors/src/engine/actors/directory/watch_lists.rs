@@ -1,4 +1,4 @@
-//! The actors that are in a task, whose timeouts must be watched.
+//! The actors that are in an assignment, whose timeouts must be watched.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 pub(crate) enum Watch {
     Off,
     Often,
-    /// For long tasks for which nobody waits.
+    /// For long assignments for which nobody waits.
     Seldom,
 }
 
@@ -36,7 +36,7 @@ impl<A> WatchLists<A> {
         }
     }
 
-    /// Returns true if no task has run since the last check.
+    /// Returns true if no assignment has run since the last check.
     pub(crate) fn is_empty(&self) -> bool {
         let lists = self.lock();
         lists.often.is_empty() && lists.seldom.is_empty()

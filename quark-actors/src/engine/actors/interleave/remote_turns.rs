@@ -71,7 +71,7 @@ impl<R: Interleaves> RemoteTurns<R> {
             all: self.clone(),
             run,
             id: lent.loan,
-            task: lent.task,
+            assignment: lent.assignment,
             owner,
             state: Arc::new(Mutex::new(state)),
             index: lent.index.unwrap_or_default(),
@@ -159,8 +159,8 @@ pub(crate) struct RemoteTurn<R: Interleaves> {
     all: Arc<RemoteTurns<R>>,
     run: Arc<InterleavedRun<R>>,
     id: u64,
-    /// The number of the owner's task.
-    task: u64,
+    /// The number of the owner's assignment.
+    assignment: u64,
     owner: SiloId,
     /// As lent, or last saved. The method's copy would not do: it is gone once the method is cancelled.
     state: Arc<Mutex<Option<StoredState>>>,
@@ -171,8 +171,8 @@ pub(crate) struct RemoteTurn<R: Interleaves> {
 }
 
 impl<R: Interleaves> RemoteTurn<R> {
-    pub(crate) fn task(&self) -> u64 {
-        self.task
+    pub(crate) fn assignment(&self) -> u64 {
+        self.assignment
     }
 
     pub(crate) fn state(&self) -> Option<StoredState> {
@@ -206,7 +206,7 @@ impl<R: Interleaves> RemoteTurn<R> {
         let context = self.slot().context();
         let Some(caller) = context.caller() else { return answer(Err(silo_ended())) };
         let (run, kept, state) = (self.run.clone(), self.state.clone(), success.state.clone());
-        let changes = WireChanges::of(success).in_task(self.task).encode_to_vec();
+        let changes = WireChanges::of(success).in_assignment(self.assignment).encode_to_vec();
         let call = caller.call((context.name().clone(), self.run.slot().id().clone()), SAVE, changes);
         call.to_silo(self.owner.clone()).with(move |saved| {
             if saved.is_ok() && state.is_some() {

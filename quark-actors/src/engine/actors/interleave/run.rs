@@ -65,7 +65,7 @@ impl<R: Interleaves> InterleavedRun<R> {
             origin,
             method: request.envelope().method_name.clone(),
             object: object.map_or_else(Weak::new, Arc::downgrade),
-            // No task has the number 0.
+            // No assignment has the number 0.
             chain: chain.map(|chain| (chain.clone(), RequestScope::of_hook(Some(request), slot.turn(0)))),
             parts: quark_core::host::parts_of(request),
             turns: AtomicU32::new(0),

@@ -42,7 +42,7 @@ pub(crate) struct WireLent {
     #[prost(fixed64, tag = "1")]
     pub(crate) loan: u64,
     #[prost(fixed64, tag = "2")]
-    pub(crate) task: u64,
+    pub(crate) assignment: u64,
     #[prost(bytes = "bytes", optional, tag = "3")]
     pub(crate) state: Option<Bytes>,
     #[prost(uint32, tag = "4")]
@@ -54,7 +54,7 @@ pub(crate) struct WireLent {
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct WireChanges {
     #[prost(fixed64, tag = "1")]
-    task: u64,
+    assignment: u64,
     #[prost(bytes = "bytes", optional, tag = "2")]
     state: Option<Bytes>,
     /// The borrower's schema, which may differ from the owner's during an update.
@@ -176,13 +176,13 @@ impl WireChanges {
         }
     }
 
-    /// For a [`SAVE`]: names the owner's task.
-    pub(super) fn in_task(self, task: u64) -> Self {
-        Self { task, ..self }
+    /// For a [`SAVE`]: names the owner's assignment.
+    pub(super) fn in_assignment(self, assignment: u64) -> Self {
+        Self { assignment, ..self }
     }
 
-    pub(crate) fn task_of(message: Bytes) -> u64 {
-        Self::decode(message).unwrap_or_default().task
+    pub(crate) fn assignment_of(message: Bytes) -> u64 {
+        Self::decode(message).unwrap_or_default().assignment
     }
 
     pub(super) fn of(success: Success) -> Self {

@@ -12,8 +12,8 @@
 //!    the others after a [pause](TaskSlots::pause_of_idle_task) that grows with their number.
 
 mod fair_round;
-mod line;
-mod lines;
+mod feed;
+mod feeds;
 mod shares;
 
 use std::cmp::Reverse;
@@ -28,8 +28,8 @@ use quark_core::{Caller, Result, TaskDefinitions, Text, View, host};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::line::Line;
-use self::lines::{Lines, Next};
+use self::feed::TaskFeed;
+use self::feeds::{Next, TaskFeeds};
 use self::shares::Share;
 use crate::base::haste;
 use crate::engine::controls::KnownOrders;
@@ -68,14 +68,14 @@ pub(crate) fn add(dispatcher: &Arc<Dispatcher>, caller: &Caller) {
     if all.len() == 1 {
         slots.follow_clock();
         let (caller, tasks) = (caller.clone(), tasks.clone());
-        let (listener, lines) =
-            (context.link().map(StoreLink::listener).unwrap_or_default(), Lines::default());
+        let (listener, feeds) =
+            (context.link().map(StoreLink::listener).unwrap_or_default(), TaskFeeds::default());
         let worker = Worker {
             context: context.clone(),
             caller,
             slots,
             tasks,
-            lines,
+            feeds,
             queues: Vec::new(),
             read_at: None,
             is_idle: false,
@@ -124,7 +124,7 @@ struct Worker {
     slots: TaskSlots,
     tasks: Arc<Tasks>,
     /// One for each name.
-    lines: Lines,
+    feeds: TaskFeeds,
     /// The queues that it takes; empty for all.
     queues: Vec<Text>,
     read_at: Option<Instant>,
@@ -165,7 +165,7 @@ impl Worker {
                 _ = alarm.wait() => Cause::Alarm,
                 (hints, partitions) = hint => {
                     self.slots.add_changed(partitions);
-                    self.lines.in_any_order().for_each(|line| line.hear(&hints));
+                    self.feeds.in_any_order().for_each(|feed| feed.hear(&hints));
                     Cause::Hint
                 }
                 () = sleep(pause) => Cause::Poll,
@@ -189,9 +189,9 @@ impl Worker {
             if has_begun
                 && occasion != Occasion::News
                 && pause >= longest
-                && let Some(line) = self.lines.last()
+                && let Some(feed) = self.feeds.last()
             {
-                self.listener.expect(hints::task(line.name()));
+                self.listener.expect(hints::task(feed.name()));
             }
             // Otherwise all idle workers would read for each task that one of them takes.
             let is_in_vain = cause == Cause::Hint && !has_begun;
@@ -227,13 +227,13 @@ impl Worker {
 
     /// Returns true if a backlog must be read again, so that no slot has to wait for that.
     fn runs_low(&self) -> bool {
-        let Some((ready, begun)) = self.lines.of_urgent_backlogs() else { return false };
+        let Some((ready, begun)) = self.feeds.of_urgent_backlogs() else { return false };
         4 * ready < begun || self.age() > FRESH * 4 / 5
     }
 
-    /// Gives a line to each task that has been added.
+    /// Gives a feed to each task that has been added.
     fn add_lines(&mut self) {
-        let added = self.tasks.0.lock().expect("no panic while locked")[self.lines.len()..].to_vec();
+        let added = self.tasks.0.lock().expect("no panic while locked")[self.feeds.len()..].to_vec();
         if added.is_empty() {
             return;
         }
@@ -246,7 +246,7 @@ impl Worker {
             let name = dispatcher.context().name();
             self.listener.follow(hints::task(name));
             let takes_own_queue = own.queue_of(name).is_none_or(|queue| own.takes(queue));
-            self.lines.add(Line::new(&dispatcher, takes_own_queue));
+            self.feeds.add(TaskFeed::new(&dispatcher, takes_own_queue));
         }
     }
 
@@ -269,7 +269,7 @@ impl Worker {
         }
         self.read_at = Some(Instant::now());
         if let Some((next, name)) = next {
-            self.lines.in_any_order().filter(|line| *line.name() == name).for_each(Line::ask_again);
+            self.feeds.in_any_order().filter(|feed| *feed.name() == name).for_each(TaskFeed::ask_again);
             let alarm = self.slots.alarm();
             alarm.set(alarm.now() + next.duration_since(self.context.now()).unwrap_or_default());
         }
@@ -281,19 +281,19 @@ impl Worker {
         };
         let has_found = !due.is_empty();
         let (mut has_work, mut has_unread) = (has_found, false);
-        for line in self.lines.in_turn() {
-            let found = if due.is_empty() { None } else { due.remove(line.name()) };
-            line.fill(found.unwrap_or_default(), order, is_foreign);
-            line.tell_of_waiting(now);
-            has_work |= line.len() > 0 || line.backlog().is_some();
-            has_unread |= line.len() == 0 && line.backlog().is_some();
+        for feed in self.feeds.in_turn() {
+            let found = if due.is_empty() { None } else { due.remove(feed.name()) };
+            feed.fill(found.unwrap_or_default(), order, is_foreign);
+            feed.tell_of_waiting(now);
+            has_work |= feed.len() > 0 || feed.backlog().is_some();
+            has_unread |= feed.len() == 0 && feed.backlog().is_some();
         }
         self.is_idle = !has_work;
         if !has_found && has_unread {
             // Others have taken the backlogs whose turn it was, and those that were skipped may still be there.
             self.slots.alarm().set(self.slots.alarm().now());
         }
-        self.lines.pass_blocked();
+        self.feeds.pass_blocked();
         self.rest_lines();
         Ok(())
     }
@@ -305,7 +305,7 @@ impl Worker {
 
     fn rest_lines(&mut self) {
         if self.pause_of_idle_name().is_some() {
-            self.lines.rest();
+            self.feeds.rest();
         }
     }
 
@@ -325,24 +325,24 @@ impl Worker {
         let (rivals, orders) = (workers.clamp(1, RIVALS), KnownOrders::of(&self.caller));
         let (now, pause, news) = (Instant::now(), self.pause_of_idle_name(), self.slots.take_news());
         // Among many names, even one task for each is more than a window.
-        let backlog = if pause.is_some() { Line::rest } else { Line::backlog };
-        let backlogs: Vec<_> = self.lines.in_turn().map(|line| backlog(line)).collect();
+        let backlog = if pause.is_some() { TaskFeed::rest } else { TaskFeed::backlog };
+        let backlogs: Vec<_> = self.feeds.in_turn().map(|feed| backlog(feed)).collect();
         let (window, slots) = (self.window() * rivals, self.slots.count() * rivals);
         let shares = match self.is_exact() {
             true => vec![Share::whole(window); backlogs.len()],
             false => Share::all(&backlogs, window, rivals),
         };
         // Rivals would take some of what is kept, and a claim that fails costs more than a read.
-        let may_keep = workers == 1 && !self.is_exact() && self.lines.begun() > 0 && self.age() < 2 * FRESH;
-        let demand = |(line, share): (&mut Line, Share)| {
-            line.hear(&news);
-            if pause.is_some_and(|pause| !line.needs_read(share, now, pause)) {
+        let may_keep = workers == 1 && !self.is_exact() && self.feeds.begun() > 0 && self.age() < 2 * FRESH;
+        let demand = |(feed, share): (&mut TaskFeed, Share)| {
+            feed.hear(&news);
+            if pause.is_some_and(|pause| !feed.needs_read(share, now, pause)) {
                 return None;
             }
-            let may_run = line.can_run() && orders.is_paused(line.name()) == Some(false);
-            line.demand(may_run.then_some(share), may_keep, slots)
+            let may_run = feed.can_run() && orders.is_paused(feed.name()) == Some(false);
+            feed.demand(may_run.then_some(share), may_keep, slots)
         };
-        self.lines.in_turn().zip(shares).filter_map(demand).collect()
+        self.feeds.in_turn().zip(shares).filter_map(demand).collect()
     }
 
     /// A test must see each task in its order, and at its time.
@@ -363,7 +363,7 @@ impl Worker {
                     }
                     return found;
                 }
-                true = alarm.wait(), if !self.is_exact() && self.lines.next().is_some() => {
+                true = alarm.wait(), if !self.is_exact() && self.feeds.next().is_some() => {
                     was_woken = true;
                     if self.age() < FRESH {
                         self.begin_tasks();
@@ -376,17 +376,17 @@ impl Worker {
     /// Returns how many tasks this worker is likely to begin while a read is fresh.
     fn window(&self) -> usize {
         let age = self.age().max(FRESH / 4);
-        let expected = (self.lines.begun() as f64 * FRESH.div_duration_f64(age)) as usize;
+        let expected = (self.feeds.begun() as f64 * FRESH.div_duration_f64(age)) as usize;
         self.slots.free() + expected.clamp(WINDOW.0, WINDOW.1)
     }
 
     /// Returns true if it has begun any.
     fn begin_tasks(&mut self) -> bool {
         let (mut has_begun, mut spare) = (false, None);
-        while let Some(next) = self.lines.next()
+        while let Some(next) = self.feeds.next()
             && let Some(slot) = spare.take().or_else(|| self.slot_for(next))
         {
-            spare = self.lines.begin(next, slot);
+            spare = self.feeds.begin(next, slot);
             has_begun |= spare.is_none();
         }
         has_begun
@@ -394,6 +394,6 @@ impl Worker {
 
     /// Takes a slot, but leaves one for each more urgent task whose delay has just ended.
     fn slot_for(&self, next: Next) -> Option<OwnedSemaphorePermit> {
-        if self.slots.free() > self.lines.joining_before(next) { self.slots.take() } else { None }
+        if self.slots.free() > self.feeds.joining_before(next) { self.slots.take() } else { None }
     }
 }

@@ -7,8 +7,8 @@ use tokio::time::Instant;
 
 use super::{Inner, Journal, Stage};
 use crate::base::clock::WorkGuard;
+use crate::rules::workflows::job_slots::JobSlots;
 use crate::rules::workflows::open_steps::OpenSteps;
-use crate::rules::workflows::places::Places;
 
 #[derive(Default)]
 pub(super) struct Holdings {
@@ -23,7 +23,7 @@ pub(super) struct Holdings {
 }
 
 impl Holdings {
-    pub(super) fn new(place: Option<OwnedSemaphorePermit>, places: &Places) -> Self {
+    pub(super) fn new(place: Option<OwnedSemaphorePermit>, places: &JobSlots) -> Self {
         Self { place, work: Some(places.alarm().work()), ..Self::default() }
     }
 
@@ -32,7 +32,7 @@ impl Holdings {
         self.place.take_if(|_| !open.blocks_thread());
     }
 
-    pub(super) fn stop_clock(&mut self, places: &Places) {
+    pub(super) fn stop_clock(&mut self, places: &JobSlots) {
         if !self.is_over && self.work.is_none() {
             self.work = Some(places.alarm().work());
         }

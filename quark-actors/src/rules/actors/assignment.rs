@@ -1,4 +1,4 @@
-//! The running task of an actor, from the moment it begins until its host has reported or it is given up.
+//! The running assignment of an actor, from the moment it begins until its host has reported or it is given up.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,16 +9,16 @@ use quark_core::host::EarlyAnswer;
 
 use super::Cancel;
 
-/// The time that a cancelled task has to end, and that a task may wait for its host beyond its timeout.
+/// The time that a cancelled assignment has to end, and that an assignment may wait for its host beyond its timeout.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Numbers the tasks of all actors. Starts at a random value, so that tasks on different silos are unlikely to share a number.
+/// Numbers the assignments of all actors. Starts at a random value, so that assignments on different silos are unlikely to share a number.
 static NEXT_NUMBER: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(fastrand::u64(1..1 << 62)));
 
 /// All times are those of the system's clock.
 #[derive(Default)]
-pub(super) struct RunningTask {
-    /// 0 once the task was given up.
+pub(super) struct RunningAssignment {
+    /// 0 once the assignment was given up.
     number: u64,
     /// Empty for a start and an end.
     method: Text,
@@ -32,7 +32,7 @@ pub(super) struct RunningTask {
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Progress {
-    /// The task waits for the store, or is over.
+    /// The assignment waits for the store, or is over.
     #[default]
     NotWithHost,
     WithHost,
@@ -40,9 +40,9 @@ enum Progress {
     TimedOut,
 }
 
-/// What the time demands of a task.
+/// What the time demands of an assignment.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum TimeCheck {
     /// Nothing, for at least this long.
     Wait(Duration),
     /// It has just timed out.
@@ -51,7 +51,7 @@ pub(super) enum Verdict {
     GiveUp,
 }
 
-impl RunningTask {
+impl RunningAssignment {
     pub(super) fn begin(now: Duration) -> Self {
         Self { number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed), began: now, ..Self::default() }
     }
@@ -80,7 +80,7 @@ impl RunningTask {
         self.progress != Progress::NotWithHost
     }
 
-    /// Keeps the function that cancels the task. Returns it if the task has failed already.
+    /// Keeps the function that cancels the assignment. Returns it if the assignment has failed already.
     pub(super) fn set_cancel(&mut self, cancel: Cancel) -> Option<Cancel> {
         if self.progress != Progress::WithHost {
             return Some(cancel);
@@ -98,7 +98,7 @@ impl RunningTask {
         (self.progress, self.cancel, self.early_answer) = (Progress::NotWithHost, None, None);
     }
 
-    /// Makes all later reports of the task void. Returns the way to answer in its place.
+    /// Makes all later reports of the assignment void. Returns the way to answer in its place.
     pub(super) fn give_up(&mut self) -> Option<EarlyAnswer> {
         let answer = self.early_answer.take();
         self.take_back();
@@ -114,8 +114,8 @@ impl RunningTask {
         self.was_interrupted() || now >= self.timed_from + limit
     }
 
-    /// Looks at the time. Until the host `has_begun` the task, which may wait for a thread, its timeout does not count.
-    pub(super) fn check(&mut self, now: Duration, limit: Duration, has_begun: bool) -> Verdict {
+    /// Looks at the time. Until the host `has_begun` the assignment, which may wait for a thread, its timeout does not count.
+    pub(super) fn check(&mut self, now: Duration, limit: Duration, has_begun: bool) -> TimeCheck {
         let is_queued = !has_begun && self.took(now) < limit + GRACE;
         if is_queued {
             self.timed_from = now;
@@ -124,11 +124,11 @@ impl RunningTask {
         match self.progress {
             Progress::WithHost if now >= deadline => {
                 self.progress = Progress::TimedOut;
-                Verdict::Interrupt
+                TimeCheck::Interrupt
             }
-            Progress::TimedOut if now >= deadline + GRACE => Verdict::GiveUp,
-            Progress::WithHost if !is_queued => Verdict::Wait(deadline - now),
-            _ => Verdict::Wait(Duration::ZERO),
+            Progress::TimedOut if now >= deadline + GRACE => TimeCheck::GiveUp,
+            Progress::WithHost if !is_queued => TimeCheck::Wait(deadline - now),
+            _ => TimeCheck::Wait(Duration::ZERO),
         }
     }
 }
@@ -139,11 +139,11 @@ mod tests {
 
     #[test]
     fn a_timeout_counts_from_the_start_on_a_thread_and_ends_a_step_in_two_stages() {
-        let (at, mut task) = (Duration::from_secs, RunningTask::begin(Duration::ZERO));
-        task.hand_to_host(at(0), None);
+        let (at, mut assignment) = (Duration::from_secs, RunningAssignment::begin(Duration::ZERO));
+        assignment.hand_to_host(at(0), None);
         let verdicts = [(3, false), (4, true), (5, true), (9, true), (10, true)];
-        let verdicts = verdicts.map(|(now, has_begun)| task.check(at(now), at(2), has_begun));
-        let wait = |seconds| Verdict::Wait(at(seconds));
-        assert_eq!(verdicts, [wait(0), wait(1), Verdict::Interrupt, wait(0), Verdict::GiveUp]);
+        let verdicts = verdicts.map(|(now, has_begun)| assignment.check(at(now), at(2), has_begun));
+        let wait = |seconds| TimeCheck::Wait(at(seconds));
+        assert_eq!(verdicts, [wait(0), wait(1), TimeCheck::Interrupt, wait(0), TimeCheck::GiveUp]);
     }
 }

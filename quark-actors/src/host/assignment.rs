@@ -1,7 +1,7 @@
 //! The interface between a directory and the language that runs its actors.
 //!
-//! A task is one piece of work for one actor: its start, a method or its end. It carries the state as last stored; its host reports a
-//! success or a failure. Completing it returns the actor's next task, if any, so that a host can run several without switching threads.
+//! An assignment is one piece of work for one actor: its start, a method or its end. It carries the state as last stored; its host reports a
+//! success or a failure. Completing it returns the actor's next assignment, if any, so that a host can run several without switching threads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,16 +11,16 @@ use bytes::Bytes;
 use quark_core::host::{self, Activity, RequestScope, RetryAdvice};
 use quark_core::{Error, ErrorKind, Request, Result, Text};
 
+use super::assignment_handle::{AssignmentHandle, guarded};
 use super::cancellation::Cancellation;
 use super::collections::Collections;
 use super::current_job::CurrentJob;
 use super::job_result::JobResult;
 use super::keyed_turn::KeyedTurn;
 use super::late_claims::LateClaims;
-use super::runner::{HostSlot, Hosted, TaskOf};
+use super::runner::{AssignmentOf, HostSlot, Hosted};
 use super::save_target::SaveTarget;
 use super::steps::Steps;
-use super::task_handle::{TaskHandle, guarded};
 use super::task_threads::Occupant;
 use super::task_threads::TaskThreads;
 use crate::engine::actors::directory::{ActorOf, Cx};
@@ -32,7 +32,7 @@ use crate::persist::StoredState;
 use crate::persist::rows::Rows;
 use crate::persist::settings::{OperationOptions, SILENCE_TIMEOUT};
 use crate::persist::turn_changes::{Then, TurnChanges};
-use crate::rules::actors::{Answer, Duty, EndReason, Failure, Report, Success, Task};
+use crate::rules::actors::{Answer, Assignment, Duty, EndReason, Failure, Report, Success};
 use crate::rules::runs::keys::KeyedAttempt;
 use crate::rules::runs::{Delivery, Ending, Event, Operation, Purpose, Run};
 use crate::storage::queues::MessageId;
@@ -50,13 +50,13 @@ pub trait Host: Sized + Send + Sync + 'static {
     /// Identifies an interleaved method that waits for a turn.
     type Ticket: Send + 'static;
 
-    /// The host can run a turn that is a [loan](HostTask::is_loan). Otherwise interleaved methods get no turns once their object has
+    /// The host can run a turn that is a [loan](HostAssignment::is_loan). Otherwise interleaved methods get no turns once their object has
     /// ended.
     const TAKES_LOANS: bool = false;
-    /// The host sets a [way to cancel](HostTask::on_cancel) each turn that waits. Otherwise the silo prepares to answer in the
+    /// The host sets a [way to cancel](HostAssignment::on_cancel) each turn that waits. Otherwise the silo prepares to answer in the
     /// place of a turn that takes too long.
     const CANCELS_TURNS: bool = false;
-    /// The host drops a task only when its event loop ends. Stored work then waits for another silo, and uses up no attempt. Not a stable
+    /// The host drops an assignment only when its event loop ends. Stored work then waits for another silo, and uses up no attempt. Not a stable
     /// interface.
     #[doc(hidden)]
     const DROPS_WITH_ITS_LOOP: bool = false;
@@ -64,8 +64,8 @@ pub trait Host: Sized + Send + Sync + 'static {
     #[doc(hidden)]
     const HAS_ATOMIC_TASKS: bool = false;
 
-    /// Runs a task, now or later, on any thread. Must not block.
-    fn run(&self, task: Job<Self>);
+    /// Runs an assignment, now or later, on any thread. Must not block.
+    fn run(&self, assignment: HostAssignment<Self>);
 
     /// Denies the turn that an interleaved method requested with this ticket.
     fn refuse(&self, ticket: Self::Ticket, error: Error);
@@ -94,7 +94,7 @@ pub trait Host: Sized + Send + Sync + 'static {
         false
     }
 
-    /// Returns something only for a task whose host calls [`HostTask::begin_code`]. Not a stable interface.
+    /// Returns something only for a task whose host calls [`HostAssignment::begin_code`]. Not a stable interface.
     #[doc(hidden)]
     fn late_claims(&self) -> Option<&LateClaims> {
         None
@@ -106,7 +106,7 @@ pub trait Host: Sized + Send + Sync + 'static {
         None
     }
 
-    /// Changes the number of tasks that were given up and still run. A host with a limited number of threads replaces theirs.
+    /// Changes the number of assignments that were given up and still run. A host with a limited number of threads replaces theirs.
     fn add_stuck(&self, _change: isize) {}
 
     /// Returns the methods that only the actor itself can call, for the names of spans. Not a stable interface.
@@ -122,9 +122,9 @@ pub trait Host: Sized + Send + Sync + 'static {
     }
 }
 
-/// The work of a task.
+/// The work of an assignment.
 pub enum Work<H: Host> {
-    /// Create the object from the stored state, then call [`HostTask::started`].
+    /// Create the object from the stored state, then call [`HostAssignment::started`].
     Start,
     /// Handle a request as a turn.
     Turn(Request),
@@ -138,12 +138,10 @@ pub enum Work<H: Host> {
     End(EndReason),
 }
 
-pub use self::Job as HostTask;
-
-/// A piece of work for one actor, better named `HostTask`: it need not be the job of an actor. Dropping an unfinished task
+/// One piece of work for one actor: its start, a method or its end. Dropping an unfinished assignment
 /// fails it. What its method asks of Quark goes through a [`Door`](crate::host::Door); the methods here that
 /// take [`TurnChanges`] do the same work without the door's rules.
-pub struct Job<H: Host> {
+pub struct HostAssignment<H: Host> {
     slot: HostSlot<H>,
     number: u64,
     object: Option<Arc<H::Object>>,
@@ -154,7 +152,7 @@ pub struct Job<H: Host> {
     role: Role<H>,
 }
 
-/// Who hears of the task's end.
+/// Who hears of the assignment's end.
 enum Role<H: Host> {
     /// A start, an end, or the turn of a call.
     Plain,
@@ -171,9 +169,9 @@ enum Role<H: Host> {
     Over,
 }
 
-impl<H: Host> HostTask<H> {
-    pub(super) fn new(slot: HostSlot<H>, task: TaskOf<H>) -> Self {
-        let Task { number, duty, mut object, state } = task;
+impl<H: Host> HostAssignment<H> {
+    pub(super) fn new(slot: HostSlot<H>, assignment: AssignmentOf<H>) -> Self {
+        let Assignment { number, duty, mut object, state } = assignment;
         let hook = || Some(RequestScope::of_hook(None, slot.turn(number)));
         let (work, role, scope) = match duty {
             Duty::Start(scope) => (Work::Start, Role::Plain, Some(*scope)),
@@ -205,16 +203,20 @@ impl<H: Host> HostTask<H> {
         Self { slot, number, object, state, has_saved: AtomicBool::new(false), work: Some(work), scope, role }
     }
 
-    pub(super) fn of_reminder(slot: HostSlot<H>, task: TaskOf<H>, run: ReminderRun) -> Self {
-        let mut this = Self::new(slot, task);
+    pub(super) fn of_reminder(slot: HostSlot<H>, assignment: AssignmentOf<H>, run: ReminderRun) -> Self {
+        let mut this = Self::new(slot, assignment);
         this.role = Role::Reminder(Box::new(run));
         this
     }
 
-    pub(super) fn of_keyed_call(slot: HostSlot<H>, task: TaskOf<H>, attempt: KeyedAttempt) -> Self {
+    pub(super) fn of_keyed_call(
+        slot: HostSlot<H>,
+        assignment: AssignmentOf<H>,
+        attempt: KeyedAttempt,
+    ) -> Self {
         let operation =
-            if let Duty::Turn(_, purpose) = &task.duty { purpose.operation().cloned() } else { None };
-        let mut this = Self::new(slot, task);
+            if let Duty::Turn(_, purpose) = &assignment.duty { purpose.operation().cloned() } else { None };
+        let mut this = Self::new(slot, assignment);
         if let (Some(Work::Turn(request)), Some(operation)) = (this.work.take(), operation) {
             let (turn, request) = KeyedTurn::begin(attempt, operation, request);
             (this.work, this.role) = (Some(Work::Turn(request)), Role::Keyed(Box::new(turn)));
@@ -224,7 +226,7 @@ impl<H: Host> HostTask<H> {
 
     pub(super) fn of_remote_turn(asked: TurnRequest<Hosted<H>>, turn: Arc<RemoteTurn<Hosted<H>>>) -> Self {
         let (ticket, object, hold) = asked.into_parts();
-        let (slot, number, state) = (hold.run().slot().clone(), turn.task(), turn.state());
+        let (slot, number, state) = (hold.run().slot().clone(), turn.assignment(), turn.state());
         hold.hold(number);
         hold.run().show(state.clone());
         Self {
@@ -291,7 +293,7 @@ impl<H: Host> HostTask<H> {
         }
     }
 
-    /// Returns the operation that this task runs, or whose interleaved method takes this turn.
+    /// Returns the operation that this assignment runs, or whose interleaved method takes this turn.
     #[must_use]
     pub fn operation(&self) -> Option<&Operation> {
         match &self.role {
@@ -347,10 +349,10 @@ impl<H: Host> HostTask<H> {
         self.job().map(Cancellation::of)
     }
 
-    /// Returns the steps of the job that this task is.
+    /// Returns the steps of the job that this assignment is.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` for any other task.
+    /// `INVALID_ARGUMENT` for any other assignment.
     pub fn steps(&self) -> Result<Steps> {
         let run = self.interleaved_run().filter(|_| self.is_interleaved());
         run.and_then(|run| Steps::of(run.job()?, run.clone())).ok_or_else(|| {
@@ -359,7 +361,7 @@ impl<H: Host> HostTask<H> {
         })
     }
 
-    /// Returns the way to the result of the job that this task is; `None` for any other task.
+    /// Returns the way to the result of the job that this assignment is; `None` for any other assignment.
     #[must_use]
     pub fn job_result(&self) -> Option<JobResult> {
         self.job().filter(|_| self.is_interleaved()).cloned().map(JobResult::of)
@@ -372,7 +374,7 @@ impl<H: Host> HostTask<H> {
         Some(self.job()?.work().body().terms.as_ref()?.retry.as_ref()?.never.clone())
     }
 
-    /// Returns the job that this task is, or whose turn it is.
+    /// Returns the job that this assignment is, or whose turn it is.
     pub(super) fn job(&self) -> Option<&Arc<Delivery>> {
         self.interleaved_run()?.job()
     }
@@ -448,7 +450,7 @@ impl<H: Host> HostTask<H> {
         }
     }
 
-    /// Returns true if the task's object has ended: interleaved methods may outlive it.
+    /// Returns true if the assignment's object has ended: interleaved methods may outlive it.
     #[must_use]
     pub fn is_orphaned(&self) -> bool {
         match &self.role {
@@ -465,7 +467,7 @@ impl<H: Host> HostTask<H> {
         matches!(self.role, Role::Loan(..))
     }
 
-    /// Returns the request of a method call; `None` for other tasks and once the work is taken.
+    /// Returns the request of a method call; `None` for other assignments and once the work is taken.
     #[must_use]
     pub fn request(&self) -> Option<&Request> {
         match self.work.as_ref()? {
@@ -474,14 +476,14 @@ impl<H: Host> HostTask<H> {
         }
     }
 
-    /// Takes the work; `None` the second time. The host must not answer the request: completing the task does. The task's timeout
+    /// Takes the work; `None` the second time. The host must not answer the request: completing the assignment does. The assignment's timeout
     /// counts from here.
     pub fn take_work(&mut self) -> Option<Work<H>> {
         self.set_running(true);
         self.work.take()
     }
 
-    /// Stops or starts the clock of the task's timeout, for a host that takes the work before it has a thread for it.
+    /// Stops or starts the clock of the assignment's timeout, for a host that takes the work before it has a thread for it.
     pub fn set_running(&self, is_running: bool) {
         if !matches!(self.role, Role::Interleaved(_) | Role::Loan(_, Some(_))) {
             self.slot.set_begun(if is_running { self.number } else { 0 });
@@ -494,7 +496,7 @@ impl<H: Host> HostTask<H> {
         self.scope.take()
     }
 
-    /// Sets the function that cancels the running task when it takes too long. A task without one is given up together with its
+    /// Sets the function that cancels the running assignment when it takes too long. An assignment without one is given up together with its
     /// object. Of interleaved work, only the [job of an actor](crate::messages::OperationKind::Job) is ever cancelled, also just after its end.
     /// Without this function, its further calls fail instead, and a move or a stop waits for it unless it has steps.
     pub fn on_cancel(&self, cancel: impl FnOnce() + Send + 'static) {
@@ -545,16 +547,16 @@ impl<H: Host> HostTask<H> {
         self.handle().save(state, changes, answer);
     }
 
-    /// Returns a handle that saves for this task, and does not name the host's type.
-    pub(super) fn handle(&self) -> TaskHandle {
+    /// Returns a handle that saves for this assignment, and does not name the host's type.
+    pub(super) fn handle(&self) -> AssignmentHandle {
         let target: Arc<dyn SaveTarget> = match &self.role {
             Role::Loan(_, Some(loan)) => loan.clone(),
             _ => self.slot.clone(),
         };
-        TaskHandle::new(target, self.number, self.job().cloned(), H::HAS_ATOMIC_TASKS)
+        AssignmentHandle::new(target, self.number, self.job().cloned(), H::HAS_ATOMIC_TASKS)
     }
 
-    /// Submits the task to the host, for callers that cannot run it themselves.
+    /// Submits the assignment to the host, for callers that cannot run it themselves.
     pub fn run(self) {
         let slot = self.slot.clone();
         slot.runner().host().run(self);
@@ -669,7 +671,7 @@ impl<H: Host> HostTask<H> {
         self.tell(|actor, cx| actor.done(cx, self.number, success, answer))
     }
 
-    /// Gives the actor an event. Returns its next task.
+    /// Gives the actor an event. Returns its next assignment.
     fn tell(&self, event: impl FnOnce(&mut ActorOf<Hosted<H>>, &mut Cx<'_, Hosted<H>>)) -> Option<Self> {
         self.slot.apply(event).1.finish(&self.slot)
     }
@@ -842,7 +844,7 @@ fn is_postponement(error: &Error) -> bool {
     matches!(error.retry_advice(), Some(RetryAdvice::After(_)))
 }
 
-impl<H: Host> Drop for Job<H> {
+impl<H: Host> Drop for HostAssignment<H> {
     fn drop(&mut self) {
         if matches!(self.role, Role::Over) {
             return;
@@ -867,7 +869,7 @@ pub struct Turns<H: Host> {
 }
 
 impl<H: Host> Turns<H> {
-    /// Requests a turn, which the host receives as a task with this ticket.
+    /// Requests a turn, which the host receives as an assignment with this ticket.
     pub fn ask(&self, ticket: H::Ticket) {
         match &self.run {
             Some(run) => run.ask(ticket),

@@ -20,7 +20,7 @@ use crate::storage::hints;
 use crate::storage::jobs::{Demand, FoundTask, JobRow};
 
 #[derive(Default)]
-pub(super) struct Line {
+pub(super) struct TaskFeed {
     name: Text,
     dispatcher: Weak<Dispatcher>,
     /// The worker takes the task's own queue.
@@ -55,7 +55,7 @@ struct Joining {
     first_found: Instant,
 }
 
-impl Line {
+impl TaskFeed {
     pub(super) fn new(dispatcher: &Arc<Dispatcher>, takes_own_queue: bool) -> Self {
         let name = dispatcher.context().name().clone();
         Self {

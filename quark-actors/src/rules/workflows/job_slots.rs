@@ -13,7 +13,7 @@ use crate::values::task_slots::TaskSlots;
 
 /// The places of `max_jobs` or the slots of tasks, and the alarm on which a test clock waits for the jobs that have one.
 #[derive(Clone)]
-pub(crate) struct Places {
+pub(crate) struct JobSlots {
     free: Arc<Semaphore>,
     alarm: Arc<Alarm>,
     usage: Arc<Usage>,
@@ -38,7 +38,7 @@ impl Drop for Waiting<'_> {
     }
 }
 
-impl Places {
+impl JobSlots {
     pub(crate) fn new(context: &TypeContext, alarm: Arc<Alarm>) -> Self {
         let own = || Arc::new(Semaphore::new(context.operations().max_jobs.min(Semaphore::MAX_PERMITS)));
         Self {

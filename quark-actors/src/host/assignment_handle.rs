@@ -1,4 +1,4 @@
-//! A handle to one running task, which does not name the type of its host: saves for it, and checks what it wants stored.
+//! A handle to one running assignment, which does not name the type of its host: saves for it, and checks what it wants stored.
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ use crate::storage::transactions::Transaction;
 use crate::storage::{ActorKey, no_transactions};
 use crate::values::letter::{Letter, OutgoingMessage};
 
-/// Does the work of the commands of a `Door`, and of the methods of [`HostTask`](super::HostTask) with the same names.
-pub(super) struct TaskHandle {
+/// Does the work of the commands of a `Door`, and of the methods of [`HostAssignment`](super::HostAssignment) with the same names.
+pub(super) struct AssignmentHandle {
     target: Arc<dyn SaveTarget>,
     number: u64,
     /// The job that takes this turn.
@@ -26,7 +26,7 @@ pub(super) struct TaskHandle {
     has_atomic_tasks: bool,
 }
 
-impl TaskHandle {
+impl AssignmentHandle {
     pub(super) fn new(
         target: Arc<dyn SaveTarget>,
         number: u64,
@@ -68,7 +68,7 @@ impl TaskHandle {
         Collections::of_turn(self.target.clone(), changes.edits(|| self.target.index()))
     }
 
-    /// Same as [`collections`](Self::collections), unless the task was given up before it got its index, which is then not its own.
+    /// Same as [`collections`](Self::collections), unless the assignment was given up before it got its index, which is then not its own.
     pub(super) fn collections_in_time(&self, changes: &TurnChanges) -> Result<Collections> {
         let is_first_use = changes.used_edits().is_none();
         let collections = self.collections(changes);
@@ -79,7 +79,7 @@ impl TaskHandle {
     }
 
     /// # Errors
-    /// `HANDLER_FAILED` if the task was given up.
+    /// `HANDLER_FAILED` if the assignment was given up.
     pub(super) fn check_in_time(&self) -> Result<()> {
         if self.target.is_with_host(self.number) {
             return Ok(());
