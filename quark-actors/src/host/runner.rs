@@ -110,7 +110,7 @@ impl<H: Host> Runner for Hosted<H> {
             Duty::Turn(_, Purpose::Keyed(_)) => return preludes::keyed_call(slot, assignment),
             Duty::Turn(_, Purpose::Reminder) => context.spawn(preludes::reminder(slot.clone(), assignment)),
             Duty::Turn(_, Purpose::Declaration) => {
-                context.spawn(preludes::declaration(slot.clone(), assignment))
+                context.spawn(preludes::declaration(slot.clone(), assignment));
             }
             Duty::Turn(_, Purpose::RemoteTurn) => {
                 context.spawn(lending::lend(HostAssignment::new(slot.clone(), assignment)));
