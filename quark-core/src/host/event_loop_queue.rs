@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsRawFd as _, RawFd};
 use std::os::unix::net::UnixStream;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Context;
 
@@ -33,8 +33,8 @@ pub struct Mailbox<T> {
     wake_mode: AtomicU8,
     /// Wakes a loop that drives the runtime.
     waker: AtomicWaker,
-    /// True if the descriptor may be readable.
-    signalled: AtomicBool,
+    /// The bytes that were written to the descriptor, or are about to be, and have not been read.
+    unread: AtomicUsize,
     reader: UnixStream,
     writer: UnixStream,
 }
@@ -54,7 +54,7 @@ impl<T: Send + 'static> Mailbox<T> {
             closed: AtomicBool::new(false),
             wake_mode: AtomicU8::new(BY_DESCRIPTOR),
             waker: AtomicWaker::new(),
-            signalled: AtomicBool::new(false),
+            unread: AtomicUsize::new(0),
             reader,
             writer,
         }))
@@ -97,9 +97,12 @@ impl<T: Send + 'static> Mailbox<T> {
             BY_POLLING => {}
             BY_WAKER => self.waker.wake(),
             _ => {
+                // Counted first, because the write may hand this core to the loop. That would then spin on a byte that it does not read.
+                self.unread.fetch_add(1, Ordering::AcqRel);
                 // A full buffer means that the descriptor is readable already.
-                let _ = (&self.writer).write(&[1]);
-                self.signalled.store(true, Ordering::Release);
+                if (&self.writer).write(&[1]).is_err() {
+                    self.unread.fetch_sub(1, Ordering::AcqRel);
+                }
             }
         }
     }
@@ -148,9 +151,10 @@ impl<T: Send + 'static> Mailbox<T> {
     /// Takes all items, in order. The descriptor is not readable until the next push.
     pub fn take(&self) -> Vec<T> {
         // Cleared before taking the items: one that arrives in between causes at worst a superfluous wake-up.
-        if self.signalled.swap(false, Ordering::Acquire) {
-            let mut bytes = [0; 16];
-            while matches!((&self.reader).read(&mut bytes), Ok(read) if read == bytes.len()) {}
+        while self.unread.load(Ordering::Acquire) > 0
+            && let Ok(read @ 1..) = (&self.reader).read(&mut [0; 16])
+        {
+            self.unread.fetch_sub(read, Ordering::AcqRel);
         }
         self.wakeup_pending.store(false, Ordering::Release);
         std::mem::take(&mut *self.lock()).into()
@@ -198,7 +202,28 @@ impl<T: Send + 'static> Wake for Mailbox<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::fd::AsFd as _;
+
+    use nix::poll::{PollFd, PollFlags};
+
     use super::*;
+
+    #[test]
+    fn a_loop_that_is_faster_than_its_waker_clears_the_descriptor() {
+        let mailbox = Mailbox::new().unwrap();
+        let is_readable = |limit: u16| {
+            let mut descriptors = [PollFd::new(mailbox.reader.as_fd(), PollFlags::POLLIN)];
+            nix::poll::poll(&mut descriptors, limit).unwrap() > 0
+        };
+        let (pusher, (go, items)) = (mailbox.clone(), std::sync::mpsc::channel());
+        std::thread::spawn(move || items.iter().for_each(|item| pusher.push(item)));
+        for item in 0..5_000 {
+            go.send(item).unwrap();
+            assert!(is_readable(30_000));
+            assert_eq!(mailbox.take(), [item]);
+            assert!(!is_readable(0), "the loop would spin after item {item}");
+        }
+    }
 
     #[test]
     fn one_wakeup_covers_all_items() {
