@@ -13,6 +13,15 @@ use crate::process::{self, Failure, Result};
 /// `rustc --print native-static-libs`. `dist` checks them.
 pub(crate) const LINK_LINE: &str = "-lgcc_s -lutil -lrt -lpthread -lm -ldl -lc";
 
+/// A linker script that joins the sections which rustc makes for each function and constant. Their names and headers would be a quarter of
+/// the library. Constants that a program's linker can merge with equal ones keep their sections.
+const JOINED_SECTIONS: &str = "SECTIONS {
+    .text : { *(.text .text.*) }
+    .rodata : { INPUT_SECTION_FLAGS(!SHF_MERGE) *(.rodata .rodata.*) }
+    .data.rel.ro : { *(.data.rel.ro .data.rel.ro.*) }
+    .gcc_except_table : { *(.gcc_except_table .gcc_except_table.*) }
+}";
+
 /// The functions that a header declares. Comments are skipped, because they may name functions that no longer
 /// exist.
 pub(crate) fn declared(header: &str) -> BTreeSet<String> {
@@ -29,7 +38,10 @@ pub(crate) fn write(made: &Path, functions: &BTreeSet<String>, library: &Path) -
     let object = library.with_extension("o");
     let names = library.with_extension("names");
     let lines: String = functions.iter().map(|name| format!("{name}\n")).collect();
-    fs::write(&names, lines).map_err(|e| Failure::new(format!("{}: {e}", names.display())))?;
+    let script = library.with_extension("ld");
+    for (file, text) in [(&names, lines.as_str()), (&script, JOINED_SECTIONS)] {
+        fs::write(file, text).map_err(|e| Failure::new(format!("{}: {e}", file.display())))?;
+    }
 
     // Links only the code that the functions need, as one object, and dissolves its section groups. Of several
     // groups with the same name, a program's linker keeps only one, which could be that of another Rust library.
@@ -37,6 +49,7 @@ pub(crate) fn write(made: &Path, functions: &BTreeSet<String>, library: &Path) -
     let mut link = process::command(std::env::var_os("CC").unwrap_or_else(|| "cc".into()));
     link.args(["-r", "-nostdlib", "-fuse-ld=bfd", "-Wl,--gc-sections", "-Wl,--force-group-allocation", "-o"])
         .arg(&object);
+    link.arg("-T").arg(&script);
     link.args(functions.iter().map(|name| format!("-Wl,-u,{name}"))).arg(made);
     process::run_quietly(&mut link)?;
 
@@ -50,7 +63,7 @@ pub(crate) fn write(made: &Path, functions: &BTreeSet<String>, library: &Path) -
 
     let _ = fs::remove_file(library);
     process::run_quietly(process::command("ar").arg("rcsD").arg(library).arg(&object))?;
-    for file in [&object, &names] {
+    for file in [&object, &names, &script] {
         fs::remove_file(file).map_err(|e| Failure::new(format!("{}: {e}", file.display())))?;
     }
     Ok(())
