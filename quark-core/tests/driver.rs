@@ -172,3 +172,96 @@ fn a_driving_thread_gets_items_while_another_of_its_pool_blocks() {
         heard.recv_timeout(2 * LIMIT).unwrap().unwrap();
     }
 }
+
+/// Runs `test` on a thread with the name `caller`, whose stack has so many MiB.
+fn as_caller(stack_mib: usize, test: impl FnOnce() + Send + 'static) {
+    thread::Builder::new()
+        .name("caller".into())
+        .stack_size(stack_mib << 20)
+        .spawn(test)
+        .unwrap()
+        .join()
+        .unwrap();
+}
+
+/// Makes a blocking call, and returns true if this thread has driven the runtime for it.
+fn drives_for_a_call() -> bool {
+    let driver = async {
+        // Another thread that drives would otherwise finish the call before its caller has begun to wait.
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        Ok(thread::current().id())
+    };
+    host::run(driver).unwrap() == thread::current().id()
+}
+
+fn call_until_driving() {
+    let begun = Instant::now();
+    while !drives_for_a_call() {
+        assert!(begun.elapsed() < LIMIT, "the caller never drives");
+    }
+}
+
+#[test]
+fn a_caller_drives_while_its_calls_follow_each_other() {
+    let _alone = alone();
+    as_caller(8, || {
+        call_until_driving();
+        until_driven_by("quark-io", || {});
+        thread::sleep(Duration::from_millis(2));
+        assert!(!drives_for_a_call(), "a call after a pause");
+    });
+}
+
+#[test]
+fn a_caller_with_a_small_stack_never_drives() {
+    let _alone = alone();
+    as_caller(8, call_until_driving);
+    as_caller(1, || assert!(!(0..100).any(|_| drives_for_a_call())));
+}
+
+#[test]
+fn a_caller_never_drives_in_a_callback_or_in_the_context_of_a_request() {
+    let _alone = alone();
+    as_caller(8, || {
+        let drives = || (0..100).any(|_| drives_for_a_call());
+        let turn = host::Turn { actor_type: "Cart".into(), actor_id: "ann".into(), number: 1 };
+        call_until_driving();
+        assert!(!host::batch_of_foreign(drives));
+        call_until_driving();
+        assert!(!host::RequestScope::of_hook(None, turn).run(drives));
+    });
+}
+
+#[test]
+fn a_driving_caller_notices_a_result_from_another_thread_a_lost_sender_and_its_limit() {
+    let _alone = alone();
+    as_caller(8, || {
+        let (senders, to_answer) = mpsc::channel::<(host::ResultSender<u32>, bool)>();
+        thread::spawn(move || {
+            to_answer.iter().filter(|(_, answers)| *answers).for_each(|(sender, _)| sender.send(Ok(7)))
+        });
+        for (answers, expected) in [(true, Ok(7)), (false, Err(quark_core::ErrorKind::NotRunning))] {
+            call_until_driving();
+            let (sender, waiter) = host::result_channel();
+            senders.send((sender, answers)).unwrap();
+            assert_eq!(waiter.wait().map_err(|error| error.kind()), expected);
+        }
+        call_until_driving();
+        let (_sender, mut waiter) = host::result_channel::<u32>();
+        assert!(waiter.wait_for(Duration::from_millis(30)).is_none());
+    });
+}
+
+#[test]
+fn a_busy_pool_takes_the_runtime_back_from_a_caller() {
+    let _alone = alone();
+    as_caller(8, || {
+        call_until_driving();
+        let workers = Workers::new("rival", 1, |item: Item| item());
+        let begun = Instant::now();
+        while !host::run(async { Ok(thread::current().name() == Some("rival")) }).unwrap() {
+            workers.push(Box::new(|| {}));
+            assert!(begun.elapsed() < LIMIT, "the pool never drives");
+        }
+    });
+}

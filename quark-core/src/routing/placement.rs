@@ -173,7 +173,8 @@ fn run_policy(
         }
     }
     let restore = RestoreFlag(IN_POLICY.replace(true));
-    let chosen = policy.place(actor_type, actor_id, view, local);
+    // A thread drives no runtime within a batch. If the policy blocks, the tasks of the runtime could otherwise see the flag.
+    let chosen = crate::wakeups::run(|| policy.place(actor_type, actor_id, view, local));
     drop(restore);
     match chosen? {
         Some(chosen) if view.ring(actor_type).contains(chosen.as_str()) => Ok(chosen),
