@@ -35,7 +35,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo apt-get update && sudo apt-get install --yes redis-server valgrind
-      - run: cargo xtask test
+      - run: cargo xtask test --all
       - run: cargo xtask dist
       - run: cargo xtask test --dist
       - run: python3 -m venv from-source && from-source/bin/pip install dist/quark_cluster-*.tar.gz && from-source/bin/quark --version

@@ -11,6 +11,11 @@ impl Args {
         Self { words: std::env::args().skip(1).collect() }
     }
 
+    #[cfg(test)]
+    pub(crate) fn of_line(line: &str) -> Self {
+        Self { words: line.split_whitespace().map(str::to_owned).collect() }
+    }
+
     /// Takes the first word.
     pub(crate) fn command(&mut self) -> Option<String> {
         (!self.words.is_empty()).then(|| self.words.remove(0))
@@ -68,13 +73,9 @@ impl Args {
 mod tests {
     use super::Args;
 
-    fn args(line: &str) -> Args {
-        Args { words: line.split_whitespace().map(str::to_owned).collect() }
-    }
-
     #[test]
     fn flags_and_words_come_in_any_order() {
-        let mut args = args("test --deep python some_name");
+        let mut args = Args::of_line("test --deep python some_name");
         assert_eq!(args.command().as_deref(), Some("test"));
         assert_eq!(args.one_of(&["rust", "python"]).as_deref(), Some("python"));
         assert_eq!(args.word().as_deref(), Some("some_name"));
@@ -84,7 +85,7 @@ mod tests {
 
     #[test]
     fn an_unknown_argument_is_refused() {
-        let failure = args("--chekc").finish().unwrap_err();
+        let failure = Args::of_line("--chekc").finish().unwrap_err();
         assert!(failure.to_string().contains("unexpected argument \"--chekc\""));
     }
 }

@@ -37,13 +37,6 @@ pub(crate) fn built() -> Result<PathBuf> {
         .ok_or_else(|| Failure::new("there is no wheel in dist/").hint("`cargo xtask dist` makes it"))
 }
 
-/// Returns true if `cargo xtask test` has built the same native module for its own run.
-pub(crate) fn is_that_of_the_tests(venv: &Venv, wheel: &Path) -> Result<bool> {
-    let Some(tested) = wheels(&Profile::Portable(Lto::Off).wheel_folder()).pop() else { return Ok(false) };
-    let module = |wheel| files::read(&unpack(venv, wheel)?.path().join(MODULE));
-    Ok(module(&tested)? == module(wheel)?)
-}
-
 /// Fails unless the platform detected by auditwheel is in the wheel's name and is manylinux 2.17.
 pub(crate) fn audit(venv: &Venv, wheel: &Path) -> Result<()> {
     let mut auditwheel = process::command(venv.program("auditwheel"));

@@ -55,12 +55,13 @@ cargo xtask COMMAND
 
   demo [--release] [--membership URL]
                                  builds and runs the demo
-  test [rust|c|python] [FILTER] [--quick|--deep] [--dist] [--strict] [--no-run]
-                                 runs the tests with temporary servers, all of them by default, and builds only what
-                                 they need; --quick runs the rules, a few seeds, and Python on memory and SQLite;
-                                 --deep adds all stores, compilers and Pythons, valgrind, and many exits and seeds;
-                                 --dist tests what `dist` has built; with --strict, not even a test that ran out of
-                                 time runs again; --no-run only builds
+  test [rust|c|python] [FILTER] [--quick|--all|--rest|--deep] [--dist] [--strict] [--no-run]
+                                 runs the rules and a short test of each part, with temporary servers, and builds only
+                                 what they need; FILTER searches all tests; --quick leaves out servers, C and C++;
+                                 --all runs every test; --deep adds all stores, compilers and Pythons, valgrind, and
+                                 many exits and seeds; --dist tests what `dist` has built; --rest runs what neither
+                                 the short run nor --dist has; with --strict, not even a test that ran out of time
+                                 runs again; --no-run only builds
   test --program NAME [--deep]   builds and runs only the Rust tests in tests/NAME.rs, without servers, and shows
                                  what they print
   gen [--check]                  writes the generated files; --check only compares them

@@ -51,7 +51,9 @@ use crate::run::{Outcome, Run};
 use crate::shelves::Follower;
 use crate::tally::Tally;
 
-const SEEDS_IN_CI: Range<u64> = 0..30;
+/// The seeds of the short run of tests. CI adds those that follow.
+const FIRST_SEEDS: Range<u64> = 0..6;
+const SEEDS_IN_CI: Range<u64> = FIRST_SEEDS.end..30;
 /// In so many seeds, every situation must occur.
 const SEEDS_FOR_ALL: u64 = 200;
 /// Simulated time during which faults occur.
@@ -181,6 +183,11 @@ fn one_seed(seed: u64) {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     process::hand_back(&runtime.block_on(live(plan, is_traced)));
+}
+
+#[test]
+fn the_promises_hold_in_the_first_seeds() {
+    check(&FIRST_SEEDS);
 }
 
 #[test]

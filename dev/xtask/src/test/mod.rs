@@ -1,8 +1,8 @@
 //! `test`: runs the tests in Rust, C, C++ and Python side by side, with one Redis and one PostgreSQL, and prints their counts in the last
 //! line.
 //!
-//! `selection` decides what is built and run. `rust` and `python` make the jobs, `pool` runs them, `counts` reads their output, and
-//! `second_try` decides which may run again.
+//! `tiers` says which tests a run has, and `selection` builds what those need. `rust` and `python` make the jobs, `pool` runs them,
+//! `counts` reads their output, and `second_try` decides which may run again.
 
 mod counts;
 mod pool;
@@ -11,6 +11,7 @@ mod rust;
 mod rust_targets;
 mod second_try;
 mod selection;
+mod tiers;
 
 use std::fs;
 use std::time::Duration;
@@ -18,7 +19,8 @@ use std::time::Duration;
 use counts::Counts;
 use pool::{Ended, Job, Pool};
 use python::Pytest;
-use selection::{Depth, Selection};
+use selection::Selection;
+use tiers::Tier;
 
 use crate::args::Args;
 use crate::process::{self, Failure, Result, step, target};
@@ -34,24 +36,27 @@ const NOTHING_MATCHES: i32 = 5;
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
     let [only_build, strict] = ["--no-run", "--strict"].map(|name| args.flag(name));
-    let depth = Depth::of(&mut args)?;
+    let tier = Tier::of(&mut args)?;
     if let Some(name) = args.value("--program")? {
         args.finish()?;
-        return rust::run_alone(&name, depth.variables());
+        return rust::run_alone(&name, tier.variables());
     }
-    let selection = Selection::of(&mut args, depth)?;
+    let selection = Selection::of(&mut args, tier)?;
     args.finish()?;
     let jobs = selection.jobs()?;
     if only_build {
         // For pytest without this command.
         return redis::install();
     }
-    if depth == Depth::Quick || jobs.is_empty() {
-        return run_and_report(selection.name(), jobs, depth, strict);
+    if tier == Tier::Quick || jobs.is_empty() {
+        return run_and_report(selection.name(), jobs, tier, strict);
+    }
+    if selection.is_short() {
+        println!("This is the short run. `cargo xtask test --all` runs every test.");
     }
     std::thread::scope(|scope| {
         let installation = selection.installs_sources().then(|| scope.spawn(dist_sources::install));
-        let tested = run_with_servers(selection.name(), jobs, depth, strict);
+        let tested = run_with_servers(selection.name(), jobs, tier, strict);
         let installed = installation.map_or(Ok(()), |thread| thread.join().expect("it does not panic"));
         installed.map_err(|failure| failure.within("installation of the source distribution")).and(tested)
     })
@@ -72,10 +77,10 @@ pub(crate) fn with_python(
     for job in &mut jobs {
         job.command.envs(variables.iter().copied());
     }
-    run_with_servers(name, jobs, Depth::Usual, false)
+    run_with_servers(name, jobs, Tier::All, false)
 }
 
-fn run_with_servers(name: &str, mut jobs: Vec<Job>, depth: Depth, strict: bool) -> Result<()> {
+fn run_with_servers(name: &str, mut jobs: Vec<Job>, tier: Tier, strict: bool) -> Result<()> {
     // Some tests start servers of their own.
     redis::install()?;
     let redis;
@@ -91,14 +96,14 @@ fn run_with_servers(name: &str, mut jobs: Vec<Job>, depth: Depth, strict: bool) 
     for job in &mut jobs {
         job.command.env("QUARK_TEST_REDIS", &url).env("QUARK_TEST_POSTGRES", &postgres_url);
     }
-    run_and_report(name, jobs, depth, strict)
+    run_and_report(name, jobs, tier, strict)
 }
 
-fn run_and_report(name: &str, mut jobs: Vec<Job>, depth: Depth, strict: bool) -> Result<()> {
+fn run_and_report(name: &str, mut jobs: Vec<Job>, tier: Tier, strict: bool) -> Result<()> {
     for job in &mut jobs {
-        job.command.envs(depth.variables());
+        job.command.envs(tier.variables());
     }
-    let limit = if depth == Depth::Deep { DEEP_LIMIT } else { LIMIT };
+    let limit = if tier == Tier::Deep { DEEP_LIMIT } else { LIMIT };
     let mut pool = Pool::new(target().join(format!("{name}-times.txt")), limit);
     let mut counts = step("tests", || run_jobs(&mut pool, jobs, if strict { 0 } else { MAX_RETRIES }))?;
     counts.check_skips()?;

@@ -18,17 +18,15 @@ const OF_PROCESSES: [&str; 4] = [
     "runtime/test_interpreters.py",
 ];
 
-/// Tests that use the C code in the wheel.
-const OF_THE_WHEEL: [&str; 5] = [
+/// Tests that use the C code in the wheel, or follow the manual as a user who has installed it.
+const OF_THE_WHEEL: [&str; 6] = [
     "actors/test_storage.py",
     "actors/test_actors.py",
+    "package/test_tutorial.py",
     "runtime/test_signals.py",
     "silo/test_silo.py",
     "silo/test_tls.py",
 ];
-
-/// The folders and files of `--quick`, which leaves out the tests in them that need a server or are marked `slow`.
-const QUICK: [&str; 3] = ["actors/", "host/", "values/"];
 
 /// The tests that a filter selects are divided among about so many processes for each core.
 const SHARES_FOR_EACH_CORE: usize = 4;
@@ -39,14 +37,9 @@ pub(super) fn files() -> Result<Vec<String>> {
     Ok(sources()?.into_iter().filter(is_test).collect())
 }
 
-pub(super) fn quick_files() -> Result<Vec<String>> {
-    Ok(files()?.into_iter().filter(|file| QUICK.iter().any(|start| file.starts_with(start))).collect())
-}
-
-/// The files whose tests depend on how the wheel was built. If all tests run on this build anyway, the tutorial is enough.
-pub(super) fn files_of_the_wheel(is_tested: bool) -> Vec<String> {
-    let others = OF_THE_WHEEL.into_iter().chain(OF_PROCESSES).filter(|_| !is_tested);
-    others.chain(["package/test_tutorial.py"]).map(str::to_owned).collect()
+/// Returns true if the tests in this file depend on how the wheel was built.
+pub(super) fn depends_on_the_build(file: &str) -> bool {
+    OF_THE_WHEEL.contains(&file) || OF_PROCESSES.contains(&file)
 }
 
 fn folder() -> PathBuf {
@@ -214,6 +207,12 @@ mod tests {
             |file: &str| start_other_languages(&[Share { file: file.into(), first: 0, count: 1 }]).unwrap();
         assert!(needs("interop/test_behaviour_of_turns.py") && needs("examples/test_media_example.py"));
         assert!(!needs("actors/test_tasks.py"));
+    }
+
+    #[test]
+    fn each_file_that_depends_on_the_build_exists() {
+        let found = files().unwrap().into_iter().filter(|file| depends_on_the_build(file));
+        assert_eq!(found.count(), OF_THE_WHEEL.len() + OF_PROCESSES.len());
     }
 
     #[test]

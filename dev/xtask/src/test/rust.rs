@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use super::pool::Job;
 use super::rust_targets::Target;
+use super::tiers::Tier;
 use crate::process::{self, Failure, Result, WORKSPACE, cargo, step};
 
 /// A program of tests.
@@ -58,18 +59,17 @@ impl Program {
         Some(Self { folder, target: text("name")?.to_owned(), path: text("executable")?.into() })
     }
 
-    /// Returns a job for each test whose name contains `filter` and none of `left_out`.
-    pub(super) fn jobs(&self, filter: Option<&str>, left_out: &[&str]) -> Result<Vec<Job>> {
-        let mut list = self.command();
-        list.args(["--list", "--format", "terse"]).args(filter);
-        let listed = process::run_quietly(list.args(left_out.iter().flat_map(|name| ["--skip", name])))?;
+    /// Returns a job for each test of the tier whose name contains `filter`.
+    pub(super) fn jobs(&self, filter: Option<&str>, tier: Tier) -> Result<Vec<Job>> {
+        let listed = process::run_quietly(self.command().args(["--list", "--format", "terse"]).args(filter))?;
         let job = |test: &str| {
             let mut command = self.command();
             command.args(["--exact", test, "--nocapture"]);
             Job { name: format!("{} {} {test}", process::relative(&self.folder), self.target), command }
         };
         let listed = String::from_utf8_lossy(&listed.stdout);
-        Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(job).collect())
+        let tests = listed.lines().filter_map(|line| line.strip_suffix(": test"));
+        Ok(tests.filter(|test| tier.has_test(&self.target, test)).map(job).collect())
     }
 
     fn command(&self) -> Command {

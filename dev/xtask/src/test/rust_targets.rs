@@ -85,6 +85,14 @@ impl Target {
         Ok(filter.split(':').all(|word| code.contains(word)))
     }
 
+    /// Returns true if its root file has a function of this name, or a line of a macro that makes one.
+    #[cfg(test)]
+    pub(super) fn has_at_its_root(&self, test: &str) -> bool {
+        let starts = [format!("fn {test}("), format!("{test}: ")];
+        let code = files::text(&self.root_file).unwrap();
+        code.lines().any(|line| starts.iter().any(|start| line.trim_start().starts_with(start)))
+    }
+
     fn files(&self) -> Result<Vec<PathBuf>> {
         let mut found = Vec::new();
         add_with_modules(&self.root_file, self.root_file.with_file_name(""), &mut found)?;
