@@ -67,7 +67,7 @@ fn release(venv: &Venv, lto: Lto) -> Result<()> {
 }
 
 /// Builds both libraries and `quark-certs`, and returns their folder.
-fn build(venv: &Venv, lto: Lto) -> Result<PathBuf> {
+pub(crate) fn build(venv: &Venv, lto: Lto) -> Result<PathBuf> {
     let mut build = cargo(&["build", "--locked", "--profile", lto.profile(), "--lib", "--bins"]);
     // Built together, because separate builds would compile the dependencies twice, with different features.
     build.args(["--package", "quark-ffi", "--package", "quark-certs"]);

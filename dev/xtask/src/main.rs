@@ -67,7 +67,7 @@ cargo xtask COMMAND
   gen [--check]                  writes the generated files; --check only compares them
   bench [--growth] [--quick] [--only WORD,WORD+WORD] [--list] [--publish] [--last]
         [--profile dist|release|debug] [--python PROGRAM]
-                                 measures calls, stored turns, keys, appends and transfers in each store, beside plain
+                                 measures stored turns, keys, appends and transfers in each store, beside plain
                                  SQL, pgqueuer and DBOS, and prints the goals; --growth measures ten times the actors,
                                  callers, backlog and rows, and memory; --only selects by the words of tables, rows
                                  and cases; --list prints the cases; --publish writes docs/reference/speed.md and its chart;
@@ -75,6 +75,8 @@ cargo xtask COMMAND
   bench --jobs [the same options]
                                  tasks with equal slots, beside pgqueuer, Awa, Oban, Procrastinate and Celery; a job of
                                  five steps, beside plain INSERTs, DBOS and, if it is on the PATH, `temporal`
+  bench --calls [the same options]
+                                 an echo between two processes in C and in Python, beside ZeroMQ and one gRPC stream
   bench --released [--quick] [--only …]
                                  programs without new features, in turns with the released version
   bench --copies                 the remaining copies of a large payload between two Python programs

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::calls::Library;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Program {
     Python,
@@ -9,6 +11,8 @@ pub(super) enum Program {
     Cpp,
     /// Other software in Python, by its name in `bench.py`.
     Peer(&'static str),
+    /// An echo through Quark or a peer, in the harness for calls.
+    Calls(&'static Library),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,7 +30,7 @@ pub(super) struct Case {
     pub(super) work: &'static str,
     pub(super) store: Store,
     pub(super) callers: u32,
-    /// The number of actors, followers, rows, messages, steps, children, slots or names of tasks.
+    /// The number of actors, followers, rows, messages, steps, children, slots, names of tasks, or bytes of a call.
     pub(super) size: u32,
     /// Whether the silo has a process of its own, apart from the callers.
     pub(super) is_apart: bool,
@@ -63,6 +67,7 @@ impl Case {
     pub(super) fn seconds(&self) -> f64 {
         match self.work {
             "backlog" => 10.0,
+            "call" => 1.0,
             "task-backlog" | "task-bulk" | "task-bulk-def" | "task-bulk-pool" => 2.5,
             "task-idle" | "task-rest" => 20.0,
             "task-rows" => 6.0,
@@ -91,6 +96,7 @@ impl fmt::Display for Program {
             Self::Rust => "Rust",
             Self::Cpp => "C++",
             Self::Peer(name) => name,
+            Self::Calls(library) => library.label(),
         })
     }
 }

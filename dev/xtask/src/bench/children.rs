@@ -14,6 +14,12 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// A process that is stopped on drop.
 pub(super) struct ChildGuard(Child);
 
+impl ChildGuard {
+    pub(super) fn id(&self) -> u32 {
+        self.0.id()
+    }
+}
+
 impl Drop for ChildGuard {
     fn drop(&mut self) {
         // Servers end when their standard input is closed.

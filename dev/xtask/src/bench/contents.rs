@@ -11,7 +11,7 @@ pub(super) const GOALS: &str = "goals";
 /// Figures are tied if neither is this many times the other.
 pub(super) const TIE: f64 = 1.15;
 
-const COLUMNS_OF_GOALS: [&str; 5] = ["measured", "beside", "ratio", "goal", "verdict"];
+pub(super) const COLUMNS_OF_GOALS: [&str; 5] = ["measured", "beside", "ratio", "goal", "verdict"];
 const LANGUAGES: [Program; 2] = [Python, Rust];
 const STORES: [Store; 3] = [Store::Sqlite, Store::Redis, Store::Postgres];
 const SQL: Program = Peer("sql");

@@ -1,12 +1,13 @@
-//! `bench`: measures what durable work costs with Quark and with its peers, in fresh processes and stores.
+//! `bench`: measures what calls and durable work cost with Quark and with its peers, in fresh processes and stores.
 //!
 //! Absolute figures vary between machines and over time. Ratios within a run are stable to about 15 %.
 //!
-//! - `contents` and `queues` have the tables, whose cells (`table`) name the cases (`case`) that are measured.
+//! - `contents`, `queues` and `calls` have the tables, whose cells (`table`) name the cases (`case`) that are measured.
 //! - `programs` builds and runs the programs in `dev/bench`, on the servers of `stores`.
 //! - `results` keeps the figures; `chart` and `publish` bring them into the manual.
 
 mod against_release;
+mod calls;
 mod case;
 mod chart;
 mod children;
@@ -40,9 +41,18 @@ use crate::process::{self, Failure, Result, target};
 const PAGE: &str = "docs/reference/speed.md";
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
-    let [quick, publishing, last, list, growth, jobs, released, copies] =
-        ["--quick", "--publish", "--last", "--list", "--growth", "--jobs", "--released", "--copies"]
-            .map(|name| args.flag(name));
+    let [quick, publishing, last, list, growth, jobs, calls, released, copies] = [
+        "--quick",
+        "--publish",
+        "--last",
+        "--list",
+        "--growth",
+        "--jobs",
+        "--calls",
+        "--released",
+        "--copies",
+    ]
+    .map(|name| args.flag(name));
     let selection = Selection::new(args.value("--only")?);
     let build = Build::new(args.value("--profile")?.as_deref(), args.value("--python")?)?;
     args.finish()?;
@@ -50,9 +60,9 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     if (publishing || last) && !is_whole {
         return Err(Failure::new("--publish and --last are for whole runs, not for --quick or --only"));
     }
-    if (released || copies) && (publishing || last || list || growth || jobs || released == copies) {
+    if (released || copies) && (publishing || last || list || growth || jobs || calls || released == copies) {
         return Err(Failure::new(
-            "--released and --copies exclude each other, --publish, --last, --list, --growth and --jobs",
+            "--released and --copies exclude each other, --publish, --last, --list, --growth, --jobs and --calls",
         ));
     }
     if released {
@@ -62,11 +72,12 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
         return process::run(process::command(build.python()?).arg("dev/bench/python/copies.py"));
     }
     let many = if quick { 50_000 } else { 1_000_000 };
-    let (part, tables) = match (growth, jobs) {
-        (false, false) => ("costs", contents::work(many)),
-        (true, false) => ("growth", contents::growth(many)),
-        (false, true) => ("jobs", contents::jobs()),
-        (true, true) => return Err(Failure::new("--growth and --jobs exclude each other")),
+    let (part, tables) = match (growth, jobs, calls) {
+        (false, false, false) => ("costs", contents::work(many)),
+        (true, false, false) => ("growth", contents::growth(many)),
+        (false, true, false) => ("jobs", contents::jobs()),
+        (false, false, true) => ("calls", calls::tables()),
+        _ => return Err(Failure::new("--growth, --jobs and --calls exclude each other")),
     };
     let mut plan = selection.plan(&tables)?;
     if !last && plan.iter().any(|(case, _)| case.needs_temporal()) && stores::temporal_version().is_none() {
@@ -108,11 +119,14 @@ fn measure(
     quick: bool,
     file: &std::path::Path,
 ) -> Result<(Results, usize)> {
+    let (plan, not_measured) = calls::without_missing(plan, |library| library.is_installed(build))?;
+    not_measured.iter().for_each(|note| println!("{note}"));
     let cases: Vec<Case> = plan.iter().map(|(case, _)| *case).collect();
     let (programs, stores) = (Programs::build(build, &cases)?, Stores::start(&cases)?);
-    let conditions =
-        format!("{}; {}; {}; {}", machine(), programs.describe()?, stores.describe()?, background_load());
-    let (mut results, mut failed, began) = (Results::new(conditions), 0, Instant::now());
+    let mut conditions = vec![machine(), programs.describe()?, stores.describe()?];
+    conditions.extend(not_measured.into_iter().chain([background_load()]));
+    conditions.retain(|condition| !condition.is_empty());
+    let (mut results, mut failed, began) = (Results::new(conditions.join("; ")), 0, Instant::now());
     let times_before = machine::ProcessorTimes::now();
     let most = if quick { 1 } else { plan.iter().map(|(_, rounds)| *rounds).max().unwrap_or(1) };
     // Round by round, so that a slow minute affects all cases alike.

@@ -4,10 +4,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use super::calls::{self, Library};
 use super::case::{Case, Program};
 use super::children::{call, serve};
 use super::results::Figures;
 use super::stores::{Fresh, Stores};
+use crate::dist;
 use crate::earlier_commit::Earlier;
 use crate::process::{self, Failure, Result, cargo, root, step, target};
 use crate::python::{Lto, Needs, Profile, Venv};
@@ -67,6 +69,16 @@ impl Build {
         Ok(process::run_quietly(process::command(python).args(["-c", &format!("import {name}")])).is_ok())
     }
 
+    /// Builds only the library for C. After `dist`, nothing is left to compile for the published profile.
+    fn library(&self) -> Result<()> {
+        let mut build = cargo(&["build", "--locked", "-pquark-ffi", "--lib"]);
+        step(&format!("the library for C, in the profile {}", self.name), || match self.profile {
+            Profile::Portable(lto) => dist::build(&Venv::of_publication()?, lto).map(drop),
+            Profile::Release => process::run(build.arg("--release")),
+            Profile::Debug => process::run(build.args(["--features", &process::tokio_of_the_tests()])),
+        })
+    }
+
     /// Builds the program in Rust, and the library for C if that is wanted.
     fn cargo(&self, with_library: bool) -> Result<()> {
         let mut build = cargo(&["build", "--locked", "-pquark-bench", "--bin=quark-bench"]);
@@ -90,7 +102,11 @@ fn is_used(program: Program, cases: &[Case]) -> bool {
 }
 
 fn need_python(cases: &[Case]) -> bool {
-    cases.iter().any(|case| matches!(case.program, Program::Python | Program::Peer(_)))
+    cases.iter().any(|case| match case.program {
+        Program::Python | Program::Peer(_) => true,
+        Program::Calls(library) => library.is_in_python(),
+        Program::Rust | Program::Cpp => false,
+    })
 }
 
 /// Compiles the benchmark of a source tree into the folder of its library.
@@ -110,6 +126,8 @@ pub(super) struct Programs {
     script: PathBuf,
     /// The Python packages that the cases use.
     packages: Vec<&'static str>,
+    /// The libraries whose calls are measured.
+    libraries: Vec<&'static Library>,
 }
 
 impl Programs {
@@ -121,6 +139,13 @@ impl Programs {
         }
         if uses(Program::Cpp) {
             compile_cpp(&root(), &binaries)?;
+        }
+        let libraries = calls::libraries_of(cases);
+        if libraries.iter().any(|library| library.links_quark()) {
+            build.library()?;
+        }
+        for library in &libraries {
+            library.compile(&binaries)?;
         }
         let python = need_python(cases).then(|| build.python()).transpose()?;
         let of_peers = [
@@ -135,8 +160,9 @@ impl Programs {
         ];
         let used =
             of_peers.into_iter().filter(|(peer, _)| uses(Program::Peer(peer))).map(|(_, package)| package);
-        let packages = used.chain(["uvloop"]).collect();
-        Ok(Self { binaries, profile: build.name, python, script: SCRIPT.into(), packages })
+        let of_calls = libraries.iter().filter_map(|library| library.python_package());
+        let packages = used.chain(of_calls).chain(["uvloop"]).collect();
+        Ok(Self { binaries, profile: build.name, python, script: SCRIPT.into(), packages, libraries })
     }
 
     /// Builds the programs of an earlier commit, in the published profile.
@@ -151,7 +177,7 @@ impl Programs {
         }
         let venv = need_python(cases).then(|| earlier.install_wheel()).transpose()?;
         let (python, script) = (venv.map(|venv| venv.python()), earlier.tree.join(SCRIPT));
-        Ok(Self { binaries, profile: "dist", python, script, packages: Vec::new() })
+        Ok(Self { binaries, profile: "dist", python, script, packages: Vec::new(), libraries: Vec::new() })
     }
 
     /// Runs the same benchmark in Python as `other`.
@@ -159,11 +185,13 @@ impl Programs {
         Self { script: other.script.clone(), ..self }
     }
 
-    /// Names the profile and the versions of Python and its packages.
+    /// Names the profile and the versions of the peers in C, of Python and of its packages.
     pub(super) fn describe(&self) -> Result<String> {
         const VERSIONS: &str = "import platform, sys; from importlib.metadata import version; \
             print('Python ' + platform.python_version(), *(f'{name} {version(name)}' for name in sys.argv[1:]), sep=', ')";
-        let profile = format!("the build profile `{}`", self.profile);
+        let mut parts = vec![format!("the build profile `{}`", self.profile)];
+        parts.extend(self.libraries.iter().filter_map(|library| library.version_in_c()));
+        let profile = parts.join(", ");
         let Some(python) = &self.python else { return Ok(profile) };
         let output =
             process::run_quietly(process::command(python).args(["-c", VERSIONS]).args(&self.packages))?;
@@ -172,6 +200,9 @@ impl Programs {
 
     /// Measures a case once, with new processes and an empty store.
     pub(super) fn measure(&self, case: &Case, seconds: f64, stores: &Stores) -> Result<Figures> {
+        if let Program::Calls(library) = case.program {
+            return calls::measure(case, seconds, || library.command(&self.binaries, self.python.as_deref()));
+        }
         let count = if case.fills_a_store() { 2 } else { 1 };
         let fresh = (0..count).map(|_| stores.fresh(case.store)).collect::<Result<Vec<_>>>()?;
         let store = fresh.iter().map(Fresh::url).collect::<Vec<_>>().join(" ");
@@ -193,6 +224,7 @@ impl Programs {
             Program::Rust => process::command(self.binaries.join("quark-bench")),
             Program::Cpp => process::command(self.binaries.join(IN_CPP)),
             Program::Python | Program::Peer(_) => python(),
+            Program::Calls(_) => unreachable!("calls have their own arguments"),
         };
         command.args(arguments);
         if let Program::Peer(peer) = program {

@@ -8,6 +8,8 @@ use crate::process::{Failure, Result};
 const ROUNDS_OF_GOALS: usize = 3;
 /// Transfers and jobs are compared with other software, and use both cores, so they vary most.
 const ROUNDS_OF_COMPARISONS: usize = 7;
+/// Calls vary as much, and all their rounds fit into three minutes.
+const ROUNDS_OF_CALLS: usize = 5;
 
 /// The value of `--only`: alternatives between commas, each of words between `+` that must all occur.
 pub(super) struct Selection(Option<String>);
@@ -50,6 +52,7 @@ impl Selection {
                         || case.work.starts_with("task");
                     let is_comparison = case.work.starts_with("transfer") || case.work == "job";
                     let rounds = match is_repeated {
+                        _ if case.work == "call" => ROUNDS_OF_CALLS,
                         // These count, and do not depend on the machine.
                         true if matches!(case.work, "task-idle" | "task-rest" | "task-rows") => 1,
                         // This is a median already.

@@ -21,6 +21,7 @@ pub(super) struct Stores {
     postgres: Option<Postgres>,
     has_redis: bool,
     has_temporal: bool,
+    uses_disk: bool,
     databases: Cell<u32>,
 }
 
@@ -48,6 +49,7 @@ impl Stores {
             postgres: needs(Store::Postgres).then(start).transpose()?,
             has_redis,
             has_temporal: cases.iter().any(Case::needs_temporal),
+            uses_disk: cases.iter().any(|case| case.store != Store::None),
             databases: Cell::new(0),
         })
     }
@@ -83,7 +85,9 @@ impl Stores {
         if self.has_temporal {
             parts.extend(temporal_version().map(|version| format!("Temporal {version}")));
         }
-        parts.push(format!("{:.2} ms for a write with fsync", sync_seconds().map_err(failure)? * 1e3));
+        if self.uses_disk {
+            parts.push(format!("{:.2} ms for a write with fsync", sync_seconds().map_err(failure)? * 1e3));
+        }
         Ok(parts.join(", "))
     }
 }

@@ -19,6 +19,7 @@ impl Figure {
     fn text(&self, results: &Results) -> Option<String> {
         Some(match self.value(results)? {
             ms if self.1.ends_with("ms") => format!("{ms:.*} ms", if ms < 10.0 { 2 } else { 0 }),
+            time if self.1.ends_with("us") && time < 20.0 => format!("{time:.1} µs"),
             time if self.1.ends_with("us") => format!("{} µs", thousands(time)),
             few if matches!(&*self.1, "rows" | "transactions") => format!("{few:.1}"),
             count if !self.1.ends_with("bytes") => thousands(count),
