@@ -395,6 +395,11 @@ def test_each_complete_program_is_marked_to_be_run(page: str) -> None:
         assert not is_complete or before.startswith(("<!-- run: ", "<!-- continued ", "<!-- step: ")), f"{page}:\n{code}"
 
 
+@pytest.mark.parametrize("program", ["examples/c/greeter.c", "examples/c/call_greeter.py"])
+def test_the_page_for_c_shows_the_programs_that_its_first_commands_run(program: str) -> None:
+    assert f"\n{text_of(program)}```\n" in text_of("docs/languages/c.md")
+
+
 def test_the_index_has_every_page() -> None:
     listed = re.findall(r"\((docs/[\w/-]+\.md)\)", sections("README.md")["Documentation"])
     compare("README.md", listed, [page for page in PAGES if page.startswith("docs/")])
