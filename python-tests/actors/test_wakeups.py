@@ -114,6 +114,22 @@ async def test_a_test_clock_waits_for_code_that_computes_before_a_step(quark_clu
     assert runs == ["first", "second"]
 
 
+async def test_a_test_clock_waits_for_a_job_whose_actor_is_slow_to_load(quark_cluster):
+    class Slow(quark.Actor):
+        async def on_activate(self) -> None:
+            await asyncio.sleep(0.6)
+
+        @quark.job
+        async def rest(self) -> None:
+            await quark.sleep("night", DAY)
+            runs.append("awake")
+
+    async with quark_cluster.silo("a", actors=[Slow]) as silo:
+        await quark.start(silo.actor(Slow, "1").rest)
+        await quark_cluster.advance(days=2)
+        assert runs == ["awake"]
+
+
 @pytest.mark.parametrize("iterations", [0, 10])
 async def test_a_task_is_not_suspended_while_one_of_its_branches_computes(quark_cluster, iterations):
     async def ask() -> None:

@@ -26,8 +26,10 @@ const FAILURE_FOLLOWS: Duration = Duration::from_millis(20);
 /// The real time for which a test clock waits for the first step of a job, and after which a first step that is not stored yet is noted
 /// in the row.
 const FIRST_STEP: Duration = Duration::from_millis(250);
-/// The further time for which it waits if the event loop is blocked.
-const BLOCKED_LOOP: Duration = Duration::from_secs(5);
+/// The further time for which a test clock waits until the code of a job begins, and again if its event loop is blocked.
+const BUSY_HOST: Duration = Duration::from_secs(5);
+/// The pause between two looks at whether the code of a job has begun, which wakes nobody.
+const BEGINNING_LOOK: Duration = Duration::from_millis(5);
 /// The iterations of an event loop that a job may need to come to its first step, as through a `gather`.
 const ITERATIONS: usize = 4;
 
@@ -63,9 +65,13 @@ impl Attendant<'_> {
             }
         };
         let first_step = async {
+            let has_test_clock = job.context().options().clock.is_test_clock();
+            if has_test_clock {
+                let _ = Box::pin(timeout(BUSY_HOST, self.code_begins())).await;
+            }
             sleep(FIRST_STEP).await;
-            if !self.journal().is_used() && job.context().options().clock.is_test_clock() {
-                let _ = timeout(BLOCKED_LOOP, self.let_loop_run()).await;
+            if !self.journal().is_used() && has_test_clock {
+                let _ = timeout(BUSY_HOST, self.let_loop_run()).await;
             }
             if !self.journal().is_used() {
                 self.journal().free_clock();
@@ -107,6 +113,13 @@ impl Attendant<'_> {
         }
         // What the method has left running gets no turn, and makes no call.
         job.cancel(StopReason::Left);
+    }
+
+    /// Waits until the job's actor is loaded, and its host has begun the method.
+    async fn code_begins(&self) {
+        while self.job().read(|run| *run.state() == State::Queued || run.waits_for_host()) {
+            sleep(BEGINNING_LOOK).await;
+        }
     }
 
     /// Waits until the job's event loop has had the chance to run its code. A host without one is not waited for.
