@@ -293,6 +293,7 @@ async def test_the_job_of_an_actor_reads_the_store_and_changes_nothing(
         watcher = await checked_errand.astart()
         await silo.actor(old, "7").prepare()
         await quark.start(silo.actor(old, "7").fulfil, watcher.id)
+        await quark_cluster.settle()  # The job begins with a call that is no step, and `advance` does not wait for that.
         await quark_cluster.advance(minutes=1)
 
     def export():

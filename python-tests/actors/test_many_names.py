@@ -41,7 +41,9 @@ async def test_all_names_take_turns_and_an_urgent_task_goes_before_their_backlog
         await quark.astart_many(task.prepare() for task in tasks for _ in range(3))
         await tasks[-1].using(priority=1).astart()
         async with quark.Silo("worker", max_tasks=4, **options):
-            await until("all have begun", lambda: len(began) == 3 * NAMES + 1)
+            # The limit of a wait is for one event, and a busy machine needs longer for all of them.
+            for count in range(1, 3 * NAMES + 2, 50):
+                await until(f"{count} have begun", lambda count=count: len(began) >= count)
     assert began[0] == NAMES - 1
     assert sorted(began[1:]) == sorted([*range(NAMES)] * 3)
     assert set(began[: 2 * NAMES]) == set(range(NAMES))

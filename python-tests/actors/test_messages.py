@@ -31,7 +31,14 @@ async def test_messages_arrive_in_order_and_only_if_their_turn_is_stored(quark_c
     assert (await a.texts(), await silo.actor(Box, "b").texts()) == (["123"], ["1", "2", "3", "4"])
 
 
+@pytest.fixture
+def long_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A test clock also runs by itself, so the usual pause of a second could end before the test advances it."""
+    monkeypatch.setattr(Box, "retry_policy", quark.Retry(pauses=(300, 300)), raising=False)
+
+
 @on_both_stores
+@pytest.mark.usefixtures("long_pauses")
 async def test_a_failing_message_holds_up_only_its_sender_and_keeps_its_id(quark_cluster: Cluster, silo: quark.Silo) -> None:
     b = silo.actor(Box, "b")
     await act(silo.actor(Box, "a"), lambda box: [box.enqueue(box._box("b").put, text) for text in ("fails", "behind")])
@@ -39,7 +46,7 @@ async def test_a_failing_message_holds_up_only_its_sender_and_keeps_its_id(quark
     await quark_cluster.settle()
     assert await b.texts() == ["other"]
     gate("mended").set()
-    await quark_cluster.advance(60)
+    await quark_cluster.advance(300)
     assert await b.texts() == ["other", "fails", "behind"]
     failing = [run for run in runs if run[0] == "fails"]
     assert [run[1] for run in failing] == [1, 2]

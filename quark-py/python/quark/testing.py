@@ -167,6 +167,8 @@ class Cluster:
         Timers, reminders, retries of messages and jobs, idle timeouts, deferred saves and backoff follow this clock, and so
         does :func:`quark.now`. Everything that becomes due runs in order of due time. Returns when all of it has
         finished, except jobs without steps, for which :meth:`settle` waits. Timeouts of calls are not affected.
+
+        The clock also runs with real time, so a short pause can end without an advance.
         """
         span = seconds if isinstance(seconds, timedelta) else timedelta(seconds=seconds)
         total = (span + timedelta(minutes=minutes, hours=hours, days=days)).total_seconds()
