@@ -289,11 +289,13 @@ async def test_the_job_of_an_actor_reads_the_store_and_changes_nothing(
 ):
     url = f"sqlite:{tmp_path}/quark.db" if store == "sqlite" else request.getfixturevalue(f"{store}_url")
     old = order()
+    effects.clear()
     async with quark_cluster.silo("old", actors=[old], storage=url, cluster=cluster_name) as silo:
         watcher = await checked_errand.astart()
         await silo.actor(old, "7").prepare()
         await quark.start(silo.actor(old, "7").fulfil, watcher.id)
-        await quark_cluster.settle()  # The job begins with a call that is no step, and `advance` does not wait for that.
+        # The job begins with a call that is no step, and `advance` waits only a moment for that.
+        await until("the job has taken its step", lambda: "charge" in effects)
         await quark_cluster.advance(minutes=1)
 
     def export():

@@ -197,7 +197,7 @@ async def test_a_call_whose_key_has_ended_is_made_again_by_force(quark_cluster, 
     job = await started(shop, fulfil)
     await quark_cluster.advance(hours=2)
     await has_failed(job)
-    await quark_cluster.advance(hours=71)
+    await quark_cluster.advance(hours=70.5)
     assert await retried(quark_cluster, storage, job, force=True) == 1
 
 

@@ -212,7 +212,9 @@ async def test_an_imported_job_uses_the_slot_of_a_rate_that_it_was_granted(quark
         async with quark_cluster.silo("a", actors=[Order], storage=storage) as silo:
             for number in range(2):
                 await started(silo, pay, f"a-{number}")
-            await quark_cluster.advance(30)  # The second job is suspended by then, and is replayed after a minute.
+            await quark_cluster.advance(60)
+            # The silo's next poll replays the waiting job once, and that must be suspended again before the stop.
+            await quark_cluster.advance(60)
         await quark_cluster.advance(3600)
     copy = f"sqlite:{tmp_path}/copy.db"
     await state(copy, "import", input=(await state(storage, "export")).stdout)

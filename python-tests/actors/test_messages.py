@@ -218,6 +218,8 @@ async def test_retries_and_new_messages_share_their_actor(quark_cluster: Cluster
 
 async def test_calls_alternate_with_the_retries_of_messages_and_keep_their_order(quark_cluster: Cluster) -> None:
     class Hooks(quark.Actor[None]):
+        retry_policy = quark.Retry(pauses=(300, 300))
+
         async def post(self) -> None:
             if quark.current_request().attempt == 1:
                 raise ValueError("the endpoint is dead")
@@ -230,7 +232,7 @@ async def test_calls_alternate_with_the_retries_of_messages_and_keep_their_order
     async with quark_cluster.silo("a", actors=[Hooks]) as silo:
         await asyncio.gather(*(quark.enqueue(silo.actor(Hooks, "a").post) for _ in range(10)))
         await quark_cluster.settle()
-    await quark_cluster.advance(60)  # So that all are due at once.
+    await quark_cluster.advance(300)  # So that all are due at once.
     async with quark_cluster.silo("b", actors=[Hooks]) as silo:
         await until("one runs, and the others wait", lambda: runs and gauge(silo, "quark_queue_longest") == 9)
         calls = asyncio.gather(*(silo.actor(Hooks, "a").status(number) for number in range(3)))

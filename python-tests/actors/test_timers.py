@@ -45,7 +45,7 @@ class Clockwork(quark.Actor[int]):
 
 class PlainClockwork(quark.Actor[int]):
     def start(self, method: str = "_tick") -> None:
-        self.set_timer(method, every=1.0)
+        self.set_timer(method, every=25.0)
 
     def get(self) -> int:
         return self.state
@@ -60,19 +60,19 @@ class PlainClockwork(quark.Actor[int]):
 async def test_a_timer_ticks_until_it_is_cancelled(quark_cluster: Cluster):
     async with quark_cluster.silo("a", actors=[Clockwork, PlainClockwork]) as silo:
         actor = silo.actor(Clockwork, "1")
-        await actor.start()
-        await quark_cluster.advance(minutes=1)
-        assert await actor.get() == 60
-        await actor.start(10)
-        await quark_cluster.advance(60)
-        assert await actor.get() == 66
+        await actor.start(25)
+        await quark_cluster.advance(250)
+        assert await actor.get() == 10
+        await actor.start(50)
+        await quark_cluster.advance(250)
+        assert await actor.get() == 15
         await actor.stop()
         await quark_cluster.advance(hours=1)
-        assert await actor.get() == 66
+        assert await actor.get() == 15
         for method, ticks in (("_tick", 10), ("_tick_on_loop", 20)):
             plain = silo.actor(PlainClockwork, method)
             await plain.start(method)
-            await quark_cluster.advance(10)
+            await quark_cluster.advance(250)
             assert await plain.get() == 10
 
 
@@ -80,7 +80,7 @@ def test_blocking_silos_have_timers_too():
     with Cluster() as cluster, blocking.Silo("a", membership=cluster.url, actors=[PlainClockwork]) as silo:
         actor = silo.actor(PlainClockwork, "1")
         actor.start()
-        cluster.advance(10)
+        cluster.advance(250)
         assert actor.get() == 10
         with pytest.raises(quark.HandlerFailedError, match="needs an event loop"):
             actor.start("_tick_on_loop")
