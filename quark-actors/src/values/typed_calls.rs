@@ -14,7 +14,7 @@ use crate::base::codec::encode;
 /// The name of the encoding in the envelope.
 pub(crate) const JSON: &str = "json";
 
-/// A reference to an actor, by type and id. The attribute [`actor`](crate::rules::actors) generates a typed wrapper for each type.
+/// A reference to an actor, by type and id. The attribute [`actor`](crate::actor) generates a typed wrapper for each type.
 #[derive(Clone)]
 pub struct ActorRef {
     caller: Caller,

@@ -11,7 +11,7 @@ use super::turn::Turn;
 use crate::persist::settings::OperationOptions;
 use crate::rules::actors::EndReason;
 
-/// An actor type. Implemented by the attribute [`actor`](crate::rules::actors).
+/// An actor type. Implemented by the attribute [`actor`](crate::actor).
 pub trait Actor: Send + Sync + 'static {
     /// The state, which outlives the actor.
     type State: Default + Serialize + DeserializeOwned + Send + 'static;

@@ -8,7 +8,7 @@ use crate::host::Command;
 use crate::rules::runs::Operation;
 use crate::values::letter::Letter;
 
-/// Writes typed letters: `Account::to("bob").deposit(5)`. Implemented by the attribute [`actor`](crate::rules::actors).
+/// Writes typed letters: `Account::to("bob").deposit(5)`. Implemented by the attribute [`actor`](crate::actor).
 pub trait Addressee {
     /// Has a method for each turn and job of the actor, which returns a [`Letter`].
     type Letters;
