@@ -91,6 +91,8 @@ async def test_a_killed_silo_is_evicted_and_a_new_container_takes_over_an_id_unl
 
 async def test_a_locked_table_is_named_and_evicts_nobody(url):
     with running("a", url) as a, running("b", url) as b, running("c", url) as c:
+        incarnations = "SELECT array_agg(incarnation ORDER BY id) FROM quark.silo"
+        first = sql(url, incarnations)
         async with quark.Client(membership=url) as client:
             with open_transaction(url, "LOCK quark.link"):
                 with pytest.raises(quark.UnreachableError):
@@ -103,7 +105,7 @@ async def test_a_locked_table_is_named_and_evicts_nobody(url):
                     silo.wait_for("not healthy.*links.*quark.link.*lock timeout")
                 await until("silos have voted", lambda: sql(url, "SELECT count(*) > 1 FROM quark.vote") == "t")
             assert await client.call("b", "1", "ask", b"c") == b"asked"
-        assert sql(url, "SELECT array_agg(incarnation) FROM quark.silo") == "{1,1,1}"
+        assert sql(url, incarnations) == first and first.count(",") == 2
         assert "evicted" not in a.text + b.text + c.text
 
 

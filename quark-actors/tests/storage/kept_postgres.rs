@@ -353,8 +353,10 @@ async fn goes_on(format: u8) {
     );
     assert_ne!(definitions(&server), new, "format {format}");
     fence(&*records).await.unwrap();
-    // A silo updates the membership.
-    assert_eq!(visit(&server).await, 3);
+    // A silo updates the membership. The kept counter only shows in its incarnation if it is ahead of the clock.
+    let ahead = 1 << 50;
+    server.sql(&format!("UPDATE quark.incarnation SET counter = counter + {ahead}")).unwrap();
+    assert_eq!(visit(&server).await, ahead + 3);
     assert_eq!((definitions(&server), ids()), (new, kept_ids), "format {format}");
     assert_eq!(oldest_format(&server), OLDEST.to_string());
     formats::has_records(&*records).await;

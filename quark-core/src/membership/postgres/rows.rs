@@ -88,6 +88,8 @@ const INDEX: &str = concat!(
     ") = 0 THEN greatest(seen, floor(date_part('epoch', pg_postmaster_start_time()) * 1000)::int8) ELSE seen END
     FROM quark.silo WHERE cluster = $1 AND seen IS NOT NULL ORDER BY seen"
 );
+/// Each statement is given the cluster as `$1`.
+const CLOCK: &str = "SELECT quark.clock_1() WHERE $1 IS NOT NULL";
 const POLL_AND_PEEK: &str = "SELECT *, quark.peek_pieces_2($3, $4) FROM quark.poll_1($1, $2)";
 const PUBLISH: &str = "SELECT FROM quark.publish_1($1, $2, $3)";
 const VOTE: &str = "SELECT quark.vote_1($1, $2, $3, $4, $5)";
@@ -360,6 +362,11 @@ impl MembershipStore for PostgresRows {
             column::<Vec<&str>>(row, 1)?.into_iter().flatten().filter_map(|id| SiloId::new(id).ok());
         self.0.silos.store(column::<i64>(row, 5)?.unwrap_or(0) as usize, Ordering::Relaxed);
         Ok(StoreState { own_row, counter, now: (), version: column(row, 0)?, overdue: overdue.collect() })
+    }
+
+    async fn unix_millis(&self) -> StoreResult<u64> {
+        let rows = self.read("clock", CLOCK, &[]).await?;
+        Ok(column::<i64>(rows.first(), 0)?.and_then(|millis| millis.try_into().ok()).unwrap_or(0))
     }
 
     async fn write_row(&self, info: &SiloInfo, (): (), ttl: Duration) -> StoreResult<WriteOutcome> {

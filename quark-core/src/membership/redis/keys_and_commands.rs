@@ -309,6 +309,10 @@ impl MembershipStore for RedisMembershipStore {
         })
     }
 
+    async fn unix_millis(&self) -> StoreResult<u64> {
+        Ok(self.time().await?.0.try_into().unwrap_or(0))
+    }
+
     async fn read_row(&self, id: &SiloId) -> StoreResult<(SiloRow, Vec<u8>, u64)> {
         let mut pipe = ::redis::pipe();
         get_string(&mut pipe, &self.backend.row_key(id));

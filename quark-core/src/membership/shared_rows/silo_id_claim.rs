@@ -3,6 +3,9 @@
 //!
 //! Each claimant reads the row and, if its owner is dead, replaces it, provided that it is unchanged. A slower claimant
 //! therefore fails, reads the row again and finds a live silo in it.
+//!
+//! An incarnation is at least the time of the store's clock. The counter alone would begin again in a store that was emptied or
+//! restored, and peers that remember a higher number would take the new process for a late write of a dead one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,7 +84,8 @@ pub(super) async fn claim(
             }
         }
         if unresponsive.is_none() {
-            info.incarnation = counter.max(predecessor).max(info.incarnation).saturating_add(1);
+            let next = counter.max(predecessor).max(info.incarnation).saturating_add(1);
+            info.incarnation = next.max(store.unix_millis().await?);
             info.last_heartbeat = time::OffsetDateTime::now_utc();
             if store.claim_row(info, &content, config.ttl).await? {
                 store.announce(Announcement::Join, &info.silo_id).await?;

@@ -72,6 +72,9 @@ pub(in crate::membership) trait MembershipStore: Clone + Send + Sync + 'static {
         ttl: Duration,
     ) -> impl Future<Output = StoreResult<WriteOutcome>> + Send;
 
+    /// Reads the server's clock, in Unix milliseconds.
+    fn unix_millis(&self) -> impl Future<Output = StoreResult<u64>> + Send;
+
     /// Reads a row, its content for [`claim_row`](Self::claim_row), and the id's incarnation counter.
     fn read_row(
         &self,

@@ -99,6 +99,7 @@ suite! {
     a_row_that_returns_to_the_index_counts_as_created
     changes_since_a_version_are_complete_or_unknown
     ids_may_look_like_patterns
+    the_clock_counts_milliseconds
 }
 
 #[tokio::test]
@@ -308,4 +309,12 @@ async fn ids_may_look_like_patterns(server: impl StoreBackend) {
         store.end_incarnation(&silo(name, 1, 1)).await.unwrap();
         assert_eq!(row(&store, name).await, "-2");
     }
+}
+
+async fn the_clock_counts_milliseconds(server: impl StoreBackend) {
+    let (store, began) = (server.connect().await.unwrap(), std::time::Instant::now());
+    let first = store.unix_millis().await.unwrap();
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    let passed = u128::from(store.unix_millis().await.unwrap() - first);
+    assert!((19..=began.elapsed().as_millis() + 2).contains(&passed), "{passed}");
 }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::cluster::{SimulatedNetwork, SimulatedSilo};
 use super::process::Process;
-use super::store::SimulatedStore;
+use super::store::{SimulatedStore, Snapshot};
 use crate::membership::shared_rows::store::{MembershipStore as _, StoreBackend as _, WriteOutcome};
 use crate::silo_info::SiloInfo;
 use crate::types::names::SiloId;
@@ -105,6 +105,60 @@ async fn row_2_a_silo_that_comes_back_while_rows_are_lost_serves_only_when_it_kn
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         assert!(away.visible_silos().iter().any(|(other, _)| *other == id("d")), "seed {seed}");
+    }
+}
+
+/// Starts the silos `a`, `b` and `c`, where `b` runs for the second time. Also returns the store as it was during the first.
+async fn cluster_after_a_restart() -> (FaultTestCluster, Snapshot) {
+    let mut cluster = FaultTestCluster::of(&["a", "b", "c"], 0).await;
+    let snapshot = cluster.store.snapshot();
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    cluster.remove("b").leave().await.unwrap();
+    cluster.start("b", 8, 0).await;
+    cluster.wait_for_views(&["a", "b", "c"]).await;
+    tokio::time::sleep(Duration::from_millis(fastrand::u64(1_000..11_000))).await;
+    (cluster, snapshot)
+}
+
+#[tokio::test(start_paused = true)]
+async fn row_12_a_silo_that_restarts_with_an_emptied_or_restored_store_is_accepted_as_it_starts() {
+    for (seed, is_restored) in (0..20).zip([true, false].into_iter().cycle()) {
+        fastrand::seed(seed);
+        let (mut cluster, snapshot) = cluster_after_a_restart().await;
+        let before = cluster.remove("b").incarnation();
+        if is_restored {
+            cluster.store.fail_over_to(snapshot);
+        } else {
+            cluster.store.flush();
+        }
+        // Its own clock is an hour behind.
+        cluster.start("b", 9, -3_600).await;
+        let started = cluster.silos[2].incarnation();
+        assert!(started > before, "seed {seed}: {started} after {before}");
+        tokio::time::sleep(LIMIT).await;
+        let is_known = |silo: &SimulatedSilo| silo.visible_silos().contains(&(id("b"), started));
+        assert!(cluster.silos.iter().all(is_known), "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn row_12_a_successor_with_a_lower_number_learns_of_the_eviction_of_its_predecessor_before_its_next_heartbeat()
+ {
+    for seed in 0..20 {
+        fastrand::seed(seed);
+        let (mut cluster, _) = cluster_after_a_restart().await;
+        let before = cluster.remove("b").incarnation();
+        cluster.store.flush();
+        cluster.store.set_clock_back();
+        cluster.start("b", 9, 0).await;
+        let (successor, began) = (&cluster.silos[2], Instant::now());
+        assert!(successor.incarnation() < before, "seed {seed}");
+        while cluster.store.counter(&id("b")) <= before {
+            assert!(began.elapsed() < LIMIT, "seed {seed}: nobody evicts the predecessor");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        assert!(!successor.serves() || successor.incarnation() > before, "seed {seed}");
     }
 }
 
@@ -302,6 +356,7 @@ async fn behind_the_database_locks_and_outages_evict_no_living_silo_and_a_dead_o
         let mut random = fastrand::Rng::with_seed(seed);
         let names = &["a", "b", "c", "d"][..random.usize(2..=4)];
         let mut cluster = FaultTestCluster::of(names, 0).await;
+        let first: Vec<_> = cluster.silos[1..].iter().map(SimulatedSilo::incarnation).collect();
         for _ in 0..6 {
             cluster.network.go_through(&cluster.store, random.bool());
             cluster.store.set_unavailable(random.bool());
@@ -311,7 +366,7 @@ async fn behind_the_database_locks_and_outages_evict_no_living_silo_and_a_dead_o
         drop(cluster.remove("a"));
         cluster.wait_for_views(&names[1..]).await;
         cluster.network.go_through(&cluster.store, false);
-        assert!(cluster.silos.iter().all(|silo| silo.incarnation() == 1), "seed {seed}");
+        assert!(cluster.silos.iter().map(SimulatedSilo::incarnation).eq(first), "seed {seed}");
         // A successor waits beyond its `start_timeout` for the verdict.
         drop(cluster.remove("b"));
         cluster.start("b", 9, 0).await;

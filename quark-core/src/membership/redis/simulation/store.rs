@@ -40,6 +40,8 @@ struct SimulatedState {
     /// Time for which each operation occupies the store.
     service_time: Duration,
     busy_until: Option<Instant>,
+    /// When the store's clock showed 0.
+    clock_began: Instant,
 }
 
 /// Counters of the store's work.
@@ -91,6 +93,7 @@ impl Default for SimulatedState {
             work: WorkCounts::default(),
             service_time: Duration::ZERO,
             busy_until: None,
+            clock_began: Instant::now(),
         }
     }
 }

@@ -57,11 +57,18 @@ impl<V: StoreBackend> Agent<V> {
                 // The silo may be shutting down without the local silo knowing yet.
                 let (row, _, counter) = self.await_store(store.read_row(&silo.silo_id)).await?;
                 let is_leaving =
-                    matches!(row, SiloRow::Readable(row) if row.status == SiloStatus::ShuttingDown);
+                    matches!(&row, SiloRow::Readable(row) if row.status == SiloStatus::ShuttingDown);
                 if !is_leaving && counter <= silo.incarnation {
                     self.monitor.log_eviction(&silo, &self.views);
                 }
                 self.await_store(store.end_incarnation(&silo)).await?;
+                // The counter has also ended a successor with a lower number, which a store that lost its data gives to a silo of 0.5, or if
+                // its clock went back. A suspicion makes that silo look at the counter now, instead of at its next heartbeat.
+                if let SiloRow::Readable(successor) = row
+                    && successor.incarnation < silo.incarnation
+                {
+                    store.publish_suspicion(&successor.silo_id, successor.incarnation).await?;
+                }
             }
             Action::Probe(_) | Action::ReadRow(_) | Action::Rejoin => {
                 unreachable!("handled by the monitor or by `perform_actions`")

@@ -56,6 +56,10 @@ impl SimulatedStore {
         self.lock().data = StoreData::default();
     }
 
+    pub(in super::super) fn set_clock_back(&self) {
+        self.lock().clock_began = tokio::time::Instant::now();
+    }
+
     /// Keeps the index, as a restart of PostgreSQL does.
     pub(in super::super) fn lose_rows(&self) {
         self.lock().data.rows.clear();

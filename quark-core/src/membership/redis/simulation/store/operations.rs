@@ -151,6 +151,11 @@ impl MembershipStore for SimulatedBackend {
         .await
     }
 
+    async fn unix_millis(&self) -> StoreResult<u64> {
+        self.execute(|_| ()).await?;
+        Ok(self.store.lock().clock_began.elapsed().as_millis() as u64)
+    }
+
     async fn write_row(&self, info: &SiloInfo, now: Instant, ttl: Duration) -> StoreResult<WriteOutcome> {
         let id = &info.silo_id;
         let same_endpoint = |other: &SiloInfo| other.endpoint == info.endpoint;
