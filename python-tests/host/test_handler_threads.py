@@ -106,6 +106,41 @@ with silo(start) as starts:
     )
 
 
+@pytest.mark.parametrize("signals", ["signal.valid_signals()", "[signal.SIGINT, signal.SIGTERM]"])
+def test_a_handler_does_not_get_a_mask_that_the_main_thread_has_for_a_moment(signals: str):
+    ends_well(
+        COMMON
+        + f"""
+import threading
+
+def mask(request):
+    return b"%d" % len(signal.pthread_sigmask(signal.SIG_BLOCK, []))
+
+with silo(mask) as masks:
+    replies, is_asked = [], threading.Event()
+    caller = threading.Thread(target=lambda: is_asked.wait() and replies.append(masks.call("T", "1", "", timeout=20)))
+    caller.start()
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signals})
+    is_asked.set()
+    caller.join(0.02)
+    signal.pthread_sigmask(signal.SIG_SETMASK, before)
+    caller.join()
+    assert replies == [b"0"], replies
+"""
+    )
+
+
+def test_a_handler_blocks_all_signals_if_the_main_thread_does_so_after_the_start():
+    ends_well(
+        COMMON
+        + """
+with silo(lambda request: repr(signal.pthread_sigmask(signal.SIG_BLOCK, [])).encode()) as masks:
+    signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    assert masks.call("T", "1", "", timeout=20).decode() == repr(signal.pthread_sigmask(signal.SIG_BLOCK, []))
+"""
+    )
+
+
 @pytest.mark.parametrize("looks_on", ["settrace", "setprofile"])
 def test_debuggers_profilers_and_coverage_see_handlers(looks_on: str):
     ends_well(
