@@ -109,7 +109,7 @@ public:
     template <class F, class = std::enable_if_t<std::is_invocable_v<F &, std::string_view, std::string_view, Silos, std::string_view>>>
     Config &placement(std::string_view actor_type, F function) {
         const std::string type = arguments_.text("actor_type", actor_type);
-        return set(quark_config_set_placement_callback, type.c_str(), choose<F>, kept(std::move(function)),
+        return set(quark_config_set_placement_callback, type.c_str(), choose<F>, detail::kept(std::move(function)),
                    detail::destroy<F>);
     }
 
@@ -145,20 +145,21 @@ public:
     /// credentials at the moment.
     template <class F>
     Config &redis_credentials(F function) {
-        return set(quark_config_set_redis_credentials, give<F>, kept(std::move(function)), detail::destroy<F>);
+        return set(quark_config_set_redis_credentials, give<F>, detail::kept(std::move(function)), detail::destroy<F>);
     }
 
     /// Same as `redis_credentials`, for PostgreSQL. An empty user means that of the URL.
     template <class F>
     Config &postgres_credentials(F function) {
-        return set(quark_config_set_postgres_credentials, give<F>, kept(std::move(function)), detail::destroy<F>);
+        return set(quark_config_set_postgres_credentials, give<F>, detail::kept(std::move(function)), detail::destroy<F>);
     }
 
-    /// Sets the handler for all types without a handler of their own.
+    /// Sets the fallback handler, for all types without a handler of their own. It also gets the calls of actors whose silos are down,
+    /// except those with a key, so prefer handler_for().
     template <class F>
     Config &handler(F function) {
         check_handler<F>();
-        return set(quark_config_set_handler, call<F>, kept(std::move(function)), detail::destroy<F>);
+        return set(quark_config_set_handler, call<F>, detail::kept(std::move(function)), detail::destroy<F>);
     }
 
     /// Sets the handler for one actor type.
@@ -166,7 +167,7 @@ public:
     Config &handler_for(std::string_view actor_type, F function) {
         check_handler<F>();
         const std::string type = arguments_.text("actor_type", actor_type);
-        return set(quark_config_set_handler_for, type.c_str(), call<F>, kept(std::move(function)), detail::destroy<F>);
+        return set(quark_config_set_handler_for, type.c_str(), call<F>, detail::kept(std::move(function)), detail::destroy<F>);
     }
 
     /// Sets a callable `void(std::vector<Request> &)` that takes all waiting requests of types without a handler of
@@ -174,7 +175,7 @@ public:
     template <class F>
     Config &batch_handler(F function) {
         check_batch_handler<F>();
-        return set(quark_config_set_batch_handler, nullptr, call_batch<F>, kept(std::move(function)), detail::destroy<F>);
+        return set(quark_config_set_batch_handler, nullptr, call_batch<F>, detail::kept(std::move(function)), detail::destroy<F>);
     }
 
     /// Sets a batch handler, as batch_handler() does, for one actor type.
@@ -182,32 +183,32 @@ public:
     Config &batch_handler_for(std::string_view actor_type, F function) {
         check_batch_handler<F>();
         const std::string type = arguments_.text("actor_type", actor_type);
-        return set(quark_config_set_batch_handler, type.c_str(), call_batch<F>, kept(std::move(function)),
+        return set(quark_config_set_batch_handler, type.c_str(), call_batch<F>, detail::kept(std::move(function)),
                    detail::destroy<F>);
     }
 
     /// Sets a callable `void(std::vector<Ending> &)` for the outcomes of call_batched() and call_many().
     template <class F>
     Config &on_endings(F function) {
-        return set(quark_config_set_ending_batch_callback, end_batch<F>, kept(std::move(function)), detail::destroy<F>);
+        return set(quark_config_set_ending_batch_callback, end_batch<F>, detail::kept(std::move(function)), detail::destroy<F>);
     }
 
     /// Sets a callable `void(Change, SiloInfo)` for silos that join, leave and change.
     template <class F>
     Config &on_change(F function) {
-        return set(quark_config_set_membership_callback, changed<F>, kept(std::move(function)), detail::destroy<F>);
+        return set(quark_config_set_membership_callback, changed<F>, detail::kept(std::move(function)), detail::destroy<F>);
     }
 
     /// Sets a callable `void(const OwnershipChange &)` for the ranges of an actor type's ring that the silo gains and
     /// loses. The default type follows from the silo's handlers; see quark_config_set_ownership_callback.
     template <class F>
     Config &on_ownership(F function) {
-        return set(quark_config_set_ownership_callback, nullptr, owned<F>, kept(std::move(function)), detail::destroy<F>);
+        return set(quark_config_set_ownership_callback, nullptr, owned<F>, detail::kept(std::move(function)), detail::destroy<F>);
     }
     template <class F>
     Config &on_ownership(std::string_view actor_type, F function) {
         const std::string type = arguments_.text("actor_type", actor_type);
-        return set(quark_config_set_ownership_callback, type.c_str(), owned<F>, kept(std::move(function)),
+        return set(quark_config_set_ownership_callback, type.c_str(), owned<F>, detail::kept(std::move(function)),
                    detail::destroy<F>);
     }
 
@@ -249,9 +250,6 @@ private:
                       "a batch handler takes a std::vector<quark::Request> & and returns nothing");
     }
 
-    template <class F>
-    static void *kept(F &&function) { return new std::decay_t<F>(std::forward<F>(function)); }
-
     template <class Answer>
     static void answer(Request &request, Answer &&answer) {
         using Kind = std::decay_t<Answer>;
@@ -289,6 +287,7 @@ private:
 
     template <class F>
     static void call(void *user_data, quark_request_t *raw) noexcept {
+        const detail::Callbacks running;
         Request request(raw);
         guarded(
             [&] {
@@ -308,6 +307,7 @@ private:
 
     template <class F>
     static void call_batch(void *user_data, quark_request_t *const *raw, std::size_t count) noexcept {
+        const detail::Callbacks running;
         std::vector<Request> requests(raw, raw + count);
         guarded([&] { detail::callable<F>(user_data)(requests); },
                 [&](const char *why) {
@@ -319,6 +319,7 @@ private:
 
     template <class F>
     static void end_batch(void *user_data, const quark_ending_t *raw, std::size_t count) noexcept {
+        const detail::Callbacks running;
         std::vector<Ending> endings;
         endings.reserve(count);
         for (std::size_t i = 0; i < count; ++i) {
@@ -329,6 +330,7 @@ private:
 
     template <class F>
     static bool give(void *user_data, char *user, char *password) noexcept {
+        const detail::Callbacks running;
         bool gave = false;
         guarded(
             [&] {
@@ -353,6 +355,7 @@ private:
     template <class F>
     static bool choose(void *user_data, const char *actor_type, const char *actor_id, const quark_silo_list_t *silos,
                        const char *local_id, char *chosen) noexcept {
+        const detail::Callbacks running;
         bool chose = false;
         guarded(
             [&] {
@@ -372,11 +375,13 @@ private:
 
     template <class F>
     static void changed(void *user_data, std::int32_t kind, const quark_silo_info_t *silo) noexcept {
+        const detail::Callbacks running;
         detail::callable<F>(user_data)(static_cast<Change>(kind), SiloInfo(silo));
     }
 
     template <class F>
     static void owned(void *user_data, const quark_ownership_change_t *raw) noexcept {
+        const detail::Callbacks running;
         const OwnershipChange change{raw->view_version, HashRanges(raw->lost), HashRanges(raw->gained), HashRanges(raw->owned)};
         detail::callable<F>(user_data)(change);
     }

@@ -244,10 +244,6 @@ struct IsResult : std::false_type {};
 template <class T>
 struct IsResult<Result<T>> : std::true_type {};
 
-/// The finalizer of a callable that was passed to C as user_data.
-template <class F>
-void destroy(void *user_data) { delete static_cast<F *>(user_data); }
-
 template <class F>
 F &callable(void *user_data) { return *static_cast<F *>(user_data); }
 
@@ -272,6 +268,42 @@ public:
 private:
     const void *object_;
 };
+
+/// Tells ThreadSanitizer that callbacks run after their setup, and before their finalizers and the end of a stop. It is told of no order
+/// among callbacks, so it still finds races between them. An object of this class lasts for one callback.
+class Callbacks {
+public:
+    Callbacks() noexcept { take_over(&set_up_); }
+    Callbacks(const Callbacks &) = delete;
+    Callbacks &operator=(const Callbacks &) = delete;
+    ~Callbacks() { let_go(&ended_); }
+
+    static void may_begin() noexcept { let_go(&set_up_); }
+    static void have_ended() noexcept { take_over(&ended_); }
+
+    /// A member that precedes the handle whose `_free` function waits for callbacks.
+    struct End {
+        ~End() { have_ended(); }
+    };
+
+private:
+    static inline char set_up_ = 0, ended_ = 0;
+};
+
+/// Makes the user_data of a callable.
+template <class F>
+void *kept(F &&function) {
+    void *const user_data = new std::decay_t<F>(std::forward<F>(function));
+    return Callbacks::may_begin(), user_data;
+}
+
+/// The finalizer of a callable that was passed to C as user_data.
+template <class F>
+void destroy(void *user_data) {
+    const Callbacks running;
+    Callbacks::have_ended();
+    delete static_cast<F *>(user_data);
+}
 
 /// A span in W3C Trace Context format.
 struct Trace {

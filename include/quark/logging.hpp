@@ -12,9 +12,10 @@ namespace quark {
 template <class F>
 Result<void> try_log_to(F function, std::int32_t max_level = QUARK_LOG_INFO) {
     auto call = [](void *user_data, std::int32_t level, const char *target, const char *message) noexcept {
+        const detail::Callbacks running;
         detail::callable<F>(user_data)(level, std::string_view(target), std::string_view(message));
     };
-    return detail::said(quark_set_log_callback(call, new F(std::move(function)), detail::destroy<F>, max_level));
+    return detail::said(quark_set_log_callback(call, detail::kept(std::move(function)), detail::destroy<F>, max_level));
 }
 
 /// Turns the log off. By default, silos with a store write warnings and errors to standard error.

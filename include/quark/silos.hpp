@@ -286,6 +286,7 @@ public:
         if (drain.count() < 0) {
             return detail::invalid("drain", std::to_string(drain.count()) + "ms", "must not be less than 0");
         }
+        const detail::Callbacks::End stopped;
         return detail::checked(
             [&](auto **error) { return C::stop(get(), static_cast<std::uint64_t>(drain.count()), error); });
     }
@@ -379,6 +380,7 @@ protected:
     template <class T>
     static Result<T> started(const Config &config) {
         if (config.problem()) return *config.problem();
+        detail::Callbacks::may_begin();
         return detail::made<typename C::type>([&](auto **to, auto **error) { return C::start(config.get(), to, error); },
                                               [](typename C::type *it) { return T(it); });
     }
@@ -453,6 +455,8 @@ private:
 
     template <class F>
     static void end(void *user_data, quark_bytes_t *reply, quark_error_t *error) noexcept {
+        const detail::Callbacks running;
+        detail::take_over(user_data);
         std::unique_ptr<F> function(static_cast<F *>(user_data));
         (*function)(Config::ended(reply, error));
     }
@@ -474,6 +478,7 @@ private:
     template <class F>
     Call send_then(const Message &message, BytesView payload, F function) const {
         auto kept = std::make_unique<F>(std::move(function));
+        detail::let_go(kept.get());
         quark_call_t *call = nullptr;
         const quark_status_t status = pass(C::call_async, C::call_with_key_async, message, payload, &end<F>, kept.get(), &call);
         if (status != QUARK_OK) {
@@ -487,6 +492,7 @@ private:
     void leave() noexcept {
         if (handle_ != nullptr) C::stop(get(), 0, nullptr);
         handle_.reset();
+        detail::Callbacks::have_ended();
     }
 
     detail::Handle<typename C::type, C::free> handle_;

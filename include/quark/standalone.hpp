@@ -17,6 +17,7 @@ public:
             [&](auto **to, auto **error) { return quark_membership_new(config.get(), to, error); },
             [](quark_membership_t *membership) { return Membership(membership); });
         if (!made) return made;
+        detail::Callbacks::may_begin();
         Result<void> started = detail::checked([&](auto **error) { return quark_membership_start(made->get(), error); });
         if (!started) return started.error();
         return made;
@@ -60,6 +61,7 @@ public:
     }
 
     Result<void> try_stop() {
+        const detail::Callbacks::End stopped;
         return detail::checked([&](auto **error) { return quark_membership_stop(get(), error); });
     }
 
@@ -83,6 +85,7 @@ private:
     void leave() noexcept {
         if (handle_ != nullptr) quark_membership_stop(get(), nullptr);
         handle_.reset();
+        detail::Callbacks::have_ended();
     }
 
     detail::Handle<quark_membership_t, quark_membership_free> handle_;
@@ -98,6 +101,7 @@ public:
             [&](auto **to, auto **error) { return quark_transport_new(config.get(), to, error); },
             [](quark_transport_t *transport) { return Transport(transport); });
         if (!made) return made;
+        detail::Callbacks::may_begin();
         Result<void> started = detail::checked([&](auto **error) { return quark_transport_start(made->get(), error); });
         if (!started) return started.error();
         return made;
@@ -139,6 +143,7 @@ public:
         if (drain.count() < 0) {
             return detail::invalid("drain", std::to_string(drain.count()) + "ms", "must not be less than 0");
         }
+        const detail::Callbacks::End stopped;
         return detail::checked([&](auto **error) {
             return quark_transport_stop(get(), static_cast<std::uint64_t>(drain.count()), error);
         });
@@ -163,6 +168,7 @@ public:
 private:
     explicit Transport(quark_transport_t *transport) noexcept : handle_(transport) {}
 
+    detail::Callbacks::End end_;
     detail::Handle<quark_transport_t, quark_transport_free> handle_;
 };
 

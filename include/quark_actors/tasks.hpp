@@ -138,6 +138,8 @@ Config &add_task(Config &config, std::string_view name, F function, const TaskOp
     if (const Error *const problem = config.problem() ? config.problem() : given.problem()) {
         return std::fprintf(stderr, "the worker cannot start: %s\n", problem->what()), 1;
     }
+    detail::Callbacks::may_begin();
+    const detail::Callbacks::End stopped;
     return quark_run_worker(config.get(), drain_ms);
 }
 

@@ -71,7 +71,7 @@ fn is_there(compiler: &str, flags: Flags) -> bool {
 
 /// These programs protect data shared between threads with locks. Programs that rely on ordering by the
 /// library, for example for data written before a call and read in its callback, would give false positives,
-/// because the sanitizer does not see that ordering. This includes C++ programs that wait for futures.
+/// because the sanitizer does not see that ordering.
 #[test]
 fn programs_have_no_data_races() {
     for program in ["batches", "calls", "drops", "event_loop", "standalone", "pressure"] {
@@ -90,6 +90,16 @@ fn steps_side_by_side_have_no_data_races_but_those_of_the_program() {
     let source = root().join("quark-ffi/tests/cpp/branches.cpp");
     let Some(output) = output(&[&source], "c++", "c++17", THREADS, &["groups"]) else { return };
     let said = String::from_utf8_lossy(&output.stderr);
+    let (_, after) = said.split_once("a race on purpose").unwrap_or_else(|| panic!("{said}"));
+    assert!(after.contains("data race") && after.contains("'raced'"), "{said}");
+}
+
+#[test]
+fn the_captures_of_cpp_callbacks_have_no_data_races_but_those_of_the_program() {
+    let source = root().join("quark-ffi/tests/cpp/captures.cpp");
+    let Some(output) = output(&[&source], "c++", "c++17", THREADS, &[]) else { return };
+    let said = String::from_utf8_lossy(&output.stderr);
+    check_time(output.status, "captures.cpp", &said);
     let (_, after) = said.split_once("a race on purpose").unwrap_or_else(|| panic!("{said}"));
     assert!(after.contains("data race") && after.contains("'raced'"), "{said}");
 }
