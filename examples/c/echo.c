@@ -13,7 +13,7 @@ int main(void) {
     quark_bytes_t *reply = NULL;
     quark_config_t *config = quark_config_new("silo-c");
     quark_config_set_membership(config, "gossip://127.0.0.1:0");
-    quark_config_set_handler(config, on_request, NULL, NULL);
+    quark_config_set_handler_for(config, "Echo", on_request, NULL, NULL);
     if (quark_silo_start(config, &silo, &error) == QUARK_OK &&
         quark_silo_call(silo, "Echo", "ann", "say", QUARK_BYTES("hello"), 5000, &reply, &error) == QUARK_OK) {
         printf("%.*s\n", (int)quark_bytes_len(reply), (const char *)quark_bytes_data(reply));

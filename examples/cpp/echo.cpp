@@ -4,7 +4,7 @@
 
 int main() try {
     quark::Config config("silo-cpp");
-    config.membership("gossip://127.0.0.1:0").handler([](quark::Request &request) {
+    config.membership("gossip://127.0.0.1:0").handler_for("Echo", [](quark::Request &request) {
         return request.payload();
     });
     quark::Silo silo(config);

@@ -7,8 +7,8 @@ import signal
 import pytest
 
 import quark
-from behaviour import MARKS, Declined, scenario
-from support import LIMIT
+from behaviour import MARKS, Declined, Seen, scenario
+from support import LIMIT, until
 
 pytestmark = MARKS
 
@@ -36,6 +36,25 @@ async def a_key_remembers_a_reply_or_a_refusal_but_no_failure(stage):
     with pytest.raises(quark.HandlerFailedError, match="broken"):
         await stage.run("add run:bob fail", key="c")
     assert (await stage.run("add", key="c")).count == 4
+
+
+@scenario()
+async def a_fallback_handler_gets_neither_the_hand_over_of_the_last_silo_nor_a_call_with_a_key(stage):
+    received = []
+
+    async def fallback(request):
+        received.append(request.method_name)
+        return request.payload
+
+    async with quark.Silo("gateway", membership=stage.url, cluster=stage.cluster, handler=fallback) as gateway:
+        await stage.run("add", key="a")
+        await stage.stop("a")
+        await until("only the gateway is left", lambda: len(gateway.silos()) == 1)
+        with pytest.raises(quark.NoSiloError, match="fallback handler"):
+            await gateway.actor("Probe", "ann", timeout=0.2, idempotency_key="b").run("add")
+        waiting = asyncio.ensure_future(gateway.actor("Probe", "ann", timeout=LIMIT, idempotency_key="b").run("add"))
+        await stage.start("a")
+        assert (Seen(*await waiting).count, received) == (2, [])
 
 
 @scenario()

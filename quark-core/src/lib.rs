@@ -9,7 +9,7 @@
 //! # async fn example() -> quark_core::Result<()> {
 //! let silo = Silo::builder("silo-1")
 //!     .membership("gossip://127.0.0.1:0".parse()?)
-//!     .handler(|request: Request| async move { Ok(request.payload().to_ascii_uppercase()) })
+//!     .handler_for("Greeter", |request: Request| async move { Ok(request.payload().to_ascii_uppercase()) })
 //!     .start()
 //!     .await?;
 //! let reply = silo.call(("Greeter", "ann"), "greet", "hello").await?;

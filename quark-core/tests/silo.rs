@@ -481,3 +481,21 @@ async fn a_call_made_in_a_handler_ends_when_its_own_caller_stops_waiting() {
     let bad = silo.call(("Outer", "1"), "", "").traceparent("not-one").await.unwrap_err();
     assert!(bad.message().starts_with("traceparent=\"not-one\""), "{bad}");
 }
+
+#[tokio::test]
+async fn a_fallback_handler_gets_no_request_of_quark_itself_even_from_a_sender_that_does_not_know_that() {
+    let a = echo_silo("a", "fallback").await;
+    let client = client("fallback").await;
+    let take = || client.call(("Account", "-"), "quark.take", "x").timeout(LIMIT);
+    assert_eq!(take().await.unwrap_err().kind(), ErrorKind::NoSilo, "the sender refuses it");
+    assert_eq!(take().to_silo(a.id().clone()).await.unwrap_err().kind(), ErrorKind::NoHandler);
+
+    // A static list does not tell its client what a silo runs, so that sends whatever it is asked to.
+    let list = format!("static://a@{}", a.endpoint());
+    let unknowing = Client::builder().membership(list.parse().unwrap()).start().await.unwrap();
+    let call = |method| unknowing.call(("Account", "-"), method, "x").timeout(LIMIT);
+    assert_eq!(call("deposit").await.unwrap(), "a:x");
+    let error = call("quark.take").await.unwrap_err();
+    assert_eq!((error.kind(), error.delivered()), (ErrorKind::NoHandler, Delivered::No), "{error}");
+    assert!(error.message().contains("a fallback handler does not take quark.take"), "{error}");
+}

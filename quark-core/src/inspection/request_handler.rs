@@ -14,7 +14,7 @@ use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, ErrorKind, Result, not_running};
 
 /// The actor type of inspection requests. Their actor id is the silo id.
-pub(crate) const TYPE: &str = "quark.silo";
+pub(crate) const TYPE: &str = crate::types::names::INSPECTION_TYPE;
 /// Requests a [`SiloReport`].
 pub(super) const STATUS_METHOD: &str = "quark.status";
 /// Requests the description of an actor. The payload is its type and id as a JSON list.

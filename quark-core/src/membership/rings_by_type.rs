@@ -14,6 +14,8 @@ pub(super) struct Rings {
     /// For all types that no silo declares.
     pub(super) general: ServingSilos,
     pub(super) declared: foldhash::HashMap<String, ServingSilos>,
+    /// Always empty: the actors' ring of a type that no silo runs.
+    pub(super) none: HashRing,
 }
 
 /// The silos that serve an actor type.
@@ -64,7 +66,7 @@ impl Rings {
                 (actor_type.clone(), shared.entry(ids).or_insert_with(next).clone())
             })
             .collect();
-        Self { general, declared }
+        Self { general, declared, none: self.none.clone() }
     }
 
     pub(super) fn of_type(&self, actor_type: &str) -> &ServingSilos {

@@ -149,6 +149,23 @@ impl View {
         first.is_some_and(|silo| silo.actors.iter().any(|name| name == actor_type))
     }
 
+    /// The ring of the silos that run a type as actors. Unlike [`ring`](Self::ring), it is empty if only handlers are left. Not a stable
+    /// interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ring_of_actors(&self, actor_type: &str) -> &HashRing {
+        if self.has_actors(actor_type) { self.ring(actor_type) } else { &self.rings.none }
+    }
+
+    /// Returns true if waiting for a silo that runs a type as actors is futile: a handler has the type by name, or the silos on its ring do
+    /// not tell what they run. A fallback handler does not count, because it is there for any type. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_handler(&self, actor_type: &str) -> bool {
+        let mut serving = self.ring(actor_type).silos().filter_map(|id| self.silo(id.as_str()));
+        !self.has_actors(actor_type) && serving.any(|silo| silo.actor_types.is_some() || silo.is_original())
+    }
+
     /// The ranges that a silo owns, as the [`Drain`] that would keep them.
     pub(crate) fn owned_by(&self, silo: &SiloId) -> Drain {
         let declared = self.rings.declared.iter();

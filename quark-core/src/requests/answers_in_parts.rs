@@ -24,7 +24,7 @@ use crate::types::names::SiloId;
 use crate::types::parts_messages::{PartBatch, StreamOpened, StreamRequest, decode, encode};
 
 /// The actor type of the requests below. The actor id is not used.
-pub(crate) const TYPE: &str = "quark.parts";
+pub(crate) const TYPE: &str = crate::types::names::PARTS_TYPE;
 /// Long poll for the next parts.
 pub(crate) const NEXT: &str = "quark.next";
 /// Keep-alive from the caller.

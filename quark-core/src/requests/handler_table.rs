@@ -3,9 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use super::fallback;
 use super::handler::Handler;
 use crate::requests::admission::HandlerActivity;
 use crate::telemetry::SiloMetrics;
+use crate::types::envelope::Envelope;
+use crate::types::error::{Error, ErrorKind, Result};
 
 /// The handlers of a silo: one per actor type, and optionally one for all other types.
 #[derive(Default)]
@@ -54,6 +57,23 @@ impl HandlerTable {
     /// The handler of an actor type: its own, or else the one for all other types.
     pub(super) fn of(&self, actor_type: &str) -> Option<&HandlerEntry> {
         self.by_type.get(actor_type).or(self.catch_all.as_ref())
+    }
+
+    /// The handler that gets a request.
+    ///
+    /// # Errors
+    /// `NO_HANDLER`.
+    #[inline]
+    pub(super) fn for_request(&self, request: &Envelope) -> Result<&HandlerEntry> {
+        let actor_type = &*request.actor_type;
+        let catch_all = || self.catch_all.as_ref().filter(|_| fallback::may_take(request));
+        self.by_type.get(actor_type).or_else(catch_all).ok_or_else(|| {
+            let message = match self.catch_all {
+                Some(_) => fallback::refusal(request),
+                None => format!("no handler for actor type {actor_type:?}"),
+            };
+            Error::new(ErrorKind::NoHandler, message)
+        })
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &HandlerEntry> {

@@ -146,12 +146,7 @@ impl Inbox {
         now: Instant,
     ) -> Result<&'a HandlerEntry, Error> {
         let actor_type = request.actor_type();
-        let Some(entry) = handlers.of(actor_type) else {
-            return Err(Error::new(
-                ErrorKind::NoHandler,
-                format!("no handler for actor type {actor_type:?}"),
-            ));
-        };
+        let entry = handlers.for_request(request.envelope())?;
         let capacity = self.capacity.for_type(actor_type);
         let admission =
             Admission::new(&entry.activity, request.envelope(), capacity, now).map_err(|overload| {

@@ -5,6 +5,7 @@ pub(crate) mod answers_in_parts;
 pub(crate) mod async_handler;
 pub(crate) mod call_chain;
 pub(crate) mod early_answer;
+pub(crate) mod fallback;
 pub(crate) mod handler;
 pub(crate) mod handler_limits;
 pub(crate) mod handler_table;

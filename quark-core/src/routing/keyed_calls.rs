@@ -123,9 +123,8 @@ pub(crate) async fn call(
 
 /// Returns the request of an attempt.
 fn with_key(router: &Router, envelope: &Envelope, key: &CallKey) -> Result<Box<Envelope>> {
-    let (view, actor_type) = (router.view(), &envelope.actor_type);
-    if !view.has_actors(actor_type) && !view.ring(actor_type).is_empty() {
-        return Err(key_for_handler(actor_type));
+    if router.view().has_handler(&envelope.actor_type) {
+        return Err(key_for_handler(&envelope.actor_type));
     }
     Ok(Envelope { encoding: key.behind(&envelope.encoding), ..envelope.clone() }.into())
 }

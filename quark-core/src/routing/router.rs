@@ -23,6 +23,7 @@ use super::peer_lookup::Routes;
 use super::placement::{Placements, check_not_in_policy};
 use crate::membership::{Membership, MembershipEvent, View};
 use crate::metrics::Stopwatch;
+use crate::requests::fallback;
 use crate::requests::handler::BoxFuture;
 use crate::requests::handler_table::HandlerTable;
 use crate::requests::inbox::Inbox;
@@ -88,6 +89,18 @@ enum CallStart<'a> {
     Sent(Option<Ticket>),
     /// The outbox is full. Boxed, because this future is several times as large as the rest of a call.
     WaitsForCapacity(BoxFuture<'a, Result<Option<Ticket>>>),
+}
+
+/// Returns true if only the fallback handler of this silo could get a request that such a handler must not get.
+#[inline]
+fn is_barred(view: &View, silo: &SiloId, request: &Envelope) -> bool {
+    !fallback::may_take(request) && view.silo(silo.as_str()).is_some_and(|silo| fallback::bars(silo, request))
+}
+
+/// Returns the owner on the ring, if it may get this request.
+#[inline]
+fn owner_for<'a>(view: &'a View, request: &Envelope) -> Option<&'a SiloId> {
+    view.owner(&request.actor_type, &request.actor_id).filter(|owner| !is_barred(view, owner, request))
 }
 
 impl Router {
@@ -245,6 +258,10 @@ impl Router {
         }
         let (actor_type, actor_id) = (&envelope.actor_type, &envelope.actor_id);
         let chosen = self.placements.place(actor_type, actor_id, &routes.view, self.engine.local());
+        let chosen = chosen.and_then(|chosen| match is_barred(&routes.view, &chosen, envelope) {
+            true => Err(Error::new(ErrorKind::NoSilo, fallback::refusal(envelope))),
+            false => Ok(chosen),
+        });
         let chosen = chosen.map_err(|error| self.explain_waiting(error, &routes.view, actor_type))?;
         envelope.view_version = routes.view.version();
         envelope.anywhere = !self.placements.is_by_ring(actor_type);
@@ -307,6 +324,9 @@ impl Router {
     ) -> Result<Destination<'a>> {
         envelope.view_version = routes.view.version();
         envelope.anywhere = true;
+        if is_barred(&routes.view, target, envelope) {
+            return Err(Error::new(ErrorKind::NoHandler, fallback::refusal(envelope)));
+        }
         if target == self.engine.local() {
             return Ok(Destination::Local);
         }
@@ -634,7 +654,7 @@ impl Router {
             MayOwn::Later => return self.held.hold(request, None).unwrap_or_else(refuse),
         }
         let view = &routes.view;
-        let owner = view.owner(actor_type, actor_id);
+        let owner = owner_for(view, request.envelope());
         let ours = owner.map_or(!routes.is_joining, |owner| owner == self.engine.local());
         let is_forwarded = request.envelope().hop_count > 0;
         // If the owner according to this view forwarded the request, it is leaving or has a later view, so the request
@@ -849,7 +869,7 @@ impl Owners for Router {
             return Ok(Some(chosen));
         }
         let (actor_type, actor_id) = (&request.actor_type, &request.actor_id);
-        let owner = match routes.view.owner(actor_type, actor_id) {
+        let owner = match owner_for(&routes.view, request) {
             // The view may not show the leave yet.
             Some(owner) if owner == local && self.is_leaving() => {
                 routes.view.ring(actor_type).next_owners_at(hash_actor(actor_type, actor_id), 1).pop()
@@ -858,6 +878,7 @@ impl Owners for Router {
             owner => owner,
         };
         let no_silo = || Error::new(ErrorKind::NoSilo, format!("no other silo serves {actor_type}"));
+        let owner = owner.filter(|owner| !is_barred(&routes.view, owner, request));
         owner.and_then(peer).map(Some).ok_or_else(no_silo)
     }
 
@@ -903,7 +924,7 @@ impl RequestReceiver for Router {
         if let Some(admission) = request.take_admission() {
             admission.undo();
         }
-        let owner = routes.view.owner(request.actor_type(), request.actor_id());
+        let owner = owner_for(&routes.view, request.envelope());
         let owner = owner.filter(|owner| *owner != self.engine.local());
         let owner = owner.and_then(|owner| routes.peer(&self.engine, owner.as_str()));
         match owner {

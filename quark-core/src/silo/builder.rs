@@ -8,9 +8,7 @@ use bytes::Bytes;
 use super::Lookout;
 use super::storage_setting::{StorageSetting, too_late};
 use crate::caller::Caller;
-use crate::inspection;
 use crate::membership::MembershipUrl;
-use crate::requests::answers_in_parts;
 use crate::requests::async_handler::AsyncHandler;
 use crate::requests::handler::{BoxFuture, Handler};
 use crate::requests::handler_table::Handlers;
@@ -25,7 +23,7 @@ use crate::tls::Tls;
 use crate::transport::LoopbackNetwork;
 use crate::types::endpoint::Endpoint;
 use crate::types::error::{Error, Result};
-use crate::types::names::{MAX_ACTOR_NAME_BYTES, SiloId, check_name};
+use crate::types::names::{MAX_ACTOR_NAME_BYTES, SiloId, TYPES_OF_EVERY_SILO, check_name};
 
 /// Configures a silo. [`start`](Self::start) reports the first invalid setting.
 #[must_use = "a builder does nothing before start"]
@@ -188,13 +186,11 @@ impl SiloBuilder {
                 .catch_all
                 .replace(handler)
                 .map(|_| Error::invalid("handler", "", "was given twice")),
-            Some(actor_type) if [inspection::TYPE, answers_in_parts::TYPE].contains(&actor_type.as_str()) => {
-                Some(Error::invalid(
-                    "handlers",
-                    actor_type,
-                    "is an actor type of Quark itself; choose another name",
-                ))
-            }
+            Some(actor_type) if TYPES_OF_EVERY_SILO.contains(&actor_type.as_str()) => Some(Error::invalid(
+                "handlers",
+                actor_type,
+                "is an actor type of Quark itself; choose another name",
+            )),
             Some(actor_type) => {
                 let checked = check_name("actor_type", &actor_type, MAX_ACTOR_NAME_BYTES).err();
                 let twice =

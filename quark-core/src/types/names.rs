@@ -20,6 +20,12 @@ pub(crate) const MAX_MESSAGE_ID_BYTES: usize = 64;
 
 /// The prefix of the actor types and methods that belong to Quark itself. Metrics leave them out.
 pub(crate) const INTERNAL_PREFIX: &str = "quark.";
+/// The actor type that answers questions about a silo.
+pub(crate) const INSPECTION_TYPE: &str = "quark.silo";
+/// The actor type that hands out the parts of answers.
+pub(crate) const PARTS_TYPE: &str = "quark.parts";
+/// The actor types that each silo handles itself, without announcing them.
+pub(crate) const TYPES_OF_EVERY_SILO: [&str; 2] = [INSPECTION_TYPE, PARTS_TYPE];
 
 /// The id of a silo or client.
 ///

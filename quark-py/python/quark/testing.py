@@ -5,7 +5,8 @@ network between them can be cut, delayed and reset, and silos can be killed:
 
     async def test_the_counter_moves_when_its_silo_dies():
         async with quark.testing.Cluster() as cluster:
-            async with cluster.silo("a", handler=handler) as a, cluster.silo("b", handler=handler) as b:
+            handlers = {"Counter": count}
+            async with cluster.silo("a", handlers=handlers) as a, cluster.silo("b", handlers=handlers) as b:
                 cluster.kill(a)
                 await b.call("Counter", "1", "get")
 

@@ -45,7 +45,7 @@ impl JobClient {
         let request = Bytes::from(Question { actor_type, actor_id, ..question.clone() }.encode_to_vec());
         let attempt = |_: &CallKey, left| {
             let (view, of) = (caller.view(), &actor.actor_type);
-            let has_handler = !view.has_actors(of) && !view.ring(of).is_empty();
+            let has_handler = view.has_handler(of);
             let has_stand_in = !view.has_actors(of) && view.has_actors(intake::MESSAGES);
             let receiver = if has_stand_in {
                 intake::stand_in(actor)

@@ -71,8 +71,10 @@ impl Findings {
     }
 
     fn add_types_without_silos(&mut self, view: &View) {
-        let waiting =
-            self.backlogs.iter().filter(|(name, it)| it.waiting_jobs > 0 && view.ring(name).is_empty());
+        let waiting = self
+            .backlogs
+            .iter()
+            .filter(|(name, it)| it.waiting_jobs > 0 && view.ring_of_actors(name).is_empty());
         self.troubles.extend(waiting.map(|(name, backlog)| JobTrouble {
             actor_type: name.clone(),
             count: backlog.waiting_jobs,

@@ -59,7 +59,8 @@ impl ReadyTasks {
     /// Names the jobs in queues that none of the workers with their task takes.
     pub(super) fn without_workers(&self, view: &View) -> Vec<JobTrouble> {
         let trouble = |((name, queue), ready): (&(Text, Option<Text>), &Ready)| {
-            let queue = queue.as_ref().filter(|_| ready.count > 0 && !view.ring(name).is_empty())?;
+            let queue =
+                queue.as_ref().filter(|_| ready.count > 0 && !view.ring_of_actors(name).is_empty())?;
             // With little room, gossip leaves out the tasks of a silo, and with them its queues.
             let has_task = |silo: &SiloInfo| {
                 silo.tasks.queue_of(name).is_some() || silo.actors.iter().any(|own| own == name.as_str())

@@ -72,5 +72,5 @@ async fn admit(caller: &Caller, link: &StoreLink) -> Result<bool> {
 
 /// That is the first silo. The store lets silos that admit at once take turns.
 fn is_in_charge(caller: &Caller, view: &View) -> bool {
-    view.ring(MESSAGES).silos().min_by_key(|id| id.as_str()) == Some(caller.id())
+    view.ring_of_actors(MESSAGES).silos().min_by_key(|id| id.as_str()) == Some(caller.id())
 }

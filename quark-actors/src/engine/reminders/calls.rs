@@ -123,7 +123,7 @@ impl ReminderCalls {
             let notice =
                 known.map_or_else(|| Notice::of(&reminder), |known| known.notice.clone()).encode_to_vec();
             let (results, work) = (self.results.clone(), self.alarm.work());
-            if self.caller.view().ring(actor_type).is_empty() {
+            if self.caller.view().ring_of_actors(actor_type).is_empty() {
                 // The call waits for such a silo.
                 let problem = format!("the reminder {} waits, because no silo runs this type", reminder.name);
                 host::report_unawaited(

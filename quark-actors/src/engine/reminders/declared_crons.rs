@@ -222,7 +222,8 @@ async fn drop_withdrawn(context: &TypeContext, caller: &Caller) -> Result<bool> 
 /// Returns the id of a silo of the type that declares something else than this one.
 async fn dissenter(context: &TypeContext, caller: &Caller) -> Result<Option<String>> {
     let (view, actor_type, own) = (caller.view(), context.name(), declaration(context));
-    let silos: Vec<_> = view.ring(actor_type).silos().filter_map(|id| view.silo(id.as_str())).collect();
+    let silos: Vec<_> =
+        view.ring_of_actors(actor_type).silos().filter_map(|id| view.silo(id.as_str())).collect();
     let agree = try_join_all(silos.iter().map(|silo| agrees(caller, actor_type, silo, &own))).await?;
     Ok(agree.iter().position(|agrees| !agrees).map(|other| silos[other].silo_id.to_string()))
 }

@@ -370,7 +370,7 @@ impl Shared {
         let Some(view) = context.caller().map(Caller::view) else { return };
         let is_old =
             |version: &str| ["0.1.", "0.2.", "0.3.", "0.4."].iter().any(|old| version.starts_with(old));
-        let workers = view.ring(context.name()).silos().filter_map(|id| view.silo(id.as_str()));
+        let workers = view.ring_of_actors(context.name()).silos().filter_map(|id| view.silo(id.as_str()));
         for old in workers.filter(|worker| worker.version.as_deref().is_none_or(is_old)) {
             if context.is_first_warning(&format!("races beside {}", old.silo_id)) {
                 tracing::warn!(target: quark_core::HANDLER, id = %self.job().stored_job().id(), worker = %old.silo_id,

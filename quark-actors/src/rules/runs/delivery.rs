@@ -310,7 +310,7 @@ impl Delivery {
         let context = &self.context;
         let is_last = |own: Option<&SiloId>| {
             let view = context.caller().map(Caller::view);
-            view.is_some_and(|view| view.ring(context.name()).silos().all(|id| Some(id) == own))
+            view.is_some_and(|view| view.ring_of_actors(context.name()).silos().all(|id| Some(id) == own))
         };
         // The last worker stays in its ring while its tasks end, and the signal that stops it may reach their subprocesses too.
         let is_closed = context.task_slots().is_some_and(TaskSlots::is_closed);

@@ -329,7 +329,8 @@ class SiloBase(Base):
             silo_id: Unique in the cluster. By default, it is made of the machine's name, the process id and a random part.
             membership: The URL to find other silos: ``postgresql://…``, ``redis://…``, ``gossip://…``, ``static://…`` or
                 ``memory://…``.
-            handler: Handles requests for all actor types without a handler of their own.
+            handler: The fallback, for all actor types without a handler of their own. It also gets the calls of actors whose silos are down,
+                except those with a key, so prefer ``handlers``.
             handlers: Handlers by actor type. Without ``handler``, the silo owns only these types and its ``actors``.
             actors: Classes of actors, as in ``[Cart]``; see :class:`quark.Actor`. ``functools.partial(Order, payments)`` passes
                 dependencies to the objects.

@@ -35,7 +35,7 @@ async fn ask(
 ) -> Result<Bytes> {
     let attempt = |_: &CallKey, left| {
         let (view, of) = (caller.view(), &actor.actor_type);
-        let has_handler = !view.has_actors(of) && !view.ring(of).is_empty();
+        let has_handler = view.has_handler(of);
         let call = caller.call((of.clone(), actor.actor_id.clone()), method, request.clone()).timeout(left);
         async move {
             if has_handler {

@@ -219,7 +219,7 @@ impl Handover {
             seen.view = view.clone();
         }
         let leaving = self.with(|rights| rights.leaving().cloned().collect::<Vec<_>>());
-        let mut ring = view.ring(&self.name).clone();
+        let mut ring = view.ring_of_actors(&self.name).clone();
         for silo in &leaving {
             ring.remove(silo.as_str());
         }
@@ -241,8 +241,9 @@ impl Handover {
     /// Starts the actors whose right has arrived, and gives back the requests of those that belong elsewhere. Returns true if
     /// some still wait.
     fn resume_blocked(&self, local: &SiloId) -> bool {
-        let owner =
-            |ring_key: &RingKey| self.caller.get()?.view().ring(&self.name).owner_at(ring_key.0).cloned();
+        let owner = |ring_key: &RingKey| {
+            self.caller.get()?.view().ring_of_actors(&self.name).owner_at(ring_key.0).cloned()
+        };
         let mut waiting = std::mem::take(&mut *locked(&self.blocked));
         waiting.retain(|ring_key| {
             let belongs_elsewhere = || owner(ring_key).is_some_and(|owner| owner != *local);
@@ -466,8 +467,13 @@ impl Handover {
                 return Some(encoding::encode_ranges(&claimed));
             }
             // Refuses the positions that the sender does not own in this silo's view. One of the two views is stale.
-            let owned =
-                self.caller.get()?.view().ring(&self.name).ranges(from.as_str()).intersection(&claimed);
+            let owned = self
+                .caller
+                .get()?
+                .view()
+                .ring_of_actors(&self.name)
+                .ranges(from.as_str())
+                .intersection(&claimed);
             let now = self.began.elapsed();
             let refused = self.with(|rights| rights.answer_claim(now, &from, &owned));
             return Some(encoding::encode_ranges(&refused.union(&claimed.difference(&owned))));
