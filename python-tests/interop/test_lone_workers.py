@@ -1,13 +1,18 @@
 """The one call that runs a worker, in C and in Rust. The example ``media`` has it in C++."""
 
+import asyncio
 import os
+import re
 import signal
 import subprocess
+import time
+from pathlib import Path
 
 import pytest
 
 import quark
 from support import BUILT, LIMIT, ROOT, compiled, until
+from time_limits import keep_waiting
 
 pytestmark = pytest.mark.one_python
 
@@ -100,6 +105,21 @@ async def test_a_task_that_hangs_does_not_outlast_the_drain_and_runs_again(start
     start()
     await job.result(LIMIT)
     assert (await job.info()).attempts == 0
+
+
+async def test_the_thread_that_watches_a_worker_sleeps_while_no_task_runs(start, gate):
+    worker = start()
+    gate.touch()
+    await (await walk.astart(str(gate))).result(LIMIT)
+
+    threads = Path(f"/proc/{worker.process.pid}/task").glob("*/status")
+    watcher = next(status for status in threads if status.read_text().startswith("Name:\tquark-worker\n"))
+    deadline, switches = time.monotonic() + LIMIT, None
+    while switches != (switches := re.search(r"\nvoluntary_ctxt_switches:.*", watcher.read_text())[0]):
+        keep_waiting(deadline, "the thread sleeps through ten of its looks")
+        await asyncio.sleep(0.5)
+    worker.process.terminate()
+    assert await worker.exit_code() == 0
 
 
 async def test_a_second_signal_ends_the_worker_at_once(start, gate):

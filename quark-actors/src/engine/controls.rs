@@ -13,7 +13,7 @@ use quark_core::{Caller, Result, Text, host};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::persist::StoreLink;
 use crate::persist::rows::Rows;
@@ -169,7 +169,7 @@ impl KnownOrders {
                 tokio::select! {
                     biased;
                     () = stop.stop_begins() => {}
-                    () = this.follow(&link, interval) => {}
+                    () = this.follow(&link, stop.caller(), interval) => {}
                 }
             });
         };
@@ -180,7 +180,7 @@ impl KnownOrders {
         }
     }
 
-    async fn follow(&self, link: &StoreLink, interval: Duration) {
+    async fn follow(&self, link: &StoreLink, caller: Option<&Caller>, interval: Duration) {
         if interval == LONG_INTERVAL {
             sleep(interval).await;
         }
@@ -190,7 +190,8 @@ impl KnownOrders {
             {
                 self.last.send_replace(Some((Arc::new(orders), tag)));
             }
-            sleep(interval).await;
+            sleep_until(caller.map_or(Instant::now() + interval, |caller| host::next_beat(caller, interval)))
+                .await;
         }
     }
 

@@ -4,12 +4,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::OptionFuture;
 use quark_core::host::{self, CallKey};
 use quark_core::metrics::{JobTrouble, MetricSet, WorkerLoad};
 use quark_core::{BoxFuture, Caller, Error, ErrorKind, Handler, Request, Result, SiloBuilder, Text};
 use tokio::runtime::Handle;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::engine::actors::directory::{Directory, Mailboxes, Runner as _};
 use crate::engine::actors::interleave::wire;
@@ -45,6 +44,8 @@ const IS_TASK: &str = "quark.is_task";
 const IS_JOB: &str = "quark.is_job";
 /// The code of jobs is looked at in one of this many rounds of the watchdog.
 const ROUNDS_FOR_HANGS: u64 = 10;
+/// The time between two updates of the health while a type has no work. A worker polls on the same beat.
+const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 const LATE: &str =
     "this worker claims no tasks, because those before could not begin: its threads are all blocked or busy";
 
@@ -285,12 +286,12 @@ impl<H: Host> Handler for ActorType<H> {
         let (dispatcher, context) = (self.0.runner().dispatcher().clone(), self.0.context());
         context.task_slots().inspect(|slots| slots.close());
         // Once the last silo has left its rings, the calls of its running steps find nobody.
-        let is_last = context
-            .caller()
-            .is_some_and(|caller| caller.view().ring(context.name()).silos().all(|id| id == caller.id()));
+        let is_last = context.caller().is_some_and(|caller| {
+            caller.view().ring_of_actors(context.name()).silos().all(|id| id == caller.id())
+        });
         Box::pin(async move {
             if is_last {
-                let _ = tokio::time::timeout_at(deadline, dispatcher.end_steps()).await;
+                let _ = timeout_at(deadline, dispatcher.end_steps()).await;
             }
         })
     }
@@ -336,12 +337,19 @@ async fn take_in<H: Host>(directory: Arc<Directory<Hosted<H>>>, mut request: Req
     }
 }
 
-/// Waits for `interval`. Among many tasks, one without work waits longer, and then true is returned.
-async fn pause<H: Host>(directory: &Weak<Directory<Hosted<H>>>, interval: Duration) -> bool {
-    let rest = directory.upgrade().and_then(|this| this.runner().dispatcher().rest(interval));
-    let has_rested = OptionFuture::from(rest).await == Some(true);
+/// Waits for at most `interval`. A type without work waits longer, unless work arrives, and then true is returned.
+async fn pause<H: Host>(directory: &Weak<Directory<Hosted<H>>>, caller: &Caller, interval: Duration) -> bool {
+    let (rest, until_task) = directory.upgrade().map_or((None, None), |this| {
+        let dispatcher = this.runner().dispatcher();
+        (dispatcher.rest(interval), this.watched().until_task().filter(|_| dispatcher.is_idle()))
+    });
+    let has_rested = match (rest, until_task) {
+        (Some(rest), _) => rest.await,
+        (None, Some(task)) => timeout_at(host::next_beat(caller, IDLE_INTERVAL), task).await.is_err(),
+        (None, None) => false,
+    };
     if !has_rested {
-        tokio::time::sleep(interval).await;
+        sleep_until(host::next_beat(caller, interval)).await;
     }
     has_rested
 }
@@ -354,7 +362,7 @@ async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
         let mut round = 0_u64;
         loop {
             round += 1;
-            if pause(&directory, watchdog::CHECK_INTERVAL).await {
+            if pause(&directory, &caller, watchdog::CHECK_INTERVAL).await {
                 round = round.next_multiple_of(ROUNDS_FOR_HANGS);
             }
             let Some(this) = directory.upgrade().filter(|this| !this.context().has_reached(Stage::Dropped))
@@ -391,7 +399,7 @@ async fn watch<H: Host>(directory: Weak<Directory<Hosted<H>>>, caller: Caller) {
     let watch_loop = async {
         let mut account = LoopWatch::account();
         loop {
-            pause(&directory, LoopWatch::INTERVAL).await;
+            pause(&directory, &caller, LoopWatch::INTERVAL).await;
             let Some(this) = directory.upgrade() else { return };
             let Some(insight) = this.runner().host().insight().filter(|insight| insight.has_loop()) else {
                 return;

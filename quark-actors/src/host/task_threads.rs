@@ -20,6 +20,10 @@ pub struct TaskThreads {
 struct Busy {
     next: u64,
     occupants: BTreeMap<u64, Occupant>,
+    /// The value of `next` at the last question of [`TaskThreads::are_quiet_until`].
+    asked_at: u64,
+    /// Called when the next code begins.
+    on_next: Option<Box<dyn FnOnce() + Send>>,
 }
 
 /// The code of a task, or of one of its steps, that needs a thread.
@@ -66,10 +70,22 @@ impl TaskThreads {
             let number = busy.next;
             busy.next += 1;
             busy.occupants.insert(number, occupant);
+            busy.on_next.take().into_iter().for_each(|tell| tell());
             number
         };
         let _occupied = Occupied(self, number);
         code()
+    }
+
+    /// Returns true if no code has run since the last such question. `tell` is then called when the next begins.
+    pub(super) fn are_quiet_until(&self, tell: impl FnOnce() + Send + 'static) -> bool {
+        let busy = &mut *self.busy();
+        let is_quiet =
+            std::mem::replace(&mut busy.asked_at, busy.next) == busy.next && busy.occupants.is_empty();
+        if is_quiet {
+            busy.on_next = Some(Box::new(tell));
+        }
+        is_quiet
     }
 
     /// Returns true if some threads run code, and all of that was given up.

@@ -11,7 +11,7 @@ use std::io::Write as _;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use quark_core::host::{self, StopSignals};
+use quark_core::host::{self, SignalWait, StopSignals};
 use quark_core::{Caller, Error, ErrorKind, Result, SILO, Silo};
 use tokio::sync::Notify;
 
@@ -21,7 +21,7 @@ use crate::engine::tasks::worker::running_tasks;
 use crate::persist::task_settings::TaskSettings;
 use crate::values::task_slots::TaskSlots;
 
-/// The time between two looks at the signals and the threads.
+/// The time between two looks at the threads while tasks run, and at the clock during a stop. An idle worker takes none.
 const LOOK: Duration = Duration::from_millis(50);
 /// A signal that follows the first within this time is the same one: a terminal and a wrapper may both send it.
 const ECHO: Duration = Duration::from_millis(500);
@@ -74,6 +74,8 @@ pub struct WorkerLife {
 
 struct Shared {
     state: Mutex<State>,
+    /// Where the watching thread sleeps. Whoever gives it a reason to look interrupts that.
+    wait: SignalWait,
     stop_is_due: Notify,
     longest_stop: Duration,
 }
@@ -104,9 +106,10 @@ impl WorkerLife {
         let greeting =
             format!("running {}; queues: {queues}; slots: {}", names.join(", "), settings.max_tasks);
         let longest_stop = settings.drain + grace.unwrap_or_default() + LEAVING;
-        let shared = Arc::new(Shared { state: Mutex::default(), stop_is_due: Notify::new(), longest_stop });
-        let life =
-            Self { shared: shared.clone(), greeting, drain: settings.drain, _signals: StopSignals::catch()? };
+        let signals = StopSignals::catch()?;
+        let (state, wait) = (Mutex::default(), signals.wait());
+        let shared = Arc::new(Shared { state, wait, stop_is_due: Notify::new(), longest_stop });
+        let life = Self { shared: shared.clone(), greeting, drain: settings.drain, _signals: signals };
         host::start_thread("quark-worker", move || shared.watch())?;
         Ok(life)
     }
@@ -115,9 +118,19 @@ impl WorkerLife {
     pub fn serve(&self, silo: Arc<Silo>, tasks: WorkerTasks) -> impl Future<Output = ()> + Send + use<> {
         let (shared, drain, threads) = (self.shared.clone(), self.drain, tasks.threads.clone());
         shared.state().serving = Some((silo.caller().clone(), tasks));
+        shared.wait.interrupt();
         let _ = writeln!(std::io::stdout(), "{}", self.greeting);
         async move {
-            shared.stop_is_due.notified().await;
+            let report_end = async {
+                host::until_stopped(silo.caller()).await;
+                shared.wait.interrupt();
+                std::future::pending().await
+            };
+            tokio::select! {
+                biased;
+                () = shared.stop_is_due.notified() => {}
+                () = report_end => {}
+            }
             let shortened = async {
                 while !(threads.are_all_given_up() && running_tasks(silo.caller()).is_empty()) {
                     tokio::time::sleep(LOOK).await;
@@ -158,6 +171,7 @@ impl WorkerLife {
 impl Drop for WorkerLife {
     fn drop(&mut self) {
         self.shared.state().is_over = true;
+        self.shared.wait.interrupt();
     }
 }
 
@@ -169,12 +183,13 @@ impl Shared {
     fn watch(&self) {
         StopSignals::allow_on_this_thread();
         loop {
-            std::thread::sleep(LOOK);
+            let needs_looks = self.state().needs_looks(&self.wait);
+            let signal = self.wait.next(needs_looks.then_some(LOOK));
             let (mut state, now) = (self.state(), Instant::now());
             if state.is_over {
                 return;
             }
-            if let Some(signal) = StopSignals::take() {
+            if let Some(signal) = signal {
                 if now - *state.first_signal.get_or_insert(now) > ECHO {
                     host::end_process(128 + signal);
                 }
@@ -202,6 +217,14 @@ impl Shared {
 }
 
 impl State {
+    /// Returns false if nothing can go wrong before `wait` is interrupted.
+    fn needs_looks(&self, wait: &SignalWait) -> bool {
+        let wait = wait.clone();
+        let is_busy =
+            |(_, tasks): &(_, WorkerTasks)| !tasks.threads.are_quiet_until(move || wait.interrupt());
+        self.deadline.is_some() || self.serving.as_ref().is_some_and(is_busy)
+    }
+
     /// Returns why a worker that has not begun to stop must do so.
     fn problem(&self) -> Option<String> {
         let (silo, tasks) = self.serving.as_ref().filter(|_| self.deadline.is_none())?;

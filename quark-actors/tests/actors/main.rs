@@ -2,6 +2,8 @@
 
 mod async_turns;
 mod calls;
+mod fallbacks;
+mod idleness;
 mod moves;
 mod overlaps;
 mod refusals;

@@ -21,7 +21,7 @@ mod waiting_callers;
 
 pub use crate::process::signal_masks::SignalMask;
 #[doc(hidden)]
-pub use crate::process::stop_signals::StopSignals;
+pub use crate::process::stop_signals::{SignalWait, StopSignals};
 pub use crate::process::threads::{set_stack_size, start as start_thread};
 pub use crate::requests::call_chain::Turn;
 pub use crate::requests::early_answer::EarlyAnswer;
@@ -115,6 +115,26 @@ pub fn on_each_absence<F: FnMut()>(caller: &crate::Caller, mut then: F) -> impl 
             }
         }
     }
+}
+
+/// Returns the moment at which periodic work of a silo should next run, at most `period` from now. Work that asks for it wakes an idle
+/// process together, instead of each at its own time. Not a stable interface.
+#[doc(hidden)]
+#[must_use]
+pub fn next_beat(caller: &crate::Caller, period: std::time::Duration) -> tokio::time::Instant {
+    caller.0.membership().beat().next(period)
+}
+
+/// Waits until the silo has stopped. Not a stable interface.
+#[doc(hidden)]
+pub async fn until_stopped(caller: &crate::Caller) {
+    let (running, stopped) = tokio::sync::oneshot::channel::<()>();
+    // The stop drops the tasks of the engine.
+    caller.0.engine().spawn(async move {
+        let _running = running;
+        std::future::pending().await
+    });
+    let _ = stopped.await;
 }
 
 /// Checks a name of up to `max` bytes, which was given as this argument.

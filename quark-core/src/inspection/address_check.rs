@@ -62,6 +62,7 @@ impl AddressCheck {
                     "this silo cannot reach itself; if others cannot either, correct its advertise");
             }
             tokio::time::sleep(INTERVAL).await;
+            let _ = caller.watch().wait_for(|view| view.silos().any(|silo| can_dial(&caller, silo))).await;
         }
         self.is_in_doubt.store(false, Ordering::Relaxed);
         membership.set_unreachable(None);
@@ -72,9 +73,7 @@ impl AddressCheck {
 /// without an answer.
 async fn ask_other(caller: &Caller, endpoint: &Endpoint, round: usize) -> Option<(SiloId, bool)> {
     let mut others = caller.silos();
-    others.retain(|silo| {
-        silo.silo_id != *caller.id() && silo.version.is_some() && silo.status != SiloStatus::ShuttingDown
-    });
+    others.retain(|silo| can_dial(caller, silo));
     let other = others.get(round.checked_rem(others.len())?)?.silo_id.clone();
     let call = caller.call((TYPE, other.as_str()), DIAL_METHOD, endpoint.to_string());
     match call.to_silo(other.clone()).timeout(2 * DIAL_TIMEOUT).await {
@@ -83,6 +82,11 @@ async fn ask_other(caller: &Caller, endpoint: &Endpoint, round: usize) -> Option
         Err(error) if error.kind() == ErrorKind::InvalidArgument => Some((other, true)),
         Err(_) => None,
     }
+}
+
+/// Returns true for another silo that can be asked to dial this one.
+fn can_dial(caller: &Caller, silo: &SiloInfo) -> bool {
+    silo.silo_id != *caller.id() && silo.version.is_some() && silo.status != SiloStatus::ShuttingDown
 }
 
 /// Answers the request of another silo to dial it.

@@ -281,6 +281,11 @@ impl Membership {
         self.views.lease.is_valid()
     }
 
+    /// The beat of the silo's periodic work.
+    pub(crate) fn beat(&self) -> crate::types::beat::Beat {
+        self.views.lease.beat()
+    }
+
     /// Returns true if the local silo may not serve, and that is not only because it has yet to check its membership.
     pub(crate) fn is_lease_revoked(&self) -> bool {
         self.views.lease.is_revoked()

@@ -16,6 +16,7 @@ use crate::silo_info::machine::ADVICE;
 use crate::silo_info::probe_result::{Probe, Prober};
 use crate::silo_info::{SiloInfo, SiloStatus};
 use crate::telemetry::MEMBERSHIP;
+use crate::types::beat::Beat;
 use crate::types::health::Health;
 use crate::types::names::SiloId;
 
@@ -92,6 +93,12 @@ impl Monitor {
             rejoin: RejoinBackoff::new(),
             created_at: Instant::now(),
         }
+    }
+
+    /// Has the rounds of probes follow the silo's beat.
+    pub(super) fn on_beat(mut self, beat: Beat) -> Self {
+        self.rounds.reset_at(beat.next(self.rounds.period()));
+        self
     }
 
     /// Counts refused probes as contact with the silo's host. For providers without a server, where no other evidence

@@ -11,6 +11,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use crate::types::beat::Beat;
+
 /// Shorter than the time needed to evict a suspended silo: two probes of two seconds each.
 const LEASE_DURATION: Duration = Duration::from_secs(3);
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
@@ -110,7 +112,7 @@ impl Lease {
     pub(super) async fn renew_periodically(self: Arc<Self>) {
         let mut missed = 0;
         loop {
-            tokio::time::sleep(RENEWAL_INTERVAL).await;
+            tokio::time::sleep_until(self.beat().next(RENEWAL_INTERVAL)).await;
             let (expires_at, now) = (self.expires_at.load(Ordering::Acquire), self.now());
             // Must not overwrite a concurrent revocation or grant.
             let replace = |new| {
@@ -128,6 +130,11 @@ impl Lease {
             self.record_loss();
             self.expired.notify_one();
         }
+    }
+
+    /// The beat of the renewals, which the silo's other periodic work follows.
+    pub(super) fn beat(&self) -> Beat {
+        Beat::since(self.epoch)
     }
 
     fn now(&self) -> u64 {

@@ -2,6 +2,7 @@
 
 pub(crate) mod argument_checks;
 pub(crate) mod backoff;
+pub(crate) mod beat;
 pub(crate) mod call_key;
 pub(crate) mod endpoint;
 pub(crate) mod envelope;

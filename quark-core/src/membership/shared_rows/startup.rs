@@ -106,7 +106,8 @@ impl<V: StoreBackend> RowMembership<V> {
         let detector = FailureDetector::new(local.clone(), self.config.missing_row_grace);
         let probe_interval = PROBE_INTERVAL.min(self.config.heartbeat / PROBE_ROUNDS_PER_HEARTBEAT);
         let monitor =
-            Monitor::new(local_id, detector, prober.clone(), self.config.probe_timeout, probe_interval);
+            Monitor::new(local_id, detector, prober.clone(), self.config.probe_timeout, probe_interval)
+                .on_beat(views.lease().beat());
         let lease = local.is_some().then(|| views.lease().clone());
         let mut agent = Agent::new(
             self.backend.clone(),

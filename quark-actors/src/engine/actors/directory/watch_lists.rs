@@ -3,6 +3,8 @@
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use tokio::sync::Notify;
+
 /// The list that an actor is on. It stays there until the next check, so a busy actor is listed once for many turns.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Watch {
@@ -12,7 +14,10 @@ pub(crate) enum Watch {
     Seldom,
 }
 
-pub(crate) struct WatchLists<A>(Mutex<Lists<A>>);
+pub(crate) struct WatchLists<A> {
+    lists: Mutex<Lists<A>>,
+    first_task: Arc<Notify>,
+}
 
 struct Lists<A> {
     often: Vec<Arc<A>>,
@@ -21,17 +26,28 @@ struct Lists<A> {
 
 impl<A> WatchLists<A> {
     pub(super) fn new() -> Self {
-        Self(Mutex::new(Lists { often: Vec::new(), seldom: Vec::new() }))
+        Self {
+            lists: Mutex::new(Lists { often: Vec::new(), seldom: Vec::new() }),
+            first_task: Arc::default(),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Lists<A>> {
-        self.0.lock().expect("no panic while locked")
+        self.lists.lock().expect("no panic while locked")
     }
 
     pub(super) fn add(&self, list: Watch, actor: &Arc<A>) {
         match list {
             Watch::Off => {}
-            Watch::Often => self.lock().often.push(actor.clone()),
+            Watch::Often => {
+                let mut lists = self.lock();
+                lists.often.push(actor.clone());
+                let is_first = lists.often.len() == 1;
+                drop(lists);
+                if is_first {
+                    self.first_task.notify_waiters();
+                }
+            }
             Watch::Seldom => self.lock().seldom.push(actor.clone()),
         }
     }
@@ -40,6 +56,12 @@ impl<A> WatchLists<A> {
     pub(crate) fn is_empty(&self) -> bool {
         let lists = self.lock();
         lists.often.is_empty() && lists.seldom.is_empty()
+    }
+
+    /// While the lists are empty, returns a wait for the next task.
+    pub(crate) fn until_task(&self) -> Option<impl Future<Output = ()> + use<A>> {
+        let begins = self.first_task.clone().notified_owned();
+        self.is_empty().then_some(begins)
     }
 
     pub(crate) fn often(&self) -> Vec<Arc<A>> {

@@ -155,7 +155,10 @@ impl Worker {
 
     async fn work(&mut self) {
         let (alarm, mut pause, mut deaf_until) = (self.slots.alarm().clone(), PAUSES[0], None);
+        let mut is_steady = false;
         loop {
+            let poll_at =
+                if is_steady { host::next_beat(&self.caller, pause) } else { Instant::now() + pause };
             let hint = async {
                 OptionFuture::from(deaf_until.map(sleep_until)).await;
                 self.listener.next_with_topics().await
@@ -168,7 +171,7 @@ impl Worker {
                     self.feeds.in_any_order().for_each(|feed| feed.hear(&hints));
                     Cause::Hint
                 }
-                () = sleep(pause) => Cause::Poll,
+                () = sleep_until(poll_at) => Cause::Poll,
             };
             let (work, is_calm) = (alarm.work(), self.listener.is_calm());
             let occasion = match cause {
@@ -181,7 +184,7 @@ impl Worker {
                 // The silo's health names the trouble.
                 drop(work);
                 sleep(haste::pause(LONG_PAUSE)).await;
-                (pause, self.is_idle) = (PAUSES[0], false);
+                (pause, is_steady, self.is_idle) = (PAUSES[0], false, false);
                 self.slots.take_failure();
                 continue;
             };
@@ -198,6 +201,8 @@ impl Worker {
             deaf_until = deaf_until.filter(|time| *time > Instant::now());
             deaf_until = is_in_vain.then(|| Instant::now() + MERGED_FOR).or(deaf_until);
             pause = if has_begun { PAUSES[0] } else { longest.min(2 * pause) };
+            // Only polls that follow each other keep to the beat, which could bring one right after a look for a hint.
+            is_steady = cause == Cause::Poll && pause == longest;
         }
     }
 
@@ -317,7 +322,7 @@ impl Worker {
         };
         let others =
             view.silos().filter(|silo| has_other_queues(&silo.tasks) && silo.tasks.queue_of(name).is_some());
-        view.ring(name).len().saturating_sub(others.count()).max(1)
+        view.ring_of_actors(name).len().saturating_sub(others.count()).max(1)
     }
 
     /// Returns what the next read is to bring.
