@@ -57,7 +57,19 @@
  * most is a `quark_error_t **`. It may be NULL; else it receives an error object, which you own, on failure and is
  * not changed on success. Outputs are written only on success. A NULL pointer where none is allowed gives
  * QUARK_INVALID_ARGUMENT. Strings are UTF-8. Unusable settings are reported by their setters or, at the latest, at
- * the start. Times named `_ms` are in milliseconds; a setting with a time of 0 gets its default.
+ * the start.
+ *
+ * ## Times
+ *
+ * Times named `_ms` are in milliseconds. A timeout or a setting of 0 gets its default. A delay of 0 is no delay. These
+ * are the exceptions, and each function repeats its own:
+ *
+ * - No limit: quark_jobs_result, quark_jobs_result_async and quark_pages_next.
+ * - No waiting: quark_silo_stop, quark_client_stop, quark_transport_stop, quark_config_set_task_grace_ms, and
+ *   quark_step_set_timeout_ms for a condition or a signal.
+ * - Refused: quark_config_set_task_timeout_ms, quark_config_set_task_attempt_timeout_ms,
+ *   quark_config_set_task_keep_jobs_ms, quark_config_set_actor_job_timeout_ms, quark_turn_set_timer, the period of a
+ *   rate in quark_step_set_limit and quark_step_add_limit, and quark_step_set_timeout_ms for other steps.
  *
  * ## Threads
  *
@@ -79,7 +91,8 @@
  *
  * These threads also send and receive messages between callbacks; another thread does so if a callback runs for more
  * than a millisecond or two. Their stack size is that of the program's threads. They block all signals, except that
- * during a callback, and in programs started by it, the signal mask is that of the program's main thread.
+ * during a callback, and in programs started by it, the signal mask is that of the program's main thread, which they
+ * read from /proc/self on Linux.
  *
  * ## Batches
  *
@@ -440,7 +453,7 @@ quark_status_t quark_config_set_actor_keep_jobs_ms(quark_config_t *config,
 
 /**
  * Has a job cancelled if it has not ended this many milliseconds after its first run has begun. Call it after
- * `quark_config_set_actor_job`.
+ * `quark_config_set_actor_job`. A time of 0 is refused.
  */
 quark_status_t quark_config_set_actor_job_timeout_ms(quark_config_t *config,
                                                      const char *actor_type,
@@ -573,7 +586,7 @@ quark_status_t quark_config_set_task_retry_policy(quark_config_t *config,
 
 /**
  * Has a job of the task cancelled if it has not ended this many milliseconds after its first run has begun. The function
- * is not interrupted; see `quark_turn_is_cancelled`.
+ * is not interrupted; see `quark_turn_is_cancelled`. A time of 0 is refused.
  */
 quark_status_t quark_config_set_task_timeout_ms(quark_config_t *config,
                                                 const char *name,
@@ -590,6 +603,7 @@ quark_status_t quark_config_set_task_attempt_timeout_ms(quark_config_t *config,
 /**
  * Sets the milliseconds from telling the task or one of its steps to stop until its thread is given up, which frees its slot.
  * Default five minutes. A grace that is set also prolongs `quark_silo_stop` while the task runs.
+ * A time of 0 is not the default: it gives the thread up at once.
  */
 quark_status_t quark_config_set_task_grace_ms(quark_config_t *config,
                                               const char *name,
@@ -751,7 +765,7 @@ quark_status_t quark_turn_save_async(quark_turn_t *turn,
 /**
  * Calls a method of the actor every `every_us` microseconds, as a turn, from the end of this turn until the
  * actor ends. Replaces the method's timer. Ticks are skipped while an earlier tick is queued. A timer
- * prevents the idle timeout only with `keep_alive`.
+ * prevents the idle timeout only with `keep_alive`. An interval of 0 is refused.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, for example for a job.
  *
@@ -1501,6 +1515,7 @@ quark_status_t quark_step_set_retry_policy(quark_step_t *step,
  * Limits each attempt of a function or a call; such a step contains no other. A function cannot be interrupted: it
  * sees `quark_turn_is_cancelled`, and its attempt has failed when it ends. For `QUARK_STEP_UNTIL` and a signal, this limits
  * the whole wait, whose result is then empty; there 0 means that it looks once. A child has it as its own timeout.
+ * Other steps with a time of 0 are refused when they are run.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, also for a sleep, and for a turn, which has the `turn_timeout` of its type.
  */
@@ -1533,7 +1548,8 @@ quark_status_t quark_step_set_undo_function(quark_step_t *step, quark_undo_fn fu
 
 /**
  * Has each attempt wait for a place of the limit with this name, across the cluster: `at_once` attempts run, and `rate`
- * begin within any `per_ms`. Each 0 stands for no such bound. `key` may be NULL; each key has the whole numbers for itself.
+ * begin within any `per_ms`. A number of 0 stands for no such bound; with a rate, a `per_ms` of 0 is refused.
+ * `key` may be NULL; each key has the whole numbers for itself.
  * Such a step contains no other.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, also for a wait.
@@ -1548,6 +1564,7 @@ quark_status_t quark_step_set_limit(quark_step_t *step,
 /**
  * The same beside the limits that the step has. An attempt counts `cost` times towards the rate, such as once for each
  * token. The keys of a name may have different numbers; the newest that a step has brought count.
+ * With a rate, a `per_ms` of 0 is refused.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, also for a wait, and for a cost above the rate.
  */
@@ -1830,7 +1847,7 @@ quark_status_t quark_jobs_result(const quark_jobs_t *jobs,
 
 /**
  * The same as `quark_jobs_result`, without waiting. `callback` gets `user_data`, and the reply or the error, where the
- * callbacks of calls run. It may outlive `jobs`.
+ * callbacks of calls run. It may outlive `jobs`. A `timeout_ms` of 0 waits without a limit.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_NOT_RUNNING`. `callback` is then not called.
  *
@@ -3620,7 +3637,8 @@ typedef void (*quark_membership_fn)(void *user_data, int32_t kind, const quark_s
 #define QUARK_SILO_UPDATED 3
 
 /**
- * Sets the handler for all actor types without a handler of their own. Once per config.
+ * Sets the fallback handler, for all actor types without a handler of their own. Once per config. It also gets the calls of
+ * actors whose silos are down, except those with a key, so prefer `quark_config_set_handler_for`.
  */
 quark_status_t quark_config_set_handler(quark_config_t *config,
                                         quark_request_fn handler,
@@ -4732,7 +4750,7 @@ quark_status_t quark_transport_start(quark_transport_t *transport, quark_error_t
 /**
  * Answers received requests and waits for the responses to sent ones, for at most `drain_ms`, then closes
  * all links. No effect before the start or if already stopped. Blocks; inside a callback of this transport
- * it returns at once, and the stop begins after the callback has returned.
+ * it returns at once, and the stop begins after the callback has returned. A `drain_ms` of 0 does not wait.
  *
  * Free `error` with `quark_error_free`.
  */

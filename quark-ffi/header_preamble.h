@@ -35,7 +35,19 @@
  * most is a `quark_error_t **`. It may be NULL; else it receives an error object, which you own, on failure and is
  * not changed on success. Outputs are written only on success. A NULL pointer where none is allowed gives
  * QUARK_INVALID_ARGUMENT. Strings are UTF-8. Unusable settings are reported by their setters or, at the latest, at
- * the start. Times named `_ms` are in milliseconds; a setting with a time of 0 gets its default.
+ * the start.
+ *
+ * ## Times
+ *
+ * Times named `_ms` are in milliseconds. A timeout or a setting of 0 gets its default. A delay of 0 is no delay. These
+ * are the exceptions, and each function repeats its own:
+ *
+ * - No limit: quark_jobs_result, quark_jobs_result_async and quark_pages_next.
+ * - No waiting: quark_silo_stop, quark_client_stop, quark_transport_stop, quark_config_set_task_grace_ms, and
+ *   quark_step_set_timeout_ms for a condition or a signal.
+ * - Refused: quark_config_set_task_timeout_ms, quark_config_set_task_attempt_timeout_ms,
+ *   quark_config_set_task_keep_jobs_ms, quark_config_set_actor_job_timeout_ms, quark_turn_set_timer, the period of a
+ *   rate in quark_step_set_limit and quark_step_add_limit, and quark_step_set_timeout_ms for other steps.
  *
  * ## Threads
  *
@@ -57,7 +69,8 @@
  *
  * These threads also send and receive messages between callbacks; another thread does so if a callback runs for more
  * than a millisecond or two. Their stack size is that of the program's threads. They block all signals, except that
- * during a callback, and in programs started by it, the signal mask is that of the program's main thread.
+ * during a callback, and in programs started by it, the signal mask is that of the program's main thread, which they
+ * read from /proc/self on Linux.
  *
  * ## Batches
  *

@@ -270,6 +270,24 @@ fn header_text() -> String {
 }
 
 #[test]
+fn each_function_that_the_preamble_names_for_a_time_of_0_says_so_itself() {
+    let text = header_text();
+    let rule = text.split_once("## Times").and_then(|(_, rest)| rest.split_once("##")).expect("a section").0;
+    let words = rule.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+    let names: Vec<_> = words.filter(|word| word.starts_with("quark_")).collect();
+    assert!(names.len() > 10, "{names:?}");
+    for name in names {
+        let (before, _) =
+            text.split_once(&format!(" {name}(")).unwrap_or_else(|| panic!("{name} is not declared"));
+        let comment = before.rsplit_once("/**").expect("a comment").1;
+        assert!(
+            comment.split(|letter: char| !letter.is_alphanumeric()).any(|word| word == "0"),
+            "{name}: {comment}"
+        );
+    }
+}
+
+#[test]
 fn every_function_that_hands_over_an_object_names_the_function_that_frees_it() {
     let functions = header::functions(&header_text());
     let mut count = 0;

@@ -199,7 +199,7 @@ pub unsafe extern "C" fn quark_jobs_result(
 }
 
 /// The same as `quark_jobs_result`, without waiting. `callback` gets `user_data`, and the reply or the error, where the
-/// callbacks of calls run. It may outlive `jobs`.
+/// callbacks of calls run. It may outlive `jobs`. A `timeout_ms` of 0 waits without a limit.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, `QUARK_NOT_RUNNING`. `callback` is then not called.
 #[unsafe(no_mangle)]

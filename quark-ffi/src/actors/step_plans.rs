@@ -251,6 +251,7 @@ pub unsafe extern "C" fn quark_step_set_retry_policy(
 /// Limits each attempt of a function or a call; such a step contains no other. A function cannot be interrupted: it
 /// sees `quark_turn_is_cancelled`, and its attempt has failed when it ends. For `QUARK_STEP_UNTIL` and a signal, this limits
 /// the whole wait, whose result is then empty; there 0 means that it looks once. A child has it as its own timeout.
+/// Other steps with a time of 0 are refused when they are run.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, also for a sleep, and for a turn, which has the `turn_timeout` of its type.
 #[unsafe(no_mangle)]
@@ -375,7 +376,8 @@ pub unsafe extern "C" fn quark_step_set_undo_function(
 }
 
 /// Has each attempt wait for a place of the limit with this name, across the cluster: `at_once` attempts run, and `rate`
-/// begin within any `per_ms`. Each 0 stands for no such bound. `key` may be NULL; each key has the whole numbers for itself.
+/// begin within any `per_ms`. A number of 0 stands for no such bound; with a rate, a `per_ms` of 0 is refused.
+/// `key` may be NULL; each key has the whole numbers for itself.
 /// Such a step contains no other.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, also for a wait.
@@ -400,6 +402,7 @@ pub unsafe extern "C" fn quark_step_set_limit(
 
 /// The same beside the limits that the step has. An attempt counts `cost` times towards the rate, such as once for each
 /// token. The keys of a name may have different numbers; the newest that a step has brought count.
+/// With a rate, a `per_ms` of 0 is refused.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, also for a wait, and for a cost above the rate.
 #[unsafe(no_mangle)]

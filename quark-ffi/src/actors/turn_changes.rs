@@ -153,7 +153,7 @@ pub unsafe extern "C" fn quark_turn_save_async(
 
 /// Calls a method of the actor every `every_us` microseconds, as a turn, from the end of this turn until the
 /// actor ends. Replaces the method's timer. Ticks are skipped while an earlier tick is queued. A timer
-/// prevents the idle timeout only with `keep_alive`.
+/// prevents the idle timeout only with `keep_alive`. An interval of 0 is refused.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`, for example for a job.
 #[unsafe(no_mangle)]

@@ -96,7 +96,7 @@ pub unsafe extern "C" fn quark_transport_start(
 
 /// Answers received requests and waits for the responses to sent ones, for at most `drain_ms`, then closes
 /// all links. No effect before the start or if already stopped. Blocks; inside a callback of this transport
-/// it returns at once, and the stop begins after the callback has returned.
+/// it returns at once, and the stop begins after the callback has returned. A `drain_ms` of 0 does not wait.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_transport_stop(
     transport: *mut quark_transport_t,

@@ -40,7 +40,8 @@ fn set_once<T>(slot: &mut Option<T>, value: T, setting: &str) -> Result<()> {
     Ok(())
 }
 
-/// Sets the handler for all actor types without a handler of their own. Once per config.
+/// Sets the fallback handler, for all actor types without a handler of their own. Once per config. It also gets the calls of
+/// actors whose silos are down, except those with a key, so prefer `quark_config_set_handler_for`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_handler(
     config: *mut quark_config_t,

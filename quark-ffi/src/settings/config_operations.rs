@@ -81,7 +81,7 @@ pub unsafe extern "C" fn quark_config_set_actor_keep_jobs_ms(
 }
 
 /// Has a job cancelled if it has not ended this many milliseconds after its first run has begun. Call it after
-/// `quark_config_set_actor_job`.
+/// `quark_config_set_actor_job`. A time of 0 is refused.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_actor_job_timeout_ms(
     config: *mut quark_config_t,

@@ -147,7 +147,7 @@ pub unsafe extern "C" fn quark_config_set_task_retry_policy(
 }
 
 /// Has a job of the task cancelled if it has not ended this many milliseconds after its first run has begun. The function
-/// is not interrupted; see `quark_turn_is_cancelled`.
+/// is not interrupted; see `quark_turn_is_cancelled`. A time of 0 is refused.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_task_timeout_ms(
     config: *mut quark_config_t,
@@ -173,6 +173,7 @@ pub unsafe extern "C" fn quark_config_set_task_attempt_timeout_ms(
 
 /// Sets the milliseconds from telling the task or one of its steps to stop until its thread is given up, which frees its slot.
 /// Default five minutes. A grace that is set also prolongs `quark_silo_stop` while the task runs.
+/// A time of 0 is not the default: it gives the thread up at once.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_task_grace_ms(
     config: *mut quark_config_t,
