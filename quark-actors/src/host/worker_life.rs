@@ -124,7 +124,7 @@ impl WorkerLife {
             let report_end = async {
                 host::until_stopped(silo.caller()).await;
                 shared.wait.interrupt();
-                std::future::pending().await
+                std::future::pending::<()>().await;
             };
             tokio::select! {
                 biased;

@@ -132,7 +132,7 @@ pub async fn until_stopped(caller: &crate::Caller) {
     // The stop drops the tasks of the engine.
     caller.0.engine().spawn(async move {
         let _running = running;
-        std::future::pending().await
+        std::future::pending::<()>().await;
     });
     let _ = stopped.await;
 }
