@@ -238,7 +238,7 @@ fn a_driving_caller_notices_a_result_from_another_thread_a_lost_sender_and_its_l
     as_caller(8, || {
         let (senders, to_answer) = mpsc::channel::<(host::ResultSender<u32>, bool)>();
         thread::spawn(move || {
-            to_answer.iter().filter(|(_, answers)| *answers).for_each(|(sender, _)| sender.send(Ok(7)))
+            to_answer.iter().filter(|(_, answers)| *answers).for_each(|(sender, _)| sender.send(Ok(7)));
         });
         for (answers, expected) in [(true, Ok(7)), (false, Err(quark_core::ErrorKind::NotRunning))] {
             call_until_driving();

@@ -339,13 +339,13 @@ async fn take_in<H: Host>(directory: Arc<Directory<Hosted<H>>>, mut request: Req
 
 /// Waits for at most `interval`. A type without work waits longer, unless work arrives, and then true is returned.
 async fn pause<H: Host>(directory: &Weak<Directory<Hosted<H>>>, caller: &Caller, interval: Duration) -> bool {
-    let (rest, until_task) = directory.upgrade().map_or((None, None), |this| {
+    let (rest, until_assignment) = directory.upgrade().map_or((None, None), |this| {
         let dispatcher = this.runner().dispatcher();
-        (dispatcher.rest(interval), this.watched().until_task().filter(|_| dispatcher.is_idle()))
+        (dispatcher.rest(interval), this.watched().until_assignment().filter(|_| dispatcher.is_idle()))
     });
-    let has_rested = match (rest, until_task) {
+    let has_rested = match (rest, until_assignment) {
         (Some(rest), _) => rest.await,
-        (None, Some(task)) => timeout_at(host::next_beat(caller, IDLE_INTERVAL), task).await.is_err(),
+        (None, Some(work)) => timeout_at(host::next_beat(caller, IDLE_INTERVAL), work).await.is_err(),
         (None, None) => false,
     };
     if !has_rested {

@@ -16,7 +16,7 @@ pub(crate) enum Watch {
 
 pub(crate) struct WatchLists<A> {
     lists: Mutex<Lists<A>>,
-    first_task: Arc<Notify>,
+    first_assignment: Arc<Notify>,
 }
 
 struct Lists<A> {
@@ -28,7 +28,7 @@ impl<A> WatchLists<A> {
     pub(super) fn new() -> Self {
         Self {
             lists: Mutex::new(Lists { often: Vec::new(), seldom: Vec::new() }),
-            first_task: Arc::default(),
+            first_assignment: Arc::default(),
         }
     }
 
@@ -45,7 +45,7 @@ impl<A> WatchLists<A> {
                 let is_first = lists.often.len() == 1;
                 drop(lists);
                 if is_first {
-                    self.first_task.notify_waiters();
+                    self.first_assignment.notify_waiters();
                 }
             }
             Watch::Seldom => self.lock().seldom.push(actor.clone()),
@@ -58,9 +58,9 @@ impl<A> WatchLists<A> {
         lists.often.is_empty() && lists.seldom.is_empty()
     }
 
-    /// While the lists are empty, returns a wait for the next task.
-    pub(crate) fn until_task(&self) -> Option<impl Future<Output = ()> + use<A>> {
-        let begins = self.first_task.clone().notified_owned();
+    /// While the lists are empty, returns a wait for the next assignment.
+    pub(crate) fn until_assignment(&self) -> Option<impl Future<Output = ()> + use<A>> {
+        let begins = self.first_assignment.clone().notified_owned();
         self.is_empty().then_some(begins)
     }
 

@@ -147,11 +147,14 @@ async fn row_12_a_successor_with_a_lower_number_learns_of_the_eviction_of_its_pr
     for seed in 0..20 {
         fastrand::seed(seed);
         let (mut cluster, _) = cluster_after_a_restart().await;
+        // A single peer evicts without votes, whose suspicions could tell the successor by chance.
+        cluster.remove("c").leave().await.unwrap();
+        cluster.wait_for_views(&["a", "b"]).await;
         let before = cluster.remove("b").incarnation();
         cluster.store.flush();
         cluster.store.set_clock_back();
         cluster.start("b", 9, 0).await;
-        let (successor, began) = (&cluster.silos[2], Instant::now());
+        let (successor, began) = (&cluster.silos[1], Instant::now());
         assert!(successor.incarnation() < before, "seed {seed}");
         while cluster.store.counter(&id("b")) <= before {
             assert!(began.elapsed() < LIMIT, "seed {seed}: nobody evicts the predecessor");
