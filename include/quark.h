@@ -113,11 +113,11 @@
  */
 
 /** The release that this header belongs to. `quark_version` returns that of the loaded library. */
-#define QUARK_VERSION "0.5.0"
+#define QUARK_VERSION "0.6.0"
 /** The first number of QUARK_VERSION. */
 #define QUARK_VERSION_MAJOR 0
 /** The second number of QUARK_VERSION. */
-#define QUARK_VERSION_MINOR 5
+#define QUARK_VERSION_MINOR 6
 /** The third number of QUARK_VERSION. */
 #define QUARK_VERSION_PATCH 0
 /** True if the header is of this release or a later one: `#if QUARK_VERSION_AT_LEAST(0, 5, 0)`. */
