@@ -28,11 +28,6 @@ fn current_pool() -> Option<Arc<dyn BlockingPool>> {
     POOL.with_borrow(|pool| pool.as_ref().and_then(Weak::upgrade))
 }
 
-/// Returns true on the thread of a pool.
-pub(super) fn is_worker() -> bool {
-    POOL.with_borrow(Option::is_some)
-}
-
 /// Runs `wait`, which blocks. If this thread is a worker, another one takes over in the meantime, because the item that
 /// `wait` needs may be queued for the same pool. [`MAX_BLOCKED`] is not checked here, because a call that waits in many
 /// short steps must not fail halfway.

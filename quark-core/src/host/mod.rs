@@ -17,7 +17,6 @@ mod request_scope;
 mod runtime;
 mod runtime_driver;
 mod spawner;
-mod waiting_callers;
 
 pub use crate::process::signal_masks::SignalMask;
 #[doc(hidden)]

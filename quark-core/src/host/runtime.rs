@@ -15,14 +15,12 @@ use tokio::runtime::Handle;
 
 pub use self::blocking_calls::{ResultSender, Waiter, check_may_block, result_channel, run};
 use super::runtime_driver::Driver;
-use super::waiting_callers::WaitingCallers;
 use crate::process::fork::{PerProcess, is_forked};
 use crate::types::error::{Error, ErrorKind, Result};
 
 struct HostRuntime {
     pid: u32,
     driver: Arc<Driver>,
-    callers: WaitingCallers,
 }
 
 static RUNTIME: PerProcess<OnceCell<HostRuntime>> = PerProcess::new();
@@ -36,7 +34,7 @@ impl HostRuntime {
         // A forked child inherits the state of the random number generator but needs different numbers.
         fastrand::seed(fastrand::u64(..) ^ u64::from(pid));
         crate::wakeups::set_driver_check(|| driver().is_some_and(Driver::check_idle));
-        Ok(Self { pid, driver: Driver::start()?, callers: WaitingCallers::default() })
+        Ok(Self { pid, driver: Driver::start()? })
     }
 
     fn belongs_to_parent(&self) -> bool {
@@ -63,14 +61,9 @@ pub fn handle() -> Result<&'static Handle> {
     host_runtime().map(|host_runtime| host_runtime.driver.handle())
 }
 
-/// Returns `None` before the runtime was started and in a forked child.
-fn started() -> Option<&'static HostRuntime> {
-    if is_forked() { None } else { RUNTIME.get().get() }
-}
-
-/// Returns the driver, if the runtime has [`started`].
+/// Returns the driver; `None` before the runtime was started and in a forked child.
 pub(super) fn driver() -> Option<&'static Driver> {
-    started().map(|host_runtime| &*host_runtime.driver)
+    if is_forked() { None } else { RUNTIME.get().get().map(|host_runtime| &*host_runtime.driver) }
 }
 
 /// Asks the I/O thread to drive the runtime, unless another thread does.

@@ -2,7 +2,6 @@
 //!
 //! The largest part of a message's cost is its hand-over from the thread that read it to another core. So an idle
 //! worker drives the runtime itself, stops driving to run the callbacks for received messages, and then drives again.
-//! So may an [event loop](super::event_loop_wait), and a thread that [waits for a result](super::waiting_callers).
 //! The program's code never runs inside the runtime. The I/O thread, `quark-io`, takes over if no worker may drive, if
 //! a callback blocks in a call into Quark, or if the [watchdog](crate::wakeups) finds in two consecutive checks that no
 //! thread drives.
@@ -10,7 +9,7 @@
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, mpsc};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
 use tokio::runtime::{Handle, Runtime};
@@ -35,8 +34,6 @@ struct DriverState {
     releases: u64,
     /// The value of `releases` at the last check of the watchdog.
     releases_at_last_check: u64,
-    /// Number of times that a thread has found a host thread driving, when it wanted to drive or began to wait.
-    rivals: u64,
     /// Host threads waiting to take over from the I/O thread.
     candidates: Vec<Arc<dyn Wake>>,
 }
@@ -67,7 +64,6 @@ impl Driver {
                 io_thread_requested: true,
                 releases: 0,
                 releases_at_last_check: 0,
-                rivals: 0,
                 candidates: Vec::new(),
             }),
             io_thread_wakeup: Condvar::new(),
@@ -128,25 +124,8 @@ impl Driver {
                 }
                 None
             }
-            CurrentDriver::HostThread => {
-                state.rivals += 1;
-                None
-            }
+            CurrentDriver::HostThread => None,
         }
-    }
-
-    /// Lets a host thread drive, unless another one does. If the I/O thread drives, waits until that has stopped.
-    pub(super) fn take_over(&self) -> Option<DriveGuard<'_>> {
-        self.try_acquire().or_else(|| {
-            let (wakeup, has_stopped) = mpsc::channel();
-            self.acquire(Arc::new(wakeup))
-                .or_else(|| has_stopped.recv().ok().and_then(|()| self.try_acquire()))
-        })
-    }
-
-    /// Returns a number that grows whenever a thread needs the runtime while a host thread drives it.
-    pub(super) fn rivals(&self) -> u64 {
-        self.lock().rivals
     }
 
     /// Lets a host thread drive, but only if no thread does.
@@ -165,7 +144,6 @@ impl Driver {
     /// Asks the I/O thread to drive, unless another thread does.
     pub(super) fn request_io_thread(&self) {
         let mut state = self.lock();
-        state.rivals += u64::from(state.current == CurrentDriver::HostThread);
         if state.current == CurrentDriver::Nobody && !std::mem::replace(&mut state.io_thread_requested, true)
         {
             self.io_thread_wakeup.notify_one();
@@ -184,12 +162,6 @@ impl Driver {
             self.request_io_thread();
         }
         nobody
-    }
-}
-
-impl Wake for mpsc::Sender<()> {
-    fn wake(&self) {
-        let _ = self.send(());
     }
 }
 

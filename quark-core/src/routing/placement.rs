@@ -173,8 +173,7 @@ fn run_policy(
         }
     }
     let restore = RestoreFlag(IN_POLICY.replace(true));
-    // A thread drives no runtime within a batch. If the policy blocks, the tasks of the runtime could otherwise see the flag.
-    let chosen = crate::wakeups::run(|| policy.place(actor_type, actor_id, view, local));
+    let chosen = policy.place(actor_type, actor_id, view, local);
     drop(restore);
     match chosen? {
         Some(chosen) if view.ring(actor_type).contains(chosen.as_str()) => Ok(chosen),

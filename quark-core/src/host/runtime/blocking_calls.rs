@@ -1,16 +1,13 @@
 //! Blocking waits for results of the runtime, and the check that a thread may block.
 
 use std::future::Future;
-use std::sync::{Arc, mpsc};
-use std::task::Context;
-use std::time::{Duration, Instant};
+use std::sync::mpsc;
+use std::time::Duration;
 
-use futures_util::task::AtomicWaker;
-
-use super::{HostRuntime, handle, host_runtime, started};
+use super::{handle, host_runtime};
 use crate::host::blocked_callbacks;
 use crate::requests::handler::BoxFuture;
-use crate::types::error::{Error, ErrorKind, Result, not_running};
+use crate::types::error::{Error, ErrorKind, Result};
 
 /// Checks that this thread may make a blocking call.
 ///
@@ -41,39 +38,23 @@ pub fn run<T: Send + 'static>(future: impl Future<Output = Result<T>> + Send + '
 }
 
 /// Waits for one result on a host thread.
-pub struct Waiter<T> {
-    result: mpsc::Receiver<Result<T>>,
-    /// Wakes the thread while it drives the runtime.
-    waker: Arc<AtomicWaker>,
-}
+pub struct Waiter<T>(mpsc::Receiver<Result<T>>);
 
 /// Sends the result that a [`Waiter`] waits for.
-pub struct ResultSender<T> {
-    result: mpsc::SyncSender<Result<T>>,
-    /// Is dropped after `result`, so that the waiter also notices a sender that has sent nothing.
-    _waker: WakeOnDrop,
-}
-
-struct WakeOnDrop(Arc<AtomicWaker>);
-
-impl Drop for WakeOnDrop {
-    fn drop(&mut self) {
-        self.0.wake();
-    }
-}
+pub struct ResultSender<T>(mpsc::SyncSender<Result<T>>);
 
 impl<T> ResultSender<T> {
     /// Sends the result. Never blocks.
     pub fn send(self, result: Result<T>) {
-        let _ = self.result.send(result);
+        let _ = self.0.send(result);
     }
 }
 
 /// Creates a channel for one result.
 #[must_use]
 pub fn result_channel<T: Send + 'static>() -> (ResultSender<T>, Waiter<T>) {
-    let ((sender, receiver), waker) = (mpsc::sync_channel(1), Arc::<AtomicWaker>::default());
-    (ResultSender { result: sender, _waker: WakeOnDrop(waker.clone()) }, Waiter { result: receiver, waker })
+    let (sender, receiver) = mpsc::sync_channel(1);
+    (ResultSender(sender), Waiter(receiver))
 }
 
 impl<T> Waiter<T> {
@@ -81,8 +62,9 @@ impl<T> Waiter<T> {
     ///
     /// # Errors
     /// The error that was sent; `NOT_RUNNING` if the sender was dropped.
-    pub fn wait(mut self) -> Result<T> {
-        self.wait_for(Duration::MAX).unwrap_or_else(|| Err(not_running()))
+    pub fn wait(self) -> Result<T> {
+        blocked_callbacks::run_blocking(|| self.0.recv())
+            .unwrap_or_else(|_| Err(crate::types::error::not_running()))
     }
 
     /// Blocks for `limit` at most; `None` if the result has not arrived by then.
@@ -90,36 +72,10 @@ impl<T> Waiter<T> {
     /// # Errors
     /// Those of [`wait`](Self::wait).
     pub fn wait_for(&mut self, limit: Duration) -> Option<Result<T>> {
-        let runtime = started().filter(|_| !blocked_callbacks::is_worker());
-        let Some(HostRuntime { driver, callers, .. }) = runtime else { return self.block_for(limit) };
-        let (began, mut result) = (Instant::now(), None);
-        let mut has_arrived = |cx: &Context<'_>| {
-            self.waker.register(cx.waker());
-            result = self.try_take();
-            result.is_some()
-        };
-        if !callers.drive_until(driver, limit, &mut has_arrived) {
-            result = self.block_for(limit.saturating_sub(began.elapsed()));
-            if result.is_some() {
-                callers.wait_has_ended();
-            }
-        }
-        result
-    }
-
-    fn try_take(&self) -> Option<Result<T>> {
-        match self.result.try_recv() {
-            Ok(result) => Some(result),
-            Err(mpsc::TryRecvError::Empty) => None,
-            Err(mpsc::TryRecvError::Disconnected) => Some(Err(not_running())),
-        }
-    }
-
-    fn block_for(&self, limit: Duration) -> Option<Result<T>> {
-        match blocked_callbacks::run_blocking(|| self.result.recv_timeout(limit)) {
+        match blocked_callbacks::run_blocking(|| self.0.recv_timeout(limit)) {
             Ok(result) => Some(result),
             Err(mpsc::RecvTimeoutError::Timeout) => None,
-            Err(mpsc::RecvTimeoutError::Disconnected) => Some(Err(not_running())),
+            Err(mpsc::RecvTimeoutError::Disconnected) => Some(Err(crate::types::error::not_running())),
         }
     }
 }
