@@ -1,6 +1,7 @@
 //! The interface for Rust programs: tasks, steps, handles of jobs, messages, logs and maps, and the host that runs Rust actors.
 //!
-//! Like the bindings of the other languages, this floor converts values and decides nothing. It may use `host` and the floors below.
+//! The bindings of the other languages use its handles too, and its modules `stored` for imports and exports. This floor may use `host` and
+//! the floors below.
 
 pub mod collections;
 pub mod jobs;

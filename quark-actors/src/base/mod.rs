@@ -1,4 +1,4 @@
-//! Helpers that know nothing of actors, jobs or stores: the clock, JSON, cron expressions, and the switches for tests.
+//! Helpers that need no other floor: the clock, JSON, cron expressions, and the switches for tests and dry runs.
 //!
 //! This is the lowest floor. It uses only `quark_core`.
 

@@ -9,7 +9,7 @@ use foldhash::HashSet;
 use futures_util::FutureExt as _;
 use prost::Message as _;
 use quark_core::hints::Hint;
-use quark_core::metrics::{JobCause, JobTrouble, RunningAssignment, WorkerLoad};
+use quark_core::metrics::{JobCause, JobTrouble, RunningTask, WorkerLoad};
 use quark_core::{Caller, Delivered, Request, Result, Text, host};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
@@ -523,7 +523,7 @@ impl Dispatcher {
                 && !job.is_given_up()
                 && job.journal().is_some_and(|journal| !journal.is_resting())
         });
-        let jobs = working.map(|job| RunningAssignment {
+        let jobs = working.map(|job| RunningTask {
             id: job.stored_job().id().to_string(),
             task: self.context.name().to_string(),
             queue: job.stored_job().row().start.queue.to_string(),

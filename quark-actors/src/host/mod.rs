@@ -1,7 +1,8 @@
 //! The interface for host languages that run actors: the [`Host`] trait, its [assignments](HostAssignment), the [`Door`] through which a
 //! running method asks anything of Quark, the [`Settings`] of a type, and helpers to set up a silo.
+//!
+//! All languages build on this floor of the crate. It may use `engine` and the floors below.
 
-// This floor has what all languages build on. It may use `engine` and the floors below.
 pub(crate) mod actor_type;
 mod assignment;
 mod assignment_handle;

@@ -138,7 +138,7 @@ pub struct OperationOptions {
     /// The number of jobs of the type that a silo runs at once. Default 100.
     pub max_jobs: usize,
     /// The next turn may begin while the last one is saved, and so may see changes that are never stored. Replies still wait for
-    /// their save; a host must report failures with [`Job::failed_after_saves`](crate::host::Job::failed_after_saves). Default false.
+    /// their save; a host must report failures with [`HostAssignment::failed_after_saves`](crate::host::HostAssignment::failed_after_saves). Default false.
     pub overlap_saves: bool,
     /// The methods that are jobs. A host gets them as interleaved work.
     pub jobs: Vec<Text>,

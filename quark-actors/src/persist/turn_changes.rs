@@ -234,12 +234,12 @@ impl TurnChanges {
         self.timers.push((method.into(), None));
     }
 
-    /// Schedules a call of a method. Replaces the reminder with the same name. See [`Job::check_reminders`].
+    /// Schedules a call of a method. Replaces the reminder with the same name. See [`HostAssignment::check_reminders`].
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` if the interval is shorter than 1 s, or the arguments or the name cannot be used.
     ///
-    /// [`Job::check_reminders`]: crate::host::Job::check_reminders
+    /// [`HostAssignment::check_reminders`]: crate::host::HostAssignment::check_reminders
     pub fn remind(&mut self, method: impl Into<Text>, schedule: impl Into<Schedule>) -> Result<()> {
         self.reminders.push(ReminderOp::set(method.into(), schedule.into())?);
         Ok(())

@@ -1,4 +1,4 @@
-//! Stores for the states of actors.
+//! Stores for the states, messages and jobs of actors and tasks. They make no decisions. This floor of the crate may use only `base`.
 //!
 //! A [`Store`] keeps one [`Record`] for each actor. Each write names the tag of the record that it replaces, and is refused if
 //! another write came first. So two silos that both run an actor cannot overwrite each other's states.
@@ -25,7 +25,6 @@
     allow(dead_code, unused_imports)
 )]
 
-// This floor has the stores, which make no decisions. It may use only `base`.
 mod adapter;
 mod batches;
 mod by_commits;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::caller::Caller;
 use crate::host;
-use crate::metrics::{RunningAssignment, WorkerLoad};
+use crate::metrics::{RunningTask, WorkerLoad};
 use crate::silo_info::SiloInfo;
 use crate::silo_info::task_definitions::TaskDefinitions;
 
@@ -71,7 +71,7 @@ struct WorkerSummary {
     slots: Option<usize>,
     busy: Option<usize>,
     running: Option<BTreeMap<String, usize>>,
-    jobs: Vec<RunningAssignment>,
+    jobs: Vec<RunningTask>,
 }
 
 impl Workers {

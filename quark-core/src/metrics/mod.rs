@@ -19,7 +19,7 @@ pub use self::histogram::{BOUNDS, Histogram};
 pub use self::job_trouble::{JobCause, JobTrouble};
 pub use self::prometheus::{CONTENT_TYPE, to_text};
 #[doc(hidden)]
-pub use self::worker_load::{RunningAssignment, WorkerLoad};
+pub use self::worker_load::{RunningTask, WorkerLoad};
 
 /// The description of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,14 +12,14 @@ pub struct WorkerLoad {
     /// The slots that are taken.
     pub busy: usize,
     /// The tasks whose code runs.
-    pub jobs: Vec<RunningAssignment>,
+    pub jobs: Vec<RunningTask>,
 }
 
 /// The job of a task whose code runs. Not a stable interface.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-pub struct RunningAssignment {
+pub struct RunningTask {
     /// The id of the job.
     pub id: String,
     /// The name of its task.

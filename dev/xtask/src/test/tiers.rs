@@ -1,7 +1,8 @@
 //! The tiers of tests, and the list of the short run.
 //!
 //! 1. `--quick` is the part of the short run that needs no server and no compiler for C.
-//! 2. `--rest` has the tests that the short run lacks, except for the Python files that `--dist` runs. So CI runs each test once.
+//! 2. `--rest` has the tests that the short run lacks, except for the Python files that `--dist` runs. So CI runs each test once;
+//!    only the programs in C and C++ run again with `--dist`, against the published library.
 //! 3. A test has the same variables in both runs, so it checks as much in one as it would in the other.
 
 use super::python;

@@ -14,8 +14,8 @@ use crate::values::retry::Retry;
 
 /// The method of the call.
 pub(crate) const REMIND: &str = "quark.remind";
-/// Begins the data of an error that has a [`FailureReport`].
-const VERDICT: &[u8] = b"quark.report";
+/// Begins the data of an error that has a [`FailureReport`]. Silos of all releases read these bytes.
+const REPORT: &[u8] = b"quark.verdict";
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Notice {
@@ -47,7 +47,7 @@ struct FailureReport {
 /// Returns the error of a reminder's call with the history so far, and the pause until the next call.
 pub(crate) fn with_report(error: Error, history: History, pause: Duration) -> Error {
     let report = FailureReport { history, pause_ms: pause.as_millis().try_into().unwrap_or(u64::MAX) };
-    error.with_data([VERDICT, &report.encode_to_vec()].concat())
+    error.with_data([REPORT, &report.encode_to_vec()].concat())
 }
 
 impl Notice {
@@ -83,7 +83,7 @@ impl Notice {
     pub(crate) fn record(&mut self, error: &Error, now: SystemTime) -> Duration {
         let mut history = self.history();
         let pause = if let Some(report) =
-            error.data().strip_prefix(VERDICT).and_then(|rest| FailureReport::decode(rest).ok())
+            error.data().strip_prefix(REPORT).and_then(|rest| FailureReport::decode(rest).ok())
         {
             history = report.history;
             self.is_last_unknown = history.crashes > 0;
@@ -104,5 +104,18 @@ impl Notice {
         (self.attempts, self.problem) = (history.attempts, history.problem.clone());
         self.history = Some(history);
         pause
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_report_of_a_released_silo_sets_the_pause() {
+        // An empty history, and a pause of 100 ms.
+        let error =
+            Error::new(ErrorKind::HandlerFailed, "down").with_data(&b"quark.verdict\x0a\x00\x10\x64"[..]);
+        assert_eq!(Notice::default().record(&error, SystemTime::UNIX_EPOCH), Duration::from_millis(100));
     }
 }

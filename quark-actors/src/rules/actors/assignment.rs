@@ -141,9 +141,9 @@ mod tests {
     fn a_timeout_counts_from_the_start_on_a_thread_and_ends_a_step_in_two_stages() {
         let (at, mut assignment) = (Duration::from_secs, RunningAssignment::begin(Duration::ZERO));
         assignment.hand_to_host(at(0), None);
-        let verdicts = [(3, false), (4, true), (5, true), (9, true), (10, true)];
-        let verdicts = verdicts.map(|(now, has_begun)| assignment.check(at(now), at(2), has_begun));
+        let checks = [(3, false), (4, true), (5, true), (9, true), (10, true)];
+        let checks = checks.map(|(now, has_begun)| assignment.check(at(now), at(2), has_begun));
         let wait = |seconds| TimeCheck::Wait(at(seconds));
-        assert_eq!(verdicts, [wait(0), wait(1), TimeCheck::Interrupt, wait(0), TimeCheck::GiveUp]);
+        assert_eq!(checks, [wait(0), wait(1), TimeCheck::Interrupt, wait(0), TimeCheck::GiveUp]);
     }
 }

@@ -23,7 +23,7 @@ impl Concessions {
         self.lock().get(actor_id).cloned()
     }
 
-    /// Concedes an actor to `winner`, if that is an active peer. Returns the assignment that ends the concession when the view changes or
+    /// Concedes an actor to `winner`, if that is an active peer. Returns the future that ends the concession when the view changes or
     /// [`CONCEDED_FOR`] has passed.
     pub(super) fn concede(
         &self,
