@@ -1,5 +1,6 @@
 """``@quark.external_task``, with a worker in Python that stands in for the other program."""
 
+import sys
 import types
 from datetime import date
 from typing import Any, Optional
@@ -105,3 +106,17 @@ async def test_a_step_warns_once_if_it_calls_a_job_by_the_name_of_its_type(quark
         assert await getattr(silo.actor(Printer, "1"), job)() == [2, 1, 1]
     [warning] = [record.getMessage() for record in caplog.records if "is no child" in record.getMessage()]
     assert warning.startswith(f"the step '1' calls the job Etcher-{job}.slowly")
+
+
+if sys.version_info >= (3, 14):
+
+    def test_a_declaration_may_name_a_type_that_only_type_checkers_import(quark_cluster):
+        @quark.external_task
+        def price(amount: Missing) -> str: ...  # noqa: F821
+
+        @quark.task(name="price")
+        def worker(amount: str) -> str:
+            return amount
+
+        with quark_cluster.worker(tasks=[worker]):
+            assert price.start("1.5").result(30) == "1.5"

@@ -10,7 +10,7 @@ import time
 import types
 import weakref
 from datetime import timedelta
-from typing import Any, AsyncIterator, Dict, Generic, List, Optional, TypeVar
+from typing import Any, AsyncIterator, ClassVar, Dict, Generic, List, Optional, TypeVar
 
 import pytest
 
@@ -127,6 +127,13 @@ if sys.version_info >= (3, 14):
 
         assert "Lazy" in BlockingSilo(functools.partial(Lazy, [])).native
         assert refused(Lazy).startswith("Lazy: missing a required argument: 'payments'")
+
+    def test_a_refusal_may_name_a_type_that_only_type_checkers_import():
+        class TooDear(quark.ActorError):
+            limit: ClassVar[Missing]  # noqa: F821
+            price: Missing  # noqa: F821
+
+        assert str(TooDear("1.5")) == "price='1.5'"
 
 
 def test_signatures_show_none_as_in_the_source():

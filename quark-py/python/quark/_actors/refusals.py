@@ -5,6 +5,7 @@ import weakref
 from typing import TYPE_CHECKING, Any, Dict, List, MutableMapping, Optional, Tuple, Type, get_type_hints
 
 from .._runtime import logging, requests
+from .._runtime.annotations import written_annotations
 from .._runtime.errors import HandlerFailedError, InvalidArgumentError, QuarkError, error_from_code
 
 if TYPE_CHECKING:
@@ -135,7 +136,7 @@ def _field_names(kind: Type[ActorError]) -> List[str]:
     found: Dict[str, Any] = {}
     for base in bases:
         if "_quark_raised" not in vars(base):  # In Python 3.9, it would inherit the annotations of `HandlerFailedError`.
-            found.update(getattr(base, "__annotations__", {}))
+            found.update(written_annotations(base))
     return [name for name, kind in found.items() if not name.startswith("_") and "ClassVar" not in str(kind)]
 
 

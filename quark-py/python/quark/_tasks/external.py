@@ -5,6 +5,7 @@ import inspect
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Callable, NoReturn, Optional, TypeVar, overload
 
+from .._actors.functions import plain_signature
 from .._actors.proxies import Target
 from .._actors.retries import final
 from .definition import Definition
@@ -44,7 +45,7 @@ class _ExternalTask(Task[Any, Any]):
         Unused defaults of ``None`` at the end are left out, so that workers which lack those parameters still fit.
         """
         try:
-            given = inspect.signature(self._definition.function).bind(*values, **names)
+            given = plain_signature(self._definition.function).bind(*values, **names)
         except TypeError as error:
             raise TypeError(f"{self.name}: {error}") from None
         passed = set(given.arguments)

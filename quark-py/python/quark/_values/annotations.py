@@ -5,6 +5,8 @@ import types
 import typing
 from typing import Any, Dict, Mapping, Optional
 
+from .._runtime.annotations import written_annotations
+
 
 def substituted(annotation: Any, given: Mapping[Any, Any]) -> Any:
     """Replaces type variables."""
@@ -38,7 +40,7 @@ def field_hints(kind: Any) -> Dict[str, Any]:
         hints = typing.get_type_hints(cls, include_extras=True)
     except NameError:  # A class within a function may name itself.
         hints = typing.get_type_hints(cls, localns={base.__name__: base for base in cls.__mro__}, include_extras=True)
-    owners = {name: base for base in reversed(cls.__mro__) for name in getattr(base, "__annotations__", ())}
+    owners = {name: base for base in reversed(cls.__mro__) for name in written_annotations(base)}
     return {name: substituted(hint, given.get(owners.get(name), {})) for name, hint in hints.items()}
 
 

@@ -26,6 +26,7 @@ from .._actors.interleaving import Turn
 from .._actors.messages import Letter, letter_for
 from .._actors.proxies import Startable, Target, target_of
 from .._runtime import blocked_loop, requests
+from .._runtime.annotations import written_annotations
 from .._runtime.around import Run, Surroundings
 from .._runtime.errors import InvalidArgumentError, ReentrantError
 from .._runtime.logging import warn_once
@@ -126,13 +127,7 @@ def _annotated_result(function: Any) -> Any:
         return function
     function = inspect.unwrap(function if inspect.isroutine(function) else type(function).__call__)
     try:
-        if sys.version_info >= (3, 14):
-            import annotationlib
-
-            annotations = annotationlib.get_annotations(function, format=annotationlib.Format.FORWARDREF)
-        else:
-            annotations = getattr(function, "__annotations__", {})
-        annotation = annotations.get("return", Any)
+        annotation = written_annotations(function).get("return", Any)
         if not isinstance(annotation, type) or typing.get_args(annotation):
             annotation = substituted(resolved(annotation, getattr(function, "__module__", None)), {})
     except Exception as error:
