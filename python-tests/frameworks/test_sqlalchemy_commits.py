@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import runpy
 import sqlite3
 
 import psycopg
@@ -9,7 +10,8 @@ import pytest
 import sqlalchemy
 from sqlalchemy import text
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
-from sqlalchemy.orm import Session, scoped_session, sessionmaker
+from sqlalchemy.ext.horizontal_shard import ShardedSession
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
 
 import quark
 import quark.sqlalchemy
@@ -20,6 +22,14 @@ from support import LIMIT
 TABLES = """
 CREATE TABLE users (id int PRIMARY KEY);
 CREATE TABLE mails (user int REFERENCES users DEFERRABLE INITIALLY DEFERRED)"""
+
+
+class Base(DeclarativeBase): ...
+
+
+class User(Base):
+    __tablename__ = "users"
+    id: Mapped[int] = mapped_column(primary_key=True)
 
 
 @quark.task
@@ -150,6 +160,82 @@ def test_an_engine_without_transactions_is_refused(app):
     with Session(app.engine.execution_options(isolation_level="AUTOCOMMIT")) as session:
         with pytest.raises(quark.InvalidArgumentError, match="is in no transaction"):
             quark.sqlalchemy.start(session, greet_user, "Ann")
+
+
+def sharded(engine):
+    return ShardedSession(
+        shards={7: engine},
+        shard_chooser=lambda mapper, row, **_: row.id,
+        identity_chooser=lambda *_, **__: [7],
+        execute_chooser=lambda context: [7],
+    )
+
+
+@only_file
+def test_a_session_that_starts_nothing_is_left_alone(app):
+    with sharded(app.engine) as session, session.begin():
+        session.add(User(id=7))
+        session.flush()
+        assert session.info == {}
+    with app.engine.connect() as connection:
+        assert connection.scalar(text("SELECT id FROM users")) == 7
+
+
+@only_file
+def test_a_session_without_one_engine_names_the_connection_that_can_start_a_task(app):
+    several = Session(binds={User: app.engine, sqlalchemy.table("other"): sqlalchemy.create_engine("sqlite://")})
+    for session in (sharded(app.engine), several):
+        with session, pytest.raises(quark.InvalidArgumentError, match=r"session: has no `bind`.*bind_arguments"):
+            quark.sqlalchemy.start(session, greet_user, "Ann")
+    with several, several.begin():
+        job = quark.sqlalchemy.start(several.connection(bind_arguments={"mapper": User}), greet_user, "Ann")
+        assert not app.stored(job=job)
+    assert app.stored(job=job)
+
+
+if hasattr(Session(), "binds"):  # From SQLAlchemy 2.1 on.
+
+    @only_file
+    def test_binds_with_one_engine_or_connection_count_as_its_bind(app):
+        with Session(binds={Base: app.engine}) as session, session.begin():
+            own = quark.sqlalchemy.start(session, greet_user, "Ann")
+        with app.engine.begin() as connection:
+            with Session(binds={Base: connection}) as session, session.begin():
+                joined = quark.sqlalchemy.start(session, greet_user, "Bob")
+            assert app.stored(own=own, joined=joined) == ["own"]
+        assert app.stored(joined=joined)
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_transaction_that_postgres_has_aborted_starts_nothing_in_another_store(app, database, way, caplog):
+    engine, jobs = sqlalchemy.create_engine("postgresql+psycopg:" + database.url.partition(":")[2]), {}
+    with WAYS[way](engine) as session:
+        for name, around in (("aborted", contextlib.nullcontext), ("rescued", session.begin_nested)):
+            jobs[name] = quark.sqlalchemy.start(session, greet_user, name)
+            with contextlib.suppress(sqlalchemy.exc.IntegrityError), around():
+                session.execute(text("INSERT INTO customer VALUES ('ann')"))
+            session.commit()
+    engine.dispose()
+    assert app.stored(**jobs) == ["rescued"]
+    assert caplog.text.count("because PostgreSQL rolls it back") == 1
+
+
+@only_file
+async def test_an_aborted_transaction_of_an_async_driver_starts_nothing(app, database):
+    engine, jobs = create_async_engine("postgresql+asyncpg:" + database.url.partition(":")[2]), {}
+    for name, divisor in (("aborted", 0), ("committed", 1)):
+        async with async_sessionmaker(engine).begin() as session:
+            jobs[name] = await quark.sqlalchemy.start(session, greet_user, name)
+            with contextlib.suppress(sqlalchemy.exc.DBAPIError):
+                await session.execute(text(f"SELECT 1 / {divisor}"))
+    await engine.dispose()
+    assert await asyncio.to_thread(app.stored, **jobs) == ["committed"]
+
+
+def test_an_old_sqlalchemy_is_refused_by_its_version(monkeypatch):
+    monkeypatch.setattr(sqlalchemy, "__version__", "1.4.54")
+    with pytest.raises(ImportError, match="needs SQLAlchemy 2, not 1.4.54"):
+        runpy.run_path(quark.sqlalchemy.__file__)
 
 
 async def test_an_async_session_starts_and_signals_a_job(app):

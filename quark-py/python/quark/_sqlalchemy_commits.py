@@ -14,6 +14,7 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session, SessionTransaction
 
 from ._runtime.errors import InvalidArgumentError, QuarkError
+from ._runtime.logging import logger
 from ._sql.outbox import Message
 from ._tasks import eager
 from ._tasks.pending import Pending
@@ -33,8 +34,22 @@ class _Followed:
         self.has_committed = False
         #: The error of the store, until the session is in a state in which it can be raised.
         self.error: Optional[QuarkError] = None
+        self._connection = None if connection is None else weakref.ref(connection)
         driver: Any = None if connection is None else connection.connection.dbapi_connection
         self._run_async: Optional[Callable[..., object]] = getattr(driver, "run_async", None)
+
+    def drop_if_aborted(self, connection: Connection) -> None:
+        """Precedes a COMMIT. After a failed statement, PostgreSQL answers that with a rollback, and drivers raise nothing."""
+        is_own = self._connection is None or self._connection() is connection
+        if (
+            is_own
+            and connection.dialect.name == "postgresql"
+            and not connection.invalidated
+            and _is_aborted(connection)
+        ):
+            self.pending.roll_back()
+            text = "the starts and signals of a transaction are dropped, because PostgreSQL rolls it back after a failed statement"
+            logger("quark.storage").warning(f"{text} (hint: put a statement that may fail into begin_nested())")
 
     def store(self) -> None:
         """With an asynchronous driver, the event loop keeps running meanwhile."""
@@ -54,6 +69,24 @@ class _Followed:
 
 
 _followed: "weakref.WeakKeyDictionary[Union[Session, Connection], _Followed]" = weakref.WeakKeyDictionary()
+_sessions: "weakref.WeakKeyDictionary[Connection, weakref.ref[Session]]" = weakref.WeakKeyDictionary()
+
+
+def _is_aborted(connection: Connection) -> bool:
+    """Uses the driver's own connection, so that this does not count among the queries of the application."""
+    try:
+        with contextlib.closing(connection.connection.cursor()) as cursor:
+            cursor.execute("SELECT 1")
+    except Exception:  # Any failure within a transaction aborts it.
+        return True
+    return False
+
+
+def session_of(connection: Connection) -> Optional[Session]:
+    """Returns the session whose open transaction has this connection."""
+    found = _sessions.get(connection)
+    session = None if found is None else found()
+    return session if session is not None and session.in_transaction() else None
 
 
 def pending_of(session: Union[Session, Connection], connection: Optional[Connection]) -> Pending:
@@ -68,6 +101,11 @@ def pending_of(session: Union[Session, Connection], connection: Optional[Connect
 
 
 # ---- Sessions
+
+
+@event.listens_for(Session, "after_begin")
+def _session_takes_connection(session: Session, transaction: SessionTransaction, connection: Connection) -> None:
+    _sessions[connection] = weakref.ref(session)
 
 
 @event.listens_for(Session, "after_transaction_create")
@@ -130,6 +168,9 @@ def _connection_rolls_back(connection: Connection) -> None:
 @event.listens_for(Engine, "commit")
 def _connection_commits(connection: Connection) -> None:
     """A connection has no event after its commit, so this one commits first. SQLAlchemy then finds nothing left."""
+    for owner in (connection, session_of(connection)):
+        if owner is not None and owner in _followed:
+            _followed[owner].drop_if_aborted(connection)
     if (followed := _followed.pop(connection, None)) is not None and followed.pending.needs_store():
         of_driver: Any = connection.dialect.loaded_dbapi.Error
         try:

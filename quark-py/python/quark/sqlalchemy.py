@@ -7,10 +7,16 @@ With another database, such as SQLite in development, the work is stored just af
 import contextlib
 import functools
 import inspect
+import weakref
 from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterable, Iterator, Optional, Union, overload
 
+import sqlalchemy
+
+if sqlalchemy.__version__.startswith(("0.", "1.")):
+    raise ImportError(f"quark.sqlalchemy needs SQLAlchemy 2, not {sqlalchemy.__version__}; with this one, call a task's start() after the commit")
+
 from sqlalchemy import Connection, Engine, event, literal_column, select, text
-from sqlalchemy import inspect as inspect_mapped
+from sqlalchemy.exc import UnboundExecutionError
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from . import _sqlalchemy_commits as commits
@@ -161,13 +167,28 @@ def _pending(session: Any) -> Optional[Pending]:
         return None
     _check_has_transaction(connection)
     # A session that has joined the transaction of a connection commits only with that. `eager` is for tests, whose one never does.
-    is_joined = isinstance(getattr(session, "bind", None), Connection) and not configuration.is_eager()
+    is_joined = isinstance(getattr(session, "bind", None) or _sole_bind(session), Connection) and not configuration.is_eager()
     return commits.pending_of(connection if is_joined else session, connection)
 
 
 def _connection_of(session: Any) -> Connection:
-    connection: Connection = session if isinstance(session, Connection) else session.connection()
+    if isinstance(session, Connection):
+        return session
+    connection: Connection
+    try:
+        connection = session.connection()
+    except (UnboundExecutionError, AssertionError) as error:  # A ShardedSession asserts that it is given a class.
+        if (bind := _sole_bind(session)) is None:
+            way_out = 'pass one of its connections instead, as in session.connection(bind_arguments={"mapper": User})'
+            raise InvalidArgumentError(f"session: has no `bind`, so Quark cannot tell which transaction to join; {way_out}") from error
+        connection = session.connection(bind_arguments={"bind": bind})
     return connection
+
+
+def _sole_bind(session: Any) -> Union[Engine, Connection, None]:
+    """Returns what all ``binds`` of a session name, if they agree. Before SQLAlchemy 2.1, a session does not show them."""
+    binds = set(getattr(session, "binds", {}).values())
+    return binds.pop() if len(binds) == 1 else None
 
 
 def _has_store(bind: Any) -> bool:
@@ -194,7 +215,7 @@ def _execute(session: Any, statement: Statement) -> Any:
         raise InvalidArgumentError(f"session: must be one of PostgreSQL, not of {connection.dialect.name}")
     _check_has_transaction(connection)
     if not isinstance(session, Connection) and turns.running_transaction() is None:
-        _note_engines(session, "quark.sent", {connection.engine})
+        _engines.setdefault(session, _Engines()).note_sent(connection.engine)
     values = {f"value{number}": value for number, value in enumerate(statement.values, 1)}
     return connection.execute(text(statement.text(":value{}")), values).scalar()
 
@@ -203,31 +224,43 @@ def _name_of(engine: Engine) -> str:
     return f"the database {engine.url.database!r} through another connection"
 
 
+class _Engines:
+    """Those of a session's open transaction. A session with several commits one after the other."""
+
+    def __init__(self) -> None:
+        self._sent: set[Engine] = set()
+        self._written: set[Engine] = set()
+
+    def note_sent(self, engine: Engine) -> None:
+        self._sent.add(engine)
+        self._warn()
+
+    def note_statement(self, engine: Engine, statement: str) -> None:
+        if engine not in self._written and writes.is_write(statement):
+            self._written.add(engine)
+            self._warn()
+
+    def _warn(self) -> None:
+        for other in self._written - self._sent if self._sent else ():
+            text = "a session sends work through one engine, and writes to %s; a crash between their commits keeps only one of the two"
+            warn_once(f"session with {other.url!r}", text, _name_of(other))
+
+
+_engines: "weakref.WeakKeyDictionary[Session, _Engines]" = weakref.WeakKeyDictionary()
+
+
 @event.listens_for(Engine, "before_cursor_execute")
 def _observe(connection: Connection, cursor: object, statement: str, *others: object) -> None:
+    """Sees all statements of the application, so it calls none of its code, and leaves nothing in its objects."""
     writes.observe(statement, connection, _name_of(connection.engine))
-
-
-@event.listens_for(Session, "after_flush")
-def _note_writes(session: Session, context: object) -> None:
-    kinds = {type(row) for row in (*session.new, *session.dirty, *session.deleted)}
-    _note_engines(session, "quark.written", {session.get_bind(inspect_mapped(kind)).engine for kind in kinds})
-
-
-def _note_engines(session: Any, what: str, engines: "set[Engine]") -> None:
-    """A session with several engines commits one after the other."""
-    session.info.setdefault(what, set()).update(engines)
-    sent = session.info.get("quark.sent")
-    for other in session.info.get("quark.written", set()) - sent if sent else ():
-        text = "a session sends work through one engine, and writes to %s; a crash between their commits keeps only one of the two"
-        warn_once(f"session with {other.url!r}", text, _name_of(other))
+    if (session := commits.session_of(connection)) is not None:
+        _engines.setdefault(session, _Engines()).note_statement(connection.engine, statement)
 
 
 @event.listens_for(Session, "after_transaction_end")
 def _forget_engines(session: Session, transaction: Any) -> None:
     if transaction.parent is None:
-        for what in ("quark.sent", "quark.written"):
-            session.info.pop(what, None)
+        _engines.pop(session, None)
 
 
 @event.listens_for(Session, "after_transaction_create")

@@ -12,6 +12,11 @@ _WRITE = re.compile(
 )
 
 
+def is_write(sql: str) -> bool:
+    """Returns whether a statement changes rows."""
+    return _WRITE.match(sql) is not None
+
+
 def observe(sql: object, connection: object, database: str) -> None:
     """Takes a statement that a framework is about to run. `database` names its connection for the user."""
     if not isinstance(sql, str):
@@ -20,7 +25,7 @@ def observe(sql: object, connection: object, database: str) -> None:
     if opened is not None and opened.open.connection is connection:
         if opened.savepoints is not None:
             opened.savepoints.observe(sql)
-    elif not _WRITE.match(sql):
+    elif not is_write(sql):
         return
     elif opened is None:
         note_effect("writes rows")
