@@ -137,6 +137,29 @@ print(ended(sent).return_value[0], add.get_result(sent.id).task.queue_name, add.
             worker.wait_for("^running ")
             assert app.view(BEGINNING + code) == "2 mail READY"
 
+    def test_an_attempt_gets_the_task_as_it_was_enqueued_and_another_retry_policy_is_warned_of(app):
+        others = """
+import quark
+TASKS["same"] = TASKS["default"]
+TASKS["patient"] = {**TASKS["default"], "OPTIONS": {"retry": quark.Retry(attempts=3)}}
+"""
+        app.configure(more=SETTINGS + others, eager=True)
+        code = """
+def show(task_result, **_):
+    print(task_result.backend, task_result.task.backend, task_result.task.queue_name, flush=True)
+signals.task_started.connect(show)
+for task in (add, add.using(queue_name="mail"), add.using(backend="same"), add.using(backend="patient")):
+    task.enqueue(1)
+"""
+        *seen, warning = app.view(BEGINNING + code).splitlines()
+        assert seen == [
+            "default default default",
+            "default default mail",
+            "same same default",
+            "patient patient default",
+        ]
+        assert "shop.tasks.add is sent to the backend 'patient', but keeps the retry policy of 'default'" in warning
+
     def test_a_worker_runs_the_tasks_of_any_module_of_an_app_and_cuts_off_no_job_for_that(app):
         outside = LATE.format("outside") + "print('outside is imported')\n"
         app.write({"shop/early.py": LATE.format("early"), "shop/late.py": LATE.format("late"), "outside.py": outside})

@@ -1,5 +1,6 @@
 """One attempt of a task of ``django.tasks``, with its context, its signals and its error."""
 
+import contextlib
 import inspect
 import traceback
 from datetime import datetime, timezone
@@ -7,8 +8,9 @@ from typing import Any, Callable, Optional
 
 from asgiref.sync import sync_to_async
 from django import conf
-from django.tasks import TaskContext, TaskResult, TaskResultStatus, signals
+from django.tasks import TaskContext, TaskResult, TaskResultStatus, signals, task_backends
 from django.tasks.base import TaskError
+from django.tasks.exceptions import InvalidTask
 from django.utils import timezone as django_time
 from django.utils.json import normalize_json
 
@@ -20,6 +22,24 @@ from . import _internals, _result_ids
 _DETAILS = "\n\nRaised as "
 #: The store does not keep the workers of a job.
 WORKER = "quark"
+#: Keys in the context of a job that was sent to another backend or queue than that of its decorator.
+_BACKEND, _QUEUE = "django.backend", "django.queue_name"
+
+
+def context_for(decorated: Any, backend: str, queue: str) -> dict[str, str]:
+    """Returns what a worker must know to give an attempt the task as it was enqueued."""
+    return {
+        **({} if backend == decorated.backend else {_BACKEND: backend}),
+        **({} if queue == decorated.queue_name else {_QUEUE: queue}),
+    }
+
+
+def as_enqueued(decorated: Any, backend: str, priority: int, queue: Optional[str]) -> Any:
+    """Returns a task of Django with the options of one of its jobs."""
+    try:
+        return decorated.using(priority=priority, queue_name=queue, backend=backend)
+    except InvalidTask:  # That queue is no longer among the QUEUES.
+        return decorated.using(priority=priority, backend=backend)
 
 
 def job_of(backend: Any, given: Any) -> Callable[..., Any]:
@@ -60,10 +80,16 @@ def job_of(backend: Any, given: Any) -> Callable[..., Any]:
 class _Attempt:
     def __init__(self, backend: Any, given: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         job, now = current_job(), django_time.now()
+        if (alias := job.context.get(_BACKEND)) in task_backends.settings:
+            backend = task_backends[alias]
+        sent = backend.alias, job.priority, job.context.get(_QUEUE, given.queue_name)
+        if sent != (given.backend, given.priority, given.queue_name):
+            with contextlib.suppress(InvalidTask):  # The settings have changed since, which must not fail the job.
+                given = as_enqueued(given, *sent)
         self._sender, self._given = type(backend), given
         self._args, self._kwargs = args, kwargs
         self._result: Any = TaskResult(
-            task=given if job.priority == given.priority else given.using(priority=job.priority),
+            task=given,
             id=_result_ids.of_job(job.id),
             status=TaskResultStatus.RUNNING,
             enqueued_at=as_django_has_it(job.sent),

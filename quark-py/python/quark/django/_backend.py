@@ -9,7 +9,7 @@ from django.db import connections, transaction
 from django.tasks import Task as DjangoTask
 from django.tasks import TaskResult, TaskResultStatus, signals
 from django.tasks.backends.base import BaseTaskBackend
-from django.tasks.exceptions import InvalidTask, InvalidTaskBackend, TaskResultDoesNotExist
+from django.tasks.exceptions import InvalidTaskBackend, TaskResultDoesNotExist
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
@@ -61,12 +61,11 @@ class TaskBackend(BaseTaskBackend):
     def enqueue(self, task: Any, args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
         """Stores the task with the running transaction, or else at once."""
         self.validate_task(task)
-        now, own, connection = timezone.now(), _definitions.define(self, task), connections[_settings.database()]
+        now, own, connection = timezone.now(), _definitions.for_start(self, task), connections[_settings.database()]
         result = self._result(task, "", TaskResultStatus.READY, list(args), kwargs, enqueued_at=now)
         own = own.using(
             priority=int(task.priority),
             delay=None if task.run_after is None else task.run_after - now,  # It may be naive, without USE_TZ.
-            queue=None if task.queue_name == own.queue else task.queue_name,
         )
         with _eager.postponed(connection):  # `task_enqueued` comes before `task_started`.
             job = own.start(*result.args, **result.kwargs)
@@ -103,7 +102,7 @@ class TaskBackend(BaseTaskBackend):
             return None
         if not isinstance(decorated, DjangoTask):
             return None
-        given = given or _as_enqueued(decorated, self.alias, priority, info.queue)
+        given = given or _attempts.as_enqueued(decorated, self.alias, priority, info.queue)
         decoded = json.loads(arguments or b"[]")
         args, kwargs = (decoded, {}) if isinstance(decoded, list) else (decoded.pop("", []), decoded)
         has_outcome = info.status in ("done", "failed", "refused")
@@ -156,13 +155,6 @@ class _Uncommitted:
 
     def __call__(self) -> None:
         pass
-
-
-def _as_enqueued(decorated: Any, backend: str, priority: int, queue: Optional[str]) -> Any:
-    try:
-        return decorated.using(priority=priority, queue_name=queue, backend=backend)
-    except InvalidTask:  # That queue is no longer among the QUEUES.
-        return decorated.using(priority=priority, backend=backend)
 
 
 def _names(location: stores.Location) -> Iterator[str]:

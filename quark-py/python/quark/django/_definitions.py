@@ -3,16 +3,26 @@
 import sys
 from collections.abc import Sequence
 from types import ModuleType
-from typing import Any, Optional
+from typing import Any, NamedTuple, Optional
 
 from django.tasks import Task as DjangoTask
 from django.tasks import task_backends
 
+from .._runtime.logging import warn_once
 from .._tasks.task import Task, task
 from . import _attempts
 
+
+class _Origin(NamedTuple):
+    """The task of Django without options, and the backend that has given it its retry policy."""
+
+    decorated: Any
+    backend: Any
+
+
 #: By their module paths.
 _tasks: "dict[str, Task[..., Any]]" = {}
+_origins: dict[str, _Origin] = {}
 
 
 def define(backend: Any, given: Any) -> "Task[..., Any]":
@@ -22,10 +32,30 @@ def define(backend: Any, given: Any) -> "Task[..., Any]":
         # The queue of a task is that of its decorator, also if `using` has brought it here from another backend.
         decorated: Any = getattr(sys.modules.get(given.func.__module__), given.func.__qualname__, None)
         given = decorated if getattr(decorated, "func", None) is given.func else given
+        backend = _home_of(given) or backend
         function = _attempts.job_of(backend, given)
         known = task(name=given.module_path, queue=given.queue_name, retry=backend._quark_retry)(function)
         vars(known)["_of_django"], _tasks[given.module_path] = given.func, known
+        _origins[given.module_path] = _Origin(given, backend)
     return known
+
+
+def _home_of(decorated: Any) -> Optional[Any]:
+    """Returns the backend with which a worker defines a task, and whose retry policy all jobs of that task have."""
+    own = decorated.get_backend()
+    return own if hasattr(own, "_quark_retry") else first_backend()
+
+
+def for_start(backend: Any, given: Any) -> "Task[..., Any]":
+    """Returns the task that stands for one of Django, with the queue and the backend that ``using`` has chosen."""
+    own, origin = define(backend, given), _origins[given.module_path]
+    if backend._quark_retry != origin.backend._quark_retry:
+        text = "%s is sent to the backend %r, but keeps the retry policy of %r, because a task has only one; "
+        text += "define a second task with @task(backend=%r)"
+        values = own.name, backend.alias, origin.backend.alias, backend.alias
+        warn_once(f"{own.name} sent to {backend.alias}", text, *values)
+    context = _attempts.context_for(origin.decorated, backend.alias, given.queue_name)
+    return own.using(queue=None if given.queue_name == own.queue else given.queue_name, context=context or None)
 
 
 def names() -> list[str]:
