@@ -38,10 +38,15 @@ class Descriptor(NamedTuple):
         if self.number <= 2 or self.target in _STATELESS_DEVICES:
             return True
         with contextlib.suppress(OSError):
-            only_writes = fcntl.fcntl(self.number, fcntl.F_GETFL) & os.O_ACCMODE == os.O_WRONLY
-            if only_writes and stat.S_ISREG(os.fstat(self.number).st_mode):
+            if self.only_writes() and stat.S_ISREG(os.fstat(self.number).st_mode):
                 return True
             return any(os.path.sameopenfile(self.number, stream) for stream in (1, 2))
+        return False
+
+    def only_writes(self) -> bool:
+        """True if it is open, but not for reading."""
+        with contextlib.suppress(OSError):
+            return fcntl.fcntl(self.number, fcntl.F_GETFL) & os.O_ACCMODE == os.O_WRONLY
         return False
 
     def listens(self) -> bool:

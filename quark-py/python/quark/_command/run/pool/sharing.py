@@ -38,11 +38,21 @@ class Sharing:
 
     def accidents(self) -> list[Descriptor]:
         """Returns the descriptors that are neither harmless nor made for sharing."""
-        return sorted(one for one in self._descriptors if not one.can_be_shared() and not self._is_intended(one))
+        found = sorted(one for one in self._descriptors if not one.can_be_shared() and not self._is_intended(one))
+        return [one for one in found if not _leads_to_resource_tracker(one)]
 
     def _is_intended(self, one: Descriptor) -> bool:
         is_pipe = one.number in self._pipes and one.target.startswith("pipe:")  # A socket may lead to a server.
         return is_pipe or one in self._locked or Path(one.target).name.startswith(("pym-", "psm_"))
+
+
+def _leads_to_resource_tracker(one: Descriptor) -> bool:
+    """With ``spawn`` and ``forkserver``, each lock of ``multiprocessing`` brings that pipe, to which all processes may write."""
+    tracker = sys.modules.get("multiprocessing.resource_tracker")
+    # `getfd` starts a tracker if none runs, so it is asked only about a descriptor that could be the tracker's.
+    return (
+        tracker is not None and one.target.startswith("pipe:") and one.only_writes() and one.number == tracker.getfd()
+    )
 
 
 def has_executor() -> bool:
