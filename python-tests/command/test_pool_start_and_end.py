@@ -85,18 +85,33 @@ def test_numpy_and_the_threads_and_files_of_quark_do_not_prevent_a_fork(monkeypa
     ("at_import", "is_fork", "warning"),
     [
         ("shared = mp.Value('i'), mp.Queue()", True, None),
+        ("shared = multiprocessing.get_context('spawn').Lock()", True, None),
+        ("shared = multiprocessing.get_context('spawn').Lock(), os.pipe()", True, "although forks would share a pipe"),
         ("lock = open('lock', 'a+'); fcntl.flock(lock, fcntl.LOCK_EX)", True, None),
         ("shared = mp.Lock(); source = open(__file__)", True, "although forks would share"),
         ("shared = mp.Value('i'); pair = socket.socketpair()", False, "do not share the objects of multiprocessing"),
         ("executor = concurrent.futures.ProcessPoolExecutor()", False, "would share a ProcessPoolExecutor"),
     ],
-    ids=["value and queue", "file lock", "lock and file", "value and socket", "executor"],
+    ids=[
+        "value and queue",
+        "tracked lock",
+        "tracked lock and pipe",
+        "file lock",
+        "lock and file",
+        "value and socket",
+        "executor",
+    ],
 )
 def test_what_an_import_shares_on_purpose_is_shared_or_warned_of(at_import, is_fork, warning):
     imports = "import concurrent.futures, fcntl, multiprocessing\nmp = multiprocessing.get_context('fork')\n"
     with worker(imports + at_import) as one:
         assert in_task(IS_FORK) == is_fork
         assert warning in one.text if warning else "the processes of the pool" not in one.text
+
+
+def test_the_log_of_the_worker_survives_a_program_that_disables_existing_loggers():
+    with worker("import logging.config; logging.config.dictConfig({'version': 1}); dice = random.Random()") as one:
+        assert "quark.run: each process of the pool imports the program" in one.text
 
 
 def test_a_fork_can_be_chosen_by_hand():

@@ -38,7 +38,8 @@ def run_with(parsed: Callable[[], Options], words: Sequence[str] = ()) -> int:
     try:
         try:
             options = parsed()
-            output.direct_log(getattr(options, "verbose", 0))
+            if getattr(options, "command", None) != "run":  # A worker keeps the logging of its program.
+                output.direct_log(getattr(options, "verbose", 0))
             return options.run(options)
         finally:
             sys.stdout.flush()

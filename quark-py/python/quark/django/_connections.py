@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Callable
 
 from asgiref.sync import SyncToAsync
+from django.core.cache import caches
 from django.db import connections
 from django.db.backends.signals import connection_created
 from django.db.transaction import TransactionManagementError
@@ -177,3 +178,12 @@ def _close_if_broken(connection: Any) -> None:
         connection.errors_occurred = False
     else:
         connection.close()
+
+
+def close_for_fork() -> None:
+    """Closes this thread's connections to databases and caches, and Django's pools. Each opens again at its next use."""
+    for connection in connections.all(initialized_only=True):
+        connection.close()
+        if hasattr(connection, "close_pool"):
+            connection.close_pool()
+    caches.close_all()

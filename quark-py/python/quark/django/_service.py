@@ -3,15 +3,10 @@
 import contextlib
 from typing import Any, Dict, Iterator
 
-import django
-from django.core import checks
-
 from .._command.run import life
-from . import _project, _settings
+from . import _project, _settings, _worker
 
-django.setup()
-# The checks import the URLs, and with them tasks outside of tasks.py. A single worker has them from its command.
-checks.run_checks()
+_worker.set_up()
 # Not in the lifespan, where an event loop runs: an import may use the database.
 _options = _project.silo_options()
 _project.warn_of_unloaded()

@@ -94,8 +94,8 @@ class Django:
         return _connections.has_lost_a_database()
 
     def close_connections(self) -> None:
-        """Closes those of this thread."""
-        connections.close_all()
+        """Closes those to databases and caches, which the system checks may have opened."""
+        _connections.close_for_fork()
 
     def end_queries_with_process(self) -> None:
         """Prepares a process of the pool."""

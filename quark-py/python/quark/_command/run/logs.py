@@ -5,25 +5,38 @@ import faulthandler
 import logging
 import sys
 from collections.abc import Iterator
+from typing import Any
 
 from ... import _quark
+from ..._runtime.logging import logger
 from .. import output
 
-log = logging.getLogger("quark.run")
+
+class Log:
+    """A logger that is looked up for each line. A program's ``dictConfig`` would disable one that exists before it."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __getattr__(self, method: str) -> Any:
+        return getattr(logger(self._name), method)
+
+
+log = Log("quark.run")
 
 
 def set_up(verbose: int, name: str = "") -> logging.Handler:
-    """Sends the log of Quark and of the program to stderr. `name` begins its lines."""
+    """Sends the log of Quark and of the program to stderr, unless the root logger has a handler. `name` begins its lines."""
     handler = logging.StreamHandler(sys.stderr)
     prefix = f"{name} " if name else ""
     handler.setFormatter(
         output.LogLines(f"%(asctime)s {prefix}%(levelname)s %(name)s: %(message)s", "%Y-%m-%d %H:%M:%S")
     )
-    logging.root.addHandler(handler)
-    logging.root.setLevel(logging.INFO)
-    own = logging.getLogger("quark")
-    own.handlers[:], own.propagate = [], True
-    own.setLevel(logging.DEBUG if verbose else logging.NOTSET)
+    if not logging.root.handlers:
+        logging.root.addHandler(handler)
+        logging.root.setLevel(logging.INFO)
+    if verbose:
+        logging.getLogger("quark").setLevel(logging.DEBUG)
     return handler
 
 

@@ -11,7 +11,6 @@
 """
 
 import asyncio
-import logging
 import os
 import threading
 import time
@@ -20,6 +19,7 @@ from typing import Any, Callable, Optional
 from ...._host.lifecycle import Job, Runner
 from ...._runtime.logging import warn_once
 from ...._silo import environment
+from ..logs import Log
 from .attempt import LAST_WORD
 from .child import Child
 from .keeper import Keeper
@@ -28,7 +28,7 @@ from .messages import Welcome
 #: The seconds for which a task waits after no process could be started for it.
 _PAUSE = 5.0
 
-log = logging.getLogger("quark.task")
+log = Log("quark.task")
 
 
 class Pool:
