@@ -26,4 +26,4 @@ def test_the_tests_of_the_page_pass(tmp_path, postgres_url, cluster_name):
             file.write(text)
     command = [sys.executable, "-m", "pytest", "-q", "--ds=settings", "--no-migrations"]
     ended = subprocess.run(command, cwd=tmp_path, text=True, capture_output=True, timeout=3 * LIMIT)
-    assert ended.returncode == 0 and "6 passed" in ended.stdout, ended.stdout + ended.stderr
+    assert ended.returncode == 0 and "7 passed" in ended.stdout, ended.stdout + ended.stderr
