@@ -39,17 +39,14 @@ class _Followed:
         self._run_async: Optional[Callable[..., object]] = getattr(driver, "run_async", None)
 
     def drop_if_aborted(self, connection: Connection) -> None:
-        """Precedes a COMMIT. After a failed statement, PostgreSQL answers that with a rollback, and drivers raise nothing."""
+        """Precedes a COMMIT. After a failed statement, PostgreSQL makes that a rollback, and drivers raise nothing."""
         is_own = self._connection is None or self._connection() is connection
-        if (
-            is_own
-            and connection.dialect.name == "postgresql"
-            and not connection.invalidated
-            and _is_aborted(connection)
-        ):
+        if is_own and connection.dialect.name == "postgresql" and _is_aborted(connection):
             self.pending.roll_back()
-            text = "the starts and signals of a transaction are dropped, because PostgreSQL rolls it back after a failed statement"
-            logger("quark.storage").warning(f"{text} (hint: put a statement that may fail into begin_nested())")
+            logger("quark.storage").warning(
+                "the starts and signals of a transaction are dropped, because PostgreSQL rolls it back after a failed "
+                "statement (hint: put a statement that may fail into begin_nested())"
+            )
 
     def store(self) -> None:
         """With an asynchronous driver, the event loop keeps running meanwhile."""

@@ -8,7 +8,6 @@ import contextvars
 import functools
 import inspect
 import re
-import sys
 import threading
 import time
 import types

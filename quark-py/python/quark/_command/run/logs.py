@@ -26,7 +26,7 @@ log = Log("quark.run")
 
 
 def set_up(verbose: int, name: str = "") -> logging.Handler:
-    """Sends the log of Quark and of the program to stderr, unless the root logger has a handler. `name` begins its lines."""
+    """Sends the log of Quark and of the program to stderr, unless the root has a handler. `name` begins its lines."""
     handler = logging.StreamHandler(sys.stderr)
     prefix = f"{name} " if name else ""
     handler.setFormatter(

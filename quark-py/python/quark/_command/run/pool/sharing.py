@@ -47,7 +47,7 @@ class Sharing:
 
 
 def _leads_to_resource_tracker(one: Descriptor) -> bool:
-    """With ``spawn`` and ``forkserver``, each lock of ``multiprocessing`` brings that pipe, to which all processes may write."""
+    """With ``spawn`` and ``forkserver``, each lock brings that pipe, to which all processes may write."""
     tracker = sys.modules.get("multiprocessing.resource_tracker")
     # `getfd` starts a tracker if none runs, so it is asked only about a descriptor that could be the tracker's.
     return (
