@@ -78,7 +78,7 @@ class Method:
             if parameter.kind in FURTHER and not self._is_task:
                 is_wrapper = "<locals>" in function.__qualname__ and function.__name__ != self.name
                 way_out = "its decorator needs functools.wraps" if is_wrapper else "take a list or a dict"
-                raise TypeError(f"{parameter} is not supported: {way_out}")
+                raise TypeError(f"{parameter.replace(annotation=hints.get(parameter.name, EMPTY))} is not supported: {way_out}")
             hint = substituted(hints.get(parameter.name, EMPTY), types)
             # Before Python 3.11, a default of None makes each type optional. These take None anyway, and fit in no union.
             if sys.version_info < (3, 11) and parameter.default is None:
