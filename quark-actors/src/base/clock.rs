@@ -23,6 +23,8 @@ struct TestClock {
     /// The offset of this clock from the system clock.
     ahead: Mutex<Duration>,
     alarms: Mutex<Vec<Weak<Alarm>>>,
+    /// Those among them that [`Clock::end_rests`] rings.
+    rests: Mutex<Vec<Weak<Alarm>>>,
     pollers: Mutex<Vec<Weak<dyn Poller>>>,
     /// Notified when scheduled work completes.
     progress: Notify,
@@ -78,6 +80,26 @@ impl Clock {
         let alarm = Alarm::new(self.clone());
         alarm.set(self.instant() + after.min(Self::MAX_ADVANCE));
         OneTime(alarm)
+    }
+
+    /// Lets [`end_rests`](Self::end_rests) ring a timer early.
+    pub(crate) fn note_rest(&self, timer: &OneTime) {
+        if let Some(test_clock) = &self.0 {
+            let mut rests = locked(&test_clock.rests);
+            rests.retain(|rest| rest.strong_count() > 0);
+            rests.push(Arc::downgrade(&timer.0));
+        }
+    }
+
+    /// Has the idle runs suspended now that would be after their rest, without moving a test clock. Returns true if there is one.
+    /// For the bindings; not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn end_rests(&self) -> bool {
+        let Some(test_clock) = &self.0 else { return false };
+        let rests: Vec<_> = locked(&test_clock.rests).drain(..).filter_map(|rest| rest.upgrade()).collect();
+        rests.iter().for_each(|rest| rest.set(self.instant()));
+        !rests.is_empty()
     }
 
     /// Returns the current time.

@@ -124,7 +124,15 @@ impl Network {
             ));
         };
         run(py, bridge, async move {
-            messages::settle(&caller, &*store, &clock, timeout).await.map(|()| ReturnValue::Nothing)
+            let settle = || messages::settle(&caller, &*store, &clock, timeout);
+            let mut settled = settle().await;
+            // A job has the status `waiting` only once it is suspended.
+            let is_at_rest =
+                settled.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::HandlerFailed);
+            if is_at_rest && clock.end_rests() {
+                settled = settled.and(settle().await);
+            }
+            settled.map(|()| ReturnValue::Nothing)
         })
     }
 

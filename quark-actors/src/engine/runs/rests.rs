@@ -159,13 +159,17 @@ impl<'a> Rests<'a> {
             // A job that has come to its wait has not ended the silo. If this is not stored, its suspension says the same.
             drop(self.link.commit_rows(job.work().actor().clone(), job.held_after(Event::Rested)).await);
         }
+        let outlasts_rest = waits.until.is_none_or(|until| until > job.context().now() + patience);
         let is_at_once = match waits.thread {
             _ if self.clock().dry_run().is_some() => true,
             Thread::None => can_wait,
-            Thread::Kept => waits.until.is_none_or(|until| until > job.context().now() + patience),
+            Thread::Kept => outlasts_rest,
             Thread::Freed => true,
         };
         let timer = self.clock().timer(if is_at_once { Duration::ZERO } else { patience });
+        if outlasts_rest {
+            self.clock().note_rest(&timer);
+        }
         journal.free_clock();
         tokio::select! {
             biased;
