@@ -288,7 +288,7 @@ async def test_the_retry_of_a_strict_job_runs_its_failed_step_although_others_ha
         assert (await job.status(), effects) == ("done", [("alert", 0), ("bill", 0)])
 
 
-async def test_branches_have_no_past_and_a_strict_job_says_so_once(quark_cluster, caplog):
+async def test_branches_have_no_past_and_a_strict_job_runs_them_without_a_warning(quark_cluster, caplog):
     async def branch(number, slots):
         async with slots:
             await quark.step(f"work {number}", effect, "work", number)
@@ -303,7 +303,7 @@ async def test_branches_have_no_past_and_a_strict_job_says_so_once(quark_cluster
         job = await strict_fan_out.astart()
         await quark_cluster.advance(hours=4)
         assert (await job.status(), sorted(rounds_of("work"))) == ("done", [0, 1, 2, 3, 4])
-    await until("it is logged", lambda: caplog.text.count("a strict job has branches") == 1)
+    assert "strict" not in "".join(caplog.messages)
 
 
 async def test_bad_options_are_named(quark_cluster):

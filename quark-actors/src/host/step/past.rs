@@ -74,11 +74,6 @@ impl Shared {
             );
             return self.hold(reason).await;
         }
-        let (actor_type, method) = (self.job().context().name(), self.job().work().method());
-        if self.job().is_strict() && self.job().context().is_first_warning(&format!("branches of {method}")) {
-            tracing::warn!(target: quark_core::HANDLER, %actor_type, method, step = %self.path,
-                "a strict job has branches, in which a new or renamed step runs also for the past; change them only for new jobs, and run `quark jobs check` before each deploy");
-        }
         Ok(())
     }
 
