@@ -79,7 +79,7 @@ async def test_a_bad_start_is_named_by_its_position_and_nothing_is_stored(quark_
         ((many_double.using(priority=number).prepare(1) for number in (1, 101)), r"starts\[1\]: priority=101"),
         ([*good, many_double], r"starts\[5\]: must be the result of task.prepare"),
         ([*good, many_double.using(id="a\n").prepare(1)], r"starts\[5\]: .*control characters"),
-        ([*good, many_double.prepare(1, "x" * (5 << 20))], r"starts\[5\]: the arguments of run have"),
+        ([*good, many_double.prepare(1, "x" * (5 << 20))], r"starts\[5\]: the arguments of many_double have"),
         ([*good, keyed.prepare(2)], r"starts\[5\]: idempotency_key=.*other arguments"),
         ([keyed.using(id=1).prepare(1), *good, keyed.using(id=1).prepare(2)], r"starts\[6\]: idempotency_key="),
         (good[0], "must be a list or another iterable"),

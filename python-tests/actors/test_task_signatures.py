@@ -80,14 +80,16 @@ def test_an_iterable_is_a_list(quark_cluster):
             total.start(["one"], [], [])
 
 
-def test_an_annotation_for_type_checkers_gives_plain_data_and_a_warning(quark_cluster, caplog):
+def test_an_annotation_for_type_checkers_gives_plain_data_and_a_warning_if_that_differs(quark_cluster, caplog):
     @quark.task
     def rounded(order: "Order", context: "Optional[Context]") -> "list[Context]":
         return [order.number, context]
 
     with quark_cluster.worker(tasks=[rounded]):
         assert rounded.start(Order(7), {"prec": 2}).result(LIMIT) == [7, {"prec": 2}]
-    assert "rounded: the annotation of context cannot be resolved (name 'Context' is not defined)" in caplog.text
+        assert caplog.messages == []
+        assert rounded.start(Order(7), Order(8)).result(LIMIT) == [7, {"number": 8}]
+    assert "rounded: context: " in caplog.text
 
 
 def test_a_file_may_be_imported_by_two_spellings_of_its_path(tmp_path):

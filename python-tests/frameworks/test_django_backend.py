@@ -181,6 +181,17 @@ print(running.id, late.enqueue().id)
             assert app.view(BEGINNING + code) == "[None, 'late']"
         assert "outside is imported" not in worker.text and worker.text.count("was not imported") == 1
 
+    def test_the_defaults_of_the_project_leave_its_tasks_alone(app):
+        app.configure(more=SETTINGS, eager=True, defaults={"on_failure": "shop.alerts.alert"})
+        alert = "import quark\n@quark.task\ndef alert(job: str, error: str) -> None:\n    print('alert of', job[:4])\n"
+        app.write({"shop/alerts.py": alert})
+        code = """
+import quark
+quark.task(name="mine", retry=quark.Retry(attempts=1))(lambda: 1 / 0).start()
+assert fail.enqueue().status == Status.FAILED
+"""
+        assert [line for line in app.view(BEGINNING + code).splitlines() if "alert of" in line] == ["alert of mine"]
+
     def test_with_eager_the_result_has_ended_and_the_signals_come_in_their_order(app):
         app.configure(more=SETTINGS, eager=True)
         code = """

@@ -148,6 +148,9 @@ pub struct OperationOptions {
     pub strict_jobs: Vec<Text>,
     /// For a task: the name of the task that is started with a job's id and error when that fails, is refused or times out.
     pub on_failure: Option<Text>,
+    /// The same for all tasks of a program, where `on_failure` is not set. It leaves out children, whose parents report their failures,
+    /// and all that descends from a failure handler, which could start it without end.
+    pub default_on_failure: Option<Text>,
     /// The methods and jobs that run at the times of a cron text, once in the cluster, on the actor with the id `cron`.
     pub crons: BTreeMap<Text, Cron>,
     /// The parameters of each method. Without them, the same arguments in another spelling count as other arguments of a key.
@@ -196,6 +199,7 @@ impl Default for OperationOptions {
             job_timeouts: BTreeMap::new(),
             strict_jobs: Vec::new(),
             on_failure: None,
+            default_on_failure: None,
             crons: BTreeMap::new(),
             parameters: Vec::new(),
             sets: BTreeMap::new(),

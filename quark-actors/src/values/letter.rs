@@ -32,6 +32,8 @@ pub struct Letter {
     terms: Option<Box<Terms>>,
     /// It is for a task, which gets an id when it is sealed.
     lacks_id: bool,
+    /// Takes the place of the limit of whatever sends it.
+    max_payload: Option<usize>,
 }
 
 impl Letter {
@@ -60,6 +62,7 @@ impl Letter {
             scope: RequestScope::current(),
             terms: None,
             lacks_id: false,
+            max_payload: None,
         }
     }
 
@@ -129,6 +132,12 @@ impl Letter {
     #[doc(hidden)]
     pub fn options(self, options: &StartOptions) -> Self {
         self.with_terms(|terms| options.apply(terms))
+    }
+
+    /// Sets the most bytes of its arguments, for a host whose starts need no silo or client. Not a stable interface.
+    #[doc(hidden)]
+    pub fn max_payload(self, bytes: Option<usize>) -> Self {
+        Self { max_payload: bytes, ..self }
     }
 
     /// Gives the letter of a child or a compensation the context of its job.
@@ -215,7 +224,9 @@ impl Letter {
         limit: usize,
     ) -> Result<OutgoingMessage> {
         self.check_terms()?;
-        let Self { mut to, method, arguments, encoding, on_error, scope, terms, lacks_id } = self;
+        let Self { mut to, method, arguments, encoding, on_error, scope, terms, lacks_id, max_payload } =
+            self;
+        let limit = max_payload.unwrap_or(limit);
         if lacks_id && to.actor_id.is_empty() {
             to.actor_id = made_id(None);
         }
@@ -248,8 +259,11 @@ impl Letter {
             ));
         }
         if arguments.len() > limit {
-            let message =
-                format!("the arguments of {method} have {} bytes, the limit is {limit}", arguments.len());
+            let is_task = terms.as_ref().is_some_and(|terms| terms.is_task);
+            let (name, size) = (if is_task { &to.actor_type } else { &method }, arguments.len());
+            let message = format!(
+                "the arguments of {name} have {size} bytes, the limit is {limit}; pass less, or raise max_payload"
+            );
             return Err(Error::new(ErrorKind::PayloadTooLarge, message));
         }
         let [correlation_id, traceparent, tracestate] =

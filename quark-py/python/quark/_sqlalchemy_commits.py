@@ -53,16 +53,18 @@ class _Followed:
         if not self.pending.needs_store():
             return
         if self._run_async is not None:
-            self._run_async(self._store_on_thread)
-            return
-        self.pending.store()
-        if (runner := eager.runner()) is not None:
-            runner.run(self.pending.eager_jobs())
+            self._run_async(lambda driver: asyncio.shield(asyncio.to_thread(self.pending.store)))
+        else:
+            self.pending.store()
 
-    async def _store_on_thread(self, driver: object) -> None:
-        await asyncio.shield(asyncio.to_thread(self.pending.store))
-        if (runner := eager.runner()) is not None:
-            await runner.run_async(self.pending.eager_jobs())
+    def run_eagerly(self) -> None:
+        """Follows the end of the transaction, because an inline task may use the same session, and may raise."""
+        if not self.pending.needs_store() or (runner := eager.runner()) is None:
+            return
+        if self._run_async is not None:
+            self._run_async(lambda driver: runner.run_async(self.pending.eager_jobs()))
+        else:
+            runner.run(self.pending.eager_jobs())
 
 
 _followed: "weakref.WeakKeyDictionary[Union[Session, Connection], _Followed]" = weakref.WeakKeyDictionary()
@@ -136,6 +138,7 @@ def _session_has_ended(session: Session, transaction: SessionTransaction) -> Non
             followed.pending.roll_back()
         if followed.error is not None:
             raise followed.error
+        followed.run_eagerly()
 
 
 # ---- Connections
@@ -175,6 +178,7 @@ def _connection_commits(connection: Connection) -> None:
         except of_driver as error:
             raise DBAPIError.instance(None, None, error, of_driver, dialect=connection.dialect) from error
         followed.store()
+        followed.run_eagerly()
 
 
 # ---- Hints

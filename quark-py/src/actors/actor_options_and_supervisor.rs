@@ -66,6 +66,9 @@ pub(crate) fn settings(given: &Bound<'_, PyDict>) -> PyResult<Settings> {
             "strict_jobs" => operations.strict_jobs = texts()?,
             "secrets" => operations.secrets = texts()?,
             "failure_task" => operations.on_failure = value.extract::<Option<String>>()?.map(Into::into),
+            "default_failure_task" => {
+                operations.default_on_failure = value.extract::<Option<String>>()?.map(Into::into);
+            }
             "job_timeouts" => {
                 for (job, timeout) in value.extract::<Vec<(String, Bound<'_, PyAny>)>>()? {
                     operations.job_timeouts.insert(job.into(), args::time_span("timeout", &timeout)?);

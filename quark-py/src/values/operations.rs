@@ -16,8 +16,8 @@ use crate::values::start_options::Terms;
 #[pyclass(frozen, module = "quark")]
 pub(crate) struct Receipt(pub(crate) MessageId);
 
-/// A `Letter` of Python: the arguments of a call, and the terms of a job.
-pub(crate) struct LetterFields<'py>(CallArguments<'py>, Option<Terms<'py>>);
+/// A `Letter` of Python: the arguments of a call, the terms of a job, and the `max_payload` of the process.
+pub(crate) struct LetterFields<'py>(CallArguments<'py>, Option<Terms<'py>>, Option<usize>);
 
 impl<'py> FromPyObject<'_, 'py> for LetterFields<'py> {
     type Error = PyErr;
@@ -26,7 +26,8 @@ impl<'py> FromPyObject<'_, 'py> for LetterFields<'py> {
         const OF_CALL: usize = 8;
         let fields = given.cast::<PyTuple>()?;
         let terms = if fields.len() > OF_CALL { fields.get_item(OF_CALL)?.extract()? } else { None };
-        Ok(Self(fields.get_slice(0, OF_CALL).extract()?, terms))
+        let limit = if fields.len() > OF_CALL + 1 { fields.get_item(OF_CALL + 1)?.extract()? } else { None };
+        Ok(Self(fields.get_slice(0, OF_CALL).extract()?, terms, limit))
     }
 }
 
@@ -45,7 +46,7 @@ pub(crate) fn task_retries() -> (u32, u64, u64) {
 
 /// Creates a letter whose author runs in `context`.
 pub(crate) fn letter(
-    LetterFields(message, terms): LetterFields<'_>,
+    LetterFields(message, terms, max_payload): LetterFields<'_>,
     context: Option<RequestScope>,
 ) -> PyResult<Letter> {
     let py = message.0.py();
@@ -64,7 +65,8 @@ pub(crate) fn letter(
         true => Letter::encoded_task(actor_type, payload).id(actor_id),
         false => Letter::encoded((actor_type, actor_id), method_name, payload, encoding),
     };
-    terms.iter().try_fold(letter.in_scope(scope), |letter, terms| Ok(letter.options(&terms.options()?)))
+    let letter = letter.in_scope(scope).max_payload(max_payload);
+    terms.iter().try_fold(letter, |letter, terms| Ok(letter.options(&terms.options()?)))
 }
 
 /// Creates a call with the given key, or else with one that Quark makes.

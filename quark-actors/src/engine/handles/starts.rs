@@ -199,7 +199,10 @@ fn new_tasks(starts: &[&Start]) -> NewTasks {
 async fn store_plain(client: &StoreClient, starts: &[&Start]) -> Result<()> {
     let link = client.link();
     let now = link.now().await?.shown;
-    if link.transactions().is_none() || !link.start_tasks(new_tasks(starts), now).await? {
+    // The function of PostgreSQL keeps to the default limit, because applications may call it.
+    let limit = TransportConfig::default().max_payload;
+    let fit = starts.iter().all(|start| start.letter.body.arguments.len() <= limit);
+    if link.transactions().is_none() || !fit || !link.start_tasks(new_tasks(starts), now).await? {
         let mut rows = Rows::default();
         for start in starts {
             let (id, body) = (&start.id, &start.letter.body);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quark_core::{Error, ErrorKind, Result, host};
+use quark_core::{Error, ErrorKind, Result, Text, host};
 
 use super::progress::{JobProgress, new_version};
 use super::record::JobRecord;
@@ -27,7 +27,7 @@ use crate::storage::{ActorKey, NEVER, to_millis};
 use crate::values::job_policy::Retention;
 use crate::values::letter::{Body, MAX_FAILURE, StartKey, StoredError};
 use crate::values::refusal::is_refusal;
-use crate::values::start_options::{TASK_METHOD, Terms, id_made_of};
+use crate::values::start_options::{AFTER_FAILURE, TASK_METHOD, Terms, id_made_of};
 use crate::values::step_failed::{JobError, StepFailed};
 use crate::values::typed_calls::JSON;
 
@@ -234,7 +234,7 @@ impl JobEnd<'_> {
             is_told: has_listener
                 || body.on_error.is_some()
                 || has_hook(self.context)
-                || options.on_failure.is_some(),
+                || self.failure_handler().is_some(),
             retries_done: job.progress().retries,
             holds_key_again: false,
             was_delayed_until: job.progress().wakes.filter(|_| job.progress().is_delayed),
@@ -323,9 +323,16 @@ impl JobEnd<'_> {
         Some(self.message(self.job.actor().clone(), MessageId::random(), &body))
     }
 
+    /// Returns the name of the task that is started if this job fails.
+    fn failure_handler(&self) -> Option<&Text> {
+        let (options, body) = (self.context.operations(), self.job.body());
+        let takes_default = body.parent.is_none() && !body.context().contains_key(AFTER_FAILURE);
+        options.on_failure.as_ref().or(options.default_on_failure.as_ref().filter(|_| takes_default))
+    }
+
     /// Its id follows from the try, so that each end has one, also in a store that was restored.
     fn on_failure(&self, ended: &StoredJob) -> Option<RowChange> {
-        let (task, record) = (self.context.operations().on_failure.as_ref()?, ended.record());
+        let (task, record) = (self.failure_handler()?, ended.record());
         let cause =
             record.cause().filter(|_| ended.status() != JobStatus::Cancelled || record.has_timed_out())?;
         let error = match &*record.history.problem {
@@ -344,6 +351,9 @@ impl JobEnd<'_> {
         let mut terms = Terms::default();
         terms.is_task = true;
         terms.inherit_context(self.job.body().context());
+        if self.context.operations().default_on_failure.is_some() {
+            terms.context.insert(AFTER_FAILURE.to_owned(), "1".to_owned());
+        }
         let body = Body {
             method: TASK_METHOD.to_owned(),
             arguments: serde_json::to_vec(&[record.id, error]).ok()?.into(),

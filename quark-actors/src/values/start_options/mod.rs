@@ -25,6 +25,9 @@ use crate::values::retry::StoredRetry;
 
 /// The method of every task. Its name is the type of its actor.
 pub const TASK_METHOD: &str = "run";
+/// The name of the entry in the context of a failure handler and of its descendants, if their program has a default handler. As an
+/// entry, it passes through every way of starting a task, and through earlier releases.
+pub(crate) const AFTER_FAILURE: &str = "quark.after_failure";
 /// Begins the id of a task that was started without one.
 const MADE: char = '~';
 const MAX_PRIORITY: i32 = 100;

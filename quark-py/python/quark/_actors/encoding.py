@@ -1,5 +1,6 @@
 """Converts the arguments, results and state of actors to bytes and back, according to their annotations."""
 
+import contextlib
 import copy
 import functools
 import inspect
@@ -88,16 +89,12 @@ class Method:
         return signature.replace(parameters=parameters, return_annotation=returned)
 
     def _known_hints(self, function: Any) -> Dict[str, Any]:
-        """Leaves out the annotations that name what only type checkers import."""
+        """Leaves out the annotations that name what only type checkers import. A value that then arrives in another form causes a warning."""
         signature, hints = plain_signature(function), {}
         written = {**{name: one.annotation for name, one in signature.parameters.items()}, "return": signature.return_annotation}
         for name, annotation in written.items():
-            try:
+            with contextlib.suppress(NameError):
                 hints[name] = EMPTY if annotation is EMPTY else resolved(annotation, inspect.unwrap(function).__module__)
-            except NameError as error:
-                if name == "return" or not self.member.has_foreign_wrapper:
-                    text = "%s: the annotation of %s cannot be resolved (%s), so it arrives as plain data; import the type outside of TYPE_CHECKING"
-                    warn_once(f"annotation of {self.full_name}.{name}", text, self.full_name, "the result" if name == "return" else name, error)
         return hints
 
     def _converter(self, annotation: Any, role: Role, what: str) -> Converter:

@@ -4,6 +4,7 @@ import contextlib
 import inspect
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, ContextManager, Mapping, NamedTuple, Optional, Sequence
 
+from .._runtime import configuration, spelling
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.owner import running
 from .._runtime.process import Done, has_running_loop, is_async
@@ -12,7 +13,7 @@ from .._values.messages import shortened
 from .encoding import Method, own_method
 from .functions import functions_of
 from .interleaving import View
-from .proxies import Target, target_of
+from .proxies import Target, Unconnected, target_of
 from .refusals import ArgumentsError
 from .terms import Terms
 
@@ -34,7 +35,11 @@ class Letter(NamedTuple):
     tracestate: Optional[str] = None
     encoding: Optional[str] = None
     terms: Optional[Terms] = None
+    #: The limit of the project's settings, for a letter that needs no silo or client.
+    max_payload: Optional[int] = None
 
+
+_OPTIONS_OF_START = ("id", "delay", "priority", "if_exists", "idempotency_key", "queue", "expires", "fairness_key", "context")
 
 #: Surrounds the sending of a letter. ``quark.otel`` replaces it, to put a span into the letter.
 sending: "Callable[[Letter], ContextManager[Letter]]" = contextlib.nullcontext
@@ -121,8 +126,9 @@ def _own_target(actor: Any, function: Any) -> Target:
 def letter_for(target: Target, values: Sequence[Any], names: Mapping[str, Any]) -> Letter:
     payload = target.encode(values, names)
     if target.method is not None:
-        _check(target.method, payload)
-    return Letter(target.actor_type, target.actor_id, target.name, payload, encoding=target.encoding, terms=target.terms)
+        _check(target.method, payload, target.is_task)
+    limit = configuration.max_payload() if isinstance(target.caller, Unconnected) else None
+    return Letter(target.actor_type, target.actor_id, target.name, payload, encoding=target.encoding, terms=target.terms, max_payload=limit)
 
 
 def check_takes_messages(method: Method) -> None:
@@ -131,13 +137,22 @@ def check_takes_messages(method: Method) -> None:
         raise InvalidArgumentError(f"method={method.full_name!r}: {what}, so it takes no message; make it a turn or a job")
 
 
-def _check(method: Method, payload: bytes) -> None:
+def _check(method: Method, payload: bytes, is_task: bool) -> None:
     """Raises now what the receiver would report later, to nobody who waits."""
     check_takes_messages(method)
     try:
         method.arguments(payload)
     except ArgumentsError as error:  # Converted, or the running method's own arguments would be blamed.
-        raise InvalidArgumentError(error.message) from None
+        raise InvalidArgumentError(error.message + (_hint_of_option(method, payload) if is_task else "")) from None
+
+
+def _hint_of_option(method: Method, payload: bytes) -> str:
+    """Returns advice if an argument without a parameter is an option of the start."""
+    given = method.codec.plain(payload) if payload else None
+    for name in given if isinstance(given, dict) else ():
+        if name not in method.signature.parameters and (option := spelling.same_option(name, _OPTIONS_OF_START)):
+            return f"; an option of the start goes before it, as in {method.full_name}.using({option}=…).start(…)"
+    return ""
 
 
 def not_a_method(given: Any, owner: str) -> TypeError:

@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any, Callable, List, Optional, Sequence, Tuple, Type, TypeVar, Union
 
 from .. import _quark
-from .._runtime import logging
+from .._runtime import logging, spelling
 from .._runtime.clock import now
 from .._runtime.types import Seconds
 from .._values.messages import shortened
@@ -15,6 +15,8 @@ from .times import unix_microseconds
 
 _Classes = Tuple[Type[BaseException], ...]
 _Error = TypeVar("_Error", bound=BaseException)
+#: Among the stored names of `never`, it says that there is an `only`, and begins each name of that. No class has such a name.
+_ONLY = "only:"
 
 
 @dataclasses.dataclass(frozen=True, init=False)
@@ -35,7 +37,10 @@ class Retry:
     pauses: Tuple[Seconds, Seconds]
     #: The exceptions after which Quark gives up at once: classes, or a function that returns True for them.
     never: Union[_Classes, Callable[[Any], object]]
+    #: The opposite: Quark gives up at once after any other exception. None allows all. `never` still applies among them.
+    only: Union[_Classes, Callable[[Any], object], None] = None
 
+    @spelling.with_hints
     def __init__(
         self,
         *,
@@ -43,13 +48,18 @@ class Retry:
         give_up_after: Optional[Seconds] = None,
         pauses: Tuple[Seconds, Seconds] = (1.0, 60.0),
         never: Union[Type[BaseException], Sequence[Type[BaseException]], Callable[[Any], object], None] = None,
+        only: Union[Type[BaseException], Sequence[Type[BaseException]], Callable[[Any], object], None] = None,
     ) -> None:
-        vars(self).update(attempts=attempts, give_up_after=give_up_after, pauses=_pair(pauses), never=_never(never))
+        vars(self).update(attempts=attempts, give_up_after=give_up_after, pauses=_pair(pauses))
+        vars(self).update(never=_selection("never", never), only=None if only is None else _selection("only", only))
         _quark.check_retry_policy(self)
 
     def _never_names(self) -> Optional[List[str]]:
-        """Returns `never` as a child stores it; None for a function."""
-        return list(map(_full_name, self.never)) if isinstance(self.never, tuple) else None
+        """Returns `never` and `only` as a child stores them; None if one is a function."""
+        if callable(self.never) or callable(self.only):
+            return None
+        only = [] if self.only is None else [_ONLY, *(_ONLY + _full_name(kind) for kind in self.only)]
+        return [*map(_full_name, self.never), *only]
 
 
 def _full_name(kind: type) -> str:
@@ -80,12 +90,12 @@ def _pair(pauses: Any) -> Tuple[Any, ...]:
     return tuple(pauses)
 
 
-def _never(given: Any) -> Any:
+def _selection(option: str, given: Any) -> Any:
     if callable(given) and not isinstance(given, type) and not inspect.iscoroutinefunction(given):
         return given
     classes = tuple(given) if isinstance(given, (tuple, list)) else () if given is None else (given,)
     if not all(isinstance(one, type) and issubclass(one, BaseException) for one in classes):
-        raise TypeError(f"never={shortened(given)}: must be a class of exceptions, a tuple or list of them, or a `def` function")
+        raise TypeError(f"{option}={shortened(given)}: must be a class of exceptions, a tuple or list of them, or a `def` function")
     return classes
 
 
@@ -112,9 +122,15 @@ def is_final(policy: Retry, error: BaseException, actor_type: str, given: Option
     if "_quark_is_final" in vars(error):
         return True
     if given is not None:
-        return any(_full_name(kind) in given for kind in type(error).__mro__)
-    try:
-        return isinstance(error, policy.never) if isinstance(policy.never, tuple) else bool(policy.never(error))
-    except BaseException as problem:  # The step must end, whatever the function does.
-        logging.log_failure("quark.handler", actor_type, problem, "`never` of %s.retry_policy failed, and counts as False", actor_type)
-        return False
+        names = [_full_name(kind) for kind in type(error).__mro__]
+        return any(name in given for name in names) or _ONLY in given and not any(_ONLY + name in given for name in names)
+
+    def selects(option: str, selection: Any, after_failure: bool) -> bool:
+        try:
+            return isinstance(error, selection) if isinstance(selection, tuple) else bool(selection(error))
+        except BaseException as problem:  # The step must end, whatever the function does.
+            text = "`%s` of %s.retry_policy failed, and counts as %s"
+            logging.log_failure("quark.handler", actor_type, problem, text, option, actor_type, after_failure)
+            return after_failure
+
+    return selects("never", policy.never, False) or policy.only is not None and not selects("only", policy.only, True)

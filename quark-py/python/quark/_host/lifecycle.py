@@ -301,6 +301,13 @@ class Runner:
             return bool(loaded != self.state.default)
         return bool(stored != (self._kind.schema, loaded) and loaded != self.state.load(stored, actor.upgrade)[1])
 
+    def _encoded(self, job: Job, method: Union[Method, Hook], result: Any) -> Any:
+        try:
+            return method.reply(result)
+        except TypeError as error:
+            self.note_failure(job, error, False)
+            raise
+
     def end(self, job: Job, actor: Any, method: Union[Method, Hook], result: Any) -> Optional[Job]:
         """Ends a step that succeeded."""
         # A coroutine is work that has not run, so it stays an error.
@@ -311,7 +318,7 @@ class Runner:
             if view.level is not None:
                 view.level.check_awaited(is_over=True)
             if job.is_job:
-                following = job.finish_with_result(functools.partial(method.reply, result), reply)
+                following = job.finish_with_result(functools.partial(self._encoded, job, method, result), reply)
             else:
                 following = job.finish(None, reply)
         elif method is self._on_activate:
@@ -405,6 +412,8 @@ class Runner:
         changed = False
         if method is not None and not method.is_interleaved:
             changed = self.undo_turn(actor) or is_left_running
+        if log and not job.is_cancelled:
+            self.note_failure(job, error, False)
         if log and not is_refusal and not job.is_cancelled:
             if job.is_job:
                 job.note_traceback(message, traceback_text(error))
@@ -419,6 +428,9 @@ class Runner:
         if isinstance(error, QuarkError) and is_own(error):
             return job.fail(error.message, None, changed, is_refusal, error.code)
         return job.fail(message, data, changed, is_refusal)
+
+    def note_failure(self, job: Job, error: BaseException, is_of_step: bool) -> None:
+        self._handler_context.note_failure(job, error, is_of_step)
 
     def _advise(self, job: Job, method: Union[Method, Hook], error: BaseException, is_refusal: bool) -> None:
         """Tells the silo what the exception of a message, a job or a reminder means for its next attempt."""
@@ -460,9 +472,9 @@ class Runner:
         pool = self._handler_context.pool if self._is_task else None
         self.proceed(self.run_here(job) if pool is None else pool(self, job))
 
-    def run_here(self, job: Job) -> Optional[Job]:
-        """Runs one job on this thread. Returns the actor's next one."""
-        return self.new_context().run(self._run, job)
+    def run_here(self, job: Job, context: Optional[contextvars.Context] = None) -> Optional[Job]:
+        """Runs one job on this thread, by default in a `new_context`. Returns the actor's next one."""
+        return (self.new_context() if context is None else context).run(self._run, job)
 
     def proceed(self, job: Optional[Job]) -> None:
         """Continues with the next job on another thread."""

@@ -125,6 +125,7 @@ def _native_actor(
     options["crons"] = crons
     if hasattr(kind, "_quark_task"):
         options["task"], options["failure_task"] = kind._quark_definition, kind._quark_on_failure
+        options["default_failure_task"] = kind._quark_default_on_failure
         options["attempt_policy"] = kind._quark_attempt_policy
     options["parameters"] = [(method.name, method.parameters.spellings()) for method in methods.values()]
     options["has_collections"], options["logs"] = check_collections(kind)

@@ -5,6 +5,7 @@ import inspect
 from typing import Any, Callable, ContextManager, Iterator, Literal, NamedTuple, Optional
 
 from .._quark import Request
+from . import configuration
 
 
 class Run(NamedTuple):
@@ -29,15 +30,25 @@ between_steps: Callable[[], None] = lambda: None  # noqa: E731
 _FORM = "must be a function that takes a quark.Run and returns a context manager, as with @contextlib.contextmanager"
 
 
-class Surroundings:
-    """The program's function, checked."""
+def check_around(around: Any) -> None:
+    if not callable(around) or isinstance(around, contextlib.AbstractContextManager) or inspect.isgeneratorfunction(around):
+        raise TypeError(f"around={around!r}: {_FORM}")
+    if inspect.isasyncgenfunction(inspect.unwrap(around)) or inspect.iscoroutinefunction(around):
+        raise TypeError(f"around={around!r}: is an `async def`, but also runs on threads; use `def` and @contextlib.contextmanager")
 
-    def __init__(self, around: Around) -> None:
-        if not callable(around) or isinstance(around, contextlib.AbstractContextManager) or inspect.isgeneratorfunction(around):
-            raise TypeError(f"around={around!r}: {_FORM}")
-        if inspect.isasyncgenfunction(inspect.unwrap(around)) or inspect.iscoroutinefunction(around):
-            raise TypeError(f"around={around!r}: is an `async def`, but also runs on threads; use `def` and @contextlib.contextmanager")
-        self._around = around
+
+class Surroundings:
+    """The program's functions, checked: one, and those within it."""
+
+    def __init__(self, around: Around, *inner: Around) -> None:
+        check_around(around)
+        self._around, self._inner = around, Surroundings(*inner) if inner else None
+
+    @classmethod
+    def of_silo(cls, own: Optional[Around]) -> Optional["Surroundings"]:
+        """Returns the option of a silo, with the functions of the project's settings within it."""
+        functions = configuration.arounds_of_silo(own)
+        return cls(*functions) if functions else None
 
     @contextlib.contextmanager
     def of(self, run: Run) -> Iterator[None]:
@@ -47,7 +58,8 @@ class Surroundings:
             raise TypeError(f"around={self._around!r}: has returned {type(manager).__name__}, but {_FORM}")
         manager.__enter__()
         try:
-            yield
+            with contextlib.nullcontext() if self._inner is None else self._inner.of(run):
+                yield
         except BaseException as error:
             manager.__exit__(type(error), error, error.__traceback__)
             raise

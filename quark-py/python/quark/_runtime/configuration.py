@@ -1,4 +1,6 @@
-"""What ``quark.configure`` has set, and the order in which every kind of process chooses its store and its cluster.
+"""The settings of the project, from ``quark.configure`` and then from Django's ``QUARK``. `_configure.py` checks both.
+
+Every kind of process chooses its store and its cluster in this order:
 
 1. The store of a test, and within a job that of its worker, come before all settings.
 2. A value of ``configure`` comes next. Only an option of the command overrides it.
@@ -8,9 +10,10 @@
 
 import os
 from collections.abc import Iterable, Mapping
-from typing import Any, Callable, NamedTuple, Optional
+from typing import Any, Callable, Literal, NamedTuple, Optional, Union
 
 from .. import _quark
+from .errors import InvalidArgumentError
 from .logging import warn_once
 
 CONFIGURE = "quark.configure"
@@ -24,34 +27,89 @@ class Choice(NamedTuple):
     reason: str
 
 
-_configured: dict[str, Any] = {}
+class Settings(NamedTuple):
+    """What one source has set, checked. A string in place of a function or a task is its dotted path."""
+
+    storage: Optional[str] = None
+    cluster: Optional[str] = None
+    eager: Union[bool, Literal["inline"], None] = None
+    context: Any = None
+    #: The outermost first.
+    around: Optional[tuple[Any, ...]] = None
+    max_payload: Optional[int] = None
+    defaults: Optional[Mapping[str, Any]] = None
+
+
+_configured = Settings()
+#: Returns the settings of a framework.
+of_framework: Callable[[], Settings] = Settings
 #: The options of a worker's command, and from its start on, all that it has chosen.
 _overrides: dict[str, Choice] = {}
 _is_worker = False
-#: Says whether the settings of a framework have ``eager``.
-is_eager_by_default: Callable[[], bool] = lambda: False  # noqa: E731
+_has_made_silo = False
 
 
 def update(values: Mapping[str, Any]) -> None:
     """Takes checked arguments of ``configure``. None removes a setting."""
-    _configured.update(values)
-    for name, chosen in _overrides.items():
-        if chosen.reason == _WORKER and values.get(name) not in (None, chosen.value):
+    global _configured
+    in_use = {name: chosen.value for name, chosen in _overrides.items() if chosen.reason == _WORKER}
+    if _is_worker and _has_made_silo:
+        in_use.update({name: getattr(_configured, name) for name in ("around", "max_payload", "defaults")})
+    _configured = _configured._replace(**values)
+    for name, old in in_use.items():
+        if values.get(name) not in (None, old):
             text = "quark.configure(%s=…) comes too late for this worker; call it while the tasks are imported"
             warn_once(f"late {name}", text, name)
 
 
+def _first(name: str) -> Any:
+    found = getattr(_configured, name)
+    return getattr(of_framework(), name) if found is None else found
+
+
+def imported(setting: str, given: Any) -> Any:
+    """Returns what a dotted path names. That happens on first use, because its module may import the settings."""
+    if not isinstance(given, str):
+        return given
+    import pkgutil
+
+    try:
+        return pkgutil.resolve_name(given)
+    except (ImportError, AttributeError) as error:
+        raise InvalidArgumentError(f"{setting}={given!r}: cannot be imported: {error}") from error
+
+
+def defaults() -> Mapping[str, Any]:
+    """Returns the options for the tasks that do not name them."""
+    return {**(of_framework().defaults or {}), **(_configured.defaults or {})}
+
+
+def max_payload() -> Optional[int]:
+    found: Optional[int] = _first("max_payload")
+    return found
+
+
+def arounds_of_silo(own: Any) -> list[Any]:
+    """Returns the functions that surround the runs of a new silo, the outermost first. `own` is its option."""
+    global _has_made_silo
+    _has_made_silo, found = True, [] if own is None else [own]
+    for given in (*(of_framework().around or ()), *(_configured.around or ())):
+        if (function := imported("around", given)) not in found:
+            found.append(function)
+    return found
+
+
 def resolve(name: str, of_program: Optional[Callable[[], Optional[Choice]]] = None) -> Optional[Choice]:
     """Chooses ``storage``, ``cluster`` or ``membership``. Returns None if the default applies."""
-    if _configured.get(name) is not None:
-        return _overrides.get(name) or Choice(_configured[name], CONFIGURE)
+    if (given := getattr(_configured, name, None)) is not None:
+        return _overrides.get(name) or Choice(given, CONFIGURE)
     return (None if of_program is None else of_program()) or _of_variable(name)
 
 
 def names_store_beside_postgres() -> bool:
     """Returns whether ``configure`` has chosen a store that no transaction of PostgreSQL reaches."""
     others = ("sqlite:", "memory:", "redis", "valkey")  # PostgreSQL has many styles of URLs.
-    return _configured.get("storage") is not None and str(value("storage")).startswith(others)
+    return _configured.storage is not None and str(value("storage")).startswith(others)
 
 
 def _of_variable(name: str) -> Optional[Choice]:
@@ -71,8 +129,8 @@ def cluster() -> str:
 
 
 def context() -> dict[str, str]:
-    """Returns what the function of ``configure`` adds to the context of a start."""
-    if (function := _configured.get("context")) is None:
+    """Returns what the function of the settings adds to the context of a start."""
+    if (function := imported("context", _first("context"))) is None:
         return {}
     returned = function()
     if not isinstance(returned, Mapping):
@@ -93,8 +151,12 @@ def keep_for_worker(chosen: Mapping[str, str]) -> None:
 
 
 def has_eager_setting() -> bool:
-    given = _configured.get("eager")
-    return is_eager_by_default() if given is None else bool(given)
+    return bool(_first("eager"))
+
+
+def is_inline() -> bool:
+    """Returns whether eager tasks use the thread of their caller, and raise their exceptions there."""
+    return bool(_first("eager") == "inline")
 
 
 def is_eager() -> bool:

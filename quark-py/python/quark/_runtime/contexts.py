@@ -6,7 +6,7 @@ context shares it, so that one run would change the arithmetic of all others.
 
 import contextvars
 import decimal
-from typing import Optional
+from typing import Any, Optional
 
 
 def _variables_of_decimal() -> "tuple[contextvars.ContextVar[decimal.Context], ...]":
@@ -32,4 +32,13 @@ def set_since(before: contextvars.Context) -> list[str]:
     """Returns the names of the program's variables that have been set since this copy of the current context."""
     now = contextvars.copy_context()
     changed = (one for one in now if one not in before or before[one] is not now[one])
-    return [one.name for one in changed if one not in _OF_DECIMAL and not one.name.startswith("quark_")]
+    return [one.name for one in changed if _is_of_program(one)]
+
+
+def copy_programs_variables(source: contextvars.Context, target: contextvars.Context) -> None:
+    for variable in filter(_is_of_program, source):
+        target.run(variable.set, source[variable])
+
+
+def _is_of_program(variable: "contextvars.ContextVar[Any]") -> bool:
+    return variable not in _OF_DECIMAL and not variable.name.startswith("quark_")

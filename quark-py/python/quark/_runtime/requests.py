@@ -108,8 +108,10 @@ class HandlerContext:
         self.cluster: Optional[str] = None
         #: The URL of the silo's store, and that name.
         self.store: Optional[tuple[str, str]] = None
-        #: Takes a runner and the job of a `def` task, and runs that in another process.
+        #: Takes a runner and the job of a `def` task, and runs that in another process, or on the thread of an eager start.
         self.pool: Optional[Callable[[Any, Any], Any]] = None
+        #: Takes a job, the exception with which its code has failed, and whether that is the code of a step.
+        self.note_failure: Callable[[Any, BaseException, bool], None] = lambda job, error, is_of_step: None
         self.capture()
 
     def capture(self) -> None:

@@ -365,7 +365,7 @@ class SiloBase(Base):
                 calls to actors without an owner raise :class:`quark.NoSiloError`, and ``health`` is ``degraded``.
                 :meth:`start` does not wait for them, :meth:`ready` does.
             default_timeout: The timeout of calls that specify none (default 30).
-            max_payload: The maximum payload of requests and replies (default 4 MiB).
+            max_payload: The maximum payload of requests and replies (by default that of :func:`quark.configure`, or 4 MiB).
             inbox_capacity: The maximum number of queued and running requests per handler (default 65,536). More raise
                 :class:`quark.OverloadedError` at their callers.
             inbox_bytes: The maximum total payload of these requests (default 256 MiB).
@@ -410,7 +410,7 @@ class SiloBase(Base):
             "placement": _plain_dict(placement),
             "virtual_nodes": virtual_nodes,
             "default_timeout": default_timeout,
-            "max_payload": max_payload,
+            "max_payload": configuration.max_payload() if max_payload is None else max_payload,
             "inbox_capacity": inbox_capacity,
             "inbox_bytes": inbox_bytes,
             "outbox_capacity": outbox_capacity,
@@ -445,7 +445,7 @@ class SiloBase(Base):
             raise InvalidArgumentError(f"queues={queues!r}: must be a list, as in [{queues!r}]")
         self._context = requests.HandlerContext()
         self._context.cluster = cluster
-        self._context.around = None if around is None else Surroundings(around)
+        self._context.around = Surroundings.of_silo(around) if actors or tasks or around is not None else None
         native_handlers = _handlers.native_handlers(handler, handlers, self._context)
         native_actors: List[Any] = []
         if actors is not None or tasks is not None:
@@ -544,7 +544,7 @@ class ClientBase(Base):
             "placement": _plain_dict(placement),
             "zone": zone,
             "default_timeout": default_timeout,
-            "max_payload": max_payload,
+            "max_payload": configuration.max_payload() if max_payload is None else max_payload,
             "outbox_capacity": outbox_capacity,
             "max_pending": max_pending,
             "start_timeout": start_timeout,

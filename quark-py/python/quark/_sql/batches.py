@@ -76,6 +76,8 @@ class Batch:
         return native
 
     def _statements(self, native: _quark.Starts, cluster: Optional[str]) -> list[Statement]:
+        for message in self.messages:
+            message.check_fits_sql()
         name = self.messages[0].cluster_name(cluster)
         return [Statement(_START, (name, tasks, *trace)) for tasks, trace in native.statements()]
 

@@ -11,7 +11,7 @@ from .._workflows.jobs import check_is_job
 from .._actors.proxies import Unconnected, target_of
 from .._workflows.step_levels import running_job, running_task
 from .._runtime import configuration
-from .._runtime.errors import InvalidArgumentError
+from .._runtime.errors import InvalidArgumentError, PayloadTooLargeError
 from .._runtime.properties import cached_property
 from .._runtime.requests import current, note_stored_key, running_cluster
 from . import eager_store, hints, stand_in
@@ -22,6 +22,8 @@ _TERMS = "delay => make_interval(secs => {}), priority => {}, if_exists => {}, k
 _START_JOB = f"SELECT quark.start_job({{}}, {{}}, {{}}, encoding => {{}}, {_TERMS})"
 _START_TASK = f"SELECT quark.start_task({{}}, id => {{}}, {_TERMS})"
 _START_WITH = "SELECT quark.start_task_with({}, id => {}, options => CAST(CAST({} AS text) AS jsonb), key => {}, cluster => {}, encoded => {}, traceparent => {})"
+#: The default of ``max_payload``. The functions of PostgreSQL take no more, whatever the setting says.
+_DEFAULT_PAYLOAD = 4 << 20
 
 
 class Message:
@@ -50,6 +52,9 @@ class Message:
         if has_handle:
             check_is_job(target)
         letter = messages.letter_for(target, values, names)
+        # The core would refuse it only after the commit of a transaction.
+        if len(letter.payload) > (limit := letter.max_payload or _DEFAULT_PAYLOAD):
+            raise _too_large(letter, f"{limit}; pass less, or raise max_payload with quark.configure")
         return cls(letter, target.key, has_handle=has_handle, cluster=target.caller.cluster)
 
     @property
@@ -59,6 +64,16 @@ class Message:
     @property
     def is_task(self) -> bool:
         return self.letter.terms is not None and self.letter.terms.is_task
+
+    @property
+    def fits_sql(self) -> bool:
+        """Whether a transaction of PostgreSQL can store it."""
+        return len(self.letter.payload) <= _DEFAULT_PAYLOAD
+
+    def check_fits_sql(self) -> None:
+        if not self.fits_sql:
+            advice = "max_payload cannot raise that, so pass less, or start it after the commit"
+            raise _too_large(self.letter, f"{_DEFAULT_PAYLOAD} within a transaction of PostgreSQL; {advice}")
 
     def send(self, execute: Execute, cluster: Optional[str] = None, after_commit: Optional[Callable[..., object]] = None) -> Any:
         """`cluster` counts if the reference names none. `after_commit` takes a function, and is used only in tests."""
@@ -98,6 +113,7 @@ class Message:
         return self._cluster or running_cluster() or cluster or configuration.cluster()
 
     def _statement(self, letter: messages.Letter, cluster: Optional[str]) -> Statement:
+        self.check_fits_sql()
         cluster = self.cluster_name(cluster)
         if letter.terms is not None:
             options = _quark.options_json(letter.terms) if letter.terms.options else "{}"
@@ -134,6 +150,11 @@ class Message:
     @cached_property
     def _number(self) -> uuid.UUID:
         return uuid.uuid4() if self._key is None else uuid.uuid5(uuid.NAMESPACE_OID, repr((self.letter.method, self._key)))
+
+
+def _too_large(letter: messages.Letter, limit: str) -> PayloadTooLargeError:
+    name = letter.actor_type if letter.terms is not None and letter.terms.is_task else letter.method
+    return PayloadTooLargeError(f"the arguments of {name} have {len(letter.payload)} bytes, the limit is {limit}")
 
 
 def _released_values(options: "dict[str, Any]") -> Optional[Tuple[Optional[float], Optional[int], str]]:

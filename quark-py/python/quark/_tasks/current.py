@@ -15,6 +15,7 @@ from .._actors.interleaving import View
 from .._runtime.clock import now
 from .._runtime.owner import direct_call, running
 from .._workflows import progress
+from .._workflows.jobs import AFTER_FAILURE, programs_context
 
 
 class _DirectReports:
@@ -84,7 +85,7 @@ def current_job() -> CurrentJob:
     if (job := _native_job()) is not None and (facts := job.facts()) is not None:
         id, sent, priority, attempt, is_last, was_interrupted = facts
         sent = datetime.fromtimestamp(sent, timezone.utc)
-        current = CurrentJob(id, sent, priority, attempt, is_last, was_interrupted, dict(job.start_context))
+        current = CurrentJob(id, sent, priority, attempt, is_last, was_interrupted, programs_context(job.start_context))
         vars(current)["_native"] = job
         return current
     if (call := direct_call.get()) is None:
@@ -96,8 +97,14 @@ def current_job() -> CurrentJob:
 def running_context() -> dict[str, str]:
     """Returns the context of the job to which the running code belongs, if there is one."""
     if (job := _native_job()) is not None:
-        return dict(job.start_context)
+        return programs_context(job.start_context)
     return {} if (call := direct_call.get()) is None else dict(call.job.context)
+
+
+def mark_of_failure() -> dict[str, str]:
+    """Returns the entry for the context of a start, if the running code descends from a failure handler."""
+    job = _native_job()
+    return {AFTER_FAILURE: "1"} if job is not None and AFTER_FAILURE in dict(job.start_context) else {}
 
 
 def _native_job() -> Any:

@@ -5,19 +5,22 @@ import inspect
 import os
 import sys
 import weakref
-from typing import Any, Callable, NamedTuple, Optional
+from collections.abc import Mapping
+from typing import Any, Callable, Optional
 
 from .. import _quark
 from .._actors.base import Actor
 from .._actors.encoding import Method, own_method
-from .._actors.functions import plain_signature
 from .._actors.interleaving import Turn, job
 from .._actors.retries import Retry, final, is_final
+from .._runtime import configuration
 from .._runtime.errors import CallCancelledError, InvalidArgumentError
 from .._runtime.owner import running
 from .._runtime.properties import cached_property
 from .._runtime.types import Seconds
 from .._values.messages import shortened
+from . import options
+from .options import Options
 
 #: The one method of each task, as the core names it.
 METHOD = "run"
@@ -29,44 +32,19 @@ defined: "weakref.WeakValueDictionary[str, Definition]" = weakref.WeakValueDicti
 started: "weakref.WeakValueDictionary[str, Definition]" = weakref.WeakValueDictionary()
 
 
-class AttemptPolicy(NamedTuple):
-    """The options of a task on how its attempts end. The core checks them."""
-
-    attempt_timeout: Optional[Seconds] = None
-    grace: Optional[Seconds] = None
-    if_interrupted: str = "repeat"
-    #: Whether the ``never`` of the task's retry policy covers the end of its `attempt_timeout`.
-    is_timeout_final: bool = False
-
-
 class Definition:
-    """A function as a task. All that :meth:`Task.using` returns share it."""
+    """A function as a task. All that :meth:`Task.using` returns share it.
 
-    def __init__(
-        self,
-        function: Any,
-        name: Optional[str],
-        queue: str,
-        retry: Optional[Retry],
-        timeout: Optional[Seconds],
-        keep_jobs: Optional[Seconds],
-        on_failure: Any,
-        strict: bool = False,
-        attempt_policy: Optional[AttemptPolicy] = None,
-    ) -> None:
+    It reads the ``defaults`` of the project whenever it is asked, because they may be set after it is made.
+    """
+
+    def __init__(self, function: Any, name: Optional[str], own_options: Mapping[str, Any]) -> None:
         _check_function(function)
         self.function: Callable[..., Any] = function
-        self.name: str = _checked_name("name", function.__name__ if name is None else name)
-        self.queue: str = _checked_name("queue", queue)
-        if retry is not None and not isinstance(retry, Retry):
-            raise TypeError(f"retry={shortened(retry)}: must be a quark.Retry, as in quark.Retry(attempts=20)")
-        self._retry, self._mark = retry or _default_retry(), job(timeout=timeout, strict=strict)
-        self._settings = {} if keep_jobs is None else {"keep_jobs": _checked_keep(keep_jobs)}
-        #: The :class:`Task` that handles its failures.
-        self.on_failure: Any = None if on_failure is None else _checked_handler(on_failure)
-        self._attempt_policy = attempt_policy or AttemptPolicy()
-        #: The seconds of its ``grace``, if that is set.
-        self.grace: Optional[float] = _quark.check_attempt_policy(self._attempt_policy)
+        self.name: str = options.checked_name("name", function.__name__ if name is None else name)
+        self._own = options.checked(own_options)
+        #: Its class, with the options and the default handler for which that was made.
+        self._kind: Optional[tuple[tuple[Options, Any], type[Actor[Any]]]] = None
         #: The text and the zone of a ``@quark.cron`` above ``@quark.task``.
         self.cron: Optional[tuple[str, Optional[str]]] = None
         #: Its :class:`Task` without options.
@@ -88,21 +66,52 @@ class Definition:
             raise InvalidArgumentError(f'name={self.name!r}: {problem}; give one @quark.task(name="…")')
         defined[self.name] = self
 
-    @cached_property
+    @property
+    def queue(self) -> str:
+        return self._options().queue
+
+    @property
+    def grace(self) -> Optional[float]:
+        """The seconds of its ``grace``, if that is set."""
+        return _quark.check_attempt_policy(self._options().attempt_policy)
+
+    @property
+    def on_failure(self) -> Any:
+        """The :class:`Task` that handles its failures, or None."""
+        return self._own.get("on_failure") or self._default_handler()
+
+    def _options(self) -> Options:
+        """Its `on_failure` is only its own, because the core has other rules for the default."""
+        return Options(**{**configuration.defaults(), "on_failure": None, **self._own})
+
+    def _default_handler(self) -> Any:
+        """A task with a handler of its own needs it too, so that the core marks what descends from that handler."""
+        handler = None if self._own.get("on_failure", ...) is None else options.default_handler()
+        return None if handler is None or handler.name == self.name else handler
+
+    @property
     def kind(self) -> type[Actor[Any]]:
         """The class is made on first use, because annotations may name what the module defines later."""
-        is_atomic = hasattr(self.function, "_quark_is_atomic")
+        chosen = self._options(), self._default_handler()
+        if self._kind is None or self._kind[0] != chosen:
+            self._kind = chosen, self._new_kind(*chosen)
+        return self._kind[1]
+
+    def _new_kind(self, chosen: Options, default_handler: Any) -> type[Actor[Any]]:
+        is_atomic, retry = hasattr(self.function, "_quark_is_atomic"), chosen.retry or _default_retry()
         run = staticmethod(self._in_last_turn() if is_atomic else self.function)
         if self.cron is not None:
             vars(run)["_quark_cron"] = self.cron
+        is_timeout_final = self._is_timeout_final(retry, chosen.attempt_timeout)
         members = {
-            METHOD: self._mark(run),
-            "retry_policy": self._retry,
-            "_quark_attempt_policy": self._attempt_policy._replace(is_timeout_final=self._is_timeout_final()),
+            METHOD: job(timeout=chosen.timeout, strict=chosen.strict)(run),
+            "retry_policy": retry,
+            "_quark_attempt_policy": chosen.attempt_policy._replace(is_timeout_final=is_timeout_final),
             "_quark_task": self.place,
-            "_quark_definition": (_module_name(self.function), self.queue),
-            "_quark_on_failure": self.on_failure and self.on_failure.name,
-            **self._settings,
+            "_quark_definition": (_module_name(self.function), chosen.queue),
+            "_quark_on_failure": chosen.on_failure and chosen.on_failure.name,
+            "_quark_default_on_failure": default_handler and default_handler.name,
+            **({} if chosen.keep_jobs is None else {"keep_jobs": chosen.keep_jobs}),
             "__module__": self.function.__module__,
             **({"turn_timeout": _NO_LIMIT} if is_atomic else {}),
         }
@@ -115,11 +124,11 @@ class Definition:
         method.check_types()
         return method
 
-    def _is_timeout_final(self) -> bool:
-        """Asks ``never`` in advance, because code that is given up raises nothing."""
-        if (limit := self._attempt_policy.attempt_timeout) is None:
+    def _is_timeout_final(self, retry: Retry, limit: Optional[Seconds]) -> bool:
+        """Asks the policy in advance, because code that is given up raises nothing."""
+        if limit is None:
             return False
-        return is_final(self._retry, TimeoutError(f"the attempt took longer than attempt_timeout={limit}"), self.name)
+        return is_final(retry, TimeoutError(f"the attempt took longer than attempt_timeout={limit}"), self.name)
 
     def _in_last_turn(self) -> Callable[..., Any]:
         """Returns an atomic function as a job whose end, with its result, is stored in the function's transaction."""
@@ -179,27 +188,3 @@ def _check_function(function: Any) -> None:
         raise TypeError(f"function={name!r}: yields, but a task has one result")
     if "." in name and next(iter(inspect.unwrap(function).__code__.co_varnames), None) in ("self", "cls"):
         raise TypeError(f"function={name!r}: is a method; a task is a plain function, and actors have @quark.job")
-
-
-def _checked_keep(keep_jobs: Seconds) -> float:
-    if not (seconds := _quark.checked_time("keep_jobs", keep_jobs)):
-        raise InvalidArgumentError(f"keep_jobs={keep_jobs!r}: must be above 0")
-    return seconds
-
-
-def _checked_handler(task: Any) -> Any:
-    if not hasattr(task, "_quark_plain") or task._quark_plain is not task:
-        raise TypeError(f"on_failure={shortened(task)}: must be a function with @quark.task, without using()")
-    try:
-        plain_signature(task._definition.function).bind("id", "error")
-    except TypeError:
-        raise TypeError(f"on_failure={task.name!r}: must take two arguments, the job's id and its error") from None
-    return task
-
-
-def _checked_name(argument: str, name: object) -> str:
-    if not isinstance(name, str):
-        raise TypeError(f"{argument}={shortened(name)}: must be str, not {type(name).__name__}")
-    if name in ("", "<lambda>"):
-        raise InvalidArgumentError(f"{argument}={name!r}: must be a name")
-    return name

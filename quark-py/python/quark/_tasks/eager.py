@@ -6,6 +6,9 @@
 4. ``result()`` also skips the pauses between attempts, and waits for everything else by the real clock.
 5. A caller who comes while another waits gets a worker of its own, and waits only for its own jobs. It may be a thread
    of the running task. Whoever leaves last runs the rest.
+6. It never moves the clock.
+7. With ``"inline"``, a ``def`` task runs on the thread that waits. A start, a signal or a cancellation then raises the
+   first exception of what it has run, once all rests.
 """
 
 import contextlib
@@ -15,13 +18,15 @@ import itertools
 import logging
 import threading
 import time
-from collections.abc import Awaitable, Coroutine, Iterable
-from typing import TYPE_CHECKING, Any, Callable, Optional
+from collections.abc import Awaitable, Coroutine, Iterable, Iterator
+from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional
 
 from .. import _quark
+from .._runtime import configuration
 from .._runtime.errors import HandlerFailedError, InvalidArgumentError, NoSiloError, OverloadedError
 from .._runtime.logging import logger
-from .._runtime.requests import running_store
+from .._runtime.process import has_running_loop
+from .._runtime.requests import describe, running_store
 from .._runtime.types import Seconds
 from .._silo import stores
 from .._sql import eager_store, stand_in
@@ -32,17 +37,31 @@ from . import definition
 
 if TYPE_CHECKING:
     from .._silo.asyncio_api import Silo
+    from .inline import Failure, OnCaller
 
-#: Takes further options for the worker.
-Work = Callable[[dict[str, Any]], Coroutine[Any, Any, None]]
+    #: Takes the worker, and whether no other caller has waited when it came.
+    _Rest = Callable[[Silo, bool], Awaitable[None]]
+
+
+class Place(NamedTuple):
+    """What a host gives to a worker."""
+
+    options: dict[str, Any]
+    #: None if the thread of the caller has an event loop, where a ``def`` task could not block.
+    on_caller: "Optional[OnCaller]"
+
+
+Work = Callable[[Place], Coroutine[Any, Any, None]]
 
 #: Begins the id of each worker.
 _WORKER = "quark-eager-"
 _NO_LIMIT = 365 * 86_400
 #: The seconds between two looks at a job that waits.
 _LOOK = 0.01
-#: The seconds after which a worker suspends a task that waits.
+#: The seconds for which a worker keeps a task whose wait is about to end, and does not suspend it.
 _SUSPENSION = 1.0
+#: The store shortens the text of an error, but not below this length.
+_SURELY_STORED = 100
 #: A policy may allow any number of attempts.
 _MOST_SKIPPED_PAUSES = 25
 
@@ -55,20 +74,25 @@ class Host:
         import asyncio
         from concurrent.futures import Future
 
+        from .inline import CallersThread
+
         ended: Future[None] = Future()
+        caller = CallersThread()
+        place = Place({}, None if has_running_loop() else caller.call)
 
         def run() -> None:
             try:
-                ended.set_result(asyncio.run(work({})))
+                ended.set_result(asyncio.run(work(place)))
             except BaseException as error:
                 ended.set_exception(error)
 
         threading.Thread(target=run, name="quark-eager", daemon=True).start()
+        caller.serve_until(ended)
         ended.result()
 
     async def wait(self, work: Work) -> None:
         """Uses the caller's event loop, to which the application's connections belong."""
-        await work({})
+        await work(Place({}, None))
 
 
 host = Host()
@@ -80,30 +104,70 @@ class Runner:
     _numbers = itertools.count(1)
 
     def __init__(self, store: EagerStore) -> None:
+        from .inline import Failures
+
         self._store, self._location = store, stores.Location(*store.location)
         self._lock = threading.Lock()
         self._callers, self._was_joined = 0, False
         #: The jobs whose delays are yet to be skipped, and the tasks that have started jobs while callers wait.
         self._new: list[str] = []
         self._starters: set[Optional[str]] = set()
+        self._failures = Failures()
+        #: For each caller who waits for exceptions, the jobs that it has started.
+        self._awaited: dict[object, list[str]] = {}
         for name in ("quark.silo", "quark.membership"):
             logging.getLogger(name).addFilter(_is_worth_logging)
 
     def run(self, jobs: Iterable[str] = ()) -> None:
         """Runs what is due. `jobs` are those that the caller has started."""
-        if (work := self._work_for(list(jobs))) is not None:
-            host.block(work)
+        if (work := self._work_for(started := list(jobs))) is not None:
+            with self._raising(started):
+                host.block(work)
 
     async def run_async(self, jobs: Iterable[str] = ()) -> None:
         """The same on an event loop."""
-        if (work := self._work_for(list(jobs))) is not None:
-            await host.wait(work)
+        if (work := self._work_for(started := list(jobs))) is not None:
+            with self._raising(started):
+                await host.wait(work)
+
+    @contextlib.contextmanager
+    def _raising(self, jobs: list[str]) -> Iterator[None]:
+        """Raises the exception of an inline task that has run within, unless another caller waits for that."""
+        caller = object()
+        with self._lock:
+            self._awaited[caller] = jobs
+        try:
+            yield
+        finally:
+            with self._lock:
+                del self._awaited[caller]
+                of_others = {job for theirs in self._awaited.values() for job in theirs}
+            failures = self._failures.take(of_others)
+        for failure in filter(self._concerns_caller, failures):
+            raise failure.error
+
+    def _concerns_caller(self, failure: "Failure") -> bool:
+        """A step or a child that has no attempt left concerns the code that waits for it, which may handle that."""
+        if (info := self._info(failure.job)) is None:
+            return False
+        if not failure.is_of_step:
+            return info.parent is None or info.retry_at is not None
+        steps, text = step_infos(self._location.jobs().job(failure.job).steps(None)), describe(failure.error)
+        return any(step.error and not step.ended and text.startswith(step.error[:_SURELY_STORED]) for step in steps)
+
+    def _note_failure(self, job: Any, error: BaseException, is_of_step: bool) -> None:
+        """A caller who only asks a handle gets the failure as from a worker."""
+        if self._awaited:
+            self._failures.note(job, error, is_of_step)
+
+    def _work(self, rest: "_Rest") -> Work:
+        return functools.partial(self._serve, rest, contextvars.copy_context() if configuration.is_inline() else None)
 
     def _work_for(self, jobs: list[str]) -> Optional[Work]:
         with self._lock:
             if not self.is_in_job():
                 self._new += jobs
-                return functools.partial(self._serve, functools.partial(self._rest, jobs))
+                return self._work(functools.partial(self._rest, jobs))
             if self._callers and jobs:
                 self._starters.add(running_task())
                 self._new += [job for job in jobs if _quark.actor_of_job(job)[0] not in self._starters]
@@ -138,14 +202,15 @@ class Runner:
                     problem = f"has not ended after {_MOST_SKIPPED_PAUSES} more attempts"
                     raise InvalidArgumentError(f"the job {job} {problem}, the last with {pausing.error}")
 
-        return None if self.is_in_job() or self._has_ended(job) else functools.partial(self._serve, finish)
+        return None if self.is_in_job() or self._has_ended(job) else self._work(finish)
 
-    async def _serve(self, rest: "Callable[[Silo, bool], Awaitable[None]]", options: dict[str, Any]) -> None:
+    async def _serve(self, rest: "_Rest", of_caller: Optional[contextvars.Context], place: Place) -> None:
+        """`of_caller` is the context of an inline caller."""
         with self._lock:
             is_first = not self._callers
             self._callers, self._was_joined = self._callers + 1, not is_first
         try:
-            while not await self._serve_known_tasks(rest, is_first, options):
+            while not await self._serve_known_tasks(rest, is_first, of_caller, place):
                 pass
         finally:
             with self._lock:
@@ -154,23 +219,27 @@ class Runner:
                 if not self._callers:
                     self._starters.clear()
         if is_rest_left:
-            await self._serve(functools.partial(self._rest, []), options)
+            await self._serve(functools.partial(self._rest, []), of_caller, place)
 
     async def _serve_known_tasks(
-        self, rest: "Callable[[Silo, bool], Awaitable[None]]", is_first: bool, options: dict[str, Any]
+        self, rest: "_Rest", is_first: bool, of_caller: Optional[contextvars.Context], place: Place
     ) -> bool:
         """Returns False if a job has started a task that this worker lacks."""
         import asyncio
 
         from .._silo.asyncio_api import Silo
+        from .inline import run_task
 
         if not (tasks := _runnable_tasks()):
             if definition.started:
                 raise _foreign_work(f"{', '.join(definition.started)} is external")
             return True
         url, name = self._location.url, f"{_WORKER}{next(self._numbers)}"
-        silo = Silo(name, membership=url, storage=url, tasks=tasks, max_tasks=1, drain=_NO_LIMIT, **options)
-        # As on a real worker, jobs do not see the context variables of whoever has started them.
+        silo = Silo(name, membership=url, storage=url, tasks=tasks, max_tasks=1, drain=_NO_LIMIT, **place.options)
+        if of_caller is not None:
+            silo._context.note_failure = self._note_failure
+            silo._context.pool = place.on_caller and functools.partial(run_task, place.on_caller, of_caller)
+        # As on a real worker, jobs on its own threads do not see the context variables of whoever has started them.
         await contextvars.Context().run(asyncio.ensure_future, silo.start())
         try:
             await rest(silo, is_first)
@@ -194,17 +263,19 @@ class Runner:
             await asyncio.sleep(_LOOK)
 
     async def _rest_all(self, silo: "Silo") -> None:
+        import asyncio
+
+        end: Optional[float] = None
         while True:
             stand_in.send_held(self._store.name)
             await self._settle(silo)
-            if not stand_in.has_held(self._store.name) and not self._skip_delays():
-                break
-        if silo._native.running_tasks():
-            # They wait. Unless they are suspended before the stop, each later worker would replay them.
-            self._store.network.jump(_SUSPENSION)
-            await self._settle(silo)
-            if stand_in.has_held(self._store.name) or self._new:  # A short sleep has ended.
-                await self._rest_all(silo)
+            if stand_in.has_held(self._store.name) or self._skip_delays():
+                continue
+            # A task that is not suspended by now is in a short sleep. Each later worker would replay it.
+            end = end or time.monotonic() + _SUSPENSION
+            if not silo._native.running_tasks() or time.monotonic() >= end:
+                return
+            await asyncio.sleep(_LOOK)
 
     async def _settle(self, silo: "Silo") -> None:
         """A failed job is named each time that all else rests, and was logged. A replay that deviates is named once."""

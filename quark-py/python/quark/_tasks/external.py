@@ -9,6 +9,7 @@ from .._actors.functions import plain_signature
 from .._actors.proxies import Target
 from .._actors.retries import final
 from .definition import Definition
+from .options import without_defaults
 from .task import Task
 
 if TYPE_CHECKING:
@@ -63,7 +64,7 @@ class _Decorator:
         self._name = name
 
     def __call__(self, function: "Callable[_Parameters, _Result]", /) -> "Task[_Parameters, _Result]":
-        definition = Definition(function, self._name, "default", None, None, None, None)
+        definition = Definition(function, self._name, without_defaults())
         _check_declaration(function)
         return _ExternalTask(definition)
 

@@ -14,7 +14,7 @@ from .._actors import messages
 from .._actors.proxies import Startable, Target, Unconnected, id_text
 from .._actors.retries import Retry, final
 from .._actors.terms import IfExists, Terms
-from .._runtime import configuration
+from .._runtime import configuration, spelling
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import has_running_loop
 from .._runtime.requests import current
@@ -26,9 +26,10 @@ from .._values.messages import shortened
 from .._workflows.jobs import JobHandle, asked
 from .._workflows.step_levels import note_effect
 from . import eager, schedules, signalling
-from .current import DirectCall
-from .definition import METHOD, AttemptPolicy, Definition, defined, started
+from .current import DirectCall, mark_of_failure
+from .definition import METHOD, Definition, defined, started
 from .handles import BlockingJobHandle, TaskHandle
+from .options import Options, default_handler
 from .prepared import PreparedStart
 
 if TYPE_CHECKING:
@@ -86,6 +87,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
         returned: _Returned = DirectCall.make(self.name, context, lambda: self._definition.function(*values, **names))
         return returned
 
+    @spelling.with_hints
     def using(
         self,
         *,
@@ -285,7 +287,7 @@ class Task(Startable, Generic[_Parameters, _Returned]):
 
     def _quark_target(self) -> Target:
         name, method, id, terms = self._definition.name, self._definition.method, self._id or "", self._terms
-        if added := configuration.context():
+        if added := {**configuration.context(), **mark_of_failure()}:
             terms = terms.using(context={**added, **terms.options.get("context", {})})
         terms.check(has_id=bool(id))
         if started.get(name) is not self._definition:
@@ -317,8 +319,8 @@ class Task(Startable, Generic[_Parameters, _Returned]):
 class _Decorator:
     """Returned by ``quark.task(…)`` with options."""
 
-    def __init__(self, *options: Any) -> None:
-        self._options = options
+    def __init__(self, name: Optional[str], options: Mapping[str, Any]) -> None:
+        self._name, self._options = name, options
 
     @overload
     def __call__(
@@ -329,7 +331,7 @@ class _Decorator:
     def __call__(self, function: Any, /) -> Any:
         if isinstance(function, Task):
             raise TypeError(f"function={function.__name__!r}: is a task already")
-        definition = Definition(function, *self._options)
+        definition = Definition(function, self._name, self._options)
         definition.claim_name()
         return Task(definition)
 
@@ -354,27 +356,15 @@ def task(
     grace: Optional[Seconds] = None,
     if_interrupted: Literal["repeat", "fail"] = "repeat",
 ) -> _Decorator: ...
-def task(
-    function: Any = ...,
-    /,
-    *,
-    name: Optional[str] = None,
-    queue: str = "default",
-    retry: Optional[Retry] = None,
-    timeout: Optional[Seconds] = None,
-    keep_jobs: Optional[Seconds] = None,
-    on_failure: "Optional[Task[..., Any]]" = None,
-    strict: bool = False,
-    attempt_timeout: Optional[Seconds] = None,
-    grace: Optional[Seconds] = None,
-    if_interrupted: Literal["repeat", "fail"] = "repeat",
-) -> Any:
+def task(function: Any = ..., /, **options: Any) -> Any:
     """Makes a function a task: a job that any worker runs, and that may have :func:`steps <step>`.
 
         @quark.task
         def welcome(name: str) -> None: ...
 
         welcome.start("Ann")
+
+    An option that is left out comes from the ``defaults`` of :func:`configure`.
 
     Args:
         name: The name under which its jobs are stored; by default that of the function, without the module.
@@ -391,11 +381,12 @@ def task(
         if_interrupted: With ``fail``, code that a crash, a stop or ``attempt_timeout`` has cut off does not run again
             until somebody retries the job.
     """
-    attempt_policy = AttemptPolicy(attempt_timeout, grace, if_interrupted)
-    decorator = _Decorator(name, queue, retry, timeout, keep_jobs, on_failure, strict, attempt_policy)
+    spelling.check_options("task", options, ("name", *Options._fields))
+    decorator = _Decorator(options.pop("name", None), options)
     return decorator if function is ... else decorator(function)
 
 
 def all_tasks() -> "list[Task[..., Any]]":
     """Returns the tasks of the imported modules and of their classes, but none that a function has made."""
+    default_handler()  # Nothing else may have imported its module.
     return [definition.task for definition in list(defined.values())]

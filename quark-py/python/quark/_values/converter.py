@@ -28,7 +28,14 @@ def warn(owner: Any, text: str) -> None:
     """Logs a warning about an actor class, or raises ``TypeError`` if the class has ``exact_values``."""
     if getattr(owner, "exact_values", False) is True:
         raise TypeError(text)
-    logging.logger("quark.handler").warning("%s", text)
+    if _is_task(owner):  # Its first start and each worker look at it.
+        logging.warn_once(text, "%s", text)
+    else:
+        logging.logger("quark.handler").warning("%s", text)
+
+
+def _is_task(owner: Any) -> bool:
+    return hasattr(owner, "_quark_task")
 
 
 class Converter:
@@ -70,12 +77,18 @@ class Converter:
     def check_types(self) -> None:
         """Reports the types within the annotation that cannot be stored. If msgspec accepts such a type, programs may
         have it where no value of it is ever sent, so it causes only a warning.
+
+        In a task, a member of a union causes none. ``int | Project`` may be there for direct calls, and a start refuses a project.
         """
-        for form in self._form.reachable(enters_opaque=False):
+        forms = self._form.reachable(enters_opaque=False)
+        unions = [form for form in forms if isinstance(form, Union)] if _is_task(self._owner) else []
+        members = [unwrapped(member) for union in unions for member in union.members]
+        for form in forms:
             if form.problem is not None:
                 if self._codec.decoder_if_any(form.annotation) is None:
                     raise TypeError(f"{self._subject}: {form.problem}")
-                warn(self._owner, f"{self._subject}: {form.problem}")
+                if not (isinstance(form, Unsupported) and any(form is member for member in members)):
+                    warn(self._owner, f"{self._subject}: {form.problem}")
 
     @property
     def can_be_stored(self) -> bool:
@@ -174,7 +187,8 @@ class Converter:
             raise error
         elif self._owner is not None and (difference.field, difference.text) not in self._warned:
             self._warned.add((difference.field, difference.text))
-            setting = " (exact_values = True makes this an error)" if hasattr(self._owner, "exact_values") else ""
+            has_setting = hasattr(self._owner, "exact_values") and not _is_task(self._owner)
+            setting = " (exact_values = True makes this an error)" if has_setting else ""
             warn(self._owner, f"{self._subject}: {problem(error)}{setting}")
 
 

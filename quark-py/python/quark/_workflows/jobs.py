@@ -46,6 +46,14 @@ _Other = TypeVar("_Other")
 
 JobStatus = Literal["queued", "running", "waiting", "done", "refused", "failed", "cancelled"]
 
+#: The entry of a context by which the core keeps a default ``on_failure`` from what descends from a failure handler.
+AFTER_FAILURE = "quark.after_failure"
+
+
+def programs_context(stored: Any) -> dict[str, str]:
+    """Returns the context of a job without Quark's own entry."""
+    return {name: text for name, text in dict(stored).items() if name != AFTER_FAILURE}
+
 
 class Arguments(NamedTuple):
     """The arguments of a job as its start has written them, as plain data such as dicts and lists."""
@@ -109,7 +117,7 @@ class JobInfo(_JobFields):
     @property
     def context(self) -> dict[str, str]:
         """The ``context`` of its start, with what it has inherited. Lists leave it out."""
-        return dict(self._context or {})
+        return programs_context(self._context or {})
 
     @property
     def arguments(self) -> Optional[Arguments]:

@@ -535,6 +535,7 @@ class Step(_Entry[_Result]):
             message = requests.describe(TypeError(str(error)))
         if not level.job.is_cancelled:
             level.job.note_traceback(message, traceback_text(raised))
+            runner.note_failure(level.job, raised, True)
             name = level.step and level.step.name
             logging.log_failure(
                 "quark.handler", runner.actor_type, raised, "the step %r of %r failed", name, level.job.request

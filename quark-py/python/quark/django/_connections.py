@@ -48,6 +48,16 @@ def renewed(is_job: bool, closes_all: bool = False) -> Iterator[None]:
 
 
 @contextlib.contextmanager
+def left_to_caller() -> Iterator[None]:
+    """Surrounds a run on a thread of the application, whose connections it must neither close nor take over."""
+    before, _thread.is_in_run = getattr(_thread, "is_in_run", False), True
+    try:
+        yield
+    finally:
+        _thread.is_in_run = before
+
+
+@contextlib.contextmanager
 def closing_blocks(own: Iterable[Any]) -> Iterator[None]:
     """Rolls back the atomic blocks that the code within leaves open, and lets that code fail. Django would refuse all
     further use of their connection, or take the next commit for the end of a savepoint.

@@ -9,6 +9,7 @@ from django.tasks import Task as DjangoTask
 from django.tasks import task_backends
 
 from .._runtime.logging import warn_once
+from .._tasks.options import without_defaults
 from .._tasks.task import Task, task
 from . import _attempts
 
@@ -34,7 +35,8 @@ def define(backend: Any, given: Any) -> "Task[..., Any]":
         given = decorated if getattr(decorated, "func", None) is given.func else given
         backend = _home_of(given) or backend
         function = _attempts.job_of(backend, given)
-        known = task(name=given.module_path, queue=given.queue_name, retry=backend._quark_retry)(function)
+        options = without_defaults(queue=given.queue_name, retry=backend._quark_retry)
+        known = task(name=given.module_path, **options)(function)
         vars(known)["_of_django"], _tasks[given.module_path] = given.func, known
         _origins[given.module_path] = _Origin(given, backend)
     return known

@@ -1,20 +1,21 @@
 """When and where the jobs of ``eager`` run in a Django project: at the commit, and in a test on its connections."""
 
+import asyncio
 import contextlib
 import contextvars
+import functools
 from collections.abc import Iterator
 from typing import Any, Callable, Optional
 
 from asgiref.sync import async_to_sync, sync_to_async
 
-from .._runtime import configuration
 from .._runtime.process import has_running_loop
 from .._sql import eager_store
 from .._tasks import eager
-from . import _internals, _project, _settings, _test_cases
+from . import _connections, _internals, _project, _test_cases
 
 #: The options of ``QUARK`` that concern such a worker.
-_OPTIONS = ("around", "default_timeout", "max_payload", "max_state")
+_OPTIONS = ("around", "default_timeout", "max_state")
 
 _postponed: "contextvars.ContextVar[Optional[list[str]]]" = contextvars.ContextVar("quark_postponed", default=None)
 
@@ -26,16 +27,26 @@ class _Host(eager.Host):
         with _options() as options:
             kept = {name: options[name] for name in _OPTIONS if name in options}
 
-            async def run(_: object = None) -> None:
-                await work(kept)
+            async def run() -> None:
+                await work(eager.Place(kept, functools.partial(_on_caller, asyncio.get_running_loop())))
 
             if has_running_loop():
-                super().block(run)
+                super().block(lambda place: work(place._replace(options=kept)))
             else:
                 async_to_sync(run, force_new_loop=True)()
 
     async def wait(self, work: eager.Work) -> None:
         await sync_to_async(self.block)(work)
+
+
+def _on_caller(loop: asyncio.AbstractEventLoop, function: Callable[[], Any]) -> Any:
+    """Takes the way of the queries of an ``async`` task."""
+
+    def call() -> Any:
+        with _connections.left_to_caller():
+            return function()
+
+    return asyncio.run_coroutine_threadsafe(sync_to_async(call)(), loop).result()
 
 
 def _options() -> "contextlib.AbstractContextManager[dict[str, Any]]":
@@ -46,7 +57,6 @@ def _options() -> "contextlib.AbstractContextManager[dict[str, Any]]":
 
 def install() -> None:
     """Has Quark follow ``QUARK["eager"]``."""
-    configuration.is_eager_by_default = _settings.is_eager
     eager_store.of_framework = _test_cases.eager_store
     eager.host = _Host()
 

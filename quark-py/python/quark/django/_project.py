@@ -15,12 +15,12 @@ import django
 from django import conf
 from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
-from django.utils.module_loading import import_string, module_has_submodule
+from django.utils.module_loading import module_has_submodule
 
 from .._runtime.logging import warn_once
 from .._command.run.discovery import check_crons, defined
 from .._runtime import around as surroundings
-from .._runtime.around import Run, Surroundings
+from .._runtime.around import Run
 from .._tasks.task import Task, all_tasks
 from . import _connections, _settings
 
@@ -125,18 +125,10 @@ def silo_options(connections: "Callable[[Run], contextlib.AbstractContextManager
 
 
 def options_without_work(connections: "Callable[[Run], contextlib.AbstractContextManager[None]]") -> dict[str, Any]:
-    """Returns the setting's options alone."""
-    options = _settings.own_options()
-    given = options.get("around", contextlib.nullcontext)
-    own = Surroundings(import_string(given) if isinstance(given, str) else given)
+    """Returns the setting's options alone. The silo puts the project's ``around`` within `connections`."""
+    _settings.install()
     surroundings.between_steps = _connections.between_steps
-
-    @contextlib.contextmanager
-    def around(run: Run) -> Iterator[None]:
-        with connections(run), own.of(run):
-            yield
-
-    return {**options, "around": around}
+    return {**_settings.own_options(), "around": connections}
 
 
 def options_for_tests(connections: "Callable[[Run], contextlib.AbstractContextManager[None]]") -> dict[str, Any]:

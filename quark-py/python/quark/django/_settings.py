@@ -10,19 +10,25 @@ from django import conf
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections
 
-from .._runtime import configuration
-from .._runtime.errors import NoSiloError
+from .. import _configure
+from .._runtime import configuration, spelling
+from .._runtime.configuration import Settings
+from .._runtime.errors import InvalidArgumentError, NoSiloError
 from .._silo import local_cluster
 from .._silo.base import ClientBase, SiloBase
 from .._silo.environment import is_server
 
-_OF_PROJECT = ("database", "connections", "eager")
+#: The keys that are not passed to a silo or a client. Those of `Settings` reach them as the ones of ``quark.configure`` do.
+_OF_PROJECT = {"database", "connections", *Settings._fields} - {"storage", "cluster"}
 _NAMES = {*_OF_PROJECT, *inspect.signature(SiloBase).parameters} - {"actors", "tasks"}
 _OF_COMMANDS = "silo_id membership cluster storage listen advertise http allow_plaintext tls_authority tls_certificate tls_key".split()
 #: Three such workers and their silos leave a third of PostgreSQL's 100 connections to the web servers.
 _CONNECTIONS = 16
 #: Among the parameters of a connection, those that only psycopg needs.
 _OF_PSYCOPG = {"client_encoding", "context", "cursor_factory", "prepare_threshold"}
+
+#: The values that were checked last, and their settings.
+_last: Optional[tuple[list[Any], Settings]] = None
 
 
 def database() -> str:
@@ -38,11 +44,33 @@ def cluster() -> str:
     return _named("cluster") or "quark"
 
 
-def is_eager() -> bool:
-    eager = _given().get("eager", False)
-    if not isinstance(eager, bool):
-        raise ImproperlyConfigured(f"QUARK['eager']={eager!r}: must be True or False")
-    return eager
+def install() -> None:
+    """Checks ``QUARK``, and has Quark follow it."""
+    _shared()
+    _connections()
+    if "database" in _given():
+        database()
+    configuration.of_framework = _shared
+
+
+def _shared() -> Settings:
+    """Returns what ``QUARK`` has in common with ``quark.configure``. A test may override it at any time."""
+    global _last
+    given = _given()
+    values = [given.get(name) for name in Settings._fields]
+    if _last is None or any(new is not old for new, old in zip(values, _last[0])):
+        _last = values, Settings(*map(_checked, Settings._fields, values))
+    return _last[1]
+
+
+def _checked(name: str, value: Any) -> Any:
+    try:
+        is_unset = name in ("storage", "cluster") and value == ""  # As from a variable.
+        return _configure.checked(name, None if is_unset else value)
+    except (TypeError, InvalidArgumentError) as error:
+        problem = error.message if isinstance(error, InvalidArgumentError) else str(error)
+        rest = problem.removeprefix(name) if problem.startswith(name) else f": {problem}"
+        raise ImproperlyConfigured(f"QUARK[{name!r}]{rest}") from None
 
 
 def own_options() -> Dict[str, Any]:
@@ -62,7 +90,7 @@ def variables() -> Dict[str, str]:
 
 
 def _named(name: str) -> Any:
-    given = _given().get(name)
+    given = getattr(_shared(), name) if name in Settings._fields else _given().get(name)
     chosen = configuration.resolve(name, lambda: configuration.Choice(given, "QUARK") if given else None)
     return chosen and chosen.value
 
@@ -110,15 +138,20 @@ def is_own_database_the_store() -> bool:
 
 def most_connections(alias: str) -> int:
     """Returns how many connections to a database the threads of a worker may have."""
-    count, pool = _given().get("connections", _CONNECTIONS), getattr(connections[alias], "pool", None)
+    count, pool = _connections(), getattr(connections[alias], "pool", None)
+    return count if pool is None else min(count, int(pool.max_size))
+
+
+def _connections() -> int:
+    count = _given().get("connections", _CONNECTIONS)
     if type(count) is not int or count < 2:
         raise ImproperlyConfigured(f"QUARK['connections']={count!r}: must be an int from 2 on")
-    return count if pool is None else min(count, int(pool.max_size))
+    return count
 
 
 def client_options() -> Dict[str, Any]:
     """Returns the arguments for ``Client.from_env``. The port of ``http`` is the silo's."""
-    names = inspect.signature(ClientBase).parameters.keys() - {"http"}
+    names = inspect.signature(ClientBase).parameters.keys() - {"http", *_OF_PROJECT}
     if (url := membership()) is None and not local_cluster.runs():
         raise NoSiloError("no `manage.py quark` runs in this folder; for one elsewhere, set QUARK['membership']")
     return {**{name: value for name, value in _given().items() if name in names}, "cluster": cluster(), "membership": url or local_cluster.membership(local_cluster.runs())}
@@ -129,7 +162,7 @@ def _given() -> Mapping[str, Any]:
     if not isinstance(given, Mapping):
         raise ImproperlyConfigured(f"QUARK: must be a dict, not {type(given).__name__}")
     for name in given.keys() - _NAMES:
-        raise ImproperlyConfigured(f"QUARK[{name!r}]: is unknown; QUARK takes `database`, `connections`, `eager`, and the options of quark.Silo except `actors` and `tasks`")
+        raise ImproperlyConfigured(f"QUARK[{name!r}]: is unknown; {spelling.hint(name, _NAMES)}")
     return given
 
 

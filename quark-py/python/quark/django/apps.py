@@ -4,7 +4,7 @@ from django.apps import AppConfig
 from django.db.models.signals import pre_migrate
 
 from .._silo import stores
-from . import _eager, _schema
+from . import _eager, _schema, _settings
 from ._transactions import Django
 
 
@@ -16,6 +16,7 @@ class QuarkConfig(AppConfig):
 
     def ready(self) -> None:
         """From now on, ``start`` joins Django's transactions."""
+        _settings.install()
         stores.framework = Django()
         _eager.install()
         pre_migrate.connect(_schema.before_data_migrations)

@@ -31,7 +31,7 @@ class Failures:
 
     @property
     def policy(self) -> Retry:
-        return dataclasses.replace(self._policy, never=self._is_final)
+        return dataclasses.replace(self._policy, never=self._is_final, only=None)
 
     def heed_provider(self, error: Exception) -> None:
         """Has the next attempt wait for as long as the provider has asked."""

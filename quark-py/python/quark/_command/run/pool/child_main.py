@@ -117,7 +117,7 @@ class _Silo:
         async with contextlib.AsyncExitStack() as lifespans:
             options, context = await program.options(lifespans, warns=False), requests.HandlerContext()
             context.store, context.cluster = welcome.store, welcome.store and welcome.store[1]
-            context.around = options.get("around") and Surroundings(options["around"])
+            context.around = Surroundings.of_silo(options.get("around"))
             self._runners.set_result(runners_of_tasks(options["tasks"], context, self))
             await self._leave
 
