@@ -101,7 +101,8 @@ def _defaults(given: object) -> dict[str, Any]:
 
     if not isinstance(given, Mapping):
         raise TypeError(f"defaults: must be a dict with options of @quark.task, not {type(given).__name__}")
-    found, known = {}, options.Options._fields
+    found: dict[str, Any] = {}
+    known = options.Options._fields
     for name, value in given.items():
         if name not in known:
             raise TypeError(f"defaults[{name!r}]: is unknown; {spelling.hint(name, known)}")

@@ -114,6 +114,10 @@ class HandlerContext:
         self.note_failure: Callable[[Any, BaseException, bool], None] = lambda job, error, is_of_step: None
         self.capture()
 
+    def serve_inline(self, pool: Optional[Callable[[Any, Any], Any]], note_failure: Callable[[Any, BaseException, bool], None]) -> None:
+        """Makes it that of a worker of ``eager="inline"``, before that starts."""
+        self.pool, self.note_failure = pool, note_failure
+
     def capture(self) -> None:
         """Captures the current context."""
         self.context = contexts.separate()

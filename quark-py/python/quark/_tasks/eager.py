@@ -237,8 +237,8 @@ class Runner:
         url, name = self._location.url, f"{_WORKER}{next(self._numbers)}"
         silo = Silo(name, membership=url, storage=url, tasks=tasks, max_tasks=1, drain=_NO_LIMIT, **place.options)
         if of_caller is not None:
-            silo._context.note_failure = self._note_failure
-            silo._context.pool = place.on_caller and functools.partial(run_task, place.on_caller, of_caller)
+            pool = None if place.on_caller is None else functools.partial(run_task, place.on_caller, of_caller)
+            silo._context.serve_inline(pool, self._note_failure)
         # As on a real worker, jobs on its own threads do not see the context variables of whoever has started them.
         await contextvars.Context().run(asyncio.ensure_future, silo.start())
         try:
