@@ -220,7 +220,7 @@ def _send(message: Message) -> Optional[str]:
 def _send_many(batch: Batch) -> Optional[list[str]]:
     connection = _connection_for_sending()
     is_in_test = _is_held(connection) or stand_in.current() is not None
-    is_joined = _settings.has_one_transaction() and all(message.fits_sql for message in batch.messages)
+    is_joined = _settings.has_one_transaction() and all(map(_fits_transaction, batch.messages))
     if is_in_test or eager.runner() is not None or not is_joined:
         if not is_in_test and not _has_transaction(connection):
             return None
@@ -244,7 +244,7 @@ def _send_on(connection: Any, message: Message) -> Optional[str]:
         job: Optional[str] = message.send_in_sql(execute, _settings.cluster()) if is_for_others else None
         _test_cases.hold(lambda cluster: message.held(cluster, job))
         return job or message.id
-    if stand_in.current() is not None or _settings.has_one_transaction() and message.fits_sql and not _is_eager(message):
+    if stand_in.current() is not None or _settings.has_one_transaction() and not _is_eager(message) and _fits_transaction(message):
         job = message.send(execute, _settings.cluster(), functools.partial(transaction.on_commit, using=connection.alias))
         if stand_in.current() is None and (connection.in_atomic_block or connection.get_autocommit()):
             transaction.on_commit(functools.partial(_send_hint, connection, message), connection.alias)
@@ -254,6 +254,14 @@ def _send_on(connection: Any, message: Message) -> Optional[str]:
     else:
         transaction.on_commit(functools.partial(_store, [message]), using=connection.alias)
     return message.id
+
+
+def _fits_transaction(message: Message) -> bool:
+    if not message.fits_sql:
+        name = message.letter.actor_type
+        text = "the arguments of %s are too large for a transaction of PostgreSQL, so its start is stored after the commit, "
+        warn_once(f"large start of {name}", text + "and a crash between the two loses it; pass an id or a path instead", name)
+    return message.fits_sql
 
 
 def _is_eager(message: Message) -> bool:
