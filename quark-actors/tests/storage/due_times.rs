@@ -3,9 +3,11 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use quark_actors::storage::commit::RowChange;
+use quark_actors::storage::jobs::{JobChange, JobQuery, JobStatus, NewJob};
 use quark_actors::storage::queues::{MessageId, Progress, Queue, QueueSummary};
 use quark_actors::storage::{ActorKey, PARTITIONS, Store};
 
+use crate::jobs::{at, changes, ended, job_of, new_job, start, update};
 use crate::messages::{calls, change, remove, send};
 use crate::postgres::LIMIT;
 use crate::postgres_beside_others::{blocks, counting_server};
@@ -203,4 +205,27 @@ async fn a_pass_through_redis_that_was_cut_off_goes_on() {
     store.commits().unwrap().maintain(vec![ann().partition()]).await;
     assert_eq!(due(&*store, SystemTime::now()).await.len(), 3);
     assert!(!server.ask::<bool>("HEXISTS quark:{27c}:mail indexing").await);
+}
+
+#[tokio::test]
+async fn a_look_far_ahead_in_memory_reads_no_job_that_is_only_kept() {
+    let store = store("memory://kept-jobs").commits().unwrap();
+    let (kept, delayed) = (job_of(&ann()), job_of(&ann()));
+    let starts_later = JobChange::Start(NewJob { delayed_until: Some(at(900_000)), ..new_job(1_000) });
+    let commits = [
+        changes(&kept, [start()]),
+        changes(&kept, [update(ended(JobStatus::Done, 2_000))]),
+        changes(&delayed, [starts_later]),
+    ];
+    for commit in commits {
+        assert!(store.commit(vec![commit], SystemTime::now() + HOUR).await.remove(0).unwrap().is_stored());
+    }
+    let found = async |ended_until| {
+        let query =
+            JobQuery::Due { partitions: all(), until: at(1_000_000), ended_until: Some(at(ended_until)) };
+        let rows = store.jobs().unwrap().find_jobs(query, None, 9).await.unwrap();
+        rows.into_iter().map(|row| row.id).collect::<Vec<_>>()
+    };
+    assert_eq!(found(3_000).await, std::slice::from_ref(&delayed));
+    assert_eq!(found(502_000).await, [kept, delayed]);
 }

@@ -200,7 +200,11 @@ async fn contents(store: &dyn Store, jobs: &[JobId]) -> Contents {
     let partitions: Vec<_> =
         (0..PARTITIONS).filter(|one| actors.iter().any(|actor| actor.partition() == *one)).collect();
     let due = async |until| {
-        let rows = find(store, JobQuery::Due { partitions: partitions.clone(), until: at(until) }).await;
+        let rows = find(
+            store,
+            JobQuery::Due { partitions: partitions.clone(), until: at(until), ended_until: None },
+        )
+        .await;
         rows.into_iter().map(|row| row.id).collect()
     };
     (all, [due(0).await, due(1).await])

@@ -304,7 +304,7 @@ async fn job_lives_through(store: &dyn Store, actor: &ActorKey) {
     let newest = |class| JobQuery::Newest { class, actor_type: None };
     for query in [
         JobQuery::OfActor(actor.clone(), Stage::Ended),
-        JobQuery::Due { partitions: vec![actor.partition()], until: SystemTime::now() },
+        JobQuery::Due { partitions: vec![actor.partition()], until: SystemTime::now(), ended_until: None },
         newest(JobClass::Status(JobStatus::Failed)),
         newest(JobClass::Problem),
     ] {

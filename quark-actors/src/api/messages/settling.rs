@@ -133,7 +133,9 @@ async fn due_job(
     let query = JobQuery::Ready(ReadyQuery::of(names, now, all.clone()));
     let mut due = store.find_jobs(query, None, 1).await?;
     due.retain(|task| task.due() <= Some(now));
-    due.extend(store.find_jobs(JobQuery::Due { partitions: all, until: now }, None, ALL).await?);
+    due.extend(
+        store.find_jobs(JobQuery::Due { partitions: all, until: now, ended_until: None }, None, ALL).await?,
+    );
     for job in due.into_iter().map(StoredJob::listed).filter(|job| !job.status().has_ended()) {
         // A job with steps that a living silo holds, while the clock is free, only waits.
         let is_held =

@@ -27,7 +27,7 @@ pub(crate) async fn look(
     until: SystemTime,
 ) -> Result<Vec<u16>> {
     let (orders, mut with_expired) = (KnownOrders::of(caller), Vec::new());
-    let mut pages = JobPages::of(link, JobQuery::Due { partitions, until });
+    let mut pages = JobPages::of(link, JobQuery::Due { partitions, until, ended_until: Some(now) });
     while let Some(mut page) = pages.next(PAGE).await? {
         with_expired
             .extend(page.iter().filter(|row| has_expired(row, now)).map(|row| row.id.actor().partition()));
@@ -52,7 +52,7 @@ pub(crate) async fn forget(
     partitions: Vec<u16>,
     now: SystemTime,
 ) -> Result<()> {
-    let mut pages = JobPages::of(link, JobQuery::Due { partitions, until: now });
+    let mut pages = JobPages::of(link, JobQuery::Due { partitions, until: now, ended_until: None });
     while caller.is_running()
         && let Some(page) = pages.next(PAGE).await?
     {

@@ -29,6 +29,8 @@ pub enum JobQuery {
         partitions: Vec<u16>,
         /// The latest time.
         until: SystemTime,
+        /// A store may leave out the ended jobs that are due after this time. A test clock looks so far ahead that it would get them all.
+        ended_until: Option<SystemTime>,
     },
     /// The tasks that [wait for a worker](JobRow::waits_for_worker). This has no pages, and `most` limits that of each demand.
     Ready(ReadyQuery),

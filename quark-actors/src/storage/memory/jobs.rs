@@ -20,7 +20,7 @@ pub(super) struct Jobs {
     jobs: HashMap<JobId, Job>,
     by_number: BTreeMap<(ActorKey, Stage, u64), JobId>,
     /// By partition, time and number.
-    by_due: BTreeMap<(u16, SystemTime, u64), JobId>,
+    by_due: BTreeMap<(u16, SystemTime, u64), (JobId, Stage)>,
     /// The tasks that wait for a worker, and are not routed: by name, priority, due time and number.
     ready: BTreeMap<(Text, i16, i64, u64), JobId>,
     routed: BTreeMap<RoutedKey, JobId>,
@@ -89,7 +89,7 @@ impl Jobs {
                 let ids = self.by_number.range(first..).map(|(_, id)| id).take_while(is_wanted);
                 ids.take(most).map(|id| self.jobs[id].whole.row.clone()).collect()
             }
-            JobQuery::Due { partitions, until } => {
+            JobQuery::Due { partitions, until, ended_until } => {
                 let of_partition = |partition: &u16| {
                     self.by_due
                         .range((*partition, SystemTime::UNIX_EPOCH, 0)..=(*partition, *until, u64::MAX))
@@ -97,7 +97,10 @@ impl Jobs {
                 let after =
                     after.and_then(|after| Some((after.id.actor().partition(), after.due?, after.number)));
                 let due = partitions.iter().flat_map(of_partition).filter(|(key, _)| Some(**key) > after);
-                due.take(most).map(|(_, id)| self.jobs[id].whole.row.clone()).collect()
+                let due = due.filter(|((_, time, _), (_, stage))| {
+                    *stage != Stage::Ended || ended_until.is_none_or(|latest| *time <= latest)
+                });
+                due.take(most).map(|(_, (id, _))| self.jobs[id].whole.row.clone()).collect()
             }
             JobQuery::Ready(query) => {
                 let tasks = |demand| {
@@ -181,7 +184,7 @@ impl Jobs {
     fn put(&mut self, job: Job) {
         let row = &job.whole.row;
         self.by_number.insert(number_key(row), row.id.clone());
-        self.by_due.extend(due_key(row).map(|key| (key, row.id.clone())));
+        self.by_due.extend(due_key(row).map(|key| (key, (row.id.clone(), row.state.stage()))));
         self.ready.extend(ready_key(row).map(|key| (key, row.id.clone())));
         self.routed.extend(routed_key(row).map(|key| (key, row.id.clone())));
         if row.state.has_undos && !row.state.status.has_ended() {

@@ -169,7 +169,7 @@ async fn find(store: &Inner, query: JobQuery, after: Option<&JobCursor>, most: i
             let end = (!actor_type.is_empty()).then(|| end_of_prefix(&id_prefix));
             store.read(OF_ACTORS, &[&of, &id, &stage, &number, &end.as_deref(), &most]).await
         }
-        JobQuery::Due { partitions, until } => {
+        JobQuery::Due { partitions, until, .. } => {
             let first = after.map_or(-1, |after| i32::from(after.id.actor().partition()));
             let parts: Vec<_> = partitions.into_iter().map(i32::from).filter(|part| *part >= first).collect();
             let due = after.and_then(|after| after.due).map_or(-1, to_millis);

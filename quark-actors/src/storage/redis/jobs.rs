@@ -175,7 +175,7 @@ impl<'a> Jobs<'a> {
                     [format!("[{prefix}"), format!("({}", end_of_prefix(&prefix))],
                 )
             }
-            JobQuery::Due { partitions, until } => (partitions, mail_format::due_by(*until)),
+            JobQuery::Due { partitions, until, .. } => (partitions, mail_format::due_by(*until)),
             JobQuery::Ready(query) => return self.ready_tasks(query, most).await,
             JobQuery::Newest { class, actor_type } => {
                 let class = job_format::class_name(*class, actor_type.as_deref());

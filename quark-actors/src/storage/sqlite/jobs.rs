@@ -180,7 +180,7 @@ impl<'a> Jobs<'a> {
                     self.rows(OF_TYPE, (self.cluster, of, id, stage, number, end_of_prefix(id_prefix)), most)
                 }
             }
-            JobQuery::Due { partitions, until } => self.due(partitions, *until, after, most),
+            JobQuery::Due { partitions, until, .. } => self.due(partitions, *until, after, most),
             JobQuery::Ready(query) => self.all_ready(query, most),
             JobQuery::Newest { class, actor_type } => {
                 let types = actor_type.clone().map_or_else(|| self.types(), |one| Ok(vec![one]))?;

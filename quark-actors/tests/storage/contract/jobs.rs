@@ -126,7 +126,8 @@ impl CheckJobs<'_> {
             row.due()
         );
         let is_found = async |until| -> Checked<bool> {
-            let query = JobQuery::Due { partitions: vec![job.actor().partition()], until };
+            let query =
+                JobQuery::Due { partitions: vec![job.actor().partition()], until, ended_until: Some(until) };
             Ok(self.find(&query, 50).await?.contains(&row))
         };
         let is_right = match expected {
@@ -512,7 +513,14 @@ impl CheckJobs<'_> {
         };
         let scanned = async || -> Checked<Vec<JobId>> {
             let due = self
-                .find(&JobQuery::Due { partitions: vec![actor.partition()], until: at(1_000) }, 50)
+                .find(
+                    &JobQuery::Due {
+                        partitions: vec![actor.partition()],
+                        until: at(1_000),
+                        ended_until: None,
+                    },
+                    50,
+                )
                 .await?;
             Ok(due
                 .into_iter()
@@ -712,7 +720,9 @@ impl CheckJobs<'_> {
         partitions.sort_unstable();
         partitions.dedup();
         let (until, mut found) = (at(500_102), Vec::new());
-        found.extend(self.find(&JobQuery::Due { partitions: partitions.clone(), until }, 3).await?);
+        found.extend(
+            self.find(&JobQuery::Due { partitions: partitions.clone(), until, ended_until: None }, 3).await?,
+        );
         found.retain(is_listed);
         let is_due =
             |row: &&JobRow| row.due() <= Some(until) && partitions.contains(&row.id.actor().partition());
