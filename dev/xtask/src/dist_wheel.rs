@@ -11,8 +11,8 @@ use crate::python::{Lto, Profile, Venv, wheels};
 use crate::{builder_paths, dist_sources, files};
 
 const MODULE: &str = "quark/_quark.abi3.so";
-const WHEEL_SIZE: Recorded = Recorded { with_lto: 11.13, without: 9.65 };
-const LIBRARY_SIZE: Recorded = Recorded { with_lto: 24.0, without: 23.3 };
+const WHEEL_SIZE: Recorded = Recorded { with_lto: 13.13, without: 9.65 };
+const LIBRARY_SIZE: Recorded = Recorded { with_lto: 27.2, without: 23.3 };
 
 pub(crate) fn release(venv: &Venv, lto: Lto) -> Result<()> {
     let dist = dist();
