@@ -106,11 +106,10 @@ with silo(start) as starts:
     )
 
 
-@pytest.mark.parametrize("signals", ["signal.valid_signals()", "[signal.SIGINT, signal.SIGTERM]"])
-def test_a_handler_does_not_get_a_mask_that_the_main_thread_has_for_a_moment(signals: str):
+def test_a_handler_does_not_get_the_full_mask_that_the_main_thread_has_for_a_moment():
     ends_well(
         COMMON
-        + f"""
+        + """
 import threading
 
 def mask(request):
@@ -120,7 +119,7 @@ with silo(mask) as masks:
     replies, is_asked = [], threading.Event()
     caller = threading.Thread(target=lambda: is_asked.wait() and replies.append(masks.call("T", "1", "", timeout=20)))
     caller.start()
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signals})
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     is_asked.set()
     caller.join(0.02)
     signal.pthread_sigmask(signal.SIG_SETMASK, before)

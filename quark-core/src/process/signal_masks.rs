@@ -1,12 +1,12 @@
 //! Signal masks. Quark's threads block signals, which belong to the program's own threads. Callbacks run with the
 //! program's mask, because the threads and processes that they start inherit it.
 //!
-//! The program's mask is what its main thread blocks for good. That thread also blocks signals for moments, as libc, Python and libuv do
-//! while they start a process. A child must not inherit these, and a callback must not unblock a signal that the program waits for. So a
-//! signal that is seen blocked for the first time holds the callback up until it is unblocked again, or has stayed blocked for a while.
+//! The program's mask is that of its main thread. But libc, Python and libuv block all signals there for a moment while they start a
+//! process. A child must not inherit that, and a callback must not unblock the signals of a program that blocks all for good. So the first
+//! mask with nearly all signals holds the callback up until it is gone, or has stayed for a while.
 
 use std::cell::Cell;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{SigSet, SigmaskHow, Signal};
@@ -58,11 +58,10 @@ impl SignalMask {
     #[must_use]
     pub fn of_current_thread() -> Self {
         let signals = SigSet::thread_get_mask().unwrap_or_else(|_| SigSet::empty());
-        if is_main_thread() {
-            // SAFETY: the set is initialized.
-            let is_blocked = |number: &i32| unsafe { nix::libc::sigismember(signals.as_ref(), *number) } == 1;
-            let bits = (1..=64).filter(is_blocked).map(|number| 1_u64 << (number - 1)).sum();
-            LASTING.fetch_or(bits, Ordering::Relaxed);
+        // SAFETY: the set is initialized.
+        let is_blocked = |number: &i32| unsafe { nix::libc::sigismember(signals.as_ref(), *number) } == 1;
+        if is_main_thread() && (1..=64).filter(is_blocked).count() >= NEARLY_ALL {
+            BLOCKS_ALL_FOR_GOOD.store(true, Ordering::Relaxed);
         }
         Self(signals)
     }
@@ -101,16 +100,16 @@ impl SignalMask {
     }
 }
 
-/// The signals that the main thread has ever blocked for longer than a moment, a bit for each.
-static LASTING: AtomicU64 = AtomicU64::new(0);
+/// True once the main thread has blocked nearly all signals for longer than a moment.
+static BLOCKS_ALL_FOR_GOOD: AtomicBool = AtomicBool::new(false);
 /// The signals for which the main thread has been seen in `sigwait`. The system reports them as unblocked meanwhile.
 static AWAITED: AtomicU64 = AtomicU64::new(0);
 
-/// The number of looks that a new signal must stay blocked for. Looks are counted instead of the time, which also passes while the
-/// process gets no processor.
+/// A mask with so many signals may be one that is set for a moment. libuv leaves out eight.
+const NEARLY_ALL: usize = 48;
+/// The number of looks for which such a mask must stay. Looks are counted instead of the time, which also passes while the process gets
+/// no processor.
 const LOOKS_TO_LAST: u32 = 100;
-/// The most looks, including those while the main thread starts a thread or a process.
-const MAX_LOOKS: u32 = 10 * LOOKS_TO_LAST;
 const LOOK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The main thread at one moment.
@@ -194,37 +193,31 @@ fn look_at_main_thread() -> Option<Look> {
     })
 }
 
-/// Returns the signals of the first look that are blocked for good, and adds them to `lasting`. Takes further looks only while some are
-/// not among those yet.
-fn blocked_for_good(first: u64, lasting: &AtomicU64, mut look_again: impl FnMut() -> Option<Look>) -> u64 {
-    let (mut blocked, mut counted) = (first, 0);
-    for _ in 0..MAX_LOOKS {
-        if blocked & !lasting.load(Ordering::Relaxed) == 0 {
-            break;
+/// Returns the first look that shows the program's own mask; `None` if the main thread starts a thread or a process before that.
+fn lasting_look(
+    blocks_all: &AtomicBool,
+    mut look: impl FnMut() -> Option<Look>,
+    pause: impl Fn(),
+) -> Option<Look> {
+    for _ in 0..LOOKS_TO_LAST {
+        let seen = look().filter(|seen| !seen.is_spawning)?;
+        if (seen.blocked.count_ones() as usize) < NEARLY_ALL || blocks_all.load(Ordering::Relaxed) {
+            return Some(seen);
         }
-        let Some(look) = look_again() else { break };
-        blocked &= look.blocked;
-        counted += u32::from(!look.is_spawning);
-        if counted == LOOKS_TO_LAST {
-            lasting.fetch_or(blocked, Ordering::Relaxed);
-        }
+        pause();
     }
-    blocked & lasting.load(Ordering::Relaxed)
+    blocks_all.store(true, Ordering::Relaxed);
+    look().filter(|seen| !seen.is_spawning)
 }
 
-/// Returns `None` if the system does not expose the mask.
+/// Returns `None` if the system does not expose the mask now.
 fn main_thread_mask(fallback: SigSet) -> Option<SigSet> {
-    let first = look_at_main_thread()?;
-    LASTING.fetch_or(AWAITED.load(Ordering::Relaxed), Ordering::Relaxed);
-    let bits = blocked_for_good(first.blocked, &LASTING, || {
-        std::thread::sleep(LOOK_INTERVAL);
-        look_at_main_thread()
-    });
+    let look = lasting_look(&BLOCKS_ALL_FOR_GOOD, look_at_main_thread, || std::thread::sleep(LOOK_INTERVAL))?;
     // What the program had blocked at the start may be what it waits for.
-    let is_complete = first.is_call_known || fallback.iter().eq(&blockable());
+    let is_complete = look.is_call_known || fallback.iter().eq(&blockable());
     let mut signals = *if is_complete { SigSet::empty() } else { fallback }.as_ref();
     // By number, because `Signal` has no real-time signals.
-    for number in (1..=64).filter(|number| bits & (1 << (number - 1)) != 0) {
+    for number in (1..=64).filter(|number| look.blocked & (1 << (number - 1)) != 0) {
         // SAFETY: the set is initialized.
         unsafe { nix::libc::sigaddset(&raw mut signals, number) };
     }
@@ -245,34 +238,33 @@ mod tests {
         Look { blocked, is_spawning: false, is_call_known: true }
     }
 
-    /// Returns the mask, and the number of looks after the first.
-    fn judge(lasting: &AtomicU64, mut looks: impl Iterator<Item = Look>) -> (u64, u32) {
-        let (first, mut further) = (looks.next().unwrap().blocked, 0);
-        let mask = blocked_for_good(first, lasting, || looks.next().inspect(|_| further += 1));
-        (mask, further)
+    /// Returns the mask, and the number of pauses before it.
+    fn judge(blocks_all: &AtomicBool, mut looks: impl Iterator<Item = Look>) -> (Option<u64>, u32) {
+        let pauses = Cell::new(0);
+        let look = lasting_look(blocks_all, || looks.next(), || pauses.set(pauses.get() + 1));
+        (look.map(|look| look.blocked), pauses.get())
     }
 
     #[test]
-    fn signals_that_are_blocked_for_a_moment_are_left_out() {
-        for (momentary, real) in [(ALL, 0), (TERM, 0), (ALL, TERM)] {
-            let looks = repeat_n(blocking(momentary), 5).chain(repeat(blocking(real)));
-            assert_eq!(judge(&AtomicU64::new(real), looks), (real, 5));
+    fn a_mask_with_all_signals_that_is_set_for_a_moment_does_not_count() {
+        for real in [0, TERM] {
+            let looks = repeat_n(blocking(ALL), 5).chain(repeat(blocking(real)));
+            assert_eq!(judge(&AtomicBool::new(false), looks), (Some(real), 5));
         }
     }
 
     #[test]
-    fn a_slow_start_of_a_process_does_not_make_its_mask_last() {
-        let spawning = Look { is_spawning: true, ..blocking(ALL) };
-        assert_eq!(judge(&AtomicU64::new(TERM), repeat(spawning)), (TERM, MAX_LOOKS));
+    fn neither_a_few_signals_nor_the_start_of_a_process_holds_a_callback_up() {
+        let (spawning, blocks_all) = (Look { is_spawning: true, ..blocking(ALL) }, AtomicBool::new(false));
+        assert_eq!(judge(&blocks_all, repeat(spawning)), (None, 0));
+        assert_eq!(judge(&blocks_all, repeat(blocking(TERM))), (Some(TERM), 0));
     }
 
     #[test]
-    fn signals_that_stay_blocked_count_and_hold_up_only_the_first_callback() {
-        for real in [TERM, ALL] {
-            let lasting = AtomicU64::new(0);
-            assert_eq!(judge(&lasting, repeat(blocking(real))), (real, LOOKS_TO_LAST));
-            assert_eq!(judge(&lasting, repeat(blocking(0))), (0, 0));
-            assert_eq!(judge(&lasting, repeat(blocking(real))), (real, 0));
-        }
+    fn a_mask_with_all_signals_that_stays_counts_and_holds_up_only_the_first_callback() {
+        let blocks_all = AtomicBool::new(false);
+        assert_eq!(judge(&blocks_all, repeat(blocking(ALL))), (Some(ALL), LOOKS_TO_LAST));
+        assert_eq!(judge(&blocks_all, repeat(blocking(0))), (Some(0), 0));
+        assert_eq!(judge(&blocks_all, repeat(blocking(ALL))), (Some(ALL), 0));
     }
 }
