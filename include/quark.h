@@ -107,9 +107,9 @@
  * ## Compatibility
  *
  * Incompatible changes increase QUARK_ABI_VERSION and the SONAME. The numbers of constants never change; new ones are
- * appended. The library never aborts, and exits only in a forked child (see Threads) and in quark_run_worker. Apart
- * from one line of that function, it prints only the log of a silo with a store, unless the program has called
- * quark_set_log_callback.
+ * appended. The library aborts only if a thread is cancelled (pthread_cancel) within one of its functions. It
+ * exits only in a forked child (see Threads) and in quark_run_worker. Apart from one line of that function, it prints
+ * only the log of a silo with a store, unless the program has called quark_set_log_callback.
  */
 
 /** The release that this header belongs to. `quark_version` returns that of the loaded library. */
@@ -1306,7 +1306,7 @@ bool quark_turn_is_loan(const quark_turn_t *turn);
  * later calls of the method with the same `idempotency_key`: 1 to 1,024 bytes without control characters. With
  * NULL, Quark makes a key that lasts for this call. See docs/reference/idempotency.md.
  *
- * Errors: any status code. `QUARK_INVALID_ARGUMENT` for a handler, for an actor without a store, and for a key that
+ * Errors: any status code. `QUARK_INVALID_ARGUMENT` for a named handler, for an actor without a store, and for a key that
  * was used with other arguments.
  *
  * Free `reply` with `quark_bytes_free`, and `error` with `quark_error_free`.

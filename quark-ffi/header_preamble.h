@@ -85,9 +85,9 @@
  * ## Compatibility
  *
  * Incompatible changes increase QUARK_ABI_VERSION and the SONAME. The numbers of constants never change; new ones are
- * appended. The library never aborts, and exits only in a forked child (see Threads) and in quark_run_worker. Apart
- * from one line of that function, it prints only the log of a silo with a store, unless the program has called
- * quark_set_log_callback.
+ * appended. The library aborts only if a thread is cancelled (pthread_cancel) within one of its functions. It
+ * exits only in a forked child (see Threads) and in quark_run_worker. Apart from one line of that function, it prints
+ * only the log of a silo with a store, unless the program has called quark_set_log_callback.
  */
 
 /** The release that this header belongs to. `quark_version` returns that of the loaded library. */

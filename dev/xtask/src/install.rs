@@ -63,6 +63,8 @@ const FILES: &[(&str, &str)] = &[
     ("CHANGELOG.md", "share/doc/quark/CHANGELOG.md"),
     ("SECURITY.md", "share/doc/quark/SECURITY.md"),
     ("examples/c/echo.c", "share/doc/quark/examples/c/echo.c"),
+    ("examples/c/greeter.c", "share/doc/quark/examples/c/greeter.c"),
+    ("examples/c/call_greeter.py", "share/doc/quark/examples/c/call_greeter.py"),
     ("examples/cpp/echo.cpp", "share/doc/quark/examples/cpp/echo.cpp"),
     ("examples/cmake/CMakeLists.txt", "share/doc/quark/examples/cmake/CMakeLists.txt"),
     ("examples/make/Makefile", "share/doc/quark/examples/make/Makefile"),

@@ -66,7 +66,7 @@ impl Keyed {
 /// later calls of the method with the same `idempotency_key`: 1 to 1,024 bytes without control characters. With
 /// NULL, Quark makes a key that lasts for this call. See docs/reference/idempotency.md.
 ///
-/// Errors: any status code. `QUARK_INVALID_ARGUMENT` for a handler, for an actor without a store, and for a key that
+/// Errors: any status code. `QUARK_INVALID_ARGUMENT` for a named handler, for an actor without a store, and for a key that
 /// was used with other arguments.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_call_with_key(
