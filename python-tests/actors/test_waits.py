@@ -54,7 +54,8 @@ async def test_any_method_is_a_signal(quark_cluster, settings, after):
             await quark_cluster.advance(after)
             await flow.note("something else")
             await quark_cluster.advance(after)
-            await quark_cluster.settle()
+            if after == DAY:  # It would suspend a job that waits in memory.
+                await quark_cluster.settle()
             assert results == []
             await flow.approve("ann")
         await quark_cluster.advance(5)
