@@ -131,6 +131,18 @@ def test_a_failure_that_the_job_handles_and_a_request_to_run_later_raise_nothing
     assert careful.start().result(LIMIT) == "handled" and seen == ["step", "child"]
 
 
+def test_a_start_whose_task_asks_for_a_retry_warns_that_the_work_is_not_done(caplog):
+    @quark.task
+    def patient() -> str:
+        if quark.current_job().attempt == 1:
+            raise quark.RetryLater(after=30)
+        return "done"
+
+    job = patient.start()
+    assert f"the job {job.id} has raised RetryLater" in caplog.text
+    assert job.result(LIMIT) == "done"
+
+
 def test_a_signal_raises_the_exception_of_the_job_that_it_resumes():
     @quark.task
     def approve() -> None:

@@ -406,6 +406,7 @@ class Runner:
             error = first_verdict(error)
         if job.drops_result and isinstance(later := sole_member(error), RetryLater):
             error, log = later, False
+            self.note_failure(job, later, False)
         message, data, is_refusal = failure(error)
         if job.drops_result and method is not None:
             self._advise(job, method, sole_member(error), is_refusal)

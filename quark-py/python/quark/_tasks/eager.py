@@ -22,6 +22,7 @@ from collections.abc import Awaitable, Coroutine, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional
 
 from .. import _quark
+from .._actors.retries import RetryLater
 from .._runtime import configuration
 from .._runtime.errors import HandlerFailedError, InvalidArgumentError, NoSiloError, OverloadedError
 from .._runtime.logging import logger
@@ -157,7 +158,10 @@ class Runner:
 
     def _note_failure(self, job: Any, error: BaseException, is_of_step: bool) -> None:
         """A caller who only asks a handle gets the failure as from a worker."""
-        if self._awaited:
+        if self._awaited and isinstance(error, RetryLater):
+            text = "the job %s has raised RetryLater, so its work is not done; result() makes the next attempt"
+            logger("quark.task").warning(text, job.facts()[0])
+        elif self._awaited:
             self._failures.note(job, error, is_of_step)
 
     def _work(self, rest: "_Rest") -> Work:

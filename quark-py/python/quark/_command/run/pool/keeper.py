@@ -167,7 +167,8 @@ class _Keeping:
         self._selector.register(self._orders, selectors.EVENT_READ)
         self._selector.register(self._signals, selectors.EVENT_READ)
         gc.freeze()  # A collection in a child would copy all pages.
-        self._orders.send(b"+")
+        with contextlib.suppress(ConnectionError):  # The worker has been stopped meanwhile.
+            self._orders.send(b"+")
         try:
             while os.getppid() == worker and all(map(self._attend, self._selector.select(_CHECK))):
                 self._reap()
