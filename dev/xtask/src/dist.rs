@@ -12,9 +12,9 @@ use crate::process::{self, Failure, Result, cargo, relative, step, target};
 use crate::python::{Lto, Venv};
 use crate::static_library::LINK_LINE;
 
-const SHARED_SIZE: Recorded = Recorded { with_lto: 24.6, without: 21.3 };
-const STATIC_SIZE: Recorded = Recorded { with_lto: 34.3, without: 60.0 };
-const TARBALL_SIZE: Recorded = Recorded { with_lto: 24.1, without: 22.1 };
+const SHARED_SIZE: Recorded = Recorded { with_lto: 24.6, without: 23.9 };
+const STATIC_SIZE: Recorded = Recorded { with_lto: 34.3, without: 37.1 };
+const TARBALL_SIZE: Recorded = Recorded { with_lto: 24.1, without: 21.1 };
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
     let lto = if args.flag("--no-lto") { Lto::Off } else { Lto::Fat };

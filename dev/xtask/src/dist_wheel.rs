@@ -11,8 +11,8 @@ use crate::python::{Lto, Profile, Venv, wheels};
 use crate::{builder_paths, dist_sources, files};
 
 const MODULE: &str = "quark/_quark.abi3.so";
-const WHEEL_SIZE: Recorded = Recorded { with_lto: 13.13, without: 9.65 };
-const LIBRARY_SIZE: Recorded = Recorded { with_lto: 27.2, without: 23.3 };
+const WHEEL_SIZE: Recorded = Recorded { with_lto: 13.13, without: 11.02 };
+const LIBRARY_SIZE: Recorded = Recorded { with_lto: 27.2, without: 26.5 };
 
 pub(crate) fn release(venv: &Venv, lto: Lto) -> Result<()> {
     let dist = dist();
