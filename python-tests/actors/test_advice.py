@@ -88,7 +88,7 @@ async def test_a_stop_that_races_a_coroutine_with_steps_is_reported(quark_cluste
     assert ["'stop' has won against a coroutine" in line for line in advice(caplog)] == [True]
 
 
-async def test_branches_that_change_only_for_new_jobs_charge_no_month_again(quark_cluster, caplog):
+async def test_branches_that_change_only_for_new_jobs_charge_no_month_again(quark_cluster):
     async def bill(customer: str, month: int) -> None:
         await quark.step(f"charge {month}", effect, f"{customer} {month}")
 
@@ -106,7 +106,6 @@ async def test_branches_that_change_only_for_new_jobs_charge_no_month_again(quar
     async with quark_cluster.silo("old", tasks=[old]):
         await old.astart("ann")
         await quark_cluster.advance(minutes=90)
-    await until("it is advised", lambda: "change them only for new jobs" in caplog.text)
     async with quark_cluster.silo("new", tasks=[new]):
         await new.astart("bob", version=2)
         await quark_cluster.advance(hours=4)

@@ -189,7 +189,7 @@ class Converter:
             self._warned.add((difference.field, difference.text))
             has_setting = hasattr(self._owner, "exact_values") and not _is_task(self._owner)
             setting = " (exact_values = True makes this an error)" if has_setting else ""
-            warn(self._owner, f"{self._subject}: {problem(error)}{setting}")
+            logging.logger("quark.handler").warning("%s: %s%s", self._subject, problem(error), setting)
 
 
 def _has_loss(found: List[Difference]) -> bool:
