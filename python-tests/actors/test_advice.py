@@ -7,7 +7,7 @@ import pytest
 
 import quark
 from quark._runtime import logging
-from support import LIMIT, until
+from support import LIMIT
 
 effects = []
 

@@ -255,7 +255,7 @@ fn product_code(file: &Path, name: &str) -> Option<String> {
 
 /// The files of one module in `quark-actors` that import each other, because their types hold each other.
 const CIRCLES: &[(&str, &[&str])] = &[
-    ("host", &["lending", "preludes", "runner", "task"]),
+    ("host", &["assignment", "lending", "preludes", "runner"]),
     ("api/rust_actors", &["actor_trait", "async_turns", "commit_and_rollback", "interleaved_methods"]),
     ("storage/redis", &["items", "script"]),
 ];
