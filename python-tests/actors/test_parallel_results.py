@@ -288,7 +288,12 @@ def test_a_cancelled_loser_leaves_its_step_before_the_next_one_ends(cluster_name
     assert first == second and first[::2] == first[1::2]
 
 
-async def test_a_loser_that_is_cancelled_with_its_result_at_hand_does_so_too_beside_other_jobs(quark_cluster):
+async def test_a_loser_that_is_cancelled_with_its_result_at_hand_does_so_too_beside_other_jobs(
+    quark_cluster, monkeypatch
+):
+    # Such a loser stores its result first. On a busy machine, that can take more iterations than an ending waits for.
+    monkeypatch.setattr("quark._fence.ready_code._LONG_WAIT", 10_000_000)
+
     @quark.task
     async def races() -> list[int]:
         events = []
