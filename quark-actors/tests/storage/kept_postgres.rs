@@ -19,7 +19,7 @@ use crate::postgres::open_transaction;
 use crate::support::eventually;
 use crate::{kept_collections, kept_messages, refusal, store};
 
-const NEWEST: u8 = 12;
+const NEWEST: u8 = 13;
 /// The oldest format whose silos can use the newest.
 const OLDEST: u8 = 10;
 /// The format of the last release.
@@ -168,14 +168,14 @@ async fn a_later_format_is_used_unless_it_needs_a_later_release() {
     let set = |part, format| {
         server.sql(&format!("UPDATE quark.format SET format = {format} WHERE part = '{part}'"))
     };
-    server.sql("CREATE FUNCTION quark.store_format_13() RETURNS void LANGUAGE sql AS ''").unwrap();
+    server.sql("CREATE FUNCTION quark.store_format_14() RETURNS void LANGUAGE sql AS ''").unwrap();
     set("store", 10).unwrap();
     let before = server.dump().unwrap();
     server.sql(&postgres_schema()).unwrap();
     assert_eq!(server.dump().unwrap(), before);
     formats::write_records(&*store_of_records(&server)).await;
-    set("store", 13).unwrap();
-    assert!(refusal(&*store_of_records(&server)).await.contains("the format 13 of a later release"));
+    set("store", 14).unwrap();
+    assert!(refusal(&*store_of_records(&server)).await.contains("the format 14 of a later release"));
 }
 
 #[tokio::test]

@@ -131,8 +131,8 @@ async fn a_server_in_trouble_is_named_and_loses_nothing() {
             "ALTER ROLE ann VALID UNTIL 'infinity'",
         ),
         (
-            "UPDATE quark.format SET format = 13 WHERE part = 'store'",
-            "the format 13 of a later release",
+            "UPDATE quark.format SET format = 14 WHERE part = 'store'",
+            "the format 14 of a later release",
             "UPDATE quark.format SET format = 3 WHERE part = 'store'",
         ),
         (

@@ -48,6 +48,7 @@ pub(super) static STORE_PART: PostgresPart = PostgresPart {
         (10, include_str!("migrations/9_to_10.sql")),
         (11, include_str!("migrations/10_to_11.sql")),
         (12, include_str!("migrations/11_to_12.sql")),
+        (13, include_str!("migrations/12_to_13.sql")),
     ],
     precaution: include_str!("migrations/before_12.sql"),
     oldest: 10,

@@ -2224,7 +2224,7 @@ END IF;
 -- The signs of the formats, which do nothing. The script of Quark 0.2.0 tries to add each format whose sign is missing.
 DECLARE name text;
 BEGIN
-    FOR number IN 4..12 LOOP
+    FOR number IN 4..13 LOOP
         name := 'store_format_' || number;
         IF to_regproc('quark.' || name) IS NULL THEN
             EXECUTE format('CREATE FUNCTION quark.%I() RETURNS void LANGUAGE sql AS %L', name, '');
