@@ -1,4 +1,4 @@
-# Alerting rules for Prometheus. docs/operating/monitoring.md says how to respond to them. Replace `quark` in `job="quark"`
+# Alerting rules for Prometheus. docs/operating/runbook.md says how to respond to them. Replace `quark` in `job="quark"`
 # with the job that scrapes the silos of one cluster, and the 3 in QuarkSilosMissing with the number of silos.
 groups:
   - name: quark

@@ -1304,7 +1304,7 @@ bool quark_turn_is_loan(const quark_turn_t *turn);
  * Calls an actor like `quark_silo_call`, so that the call takes effect once. Quark repeats it after crashes and
  * outages of the store, until `timeout_ms` has passed. The actor remembers its reply or refusal, and gives it to
  * later calls of the method with the same `idempotency_key`: 1 to 1,024 bytes without control characters. With
- * NULL, Quark makes a key that lasts for this call. See docs/reference/idempotency.md.
+ * NULL, Quark makes a key that lasts for this call. See docs/actors/messages.md.
  *
  * Errors: any status code. `QUARK_INVALID_ARGUMENT` for a named handler, for an actor without a store, and for a key that
  * was used with other arguments.
@@ -1524,7 +1524,7 @@ quark_status_t quark_step_set_timeout_ms(quark_step_t *step,
 
 /**
  * Says what a step or a wait does if it is new, and the job has not yet come to the newest one that it has stored: a
- * `QUARK_IF_PAST_...` constant. Without it, such a step holds a strict job and runs in any other; see docs/reference/versioning.md.
+ * `QUARK_IF_PAST_...` constant. Without it, such a step holds a strict job and runs in any other; see docs/workflows/changing.md.
  *
  * Errors: `QUARK_INVALID_ARGUMENT`.
  */
@@ -3238,7 +3238,7 @@ quark_status_t quark_config_set_http(quark_config_t *config, const char *endpoin
 /**
  * Sets the protocols for listening and dialling: "http2" (the default), "http3" or "http2+http3". HTTP/3
  * requires `quark_config_set_tls` and listens on the UDP port with the same number as the TCP port. Two
- * silos use HTTP/3 if both support it, else HTTP/2; see docs/cluster/transports.md.
+ * silos use HTTP/3 if both support it, else HTTP/2; see docs/cluster/forming.md.
  */
 quark_status_t quark_config_set_transport(quark_config_t *config, const char *transport);
 

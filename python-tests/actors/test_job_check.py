@@ -99,7 +99,7 @@ def subscription(edit=None, strict=False):
     return quark.task(name="subscription", strict=strict)(with_plan if edit == "parameters" else run)
 
 
-#: For each edit of the table in docs/reference/versioning.md: the outcome without and with `strict`,
+#: For each edit of the table in docs/workflows/changing.md: the outcome without and with `strict`,
 #: and a part of its detail.
 EDITS = {
     "add": ("new step", "held", "new 0"),

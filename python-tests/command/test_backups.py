@@ -1,4 +1,4 @@
-"""The steps of docs/operating/backups.md for backups, run with the commands of that page."""
+"""The steps of docs/operating/production.md for backups, run with the commands of that page."""
 
 import asyncio
 import contextlib
@@ -32,7 +32,7 @@ async def log_in(storage: str) -> AsyncIterator[Any]:
 
 def follow(row: str, folder: Path, url: str = "") -> None:
     """Runs the first command in the row of a table that begins with these cells."""
-    page = (ROOT / "docs/operating/backups.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/operating/production.md").read_text(encoding="utf-8")
     (command,) = re.findall(rf"^\| {re.escape(row)} \| `([^`]+)`", page, re.MULTILINE)
     (folder / "backup").mkdir(exist_ok=True)
     script = 'quark() { "$PYTHON" -m quark "$@"; }; ' + command.replace("URL", f"'{url}'")

@@ -88,12 +88,12 @@ def test_dashboard_and_alerts_name_metrics_and_labels_that_exist() -> None:
 
 
 def test_the_manual_says_what_to_do_about_each_alert() -> None:
-    section = (ROOT / "docs/operating/monitoring.md").read_text().split("## Alerts")[1].split("\n## ")[0]
+    section = (ROOT / "docs/operating/runbook.md").read_text().split("## Alerts")[1].split("\n## ")[0]
     assert set(re.findall(r"`(Quark\w+)`", section)) == set(re.findall(r"alert: (\w+)", (DEPLOY / "alerts.yaml").read_text()))
 
 
 def test_the_manual_has_all_metrics() -> None:
-    table = (ROOT / "docs/operating/monitoring.md").read_text().split("## Metrics")[1].split("## OpenTelemetry")[0]
+    table = (ROOT / "docs/reference/metrics.md").read_text()
     rows = dict(re.findall(r"^\| `([a-z.]+)` \| (.*?) \|", table, re.MULTILINE))
     with quark.blocking.Silo("a", membership="memory://manual", storage="memory://manual", actors=[Cart]) as a:
         a.actor(Cart, "1").add("apple")

@@ -1,4 +1,4 @@
-"""The application of the two pages on Django, with its tests."""
+"""The application of the page on Django, with its tests."""
 
 import re
 import subprocess
@@ -11,8 +11,8 @@ from support import LIMIT, ROOT
 
 pytestmark = pytest.mark.one_python
 
-PAGES = "".join((ROOT / f"docs/{part}/django.md").read_text() for part in ("frameworks", "reference"))
-FILES = re.findall(r"```python\n# ([\w/]+\.py)(?:, continued)?\n(.*?)```", PAGES, re.DOTALL)
+PAGE = (ROOT / "docs/frameworks/django.md").read_text()
+FILES = re.findall(r"```python\n# ([\w/]+\.py)(?:, continued)?\n(.*?)```", PAGE, re.DOTALL)
 
 
 def test_the_tests_of_the_page_pass(tmp_path, postgres_url, cluster_name):
@@ -26,4 +26,4 @@ def test_the_tests_of_the_page_pass(tmp_path, postgres_url, cluster_name):
             file.write(text)
     command = [sys.executable, "-m", "pytest", "-q", "--ds=settings", "--no-migrations"]
     ended = subprocess.run(command, cwd=tmp_path, text=True, capture_output=True, timeout=3 * LIMIT)
-    assert ended.returncode == 0 and "7 passed" in ended.stdout, ended.stdout + ended.stderr
+    assert ended.returncode == 0 and "5 passed" in ended.stdout, ended.stdout + ended.stderr

@@ -1,4 +1,4 @@
-"""The recipe of docs/languages/python.md, and jobs under Sentry's task factory."""
+"""The recipe of docs/operating/monitoring.md, and jobs under Sentry's task factory."""
 
 import re
 
@@ -6,7 +6,7 @@ from support import ROOT, ends_well
 
 [RECIPE] = re.findall(
     r"```python\n(@contextlib.contextmanager\ndef traced.*?)```",
-    (ROOT / "docs/languages/python.md").read_text(),
+    (ROOT / "docs/operating/monitoring.md").read_text(),
     re.DOTALL,
 )
 

@@ -120,7 +120,7 @@ def test_the_page_has_the_settings_of_c() -> None:
     times = {setting.name for setting in settings(*OF_SILOS) if setting.is_time}
     page = {f"{name}_ms" if name in times else name for name in names("C")}
     of_actors = {name for name in existing if name.startswith("actor_")}
-    of_tasks = {name for name in existing if name.startswith("task_")}  # docs/reference/tasks.md has their options.
+    of_tasks = {name for name in existing if name.startswith("task_")}  # docs/reference/options.md has their options.
     compare("quark_config_set_…", with_exceptions(page, "label", "placement_callback"), {*existing} - of_actors - of_tasks)
     found = {name.replace("actor_", "").replace("_ms", "") for name in of_actors}
     found -= {"job", "parameter", "unordered", "log", "map"}  # They describe methods and collections.

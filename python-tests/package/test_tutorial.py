@@ -164,7 +164,7 @@ def steps_of(page: str) -> List[Tuple[str, str, str]]:
 
 
 @pytest.mark.one_python
-@pytest.mark.parametrize("page", ["README.md", "docs/tasks/start.md", "docs/tasks/workers.md", "docs/frameworks/flask.md", "docs/frameworks/fastapi.md", "docs/tasks/store.md"])
+@pytest.mark.parametrize("page", ["README.md", "docs/tasks/start.md", "docs/tasks/workers.md", "docs/frameworks/fastapi.md", "docs/tasks/store.md"])
 def test_each_step_of_another_page_prints_what_that_shows(folder: Path, page: str) -> None:
     steps = [step for step in steps_of(page) if step[0] != "cell"]
     assert steps
@@ -173,7 +173,7 @@ def test_each_step_of_another_page_prints_what_that_shows(folder: Path, page: st
 
 async def test_the_cell_of_a_notebook_runs_again_after_an_edit(folder: Path, monkeypatch, capsys) -> None:
     monkeypatch.chdir(folder)
-    [cell] = (block for kind, _, block in steps_of("docs/frameworks/flask.md") if kind == "cell")
+    [cell] = (block for kind, _, block in steps_of("docs/frameworks/fastapi.md") if kind == "cell")
     notebook = {"__name__": "__main__"}
     for number, source in enumerate([cell, cell.replace("+", "*")]):
         await eval(compile(source, f"<cell {number}>", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), notebook)

@@ -275,7 +275,7 @@ pub unsafe extern "C" fn quark_step_set_timeout_ms(
 }
 
 /// Says what a step or a wait does if it is new, and the job has not yet come to the newest one that it has stored: a
-/// `QUARK_IF_PAST_...` constant. Without it, such a step holds a strict job and runs in any other; see docs/reference/versioning.md.
+/// `QUARK_IF_PAST_...` constant. Without it, such a step holds a strict job and runs in any other; see docs/workflows/changing.md.
 ///
 /// Errors: `QUARK_INVALID_ARGUMENT`.
 #[unsafe(no_mangle)]

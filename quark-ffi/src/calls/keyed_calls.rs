@@ -64,7 +64,7 @@ impl Keyed {
 /// Calls an actor like `quark_silo_call`, so that the call takes effect once. Quark repeats it after crashes and
 /// outages of the store, until `timeout_ms` has passed. The actor remembers its reply or refusal, and gives it to
 /// later calls of the method with the same `idempotency_key`: 1 to 1,024 bytes without control characters. With
-/// NULL, Quark makes a key that lasts for this call. See docs/reference/idempotency.md.
+/// NULL, Quark makes a key that lasts for this call. See docs/actors/messages.md.
 ///
 /// Errors: any status code. `QUARK_INVALID_ARGUMENT` for a named handler, for an actor without a store, and for a key that
 /// was used with other arguments.

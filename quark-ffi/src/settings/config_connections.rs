@@ -63,7 +63,7 @@ pub unsafe extern "C" fn quark_config_set_http(
 
 /// Sets the protocols for listening and dialling: "http2" (the default), "http3" or "http2+http3". HTTP/3
 /// requires `quark_config_set_tls` and listens on the UDP port with the same number as the TCP port. Two
-/// silos use HTTP/3 if both support it, else HTTP/2; see docs/cluster/transports.md.
+/// silos use HTTP/3 if both support it, else HTTP/2; see docs/cluster/forming.md.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_transport(
     config: *mut quark_config_t,

@@ -44,7 +44,7 @@ pub(super) fn at_once_is_kept(model: &Model, event: &Event) -> Option<String> {
 pub(super) fn the_rate_is_kept(model: &Model, event: &Event) -> Option<String> {
     let (most, per) = model.limit().rate.filter(|_| begins_with_place(model, event))?;
     let others = model.journals().limited().filter(|(_, it)| it.began + per > model.time() + ROUND_TRIP);
-    // docs/reference/rate-limits.md: "A silo that is cut off may begin an attempt after another has taken over its job, and returned its place."
+    // docs/tasks/tenants.md: "A silo that is cut off may begin an attempt after another has taken over its job, and returned its place."
     let others: Vec<_> = others.filter(|(_, it)| !model.journals().began_without_claim(it.id)).collect();
     (others.len() >= most as usize && !model.runs().has_unsure_clocks())
         .then(|| format!("it follows {others:?}"))

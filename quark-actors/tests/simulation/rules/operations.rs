@@ -12,7 +12,7 @@ use crate::ledger::{Author, LetterId, Queued, is_certain};
 use crate::model::{Model, Verdict};
 use crate::runs::{Ending, Work};
 
-/// docs/reference/retries.md: a message is given up if it "was running in five crashes of its silo in a row".
+/// docs/tasks/retries.md: a message is given up if it "was running in five crashes of its silo in a row".
 pub(super) const CRASHES: usize = 5;
 
 /// Returns the effects of the entries that a write adds to the state.
@@ -323,7 +323,7 @@ pub(super) fn keys_take_effect_once(model: &Model, event: &Event) -> Option<Stri
 
 pub(super) fn keyed_calls_outlast_faults(model: &Model, event: &Event) -> Option<String> {
     let Event::Answered { result: Err(error), is_patient: true, .. } = event else { return None };
-    // docs/reference/idempotency.md: "Failures are not remembered", and "`save()` is an error in it".
+    // docs/actors/messages.md: "Failures are not remembered", and "`save()` is an error in it".
     let is_its_own = error.kind() == ErrorKind::HandlerFailed || error.message().starts_with("save()");
     let has_undos = |actor| model.may_refuse_deletion(actor, Duration::ZERO);
     let is_its_own = is_its_own

@@ -10,7 +10,7 @@ use crate::state::State;
 pub(super) fn extend_each_other(model: &Model, event: &Event) -> Option<String> {
     let Event::Written(write) = event else { return None };
     let (before, after) = (model.actor(write.actor).stored.state.as_ref()?, write.after.state.as_ref()?);
-    // In a store of one's own, "one safeguard of Quark's own stores is missing" (docs/reference/stores.md): a first write that was given up can
+    // In a store of one's own, "one safeguard of Quark's own stores is missing" (docs/actors/state.md): a first write that was given up can
     // still arrive, and its silo then replaces it. docs/reference/guarantees.md has the condition that "the store keeps what it has confirmed".
     let is_kept =
         (model.has_marks() || model.is_guarded(write)) && !model.actor(write.actor).has_revived_write;

@@ -95,7 +95,7 @@ impl<'a> Start<'a> {
             || self.has_seen(earlier.began, |upset| upset == Upset::NewView)
     }
 
-    /// docs/reference/retries.md: "While the last silos of a type stop, calls find no silo, so a failure at that time does not count".
+    /// docs/tasks/retries.md: "While the last silos of a type stop, calls find no silo, so a failure at that time does not count".
     pub(super) fn may_follow_last_stop(self, earlier: &MethodRun) -> bool {
         let silo = self.model.silo(earlier.silo);
         silo.is_leaving && self.silo != earlier.silo && silo.has_been_among_the_last
