@@ -230,7 +230,9 @@ def test_a_task_of_another_program_is_refused_and_spoils_no_later_start():
     def render() -> None: ...
 
     for later in ("first", "second"):
-        with pytest.raises(quark.NoSiloError, match="`eager` runs only the tasks that this program defines.*render"):
+        with pytest.raises(
+            quark.NoSiloError, match="`eager` runs only the tasks and actors that this program defines.*render"
+        ):
             render.start()
         eager_note.start(later)
     assert ran == ["first", "second"]

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.one_python
 
 #: From the top down, as in ARCHITECTURE.md. A module imports from its own layer, and from those below.
 LAYERS = [
-    {"_imported_actors", "_pytest", "django"},
+    {"_pytest", "django"},
     {"__main__", "_command"},
     {"__init__", "_configure", "_pickles", "_sqlalchemy_commits", "admin", "otel", "prometheus", "pydantic_ai", "sql", "sqlalchemy", "testing"},
     {"_tasks"},

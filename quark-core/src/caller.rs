@@ -18,6 +18,7 @@ use crate::routing::exported_metrics::collect_metrics;
 use crate::routing::keyed_calls::{self, KeyedCall};
 use crate::routing::ownership::OwnershipWatch;
 use crate::routing::router::Router;
+use crate::routing::step_keys::StepKey;
 use crate::silo_info::SiloInfo;
 use crate::telemetry::CounterValues;
 use crate::transport::Endings;
@@ -134,6 +135,13 @@ impl Caller {
         attempt: impl FnMut(&CallKey, Duration) -> F,
     ) -> Result<Bytes> {
         keyed_calls::repeat(&self.0, key, timeout, attempt).await
+    }
+
+    /// Has the calls with this key count as those of a step. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn add_step_key(&self, key: Text) -> StepKey {
+        self.0.step_keys().add(key)
     }
 
     /// Returns the id of this silo or client.

@@ -74,6 +74,8 @@ pub use routing::explanation::Explanation;
 pub use routing::ownership::{OwnershipChange, OwnershipWatch};
 pub use routing::placement::{Placement, PlacementPolicy};
 #[doc(hidden)]
+pub use routing::step_keys::StepKey;
+#[doc(hidden)]
 pub use silo::Lookout;
 pub use silo::{Client, ClientBuilder, Silo, SiloBuilder};
 #[doc(hidden)]

@@ -11,12 +11,12 @@ mod signal_values;
 mod waits;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use quark_core::host::{self, RetryAdvice};
-use quark_core::{BoxFuture, Error, ErrorKind, Result, Span};
+use quark_core::{BoxFuture, Error, ErrorKind, Result, Span, StepKey};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -93,6 +93,8 @@ struct Shared {
     is_in_branch: AtomicBool,
     /// This run has stored that the step begins with an undo, and its function has not begun since.
     is_only_promised: AtomicBool,
+    /// For a call, from its first attempt on.
+    call_key: OnceLock<StepKey>,
     began: Instant,
     is_over: watch::Sender<bool>,
 }
@@ -143,6 +145,7 @@ impl Step {
             in_race,
             is_in_branch: AtomicBool::new(false),
             is_only_promised: AtomicBool::new(false),
+            call_key: OnceLock::new(),
             began,
             is_over,
         })))

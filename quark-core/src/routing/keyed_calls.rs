@@ -114,17 +114,21 @@ fn may_pass(router: &Router, error: &Error) -> bool {
 /// Makes a call with a key.
 pub(crate) async fn call(
     router: &Router,
-    envelope: Envelope,
+    mut envelope: Envelope,
     key: CallKey,
     timeout: Option<Duration>,
 ) -> Result<Bytes> {
+    envelope.of_step = router.step_keys().contains(key.text());
     repeat(router, key, timeout, |key, left| attempt(router, with_key(router, &envelope, key), left)).await
 }
 
-/// Returns the request of an attempt.
+/// Returns the request of an attempt. A handler remembers nothing, so a step calls it without the key, at least once.
 fn with_key(router: &Router, envelope: &Envelope, key: &CallKey) -> Result<Box<Envelope>> {
     if router.view().has_handler(&envelope.actor_type) {
-        return Err(key_for_handler(&envelope.actor_type));
+        return match envelope.of_step {
+            true => Ok(envelope.clone().into()),
+            false => Err(key_for_handler(&envelope.actor_type)),
+        };
     }
     Ok(Envelope { encoding: key.behind(&envelope.encoding), ..envelope.clone() }.into())
 }
@@ -171,11 +175,12 @@ impl KeyedCall {
     /// Sends the first attempt, in order with other calls. Only further ones need a task.
     pub(crate) fn begin(
         router: &Arc<Router>,
-        envelope: Envelope,
+        mut envelope: Envelope,
         key: CallKey,
         timeout: Option<Duration>,
         done: ResultCallback,
     ) -> CallProgress {
+        envelope.of_step = router.step_keys().contains(key.text());
         let first = |attempts: Attempts| Ok((with_key(router, &envelope, &attempts.key)?, attempts));
         let (request, attempts) = match Attempts::new(router, key, timeout).and_then(first) {
             Ok(first) => first,

@@ -10,3 +10,4 @@ pub(crate) mod ownership;
 mod peer_lookup;
 pub(crate) mod placement;
 pub(crate) mod router;
+pub(crate) mod step_keys;

@@ -21,6 +21,7 @@ use super::keyed_calls::key_for_handler;
 use super::ownership::{OwnershipWatch, OwnershipWatches, ServingState, resolve_ring_type};
 use super::peer_lookup::Routes;
 use super::placement::{Placements, check_not_in_policy};
+use super::step_keys::StepKeys;
 use crate::membership::{Membership, MembershipEvent, View};
 use crate::metrics::Stopwatch;
 use crate::requests::fallback;
@@ -65,6 +66,7 @@ pub(crate) struct Router {
     watches: OwnershipWatches,
     one_way_forwards: Arc<OneWayForwards>,
     held: HeldRequests,
+    step_keys: Arc<StepKeys>,
     /// What the handlers of this silo share, one value of each type.
     host_data: std::sync::Mutex<Vec<Arc<dyn std::any::Any + Send + Sync>>>,
 }
@@ -128,6 +130,7 @@ impl Router {
             leaving: AtomicBool::new(false),
             declared_types: declared_types.map(Vec::into_boxed_slice),
             actors: actors.into(),
+            step_keys: Arc::default(),
             watches: OwnershipWatches::default(),
         })
     }
@@ -139,6 +142,10 @@ impl Router {
             all.push(new.clone());
             new
         })
+    }
+
+    pub(crate) fn step_keys(&self) -> &Arc<StepKeys> {
+        &self.step_keys
     }
 
     pub(crate) fn engine(&self) -> &Arc<Engine> {

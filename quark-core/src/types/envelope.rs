@@ -98,6 +98,8 @@ pub struct Envelope {
     pub chain: Text,
     /// The encoding of the payloads; empty if the method defines it.
     pub encoding: Text,
+    /// True for the call of a job's step, which the job may repeat for days.
+    pub of_step: bool,
     /// True for an error response that returns the request, which its caller may send again.
     pub(crate) returned: bool,
     /// True for an error response with which an actor declines the request on purpose.
@@ -202,6 +204,7 @@ impl Envelope {
         self.tracestate.clear();
         self.chain.clear();
         self.encoding.clear();
+        self.of_step = false;
         self.returned = false;
         self.refused = false;
         self.target = None;
@@ -333,6 +336,7 @@ mod tests {
             encoding: "json".into(),
             returned: true,
             refused: true,
+            of_step: true,
             target: Some(Box::new("a".parse().unwrap())),
             view_version: 4,
             anywhere: true,

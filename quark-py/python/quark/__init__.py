@@ -147,7 +147,7 @@ if TYPE_CHECKING:
     from ._actors.interleaving import interleaved, job
     from ._workflows.jobs import JobHandle, JobInfo, Jobs, StepInfo, last_job, start
     from ._actors.messages import enqueue
-    from ._workflows.references import ref
+    from ._silo.references import ref
     from ._actors.retries import Retry, RetryLater
     from ._workflows.races import Race, Winner, race
     from ._workflows.step_levels import CurrentStep, current_step, in_job, is_replaying, skip_replayed
@@ -181,7 +181,7 @@ else:
         "configure": "_configure",
         "cron": "_actors.times",
         "enqueue": "_actors.messages",
-        "ref": "_workflows.references",
+        "ref": "_silo.references",
         **dict.fromkeys(("Task", "task"), "_tasks.task"),
         **dict.fromkeys(("CurrentJob", "current_job"), "_tasks.current"),
         "ContextFilter": "_tasks.context",

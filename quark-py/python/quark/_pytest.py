@@ -1,5 +1,6 @@
 """The pytest plugin with the fixtures ``quark_cluster``, ``quark_worker`` and ``quark_django``, loaded by its entry point."""
 
+import contextlib
 import sys
 from typing import TYPE_CHECKING, Iterator
 
@@ -30,11 +31,22 @@ def quark_worker(quark_cluster: "Cluster") -> "Iterator[Cluster]":
 
     Schedules fire only within ``advance``.
     """
-    from . import _imported_actors
-
     quark_cluster._hold_schedules()
-    with _imported_actors.running(quark_cluster, quark_cluster._name), quark_cluster.worker():
+    with _imported_actors(quark_cluster, quark_cluster._name), quark_cluster.worker():
         yield quark_cluster
+
+
+@contextlib.contextmanager
+def _imported_actors(cluster: "Cluster", name: str) -> Iterator[None]:
+    """Runs them until the test creates a silo with actors of its own, which may have other dependencies."""
+    from ._sql import stand_in
+    from ._tasks import imported_actors
+
+    with contextlib.ExitStack() as stack:
+        if actors := imported_actors.runnable(cluster.url):
+            stack.enter_context(cluster.worker("imported-actors", actors=actors))
+            stack.enter_context(stand_in.before_other_actors(name, stack.close))
+        yield
 
 
 @pytest.fixture

@@ -16,7 +16,6 @@ that runs all tasks and actors.
 
 import contextlib
 import sys
-import threading
 from datetime import timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, List, Optional, Type, TypeVar, Union
@@ -27,6 +26,7 @@ from . import _quark
 from ._runtime import clock, process
 from ._runtime.process import Done, has_running_loop
 from ._runtime.types import Seconds
+from ._silo import own_thread
 from ._silo.base import Base, ClientBase, SiloBase
 from ._sql import stand_in
 
@@ -80,23 +80,13 @@ class Cluster:
 
         Without ``tasks`` and ``actors``, it runs all tasks that modules have defined so far.
         """
-        import asyncio
-
         if "tasks" not in options and "actors" not in options:
             from ._tasks.task import all_tasks
 
             options["tasks"] = all_tasks()
         silo = self.silo(silo_id, **options)
-        with contextlib.closing(asyncio.new_event_loop()) as loop:
-            thread = threading.Thread(target=loop.run_forever, name="quark-worker", daemon=True)
-            thread.start()
-            try:
-                asyncio.run_coroutine_threadsafe(silo.start(), loop).result()
-                yield silo
-            finally:
-                asyncio.run_coroutine_threadsafe(silo.stop(), loop).result()
-                loop.call_soon_threadsafe(loop.stop)
-                thread.join()
+        with own_thread.running(silo):
+            yield silo
 
     def client(self, **options: Any) -> "Client":
         """Creates a client in this cluster, to be started; takes the options of :class:`quark.Client`."""

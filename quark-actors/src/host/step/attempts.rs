@@ -71,6 +71,10 @@ impl Shared {
             self.job().leave();
             self.go_on().await?;
         }
+        if let Some(caller) = self.job().context().caller().filter(|_| self.plan.kind == StepKind::Call) {
+            let key = || caller.add_step_key(self.job().stored_job().journal().step_id(&self.path));
+            self.call_key.get_or_init(key);
+        }
         self.journal().start_stopwatch(self.number, self.path.to_string(), self.plan.timeout);
         *self.lateness() = Lateness::InTime;
         *self.round.lock().expect("no panic while locked") = Round::Running(self.now());

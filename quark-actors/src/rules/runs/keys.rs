@@ -23,6 +23,9 @@ use crate::values::letter::StoredError;
 /// The time for a commit to reach the store, and for differences between the deadlines of attempts.
 const SLACK: Duration = Duration::from_secs(30);
 
+/// The least time for which the key of a step is kept. A task repeats its step for this long, whatever the actor's `keep_keys` is.
+const OF_STEP: Duration = Duration::from_secs(72 * 3600);
+
 /// What a key is used for.
 pub(crate) struct KeyUse<'a> {
     pub(crate) method: &'a str,
@@ -79,7 +82,11 @@ impl KeyedAttempt {
             time_left: request.time_left(),
             may_take: context.options().turn_timeout,
         };
-        Self::new(key, &usage, now)
+        let mut attempt = Self::new(key, &usage, now);
+        if request.envelope().of_step {
+            attempt.until = attempt.until.max(whole_millis(now.shown + OF_STEP));
+        }
+        attempt
     }
 
     pub(crate) fn new(key: CallKey, usage: &KeyUse<'_>, now: Moment) -> Self {

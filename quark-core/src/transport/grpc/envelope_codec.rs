@@ -14,7 +14,7 @@ use crate::types::error::{Delivered, Error, ErrorKind, Result};
 use crate::types::names::name_from_utf8;
 
 /// The maximum encoded size of the keys, numbers and lengths of all fields, in bytes.
-const MAX_OVERHEAD_BYTES: usize = 27 * (2 + 10);
+const MAX_OVERHEAD_BYTES: usize = 28 * (2 + 10);
 
 /// An upper bound on the number of bytes that [`encode`] writes.
 pub(super) fn max_encoded_len(envelope: &Envelope) -> usize {
@@ -63,6 +63,7 @@ pub(super) fn encode(envelope: &Envelope, buffer: &mut impl BufMut) {
     put_bytes(buffer, 26, envelope.tracestate.as_bytes());
     put_number(buffer, 28, envelope.returned.into());
     put_number(buffer, 29, envelope.refused.into());
+    put_number(buffer, 30, envelope.of_step.into());
 }
 
 /// Appends a field of text or bytes; nothing if it is empty.
@@ -174,6 +175,7 @@ fn merge(
             26 => text(tag, wire, rest, &mut envelope.tracestate)?,
             28 => envelope.returned = number(wire, rest)? != 0,
             29 => envelope.refused = number(wire, rest)? != 0,
+            30 => envelope.of_step = number(wire, rest)? != 0,
             _ => skip_field(wire, tag, rest, DecodeContext::default())?,
         }
     }
@@ -393,6 +395,7 @@ mod tests {
             tracestate: envelope.tracestate.into(),
             returned: envelope.returned,
             refused: envelope.refused,
+            of_step: envelope.of_step,
         }
     }
 
@@ -434,6 +437,7 @@ mod tests {
             tracestate: text(26),
             returned: true,
             refused: true,
+            of_step: true,
             target: None,
         }
     }

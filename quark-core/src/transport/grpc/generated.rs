@@ -86,6 +86,9 @@ pub struct EnvelopeMessage {
     /// Of an error: an actor has declined the request on purpose, so a message or a job that passes it on is not repeated.
     #[prost(bool, tag = "29")]
     pub refused: bool,
+    /// The call of a job's step, which the job may repeat for days. An actor keeps its key for at least 72 hours.
+    #[prost(bool, tag = "30")]
+    pub of_step: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -188,6 +188,11 @@ class Turn:
         #: The task that waits for the turn; None if a thread does.
         self.task: "Optional[asyncio.Task[Any]]" = None
 
+    @property
+    def is_of_task(self) -> bool:
+        """Whether a task takes it, for an atomic function."""
+        return hasattr(self._actor, "_quark_task")
+
     def give(self, job: "Job", proceed: "Callable[[Optional[Job]], object]") -> "Optional[Job]":
         """Begins the turn. If the method no longer waits for it, ends it at once and returns the actor's next job. If
         the turn fails later, `proceed` gets the next job. A job with a reason means that the turn was denied.

@@ -61,6 +61,7 @@ def enqueue(
     if target.is_task:
         started: Awaitable[None] = start_task(method, values, names)
         return started if has_running_loop() else Done()
+    target = target.connected()
     letter = letter_for(target, values, names)
     if is_async(target.caller):
         return _enqueue_on_loop(target, letter)
@@ -96,12 +97,15 @@ def is_within_turn() -> bool:
 
 def check_is_outside_of_turns(function: str) -> None:
     if is_within_turn():
+        if (ticket := getattr(running.get(), "ticket", None)) is not None and ticket.is_of_task:
+            advice = "give the transaction to the `enqueue` of quark.sql or quark.sqlalchemy, or use that of quark.django"
+            raise InvalidArgumentError(f"within an atomic function, {function} would send even after a rollback; {advice}")
         raise InvalidArgumentError(f"within a turn, use self.enqueue: {function} would send even if the turn fails")
 
 
 def target_in(actor: Any, method: Any) -> Target:
     """Returns the receiver of a message that an actor sends."""
-    target = target_of(method) or _own_target(actor, method)
+    target = (target_of(method) or _own_target(actor, method)).connected()
     if target.key is not None:
         problem = "a message from a turn takes effect once without a key, and nothing would compare it"
         raise InvalidArgumentError(f"idempotency_key={shortened(target.key)}: {problem}")
@@ -114,7 +118,7 @@ def target_in(actor: Any, method: Any) -> Target:
 def _own_target(actor: Any, function: Any) -> Target:
     kind, name = type(actor), getattr(function, "__name__", "")
     if hasattr(kind, "_quark_task"):
-        raise not_a_method(function, "a proxy, or a function with @quark.task")
+        raise not_a_method(function, 'an actor, as in quark.ref(Account, "ann").deposit, or a function with @quark.task')
     if name.startswith("__") or getattr(actor, name, None) != function:  # A decorator may have renamed it.
         name = next((name for name in functions_of(kind) if getattr(actor, name) == function), None)
     if name is None:

@@ -70,22 +70,22 @@ def proxy(
 
 
 class Unconnected:
-    """Stands in for the silo or client of a :func:`ref`."""
+    """Stands in for the silo or client of a task, or of a :func:`ref`."""
 
     def __init__(self, cluster: Optional[str]) -> None:
         self.cluster = cluster
 
-    def call(self, *values: Any, **names: Any) -> Any:
-        raise InvalidArgumentError("quark.ref names an actor only for the enqueue and start of a transaction; otherwise use silo.actor(…)")
-
-    _begin_parts = call
-
-    @property
-    def _native(self) -> Any:
-        return self.call()
+    def connect(self) -> Any:
+        """Returns the silo through which the running code reaches the receiver. A task needs none."""
+        return self
 
     def __repr__(self) -> str:
         return "quark.ref"
+
+
+def _awaits(caller: Any) -> Optional[bool]:
+    """Returns whether the calls of a class of silos or clients are awaited; None if that depends on the calling code."""
+    return None if issubclass(caller, Unconnected) else has_async_calls(caller)
 
 
 def _key_options(idempotency_key: Optional[str], retry: bool, one_way: bool) -> _Key:
@@ -127,6 +127,10 @@ class Target(NamedTuple):
     def is_job(self) -> bool:
         """Whether it is known to be one."""
         return self.terms is not None or self.method is not None and self.method.is_job
+
+    def connected(self) -> "Target":
+        """Gives the method of a :func:`ref` the silo of the running code."""
+        return self._replace(caller=self.caller.connect()) if isinstance(self.caller, Unconnected) else self
 
 
 class Startable:
@@ -170,6 +174,24 @@ class _Proxy:
         return f"<proxy of {self._type} {self._id!r}>"
 
 
+def _connected(proxy: _Proxy) -> _Proxy:
+    """Gives a :func:`ref` the silo of the running code, for one use."""
+    if not isinstance(proxy._caller, Unconnected):
+        return proxy
+    return _Proxy(proxy._caller.connect(), proxy._type, proxy._id, proxy._timeout, proxy._one_way, proxy._key)
+
+
+class _Typed(_Proxy):
+    """Base class of the proxies for a class."""
+
+    __slots__ = ()
+
+    def __getattr__(self, name: str) -> Any:
+        if name.startswith("_") or hasattr(type(self), name):
+            return object.__getattribute__(self, name)  # Raises the first error again, which may have a reason.
+        raise AttributeError(f"{self._type} has no method {name!r}; it has {', '.join(self._methods)}")
+
+
 class _Untyped(_Proxy):
     """A proxy for an actor whose class is unknown."""
 
@@ -191,7 +213,7 @@ class _Untyped(_Proxy):
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
             raise AttributeError(f"{self!r} has no attribute {name!r}")
-        function = _untyped_function(_function, self._type, name, self._codec, is_async(self._caller))
+        function = _untyped_function(_function, self._type, name, self._codec, _awaits(type(self._caller)))
         return _UntypedMethod(function, self)
 
 
@@ -202,7 +224,7 @@ class _UntypedMethod(functools.partial):  # type: ignore[type-arg]
     def parts(self) -> Callable[..., Any]:
         """Calls a method that yields: ``async for part in actor.ask.parts("hello")``."""
         [proxy] = self.args
-        function = _untyped_function(_parts_function, proxy._type, self.func.__name__, proxy._codec, is_async(proxy._caller))
+        function = _untyped_function(_parts_function, proxy._type, self.func.__name__, proxy._codec, _awaits(type(proxy._caller)))
         return functools.partial(function, proxy)
 
     def follow(self, *, start: Optional[int] = None, last: Optional[int] = None, timeout: Optional[Seconds] = None) -> Entries[Any]:
@@ -218,7 +240,7 @@ class _FollowedLog:
 
     def follow(self, *, start: Optional[int] = None, last: Optional[int] = None, timeout: Optional[Seconds] = None) -> Entries[Any]:
         """See :meth:`Log.follow`."""
-        proxy = self._proxy
+        proxy = _connected(self._proxy)
         return follow(proxy._caller, (proxy._type, proxy._id), self._name, start, last, proxy._timeout, timeout, self._decode)
 
     def __getattr__(self, name: str) -> Any:
@@ -237,9 +259,10 @@ def _collection(kind: Any, declared: Any) -> property:
     return property(lambda proxy: _FollowedLog(proxy, declared._name, decode))
 
 
-def _new_untyped_function(make: Any, actor_type: str, name: str, codec: Codec, is_awaited: bool) -> Any:
+def _new_untyped_function(make: Any, actor_type: str, name: str, codec: Codec, is_awaited: Optional[bool]) -> Any:
     full_name = f"{actor_type}.{name}"
-    return make(full_name, name, codec, Parameters.unknown(full_name, codec).encoder(), checked(full_name, untyped(codec)), is_awaited)
+    encode, decode = Parameters.unknown(full_name, codec).encoder(), checked(full_name, untyped(codec))
+    return _method(functools.partial(make, full_name, name, codec, encode, decode), is_awaited)
 
 
 _untyped_function: Callable[..., Any] = functools.lru_cache(maxsize=1024)(_new_untyped_function)
@@ -260,11 +283,25 @@ def _proxy_class(actor: Any, caller: Any) -> Type[_Proxy]:
     names.update({name: _collection(actor, declared) for name, declared in collections_of(actor).items() if name[0] != "_"})
     for name, method in methods_of(actor).callable.items():
         make = _parts_function if method.has_parts else _function
-        function = make(method.full_name, name, method.codec, method.payload, method.result, has_async_calls(caller))
+        function = _method(functools.partial(make, method.full_name, name, method.codec, method.payload, method.result), _awaits(caller))
         function = _repeated(function) if method.is_job else function
         function.__name__, function.__qualname__, function.__doc__ = name, method.full_name, method.function.__doc__
         names[name] = function
-    return type(actor.__name__, (_Proxy,), names)
+    return type(actor.__name__, (_Typed,), names)
+
+
+def _method(make: Callable[[bool], Callable[..., Any]], is_awaited: Optional[bool]) -> Callable[..., Any]:
+    """Returns a proxy method. That of a :func:`ref` is awaited on an event loop, and blocks elsewhere."""
+    if is_awaited is not None:
+        return make(is_awaited)
+    awaited, blocking = make(True), make(False)
+
+    @functools.wraps(blocking)
+    def call(proxy: _Proxy, /, *values: Any, **names: Any) -> Any:
+        proxy = _connected(proxy)
+        return (awaited if is_async(proxy._caller) else blocking)(proxy, *values, **names)
+
+    return call
 
 
 def _function(

@@ -5,6 +5,7 @@ import functools
 import inspect
 import os
 import traceback
+import weakref
 from typing import Any, Callable, NoReturn, Optional, Union
 
 from .. import _quark
@@ -100,19 +101,29 @@ def encodable(text: str) -> str:
 class HandlerContext:
     """The context in which handlers run: a copy of the context in which their silo or transport was started."""
 
-    def __init__(self) -> None:
+    def __init__(self, silo: Any = None) -> None:
         #: The name in ``memory://NAME``, which selects the simulated clock; None for other memberships.
         self.network: Optional[str] = None
         self.around: Optional[Surroundings] = None
         #: The name of the silo's cluster.
         self.cluster: Optional[str] = None
-        #: The URL of the silo's store, and that name.
+        #: Returns the silo, which owns this context; None for a client or a transport.
+        self.silo: Callable[[], Any] = (lambda: None) if silo is None else weakref.ref(silo)
+        #: The types that a ``quark.ref`` has found running.
+        self.found_actors: set[str] = set()
+        #: Gets the class or the name of any other, before its use. With ``eager``, that starts it.
+        self.provide_actor: Callable[[Any], None] = lambda actor: None
+        #: The URL of the silo's store, and the name of its cluster.
         self.store: Optional[tuple[str, str]] = None
         #: Takes a runner and the job of a `def` task, and runs that in another process, or on the thread of an eager start.
         self.pool: Optional[Callable[[Any, Any], Any]] = None
         #: Takes a job, the exception with which its code has failed, and whether that is the code of a step.
         self.note_failure: Callable[[Any, BaseException, bool], None] = lambda job, error, is_of_step: None
         self.capture()
+
+    def serve_eagerly(self, provide_actor: Callable[[Any], None]) -> None:
+        """Makes it that of a worker of ``eager``, before that starts."""
+        self.provide_actor = provide_actor
 
     def serve_inline(self, pool: Optional[Callable[[Any, Any], Any]], note_failure: Callable[[Any, BaseException, bool], None]) -> None:
         """Makes it that of a worker of ``eager="inline"``, before that starts."""
@@ -128,6 +139,11 @@ class HandlerContext:
 
 #: The context of the silo or transport to which the running code belongs.
 _running_context: "contextvars.ContextVar[Optional[HandlerContext]]" = contextvars.ContextVar("quark_context", default=None)
+
+
+def running_handler_context() -> Optional[HandlerContext]:
+    """Returns the context of the silo or transport to which the running code belongs."""
+    return _running_context.get()
 
 
 def running_cluster() -> Optional[str]:

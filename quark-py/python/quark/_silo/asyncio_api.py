@@ -12,7 +12,7 @@ from .._runtime.event_loop import bridge, wait_for
 from .._runtime.parts import AsyncParts
 from .._runtime.requests import current
 from .._runtime.types import Call, events_between, MembershipEvent, OwnershipChange, Payload, Seconds, SiloInfo
-from .base import DEFAULT_DRAIN, Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, results_or_raise
+from .base import DEFAULT_DRAIN, Base, ClientBase, MembershipBase, Self, SiloBase, TransportBase, lent_as, results_or_raise
 
 
 class _AsyncMethods(Base):
@@ -247,7 +247,7 @@ class Silo(SiloBase, _AsyncMethods):
     @property
     def blocking(self) -> _blocking.Silo:
         """This silo with methods that wait, for ``def`` methods and other threads: ``self.silo.blocking.actor(Stock, item).take(1)``."""
-        return self._lent_as(_blocking.Silo)
+        return lent_as(_blocking.Silo, self)
 
     async def ready(self, timeout: Optional[Seconds] = None) -> None:
         """Waits until the silo serves, which it does not before it has seen ``min_silos``, or while it is isolated.
@@ -324,7 +324,7 @@ class Client(ClientBase, _AsyncMethods):
     @property
     def blocking(self) -> _blocking.Client:
         """This client with methods that wait, for threads without an event loop."""
-        return self._lent_as(_blocking.Client)
+        return lent_as(_blocking.Client, self)
 
 
 class Membership(MembershipBase):

@@ -75,12 +75,6 @@ class Base:
     _lender: "Optional[Base]" = None
     _async_work: Optional[AsyncWork] = None
 
-    def _lent_as(self, kind: Type[Self]) -> Self:
-        """Returns this silo or client with the methods of another class."""
-        lent = object.__new__(kind)
-        lent._native, lent._context, lent._lender = self._native, self._context, self
-        return lent
-
     def _begin_parts(
         self, actor_type: str, actor_id: str, method: str, payload: bytes, *, timeout: Optional[Seconds], encoding: str
     ) -> _quark.Parts:
@@ -269,6 +263,13 @@ class Base:
             native.abort()
 
 
+def lent_as(kind: Type[Self], silo: Base) -> Self:
+    """Returns a silo or client with the methods of another class."""
+    lent = object.__new__(kind)
+    lent._native, lent._context, lent._lender = silo._native, silo._context, silo
+    return lent
+
+
 class SiloBase(Base):
     """Constructor and non-waiting methods of silos."""
 
@@ -443,7 +444,7 @@ class SiloBase(Base):
         }
         if isinstance(queues, str):
             raise InvalidArgumentError(f"queues={queues!r}: must be a list, as in [{queues!r}]")
-        self._context = requests.HandlerContext()
+        self._context = requests.HandlerContext(self)
         self._context.cluster = cluster
         self._context.around = Surroundings.of_silo(around) if actors or tasks or around is not None else None
         native_handlers = _handlers.native_handlers(handler, handlers, self._context)

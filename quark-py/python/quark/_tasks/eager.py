@@ -9,6 +9,7 @@
 6. It never moves the clock.
 7. With ``"inline"``, a ``def`` task runs on the thread that waits. A start, a signal or a cancellation then raises the
    first exception of what it has run, once all rests.
+8. The actors that tasks use run beside the worker, and their messages and jobs count as its work.
 """
 
 import contextlib
@@ -18,6 +19,7 @@ import itertools
 import logging
 import threading
 import time
+import weakref
 from collections.abc import Awaitable, Coroutine, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple, Optional
 
@@ -35,6 +37,7 @@ from .._sql.eager_store import EagerStore
 from .._workflows.jobs import JobInfo, job_info, step_infos
 from .._workflows.step_levels import running_task
 from . import definition
+from .eager_actors import EagerActors
 
 if TYPE_CHECKING:
     from .._silo.asyncio_api import Silo
@@ -114,6 +117,7 @@ class Runner:
         self._new: list[str] = []
         self._starters: set[Optional[str]] = set()
         self._failures = Failures()
+        self._actors = EagerActors(self._location.url, _WORKER)
         #: For each caller who waits for exceptions, the jobs that it has started.
         self._awaited: dict[object, list[str]] = {}
         for name in ("quark.silo", "quark.membership"):
@@ -222,13 +226,14 @@ class Runner:
                 is_rest_left = self._was_joined and not self._callers
                 if not self._callers:
                     self._starters.clear()
+            await self._actors.stop_unless(lambda: self._callers > 0)
         if is_rest_left:
             await self._serve(functools.partial(self._rest, []), of_caller, place)
 
     async def _serve_known_tasks(
         self, rest: "_Rest", is_first: bool, of_caller: Optional[contextvars.Context], place: Place
     ) -> bool:
-        """Returns False if a job has started a task that this worker lacks."""
+        """Returns False if a job has started a task that this worker lacks, or has work for actors that did not run."""
         import asyncio
 
         from .._silo.asyncio_api import Silo
@@ -240,6 +245,7 @@ class Runner:
             return True
         url, name = self._location.url, f"{_WORKER}{next(self._numbers)}"
         silo = Silo(name, membership=url, storage=url, tasks=tasks, max_tasks=1, drain=_NO_LIMIT, **place.options)
+        silo._context.serve_eagerly(functools.partial(self._actors.provide, weakref.proxy(silo), place.options))
         if of_caller is not None:
             pool = None if place.on_caller is None else functools.partial(run_task, place.on_caller, of_caller)
             silo._context.serve_inline(pool, self._note_failure)
@@ -248,7 +254,7 @@ class Runner:
         try:
             await rest(silo, is_first)
         except NoSiloError as error:
-            if tasks == _runnable_tasks():
+            if tasks == _runnable_tasks() and not self._actors.start_missing(silo, place.options):
                 await silo.stop()
                 raise _foreign_work(error.message) from None
             return False
@@ -416,5 +422,5 @@ def _runnable_tasks() -> list[Any]:
 def _foreign_work(reason: str) -> NoSiloError:
     """That work would stay due for ever."""
     reset()
-    problem = "`eager` runs only the tasks that this program defines, so it has dropped its jobs"
+    problem = "`eager` runs only the tasks and actors that this program defines, so it has dropped its jobs"
     return NoSiloError(f"{problem}: {reason}")

@@ -7,7 +7,7 @@ silos would start its child a second time.
 import contextlib
 from typing import Any, Callable
 
-from .._actors.proxies import Target, Unconnected
+from .._actors.proxies import Target
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
 from .._runtime.process import has_async_calls
@@ -22,8 +22,7 @@ def after_check(target: Target, step: str, call: Callable[[], Any]) -> Any:
     """Makes the call of a step. Before the first of each method, it asks whether that is a job."""
     if target.method is not None or (target.actor_type, target.name) in _known:
         return call()
-    silos = [] if isinstance(target.caller, Unconnected) else target.caller.silos()
-    if not any(target.actor_type in silo.actors for silo in silos):
+    if not any(target.actor_type in silo.actors for silo in target.caller.silos()):
         return call()
 
     def ask() -> Any:

@@ -339,7 +339,7 @@ def _job_of(method: Any, example: str) -> Target:
     if target is None:
         raise messages.not_a_method(method, f"a proxy, as in {example}")
     check_is_job(target)
-    return target
+    return target.connected()
 
 
 def check_is_job(target: Target) -> None:

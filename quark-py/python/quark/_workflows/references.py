@@ -1,64 +1,14 @@
-"""``quark.ref``, and proxies whose jobs have a delay, a priority or ``if_exists``."""
+"""Proxies whose jobs have a delay, a priority or ``if_exists``."""
 
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING, Any, Optional, TypeVar, Union, overload
+from typing import Any, Optional
 
-from .._actors.base import Actor
-from .._actors.proxies import Startable, Target, Unconnected, proxy, target_of
+from .._actors.proxies import Startable, Target, target_of
 from .._actors.terms import IfExists, Terms
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import is_async
-from .._runtime.types import ActorId, Seconds
+from .._runtime.types import Seconds
 from .jobs import start
-
-if TYPE_CHECKING:
-    from .._actors.base import _Encoding
-
-ActorT = TypeVar("ActorT", bound=Actor[Any])
-
-
-@overload
-def ref(
-    actor: type[ActorT],
-    id: ActorId,
-    *,
-    idempotency_key: Optional[str] = None,
-    cluster: Optional[str] = None,
-    delay: Optional[Seconds] = None,
-    priority: Optional[int] = None,
-    if_exists: Optional[IfExists] = None,
-) -> ActorT: ...
-@overload
-def ref(
-    actor: str,
-    id: ActorId,
-    *,
-    idempotency_key: Optional[str] = None,
-    cluster: Optional[str] = None,
-    encoding: "Optional[_Encoding]" = None,
-    delay: Optional[Seconds] = None,
-    priority: Optional[int] = None,
-    if_exists: Optional[IfExists] = None,
-) -> Any: ...
-def ref(
-    actor: Union[str, type[Actor[Any]]],
-    id: ActorId,
-    *,
-    idempotency_key: Optional[str] = None,
-    cluster: Optional[str] = None,
-    encoding: "Optional[_Encoding]" = None,
-    delay: Optional[Seconds] = None,
-    priority: Optional[int] = None,
-    if_exists: Optional[IfExists] = None,
-) -> Any:
-    """Names an actor without a silo or client, for a message from a transaction:
-    ``quark.sql.enqueue(connection, quark.ref(Account, "ann").deposit, 5)``.
-
-    ``cluster`` is by default that of the running actor, that of ``QUARK_CLUSTER``, or ``quark``. The other arguments
-    are those of :meth:`Silo.actor`.
-    """
-    plain = proxy(Unconnected(cluster), actor, id, encoding=encoding, idempotency_key=idempotency_key)
-    return with_terms(plain, delay, priority, if_exists)
 
 
 def with_terms(plain: Any, delay: Optional[Seconds], priority: Optional[int], if_exists: Optional[IfExists]) -> Any:
@@ -99,8 +49,9 @@ class _Job(Startable):
         return self._target
 
     def __call__(self, /, *values: Any, **names: Any) -> Any:
-        started: Any = start(self, *values, **names)
-        return self._awaited(started) if is_async(self._target.caller) else started.result(self._target.timeout)
+        target = self._target.connected()
+        started: Any = start(_Job(target), *values, **names)
+        return self._awaited(started) if is_async(target.caller) else started.result(target.timeout)
 
     async def _awaited(self, started: Awaitable[Any]) -> Any:
         return await (await started).result(self._target.timeout)

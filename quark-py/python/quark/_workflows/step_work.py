@@ -317,8 +317,10 @@ class CallWork(Work):
 
     kind = "call"
 
-    def __init__(self, level: Level, target: Target, values: Sequence[Any], names: Mapping[str, Any]) -> None:
-        super().__init__(level, target.caller.call, values, names)
+    def __init__(
+        self, level: Level, function: Any, target: Target, values: Sequence[Any], names: Mapping[str, Any]
+    ) -> None:
+        super().__init__(level, function, values, names)
         self._target, self._payload = target, target.encode(values, names)
         if target.key is not None:
             raise InvalidArgumentError(
@@ -367,8 +369,10 @@ class ChildWork(CallWork):
 
     kind = "child"
 
-    def __init__(self, level: Level, target: Target, values: Sequence[Any], names: Mapping[str, Any]) -> None:
-        super().__init__(level, target, values, names)
+    def __init__(
+        self, level: Level, function: Any, target: Target, values: Sequence[Any], names: Mapping[str, Any]
+    ) -> None:
+        super().__init__(level, function, target, values, names)
         self.child = letter_for(target, values, names)
 
     def _decoded(self, step: _quark.OpenStep, result: Any, annotation: Any) -> Any:
@@ -415,7 +419,7 @@ def work_of(level: Level, function: Any, values: tuple[Any, ...], names: dict[st
         function, values, names = function.func, (*function.args, *values), {**function.keywords, **names}
     target = target_of(function)
     if target is not None:
-        return (ChildWork if target.is_job else CallWork)(level, target, values, names)
+        return (ChildWork if target.is_job else CallWork)(level, function, target.connected(), values, names)
     if isinstance(getattr(function, "__self__", None), Startable) and function.__name__ in ("start", "astart"):
         return StartWork(level, function, values, names)
     if not callable(function):

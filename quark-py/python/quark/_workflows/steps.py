@@ -386,7 +386,7 @@ class Step(_Entry[_Result]):
         self, method: "Callable[_Parameters, Any]", /, *values: "_Parameters.args", **names: "_Parameters.kwargs"
     ) -> "Self":
         """Stores a message with the result, which the job sends if it ends without success. The method is a task, or
-        one of this actor or of a proxy, and :data:`RESULT` stands for the step's result among its arguments.
+        one of a :func:`ref`, a proxy or this actor. :data:`RESULT` stands for the step's result among its arguments.
         """
         self._check_is_new()
         if self._plan.has_undo:
@@ -647,10 +647,11 @@ def step(name: str, function: Callable[..., Any], /, *values: Any, **names: Any)
 
         receipt = await quark.step("charge", charge, price).retry(quark.Retry(attempts=5)).timeout(30)
 
-    A method of a proxy is called with a key, and a method of the job's own actor runs as a turn; both take effect once.
-    A task, or a job of a proxy, is started once, as a child. Any other function runs again only after a failure, a
-    crash, or a suspension within it. A failure is repeated by the ``retry_policy``, and raises :class:`StepFailed` when
-    that ends. In a ``def`` job, end the chain with :meth:`Step.blocking`.
+    A method of a :func:`ref` or of a proxy is called with a key, and a method of the job's own actor runs as a turn;
+    both take effect once. A task, or the job of an actor, is started once, as a child. A handler, like any other
+    function, runs again only after a failure, a crash, or a suspension within it. A failure is repeated by the
+    ``retry_policy``, and raises :class:`StepFailed` when that ends. In a ``def`` job, end the chain with
+    :meth:`Step.blocking`.
     """
     level = current_level("quark.step")
     return Step(level, _checked(level, name), work_of(level, function, values, names))

@@ -115,8 +115,9 @@ class _Silo:
 
     async def _live(self, welcome: Welcome, program: discovery.Program) -> None:
         async with contextlib.AsyncExitStack() as lifespans:
-            options, context = await program.options(lifespans, warns=False), requests.HandlerContext()
+            options, context = await program.options(lifespans, warns=False), requests.HandlerContext(self)
             context.store, context.cluster = welcome.store, welcome.store and welcome.store[1]
+            self._context = context
             context.around = Surroundings.of_silo(options.get("around"))
             self._runners.set_result(runners_of_tasks(options["tasks"], context, self))
             await self._leave

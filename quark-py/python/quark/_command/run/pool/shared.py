@@ -30,6 +30,8 @@ CLASSES: frozenset[type] = frozenset(
         _quark.JobHandle,
         _quark.Jobs,
         _quark.OpenStep,
+        _quark.Pages,
+        _quark.Parts,
         _quark.Receipt,
         _quark.Request,
         _quark.Savepoint,
