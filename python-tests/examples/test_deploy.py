@@ -92,14 +92,13 @@ def test_the_manual_says_what_to_do_about_each_alert() -> None:
     assert set(re.findall(r"`(Quark\w+)`", section)) == set(re.findall(r"alert: (\w+)", (DEPLOY / "alerts.yaml").read_text()))
 
 
-def test_the_manual_has_all_metrics() -> None:
-    table = (ROOT / "docs/reference/metrics.md").read_text()
-    rows = dict(re.findall(r"^\| `([a-z.]+)` \| (.*?) \|", table, re.MULTILINE))
+def test_the_manual_names_the_metrics_and_attributes_that_a_silo_exports() -> None:
+    named = set(re.findall(r"`([^`]+)`", (ROOT / "docs/reference/metrics.md").read_text()))
     with quark.blocking.Silo("a", membership="memory://manual", storage="memory://manual", actors=[Cart]) as a:
         a.actor(Cart, "1").add("apple")
-        for metric in a.metrics():
-            attributes = {name for attributes, _ in metric.points for name in attributes} - {"rpc.system.name"}
-            assert attributes <= set(re.findall(r"`([^`]+)`", rows[metric.name])), metric.name
+        assert set(re.findall(r"^# TYPE (\w+)", a.metrics_text(), re.MULTILINE)) <= named
+        attributes = {name for metric in a.metrics() for attributes, _ in metric.points for name in attributes}
+        assert attributes - {"rpc.system.name"} <= named
 
 
 def test_the_variables_are_settings(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -196,7 +196,7 @@ def parse(argv: Sequence[str]) -> Options:
         parser = Parser(f"quark {name}", command.DESCRIPTION)
         command.add_options(parser)
         if name != "run" and parser.get_default("cluster") is not None:
-            parser.add_argument("--app", metavar="MODULE", help="a module that names the store, with quark.configure")
+            add_app(parser)
         parser.set_defaults(command=name, run=command.run)
         return _unmarked(parser.parse_intermixed_args(_marked(argv[1:]), Options()))
     about = "".join(f"\n  quark {name:9} {_command(name).HELP}" for name in COMMANDS)
@@ -225,6 +225,11 @@ def _unmarked(options: Options) -> Options:
         elif isinstance(value, list):
             setattr(options, name, [v.lstrip(_MARK) if isinstance(v, str) else v for v in value])
     return options
+
+
+def add_app(sub: argparse.ArgumentParser) -> None:
+    """Adds the option of commands that do not import the application themselves."""
+    sub.add_argument("--app", metavar="MODULE", help="a module that names the store, with quark.configure")
 
 
 def add_cluster(sub: argparse.ArgumentParser, default: Optional[str] = None) -> None:
