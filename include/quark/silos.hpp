@@ -69,6 +69,32 @@ private:
     detail::Handle<quark_parts_t, quark_parts_free> parts_;
 };
 
+namespace detail {
+
+/// Calls `begin(user_data)`, whose callback then owns the function. If that fails, the function gets a `Result<T>` with the error.
+template <class T, class F, class Begin>
+void with_callback(F function, Begin &&begin) {
+    auto kept = std::make_unique<F>(std::move(function));
+    let_go(kept.get());
+    const quark_status_t status = begin(kept.get());
+    if (status != QUARK_OK) {
+        (*kept)(Result<T>(Error(status)));
+    } else {
+        static_cast<void>(kept.release());
+    }
+}
+
+/// Such a callback for a function that takes a `Result<Bytes>`.
+template <class F>
+void end_call(void *user_data, quark_bytes_t *reply, quark_error_t *error) noexcept {
+    const Callbacks running;
+    take_over(user_data);
+    const std::unique_ptr<F> function(static_cast<F *>(user_data));
+    (*function)(error != nullptr ? Result<Bytes>(Error(error)) : Result<Bytes>(Bytes(reply)));
+}
+
+}  // namespace detail
+
 /// Operations common to silos and clients, implemented with the C functions listed in `C`.
 template <class C>
 class Caller {
@@ -192,6 +218,27 @@ public:
         return sent;
     }
 
+    /// The same without waiting. A callable `void(Result<void>)` gets the outcome where that of call_then() would.
+    template <class F>
+    void notify_then(std::string_view actor_type, std::string_view actor_id, std::string_view method, BytesView payload,
+                     Timeout timeout, F function) const {
+        const Message message(actor_type, actor_id, method, timeout);
+        if (message.problem()) return static_cast<void>(function(Result<void>(*message.problem())));
+        // Shared with the callback, which may run before pass_on() returns.
+        const auto span = std::make_shared<detail::OpenSpan>(detail::OpenSpan({false, actor_type, method, {}, {}}));
+        auto ended = [span, function = std::move(function)](const Result<Bytes> &reply) mutable {
+            Result<void> sent = reply ? Result<void>() : Result<void>(reply.error());
+            span->end_with(sent);
+            function(std::move(sent));
+        };
+        span->pass_on([&] {
+            detail::with_callback<Bytes>(std::move(ended), [&](void *user_data) {
+                return C::notify_async(get(), message.actor_type.c_str(), message.actor_id.c_str(), message.method.c_str(),
+                                       payload.get(), message.timeout_ms, &detail::end_call<decltype(ended)>, user_data);
+            });
+        });
+    }
+
     /// Sends a request envelope and waits for the response envelope, which may have an error from the handler. A
     /// one-way envelope has no response.
     Result<std::optional<Envelope>> try_send(const Envelope &envelope, Timeout timeout = {}) const {
@@ -203,6 +250,26 @@ public:
             [](quark_envelope_t *response) {
                 return response == nullptr ? std::optional<Envelope>() : std::optional<Envelope>(Envelope(response));
             });
+    }
+
+    /// The same without waiting. A callable `void(Result<std::optional<Envelope>>)` gets the outcome where that of
+    /// call_then() would.
+    template <class F>
+    void send_then(const Envelope &envelope, Timeout timeout, F function) const {
+        using Response = std::optional<Envelope>;
+        detail::Arguments arguments;
+        const std::uint64_t timeout_ms = arguments.ms("timeout", timeout);
+        if (arguments.problem()) return static_cast<void>(function(Result<Response>(*arguments.problem())));
+        const quark_response_fn ended = [](void *user_data, quark_envelope_t *response, quark_error_t *error) noexcept {
+            const detail::Callbacks running;
+            detail::take_over(user_data);
+            const std::unique_ptr<F> kept(static_cast<F *>(user_data));
+            (*kept)(error != nullptr ? Result<Response>(Error(error))
+                                     : Result<Response>(response == nullptr ? Response() : Response(Envelope(response))));
+        };
+        detail::with_callback<Response>(std::move(function), [&](void *user_data) {
+            return C::send_async(get(), envelope.get(), timeout_ms, ended, user_data);
+        });
     }
 
     /// The id of the silo that owns an actor; no value if no silo serves its type.
@@ -433,12 +500,12 @@ private:
     Call call_later(const Message &message, BytesView payload, F function) const {
         if (message.problem()) return function(Result<Bytes>(*message.problem())), Call();
         detail::OpenSpan span({false, message.actor_type, message.method, {}, {}});
-        if (!span) return send_then(message, payload, std::move(function));
+        if (!span) return begin_call(message, payload, std::move(function));
         // Shared with the callback, because the call may end before pass_on() returns.
         auto open = std::make_shared<detail::OpenSpan>(std::move(span));
         Call made;
         open->pass_on([&] {
-            made = send_then(message, payload, [open, function = std::move(function)](Result<Bytes> result) mutable {
+            made = begin_call(message, payload, [open, function = std::move(function)](Result<Bytes> result) mutable {
                 open->end_with(result);
                 function(std::move(result));
             });
@@ -451,14 +518,6 @@ private:
         if (status == QUARK_OK) return {};
         if (status != QUARK_INVALID_ARGUMENT || get() == nullptr) return Error(status);
         return detail::invalid("on_endings", "none", "must be given to the config for calls like this");
-    }
-
-    template <class F>
-    static void end(void *user_data, quark_bytes_t *reply, quark_error_t *error) noexcept {
-        const detail::Callbacks running;
-        detail::take_over(user_data);
-        std::unique_ptr<F> function(static_cast<F *>(user_data));
-        (*function)(Config::ended(reply, error));
     }
 
     Result<std::vector<std::string>> ranked(decltype(C::successors) ask, std::string_view actor_type,
@@ -476,16 +535,11 @@ private:
     }
 
     template <class F>
-    Call send_then(const Message &message, BytesView payload, F function) const {
-        auto kept = std::make_unique<F>(std::move(function));
-        detail::let_go(kept.get());
+    Call begin_call(const Message &message, BytesView payload, F function) const {
         quark_call_t *call = nullptr;
-        const quark_status_t status = pass(C::call_async, C::call_with_key_async, message, payload, &end<F>, kept.get(), &call);
-        if (status != QUARK_OK) {
-            (*kept)(Result<Bytes>(Error(status)));
-        } else {
-            static_cast<void>(kept.release());  // Now owned by the callback.
-        }
+        detail::with_callback<Bytes>(std::move(function), [&](void *user_data) {
+            return pass(C::call_async, C::call_with_key_async, message, payload, &detail::end_call<F>, user_data, &call);
+        });
         return Call(call);
     }
 
@@ -516,7 +570,9 @@ struct SiloFunctions {
     static constexpr auto follow = quark_silo_follow;
     static constexpr auto states = quark_silo_states;
     static constexpr auto notify = quark_silo_notify;
+    static constexpr auto notify_async = quark_silo_notify_async;
     static constexpr auto send = quark_silo_send;
+    static constexpr auto send_async = quark_silo_send_async;
     static constexpr auto owner = quark_silo_owner;
     static constexpr auto explain = quark_silo_explain;
     static constexpr auto ring = quark_silo_ring;
@@ -549,7 +605,9 @@ struct ClientFunctions {
     static constexpr auto follow = quark_client_follow;
     static constexpr auto states = quark_client_states;
     static constexpr auto notify = quark_client_notify;
+    static constexpr auto notify_async = quark_client_notify_async;
     static constexpr auto send = quark_client_send;
+    static constexpr auto send_async = quark_client_send_async;
     static constexpr auto owner = quark_client_owner;
     static constexpr auto explain = quark_client_explain;
     static constexpr auto ring = quark_client_ring;

@@ -57,7 +57,7 @@ Letter task(std::string_view name, const Given &...arguments) {
 }
 
 /// The jobs of a cluster: `Jobs(silo).start(quark::letter<Order>("7", &Order::fulfil, "tea"))`. A job is named by its id, which any
-/// process can use. All functions but result_then() block; quark_jobs_start and those after it describe them.
+/// process can use. Its functions block unless their names end in `_then`; quark_jobs_start and those after it describe them.
 class Jobs {
 public:
     template <class C>
@@ -75,6 +75,32 @@ public:
     Result<std::string> try_start_with(const Letter &letter, const Terms &terms, std::optional<std::string_view> idempotency_key = {}, Timeout timeout = {}) const {
         const auto options = terms.options();
         return options ? start_on(letter, options->get(), idempotency_key, timeout) : options.error();
+    }
+
+    /// The same as try_start() without waiting. A callable `void(Result<std::string>)`, which must not throw, gets the outcome where
+    /// that of Caller::call_then() would. It may outlive this object.
+    template <class F>
+    void start_then(const Letter &letter, F function, std::optional<std::string_view> idempotency_key = {}, Timeout timeout = {}) const {
+        start_with_then(letter, Terms(), std::move(function), idempotency_key, timeout);
+    }
+
+    template <class F>
+    void start_with_then(const Letter &letter, const Terms &terms, F function, std::optional<std::string_view> idempotency_key = {}, Timeout timeout = {}) const {
+        const detail::Sending sending(idempotency_key, timeout);
+        const auto options = terms.options();
+        auto ended = [function = std::move(function)](const Result<Bytes> &id) mutable {
+            function(id ? Result<std::string>(id->str()) : Result<std::string>(id.error()));
+        };
+        if (!jobs_) return ended(not_running());
+        if (sending.problem()) return ended(*sending.problem());
+        if (!options) return ended(options.error());
+        const Result<void> read = detail::Post::with_first(letter, [&](const quark_letter_t *first) {
+            detail::with_callback<Bytes>(std::move(ended), [&](void *user_data) {
+                const quark_reply_fn callback = &detail::end_call<decltype(ended)>;
+                return quark_jobs_start_async(jobs_.get(), first, options->get(), sending.key_or_null(), sending.timeout_ms, callback, user_data);
+            });
+        });
+        if (!read) ended(read.error());
     }
 
     /// Waits until the job has ended, and reads its result in the encoding of its actor.

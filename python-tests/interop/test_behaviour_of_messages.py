@@ -15,7 +15,7 @@ pytestmark = MARKS
 async def a_message_whose_arguments_are_no_list_is_not_stored(stage):
     letter = ("Probe", "ann", "tag", b"5", None, None, None, None)  # No proxy would write it.
     with pytest.raises(quark.InvalidArgumentError, match="must be a list"):
-        await asyncio.to_thread(stage.client._native.enqueue, None, letter, None, None, None)
+        await asyncio.to_thread(stage.client._jobs(None).enqueue, None, letter, None, None)
 
 
 @scenario()

@@ -96,7 +96,8 @@ const FLOORS: &[&[&str]] = &[
 /// The layers within those floors. A file belongs to the longest path that fits it. Modules that are joined by `+` import each other.
 const ROOMS: &[&[&str]] = &[
     &["admin"],
-    &["api/messages", "api/collections", "api/steps", "api/jobs", "api/tasks"],
+    &["api/collections", "api/steps", "api/jobs", "api/tasks"],
+    &["api/messages"],
     &["api/rust_actors"],
     &["host/actor_type"],
     &["host"],

@@ -38,6 +38,7 @@ use tokio::time::Instant;
 
 pub use self::info::{JobInfo, StepInfo};
 pub use self::signal::Signal;
+use crate::api::messages::Enqueuing;
 use crate::api::rust_actors::turn::Turn;
 use crate::base::clock::Clock;
 use crate::base::codec::encode;
@@ -48,7 +49,6 @@ pub use crate::engine::handles::starts::Starts;
 #[doc(hidden)]
 pub use crate::engine::handles::store_client::Request;
 use crate::engine::handles::store_client::StoreClient;
-use crate::engine::messages::intake;
 #[doc(hidden)]
 pub use crate::engine::reminders::task_schedules::TaskSchedule;
 use crate::host::{Command, Starter};
@@ -118,30 +118,8 @@ impl IntoFuture for Starting {
             };
             // The job of a key may be so old that it is no longer known.
             let (is_new, timeout) = (key.is_none(), timeout.or(jobs.timeout));
-            let (jobs, id) = match &jobs.client {
-                JobClient::Silos(caller) => {
-                    let (letter, key) = (letter.for_key(key.as_ref()), key.unwrap_or_else(CallKey::made));
-                    let (sealed, view) = (letter.clone().seal(None, caller)?, caller.view());
-                    let has_silo =
-                        [&sealed.to().actor_type, intake::MESSAGES].iter().any(|name| view.has_actors(name));
-                    let started = match has_silo || jobs.store.is_none() {
-                        true => intake::start(caller, sealed, key.clone(), timeout).await,
-                        false => Err(Error::new(ErrorKind::NoSilo, "no silo runs")),
-                    };
-                    match (started, &jobs.store) {
-                        (Err(error), Some(store)) if error.kind() == ErrorKind::NoSilo => {
-                            let (store, key) = (store.telling(caller), Some(key));
-                            let id = store.start(letter, key, timeout).await?;
-                            (Jobs::with(JobClient::Store(store)), id)
-                        }
-                        (started, _) => (jobs, started?),
-                    }
-                }
-                JobClient::Store(client) => {
-                    let id = client.start(letter, key, timeout).await?;
-                    (jobs, id)
-                }
-            };
+            let (id, client) = jobs.client.start(letter, key, timeout).await?;
+            let jobs = Jobs { client, timeout: jobs.timeout };
             starter.inspect(|starter| starter.note(&id));
             Ok(JobHandle { started: is_new.then(Instant::now), ..jobs.job(id) })
         })
@@ -152,26 +130,24 @@ impl IntoFuture for Starting {
 #[derive(Clone)]
 pub struct Jobs {
     client: JobClient,
-    /// Takes the starts for which there is no silo.
-    store: Option<StoreClient>,
     timeout: Option<Duration>,
 }
 
 impl Jobs {
-    /// Asks the silos of each job's type, through a silo or a client.
+    /// Asks the silos of each job's type, through a silo or a client. While none runs, a silo with actors or tasks uses its store.
     #[must_use]
     pub fn of(caller: &Caller) -> Self {
-        Self::with(JobClient::Silos(caller.clone()))
+        Self::with(JobClient::of(caller))
     }
 
     fn with(client: JobClient) -> Self {
-        Self { client, store: None, timeout: None }
+        Self { client, timeout: None }
     }
 
-    /// Has starts use the jobs [in a store](Self::in_store) while no silo can take them. Their handles then use that too.
+    /// Has starts, messages and handles use the jobs [in a store](Self::in_store) while no silo runs that can take them.
     #[must_use]
     pub fn or_in_store(self, jobs: &Self) -> Self {
-        Self { store: jobs.in_store_only().ok().cloned(), ..self }
+        Self { client: self.client.or_in_store(&jobs.client), timeout: self.timeout }
     }
 
     /// Uses the store itself, also while no silo runs. Workers notice a change of a task at once or within seconds, and silos
@@ -182,15 +158,27 @@ impl Jobs {
     }
 
     pub(crate) fn through(link: StoreLink) -> Self {
-        Self::with(JobClient::Store(StoreClient::new(link, None)))
+        Self::with(JobClient::in_store(StoreClient::new(link, None)))
     }
 
-    /// Same as [`in_store`](Self::in_store) for a host: with the clock of a test, and with a silo of this store that tells the cluster of
-    /// changes at once while it runs.
+    /// Same as [`in_store`](Self::in_store) with the clock of a test. Not a stable interface.
     #[doc(hidden)]
     #[must_use]
-    pub fn in_store_with(store: &Arc<dyn Store>, clock: Clock, silo: Option<Caller>) -> Self {
-        Self::with(JobClient::Store(StoreClient::new(StoreLink::for_tool(store).on_clock(clock), silo)))
+    pub fn in_store_with(store: &Arc<dyn Store>, clock: Clock) -> Self {
+        Self::through(StoreLink::for_tool(store).on_clock(clock))
+    }
+
+    /// The same for the store of a silo, which tells the cluster of changes at once. `None` if the silo has none, or has ended its
+    /// drain. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_store_of(silo: &Caller) -> Option<Self> {
+        JobClient::in_store_of(silo).map(Self::with)
+    }
+
+    /// Same as [`messages::enqueue`](crate::messages::enqueue), in the ways that these jobs have to the store.
+    pub fn enqueue(&self, letter: Letter) -> Enqueuing {
+        self.timeout.into_iter().fold(Enqueuing::new(self.client.clone(), letter), Enqueuing::timeout)
     }
 
     /// Starts a job or a [task](Letter::task) from outside of turns, when awaited, and returns its handle once it is stored.
@@ -254,10 +242,8 @@ impl Jobs {
     }
 
     fn in_store_only(&self) -> Result<&StoreClient> {
-        match &self.client {
-            JobClient::Store(client) => Ok(client),
-            JobClient::Silos(_) => Err(Error::new(ErrorKind::InvalidArgument, "this needs the store itself")),
-        }
+        let store = self.client.store_only();
+        store.ok_or_else(|| Error::new(ErrorKind::InvalidArgument, "this needs the store itself"))
     }
 
     /// Sends a [signal](JobHandle::signal) to the oldest job of a task and an id that has not ended. Returns false if there is none.
@@ -321,7 +307,7 @@ impl Jobs {
         JobHandle { jobs: self.clone(), id, started: None }
     }
 
-    /// Returns the newest job of a method that an actor has, or remembers.
+    /// Returns the newest job of a method that an actor has, or else the newest that it remembers. The method of a task is `run`.
     ///
     /// # Errors
     /// Those of a call that reaches no silo or store in time.

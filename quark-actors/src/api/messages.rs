@@ -34,7 +34,7 @@ use quark_core::{BoxFuture, Caller, Error, ErrorKind, Result, Text};
 pub use self::settling::settle;
 pub use self::stored::{ListedMessage, Listing, Retried, Selection, StoredMessages};
 pub use crate::api::rust_actors::operations::{Addressee, Enqueue, InOperation};
-use crate::engine::messages::intake;
+use crate::engine::handles::client::JobClient;
 pub use crate::persist::settings::{OperationOptions, Parameter};
 pub use crate::rules::runs::{Operation, OperationKind};
 pub use crate::storage::queues::MessageId;
@@ -43,15 +43,13 @@ pub use crate::values::retry::{Retry, RetryLater};
 
 /// Enqueues a message from outside of actors, when awaited. It completes once the message is stored, once, also through crashes.
 pub fn enqueue(caller: &Caller, letter: Letter) -> Enqueuing {
-    // Asked now, because the turn may have ended when the future runs.
-    let is_in_turn = RequestScope::current().is_some_and(|scope| scope.is_in_turn());
-    Enqueuing { caller: caller.clone(), letter, key: None, timeout: None, is_in_turn }
+    Enqueuing::new(JobClient::of(caller), letter)
 }
 
 /// See [`enqueue`].
 #[must_use = "a message is enqueued when this is awaited"]
 pub struct Enqueuing {
-    caller: Caller,
+    client: JobClient,
     letter: Letter,
     key: Option<CallKey>,
     timeout: Option<Duration>,
@@ -59,6 +57,12 @@ pub struct Enqueuing {
 }
 
 impl Enqueuing {
+    pub(crate) fn new(client: JobClient, letter: Letter) -> Self {
+        // Asked now, because the turn may have ended when the future runs.
+        let is_in_turn = RequestScope::current().is_some_and(|scope| scope.is_in_turn());
+        Self { client, letter, key: None, timeout: None, is_in_turn }
+    }
+
     /// Enqueues nothing if a message for this actor and method has had this key.
     pub fn idempotency_key(mut self, key: impl Into<Text>) -> Self {
         self.key = Some(CallKey::given(key));
@@ -77,14 +81,13 @@ impl IntoFuture for Enqueuing {
     type IntoFuture = BoxFuture<'static, Result<()>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { caller, letter, key, timeout, is_in_turn } = self;
+        let Self { client, letter, key, timeout, is_in_turn } = self;
         Box::pin(async move {
             if is_in_turn {
                 let message = "within a turn, use the actor's own enqueue: this one would send the message even if the turn is not stored";
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
-            let letter = letter.for_key(key.as_ref()).seal(None, &caller)?;
-            intake::hand_in(&caller, letter, key.unwrap_or_else(CallKey::made), timeout).await
+            client.enqueue(letter, key, timeout).await
         })
     }
 }

@@ -103,7 +103,7 @@ pub(crate) async fn call(context: Arc<TypeContext>, mut request: Request) {
         if request.is_one_way() {
             return Ok(Bytes::new());
         }
-        let (client, left) = (JobClient::Silos(caller.clone()), request.time_left());
+        let (client, left) = (JobClient::of(caller), request.time_left());
         tokio::select! {
             biased;
             ended = client.outcome(&job, is_new, Some(left - (left / 4).min(ANSWER_TIME))) => ended?.outcome(),

@@ -19,6 +19,8 @@ use tokio::time::{Instant, MissedTickBehavior, sleep_until};
 
 use super::controls::KnownOrders;
 use super::handles::book::{self, ASK, Question, Topic};
+use super::handles::route;
+use super::handles::store_client::StoreClient;
 use super::job_census::CHANGED;
 use super::jobs::conversion;
 use super::limits::keeper;
@@ -66,6 +68,7 @@ pub(crate) fn add_to(silo: SiloBuilder, context: &TypeContext) -> SiloBuilder {
         let shared = Arc::new(Shared {
             queues: Arc::new(DueQueues::new(link.clone(), &clock)),
             link: link.clone(),
+            own_store: Arc::new(StoreClient::new(StoreLink::for_tool(&store).on_clock(clock.clone()), None)),
             alarm: Alarm::new(clock.clone()),
             requests: Mutex::default(),
             silo: OnceLock::new(),
@@ -80,6 +83,9 @@ pub(crate) fn add_to(silo: SiloBuilder, context: &TypeContext) -> SiloBuilder {
         }
         silo.before_requests(move |caller| {
             let _ = shared.silo.set((caller.clone(), Handle::current()));
+            if shared.link.has_queues() {
+                route::lend_store(caller, &shared.own_store);
+            }
             clock.add_poller(Arc::downgrade(&(shared.clone() as Arc<dyn Poller>)));
             // At once, so that a test clock waits for the first look.
             shared.request_poll(None);
@@ -98,6 +104,8 @@ pub(crate) fn add_to(silo: SiloBuilder, context: &TypeContext) -> SiloBuilder {
 /// What the scanner shares with its handlers.
 struct Shared {
     link: StoreLink,
+    /// Takes the starts and messages of the silo's own code while no silo can, as during its drain.
+    own_store: Arc<StoreClient>,
     queues: Arc<DueQueues>,
     alarm: Arc<Alarm>,
     /// The partitions whose reminders are to be read now; `None` for a look at everything.

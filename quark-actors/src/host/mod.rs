@@ -19,6 +19,7 @@ mod lending;
 mod preludes;
 mod runner;
 mod save_target;
+mod start_store;
 mod starter;
 mod step;
 mod step_plan;
@@ -44,6 +45,8 @@ pub use self::job_result::JobResult;
 pub use self::late_claims::LateClaims;
 pub(crate) use self::lending::save_remote_turn;
 pub(crate) use self::runner::Hosted;
+#[doc(hidden)]
+pub use self::start_store::StartStore;
 pub use self::starter::Starter;
 pub use self::step::{Next, Report, Step};
 pub use self::step_plan::{IfPast, StepKind, StepPlan};
@@ -94,7 +97,14 @@ pub use crate::values::task_slots::TaskSlots;
 /// Those of [`storage::open_with`].
 pub fn open_store(url: &StorageUrl, max_state: usize, config: &mut SiloConfig) -> Result<Arc<dyn Store>> {
     let is_alone = matches!(config.membership, None | Some(MembershipUrl::Memory { .. }));
-    let mut options = StoreOptions { max_state, is_alone, ..StoreOptions::default() };
+    open_with_credentials(url, StoreOptions { max_state, is_alone, ..StoreOptions::default() }, config)
+}
+
+fn open_with_credentials(
+    url: &StorageUrl,
+    mut options: StoreOptions,
+    config: &mut SiloConfig,
+) -> Result<Arc<dyn Store>> {
     if let StorageUrl::Redis { .. } = url {
         options.redis_credentials = match config.membership {
             Some(MembershipUrl::Redis(_)) => config.timing.redis_credentials.clone(),

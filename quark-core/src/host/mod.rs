@@ -90,6 +90,18 @@ pub fn silo_data<T: Default + Send + Sync + 'static>(caller: &crate::Caller) -> 
     caller.0.host_data()
 }
 
+/// Dials a silo unless there is a link, and waits until that has failed. For the caller's own silo, it never ends.
+pub async fn until_unreachable(caller: &crate::Caller, silo: &crate::SiloInfo) {
+    if silo.silo_id == *caller.id() {
+        return std::future::pending().await;
+    }
+    let peer = caller.0.engine().peer_of(silo);
+    if !peer.outbox.has_link() {
+        peer.want_link();
+    }
+    peer.outbox.until_dial_fails().await;
+}
+
 /// Returns the tasks and the queues of this silo. Its row in a view may lack them, because gossip has little room.
 #[must_use]
 pub fn own_tasks(caller: &crate::Caller) -> crate::TaskDefinitions {

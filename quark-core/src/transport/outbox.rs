@@ -220,6 +220,17 @@ impl Outbox {
         }
     }
 
+    /// Waits until there is no link, and the last attempt to dial has failed for a reason that may pass.
+    pub(crate) async fn until_dial_fails(&self) {
+        loop {
+            let link_changed = self.link_changed.notified();
+            if self.link_error().is_some_and(|error| !is_permanent(&error)) && !self.has_link() {
+                return;
+            }
+            link_changed.await;
+        }
+    }
+
     /// The last connection error, while there is no link.
     pub(crate) fn link_error(&self) -> Option<Error> {
         self.link_error.lock().expect("no panic while locked").clone()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quark_actors::jobs::{self, JobError, JobHandle, JobStatus, Jobs, Signal};
+use quark_actors::messages::Letter;
 use quark_core::{Caller, Error, ErrorKind, Result, host};
 
 use crate::actors::messages::{quark_letter_t, quark_terms_t, read};
@@ -15,12 +16,12 @@ use crate::base::status::{quark_error_t, quark_status_t};
 use crate::base::{boundary, pointer};
 use crate::callbacks::callback_types::quark_reply_fn;
 use crate::callbacks::callbacks_and_finalizers::CallbackHost;
-use crate::calls::calls_and_queries::{CallOperations, poll_then_block, timeout};
+use crate::calls::calls_and_queries::{CallOperations, poll_then_block, poll_then_spawn, timeout};
 use crate::calls::client::quark_client_t;
 use crate::calls::silo::quark_silo_t;
 
-/// The jobs of a cluster. Its functions block, and any thread may call them. A job is named by its id, a text that any
-/// process can use. See docs/reference/jobs.md.
+/// The jobs of a cluster. Its functions block unless their names end in `_async`, and any thread may call them. With a store in
+/// the config of its silo or client, they need no running worker. A job is named by its id, a text that any process can use. See docs/reference/jobs.md.
 pub struct quark_jobs_t(Caller, Arc<CallbackHost>);
 
 /// Gets a job as JSON, which is valid until it returns. Returns false to end the list.
@@ -157,11 +158,54 @@ pub unsafe extern "C" fn quark_jobs_start_with_options(
     }
 }
 
+/// The same as `quark_jobs_start_with_options`, without waiting. `callback` is called exactly once, with the id of the job as its
+/// reply, or with the error. It may outlive `jobs`. Starts that are under way together may be stored in any order.
+/// `quark_silo_call_async` describes `callback`, and the errors of this function.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quark_jobs_start_async(
+    jobs: *const quark_jobs_t,
+    letter: *const quark_letter_t,
+    options: *const quark_start_options_t,
+    idempotency_key: *const c_char,
+    timeout_ms: u64,
+    callback: quark_reply_fn,
+    user_data: *mut c_void,
+) -> quark_status_t {
+    // SAFETY: quark.h requires NULL or valid pointers, and a function that may be called with this data.
+    boundary::status(|| unsafe {
+        host::check_fork()?;
+        let completion = pointer::borrow(jobs, "jobs")?.1.completion(callback, user_data)?;
+        let starting = quark_jobs_t::caller(jobs).and_then(|caller| {
+            let letter = quark_start_options_t::apply(options, read(letter, std::ptr::null(), None)?)?;
+            starting(caller, letter, idempotency_key, timeout_ms)
+        });
+        poll_then_spawn(async move { starting?.await }, |id| completion.complete(id));
+        Ok(())
+    })
+}
+
+/// Returns the start of a job, which ends with its id.
+///
+/// # Safety
+/// `idempotency_key` is NULL or a string.
+unsafe fn starting(
+    caller: &Caller,
+    letter: Letter,
+    idempotency_key: *const c_char,
+    timeout_ms: u64,
+) -> Result<impl Future<Output = Result<Bytes>> + Send + use<>> {
+    // SAFETY: required of the caller.
+    let key = unsafe { pointer::optional_text(idempotency_key, "idempotency_key") }?;
+    let starting = key.into_iter().fold(jobs::start(caller, letter), jobs::Starting::idempotency_key);
+    let starting = timeout(timeout_ms).into_iter().fold(starting, jobs::Starting::timeout).into_future();
+    Ok(async move { Ok(starting.await?.id().to_string().into()) })
+}
+
 /// # Safety
 /// As quark.h requires of the arguments.
 unsafe fn start(
     jobs: *const quark_jobs_t,
-    letter: impl FnOnce() -> Result<quark_actors::messages::Letter>,
+    letter: impl FnOnce() -> Result<Letter>,
     idempotency_key: *const c_char,
     timeout_ms: u64,
     job_id: *mut *mut quark_bytes_t,
@@ -171,11 +215,12 @@ unsafe fn start(
     unsafe {
         boundary::status_and_error(error, || {
             let (caller, job_id) = (quark_jobs_t::caller(jobs)?, Out::new(job_id, "job_id")?);
-            let starting = jobs::start(caller, letter()?);
-            let key = pointer::optional_text(idempotency_key, "idempotency_key")?;
-            let starting = key.into_iter().fold(starting, jobs::Starting::idempotency_key);
-            let starting = timeout(timeout_ms).into_iter().fold(starting, jobs::Starting::timeout);
-            job_id.give(quark_bytes_t(poll_then_block(starting.into_future())?.id().to_string().into()));
+            job_id.give(quark_bytes_t(poll_then_block(starting(
+                caller,
+                letter()?,
+                idempotency_key,
+                timeout_ms,
+            )?)?));
             Ok(())
         })
     }

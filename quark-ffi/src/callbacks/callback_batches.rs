@@ -7,18 +7,19 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use quark_core::host::{self, Grouping, RequestScope};
-use quark_core::{Error, Request, Result};
+use quark_core::{Envelope, Error, Request, Result};
 use smallvec::SmallVec;
 
 use crate::base::byte_buffers::quark_bytes_t;
 use crate::base::status::quark_error_t;
 use crate::callbacks::call_completion::CallToken;
 use crate::callbacks::callback_types::{
-    CallbackRef, EndingBatchFn, MembershipFn, ReplyFn, RequestFn, UserDataPointer, quark_ending_t,
+    CallbackRef, EndingBatchFn, MembershipFn, ReplyFn, RequestFn, ResponseFn, UserDataPointer, quark_ending_t,
 };
 use crate::callbacks::callbacks_and_finalizers::{CallbackHost, CallbackToken, run_callback};
 use crate::callbacks::items::{ItemsFn, quark_items_t};
 use crate::callbacks::ownership_change::OwnershipNotification;
+use crate::values::envelope::quark_envelope_t;
 use crate::values::request::quark_request_t;
 use crate::values::silo_info::quark_silo_info_t;
 
@@ -56,6 +57,12 @@ pub(crate) enum CallbackTask {
     /// The end of a streamed reply.
     EndOfParts {
         callback: CallbackRef<ReplyFn>,
+        token: CallbackToken,
+    },
+    /// The outcome of an envelope that was sent. A one-way envelope has no response.
+    Response {
+        callback: CallbackRef<ResponseFn>,
+        result: Result<Option<Box<Envelope>>>,
         token: CallbackToken,
     },
     /// The outcome of a read.
@@ -204,6 +211,16 @@ impl CallbackTask {
                 let (reply, error) = (ptr::null_mut(), ptr::null_mut());
                 // SAFETY: the program keeps `user_data` alive until this callback.
                 run_callback(token, || unsafe { (callback.function)(callback.data.0, reply, error) });
+            }
+            Self::Response { callback, result, token } => {
+                let owned =
+                    |response: Box<Envelope>| Box::into_raw(Box::new(quark_envelope_t::new(*response)));
+                let (response, error) = match result {
+                    Ok(response) => (response.map_or(ptr::null_mut(), owned), ptr::null_mut()),
+                    Err(error) => (ptr::null_mut(), quark_error_t::new(error)),
+                };
+                // SAFETY: the program keeps `user_data` alive until this callback, which takes ownership.
+                run_callback(token, || unsafe { (callback.function)(callback.data.0, response, error) });
             }
             Self::Items { callback, result, token } => {
                 let (items, error) = match result {

@@ -9,6 +9,7 @@ use quark_core::Result;
 use crate::base::byte_buffers::quark_bytes_t;
 use crate::base::status::quark_error_t;
 use crate::callbacks::callbacks_and_finalizers::UserData;
+use crate::values::envelope::quark_envelope_t;
 use crate::values::request::quark_request_t;
 use crate::values::silo_info::quark_silo_info_t;
 
@@ -25,6 +26,12 @@ pub type quark_request_fn =
 /// must free whichever it gets.
 pub type quark_reply_fn = Option<
     unsafe extern "C" fn(user_data: *mut c_void, reply: *mut quark_bytes_t, error: *mut quark_error_t),
+>;
+
+/// Receives the outcome of `quark_silo_send_async`: either `response` or `error`, which the callback must free. Both are NULL
+/// once a one-way envelope is queued.
+pub type quark_response_fn = Option<
+    unsafe extern "C" fn(user_data: *mut c_void, response: *mut quark_envelope_t, error: *mut quark_error_t),
 >;
 
 /// Handles 1 to `QUARK_MAX_BATCH` requests that were waiting, in order of arrival. The callback owns each of
@@ -108,5 +115,6 @@ pub(crate) enum RequestFn {
 }
 
 pub(crate) type EndingBatchFn = unsafe extern "C" fn(*mut c_void, *const quark_ending_t, usize);
+pub(crate) type ResponseFn = unsafe extern "C" fn(*mut c_void, *mut quark_envelope_t, *mut quark_error_t);
 pub(crate) type ReplyFn = unsafe extern "C" fn(*mut c_void, *mut quark_bytes_t, *mut quark_error_t);
 pub(crate) type MembershipFn = unsafe extern "C" fn(*mut c_void, i32, *const quark_silo_info_t);

@@ -86,6 +86,18 @@ pub(crate) fn poll_then_block<T: Send + 'static>(
     }
 }
 
+/// The same without blocking. `done` gets the outcome, on this thread or on the runtime's.
+pub(crate) fn poll_then_spawn<T: Send + 'static>(
+    work: impl Future<Output = Result<T>> + Send + 'static,
+    done: impl FnOnce(Result<T>) + Send + 'static,
+) {
+    match host::handle().and_then(|runtime| Ok((runtime, host::poll_once(host::inheriting(work))?))) {
+        Ok((_, host::Polled::Ready(ended))) => done(ended),
+        Ok((runtime, host::Polled::Pending(work))) => drop(runtime.spawn(async move { done(work.await) })),
+        Err(error) => done(Err(error)),
+    }
+}
+
 impl CallOperations {
     /// # Safety
     /// `silo` is NULL or outlives `'a`.

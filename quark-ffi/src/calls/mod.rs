@@ -1,5 +1,6 @@
 //! The handles of silos and clients, and the calls that they make.
 
+pub mod async_sends;
 pub mod call_many;
 pub mod calls_and_queries;
 pub mod client;

@@ -1,7 +1,9 @@
 //! Starts a client with the callbacks of a config.
 
-use quark_actors::host::SimulatedNetwork;
-use quark_core::{Client, host};
+use std::sync::Arc;
+
+use quark_actors::host::{SimulatedNetwork, StartStore};
+use quark_core::{Client, Error, host};
 
 use crate::base::boundary;
 use crate::base::pointer::{self, Out};
@@ -36,12 +38,20 @@ fn start(config: &quark_config_t) -> quark_core::Result<quark_client_t> {
     let mut settings = config.for_client()?;
     let host = config.callback_host()?;
     placement::install(&host, &config.placements, &mut settings);
+    // QUARK_STORAGE may be meant for other programs, so a store that cannot be opened does not fail the start.
+    let warn = |error: &Error| tracing::warn!(target: quark_core::HANDLER, %error, "starts and handles need a running silo");
+    let store =
+        config.storage.as_ref().and_then(|url| StartStore::open(url, &mut settings).inspect_err(warn).ok());
     let simulated = SimulatedNetwork::of(&mut settings);
     let mut builder = Client::from_config(settings);
     if let Some(simulated) = &simulated {
         builder = builder.network(&simulated.network);
     }
     let client = host.close_on_error(host::run(builder.start()))?;
+    if let Some(store) = store {
+        store.lend_to(client.caller());
+        host.keep(Arc::new(store));
+    }
     if let Some(callback) = &config.on_membership {
         membership::forward_events(&host, callback, client.watch())?;
     }

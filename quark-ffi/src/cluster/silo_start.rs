@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quark_actors::ActorType;
-use quark_actors::host::{Options, SimulatedNetwork, WorkerTasks, open_store};
+use quark_actors::host::{Options, SimulatedNetwork, StartStore, WorkerTasks, open_store};
 use quark_core::{Silo, host};
 
 use crate::actors::actor_host::{ActorHost, OwnSilo};
@@ -53,8 +53,14 @@ pub(super) fn start(
         log::use_default();
     }
     placement::install(&host, &config.placements, &mut settings);
-    let open = |url| open_store(url, config.max_state, &mut settings);
-    let store = host.close_on_error(config.storage.as_ref().map(open).transpose())?;
+    let has_actors = !config.actors.is_empty() || !config.tasks.is_empty();
+    let (store, for_starts) = host.close_on_error(match &config.storage {
+        Some(url) if has_actors => {
+            open_store(url, config.max_state, &mut settings).map(|store| (Some(store), None))
+        }
+        Some(url) => StartStore::open(url, &mut settings).map(|store| (None, Some(store))),
+        None => Ok((None, None)),
+    })?;
     let simulated = SimulatedNetwork::of(&mut settings);
     let clock = simulated.as_ref().map(|simulated| simulated.clock.clone()).unwrap_or_default();
     let of_silo = Options { store, clock, max_state: config.max_state, ..Options::default() };
@@ -92,7 +98,11 @@ pub(super) fn start(
         let watch = host.close_on_error(silo.watch_ownership(actor_type.as_deref()))?;
         ownership::forward_changes(&host, callback, watch)?;
     }
-    if !config.actors.is_empty() || !config.tasks.is_empty() {
+    if let Some(store) = for_starts {
+        store.lend_to(silo.caller());
+        host.keep(Arc::new(store));
+    }
+    if has_actors {
         let _ = own_silo.set(quark_silo_t::without_handle(&silo, &host));
         host.keep(own_silo);
     }

@@ -310,7 +310,8 @@ pub unsafe extern "C" fn quark_config_set_actor_threads(
 /// Sets the store for the states, reminders, messages and keys of actors:
 /// `postgresql://USER@HOST/DATABASE` or `redis://HOST` (in any form that `quark_config_set_membership` accepts),
 /// `sqlite:PATH`, or `memory://NAME` for tests. Without a store, states live in memory and move with their actors. All silos of a
-/// cluster need the same store. See docs/actors/state.md.
+/// cluster need the same store. A client, or a silo without actors, uses it for its starts, messages and questions about jobs
+/// while no silo runs that can take them. See docs/actors/state.md.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_config_set_storage(
     config: *mut quark_config_t,

@@ -101,6 +101,11 @@ static void on_reply(void *user_data, quark_bytes_t *reply, quark_error_t *error
     quark_bytes_free(reply);
 }
 
+static void on_response(void *user_data, quark_envelope_t *response, quark_error_t *error) {
+    note_ending(user_data, response != NULL, error);
+    quark_envelope_free(response);
+}
+
 static void on_items(void *user_data, quark_items_t *items, quark_error_t *error) {
     note_ending(user_data, items != NULL, error);
     quark_items_free(items);

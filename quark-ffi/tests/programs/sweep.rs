@@ -51,6 +51,7 @@ const OPTIONAL: &[(&str, &str)] = &[
     ("quark_turn_race", "result"),
     ("quark_jobs_list", "status"),
     ("quark_jobs_start_with_options", "options"),
+    ("quark_jobs_start_async", "options"),
     ("quark_turn_start_with_options", "options"),
     ("quark_pages_begin", "position"),
     ("quark_error_log_begins", "position"),
@@ -205,9 +206,19 @@ fn may_be_null(function: &Function, parameter: &Parameter) -> bool {
 }
 
 fn is_async(function: &Function) -> bool {
-    ["_call_async", "_call_many", "_with_key_async", "_enqueue_async", "_step_async", "_result_async"]
-        .iter()
-        .any(|end| function.name.ends_with(end))
+    [
+        "_call_async",
+        "_call_many",
+        "_with_key_async",
+        "_enqueue_async",
+        "_step_async",
+        "_result_async",
+        "_start_async",
+        "_notify_async",
+        "_send_async",
+    ]
+    .iter()
+    .any(|end| function.name.ends_with(end))
         || function.parameters.iter().any(|parameter| parameter.kind == "quark_items_fn")
 }
 
@@ -251,7 +262,7 @@ fn variants(function: &Function, parameter: &Parameter) -> Vec<Variant> {
             // Ids have a maximum length. Other long strings may be accepted or rejected.
             let id = of_message || parameter.name == "silo_id";
             let is_checked = function.name.contains("_call") && !function.name.ends_with("_callback")
-                || function.name.ends_with("_notify")
+                || function.name.contains("_notify")
                 || ["quark_ring_add", "quark_transport_connect", "quark_config_new"]
                     .contains(&&*function.name);
             variants.push(variant("1 MiB", "long_text", if id && is_checked { refused } else { any }));
@@ -548,6 +559,7 @@ fn valid(function: &Function, parameter: &Parameter) -> Option<String> {
         ("quark_request_batch_fn", _) => "keep_or_echo_all",
         ("quark_reply_fn", _) => "on_reply",
         ("quark_items_fn", _) => "on_items",
+        ("quark_response_fn", _) => "on_response",
         ("quark_ending_batch_fn", _) => "on_endings",
         ("quark_membership_fn", _) => "on_event",
         ("quark_ownership_fn", _) => "on_ownership",

@@ -120,6 +120,7 @@ __all__ = [
     "current_step",
     "enqueue",
     "external_task",
+    "find_job",
     "hash",
     "in_job",
     "is_replaying",
@@ -159,7 +160,7 @@ if TYPE_CHECKING:
     from ._tasks.context import ContextFilter
     from ._tasks.current import CurrentJob, current_job
     from ._tasks.external import external_task
-    from ._tasks.handles import BlockingJobHandle
+    from ._tasks.handles import BlockingJobHandle, find_job
     from ._tasks.many import astart_many, start_many
     from ._tasks.prepared import PreparedStart
     from ._tasks.task import Task, task
@@ -186,7 +187,7 @@ else:
         **dict.fromkeys(("CurrentJob", "current_job"), "_tasks.current"),
         "ContextFilter": "_tasks.context",
         "external_task": "_tasks.external",
-        "BlockingJobHandle": "_tasks.handles",
+        **dict.fromkeys(("BlockingJobHandle", "find_job"), "_tasks.handles"),
         "PreparedStart": "_tasks.prepared",
         **dict.fromkeys(("astart_many", "start_many"), "_tasks.many"),
     }

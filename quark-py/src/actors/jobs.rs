@@ -140,7 +140,7 @@ impl Jobs {
     #[staticmethod]
     fn in_store(py: Python<'_>, url: &str, cluster: &str) -> PyResult<Self> {
         let (store, clock) = open_for_program(py, url, cluster)?;
-        Ok(Self(jobs::Jobs::in_store_with(&store, clock, None)))
+        Ok(Self(jobs::Jobs::in_store_with(&store, clock)))
     }
 
     /// Has a job stored, and returns its handle.
@@ -164,7 +164,28 @@ impl Jobs {
         ask(py, bridge, started, |py, job| JobHandle(job).into_py_any(py))
     }
 
-    /// Has starts use this store while no silo can take them.
+    /// Has a message from outside of actors stored.
+    #[pyo3(signature = (bridge, message, current, idempotency_key))]
+    #[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
+    fn enqueue<'py>(
+        &self,
+        py: Python<'py>,
+        bridge: Option<&Bound<'py, Bridge>>,
+        message: LetterFields<'py>,
+        current: Option<CallOrigin<'py>>,
+        idempotency_key: Option<&Bound<'py, PyAny>>,
+    ) -> Reply<'py> {
+        let context = inherited_context::inherited(current.as_ref());
+        let letter = operations::letter(message, context.clone())?;
+        let mut enqueuing = inherited_context::run_in(context.clone(), || self.0.enqueue(letter));
+        if let Some(key) = idempotency_key {
+            enqueuing = enqueuing.idempotency_key(args::text("idempotency_key", key)?);
+        }
+        let stored = inherited_context::run_in(context, || host::inheriting(enqueuing.into_future()));
+        ask(py, bridge, stored, |py, ()| Ok(py.None()))
+    }
+
+    /// Has starts, messages and handles use this store while no silo can take them.
     #[pyo3(signature = (store))]
     fn or_in_store(&self, store: Option<&Self>) -> Self {
         Self(store.map_or_else(|| self.0.clone(), |store| self.0.clone().or_in_store(&store.0)))

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use pyo3::prelude::*;
 use pyo3::types::{PyList, PyTuple};
 use quark_actors::host::{Follower, Start, StateListing};
+use quark_actors::jobs;
 use quark_actors::storage::ActorKey;
-use quark_actors::{jobs, messages};
 use quark_core::{Caller as CoreCaller, ClusterWatch, Error, ErrorKind, Health, SiloId, host};
 
 use crate::actors::collections::{Pages, Source};
@@ -26,7 +26,7 @@ use crate::silos::parts::Parts;
 use crate::values::call_envelopes::{self, CallArguments};
 use crate::values::envelope::Envelope;
 use crate::values::metrics;
-use crate::values::operations::{self, LetterFields};
+use crate::values::operations;
 use crate::values::ring::HashRing;
 use crate::values::views::{silo_info, silo_infos, version_and_silos};
 
@@ -149,28 +149,9 @@ impl Caller {
         })
     }
 
-    /// Has a message from outside of actors stored.
-    fn enqueue<'py>(
-        &self,
-        py: Python<'py>,
-        bridge: Option<&Bound<'py, Bridge>>,
-        message: LetterFields<'py>,
-        timeout: &Bound<'py, PyAny>,
-        current: Option<CallOrigin<'py>>,
-        idempotency_key: Option<&Bound<'py, PyAny>>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        let caller = self.caller_for_calls(py)?;
-        let context = inherited_context::inherited(current.as_ref());
-        let letter = operations::letter(message, context.clone())?;
-        let mut enqueuing = inherited_context::run_in(context.clone(), || messages::enqueue(&caller, letter));
-        if let Some(key) = idempotency_key {
-            enqueuing = enqueuing.idempotency_key(args::text("idempotency_key", key)?);
-        }
-        if let Some(timeout) = args::timeout("timeout", timeout)? {
-            enqueuing = enqueuing.timeout(timeout);
-        }
-        let stored = async move { enqueuing.await.map(|()| ReturnValue::Nothing) };
-        run(py, bridge, inherited_context::run_in(context, || host::inheriting(stored)))
+    /// Returns the jobs in the store of this silo, until the end of its drain. None if it has none of Quark's own stores.
+    fn own_store(&self, py: Python<'_>) -> Option<Jobs> {
+        jobs::Jobs::in_store_of(&self.started(py).ok()?).map(Jobs)
     }
 
     /// Returns the jobs of the cluster. The timeout is that of each question.

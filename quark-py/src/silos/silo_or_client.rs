@@ -7,9 +7,9 @@ use std::time::Duration;
 use pyo3::gc::{PyTraverseError, PyVisit};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
+use quark_actors::Clock;
 use quark_actors::host::{Options, SimulatedNetwork, TaskSlots, TaskThreads, open_store, running_tasks};
 use quark_actors::storage::{StorageUrl, Store, StoreOptions};
-use quark_actors::{Clock, jobs};
 use quark_core::host::ProcessGeneration;
 use quark_core::{
     Caller as CoreCaller, Client, Endpoint, Error, ErrorKind, Handler, MembershipUrl, Silo, SiloConfig,
@@ -18,7 +18,6 @@ use quark_core::{
 
 use crate::actors::actor_host::{ActorSpec, PythonActors, TaskPool};
 use crate::actors::custom_store::CustomStore;
-use crate::actors::jobs::Jobs;
 use crate::base::args;
 use crate::base::errors::{OrRaise as _, raise};
 use crate::base::interpreter_state;
@@ -32,29 +31,28 @@ use crate::silos::constructor_options::{DEFAULT_HANDLER_THREADS, apply_option, p
 use crate::silos::placement::{self, PythonPolicy};
 
 enum RunningNode {
-    /// With the jobs in its store, once they are asked for.
-    Silo(Silo, OnceLock<jobs::Jobs>),
+    Silo(Silo),
     Client(Client),
 }
 
 impl RunningNode {
     fn silo(&self) -> quark_core::Result<&Silo> {
         match self {
-            Self::Silo(silo, _) => Ok(silo),
+            Self::Silo(silo) => Ok(silo),
             Self::Client(_) => Err(Error::new(ErrorKind::NotRunning, "no silo runs here")),
         }
     }
 
     fn http_endpoint(&self) -> Option<&Endpoint> {
         match self {
-            Self::Silo(silo, _) => silo.http_endpoint(),
+            Self::Silo(silo) => silo.http_endpoint(),
             Self::Client(client) => client.http_endpoint(),
         }
     }
 
     fn caller(&self) -> &CoreCaller {
         match self {
-            Self::Silo(silo, _) => silo.caller(),
+            Self::Silo(silo) => silo.caller(),
             Self::Client(client) => client.caller(),
         }
     }
@@ -114,20 +112,6 @@ impl SiloOrClient {
     #[getter]
     fn stores_in_postgres(&self) -> bool {
         matches!(self.storage, Some(StorageUrl::Postgres(_)))
-    }
-
-    /// Returns the jobs in the store of this silo, which tells the cluster of their changes. None unless it runs, and has one of Quark's
-    /// own stores.
-    fn jobs_in_store(&self, py: Python<'_>) -> Option<Jobs> {
-        let (running, (caller, store)) =
-            (self.running(py).ok()?, self.with_store(py).filter(|_| self.storage.is_some())?);
-        let RunningNode::Silo(_, kept) = &*running else { return None };
-        let open = || {
-            let clock =
-                self.network.as_deref().and_then(SimulatedNetwork::named).map(|simulated| simulated.clock);
-            jobs::Jobs::in_store_with(&store, clock.unwrap_or_default(), Some(caller))
-        };
-        Some(Jobs(kept.get_or_init(open).clone()))
     }
 
     /// Creates a silo or, if `silo_id` is None, a client. With `...`, the silo generates its id.
@@ -263,7 +247,7 @@ impl SiloOrClient {
                 }
                 let silo = builder.start_closed().await?;
                 *bound.lock().expect("no panic while locked") = Some(silo.endpoint().clone());
-                RunningNode::Silo(silo, OnceLock::new())
+                RunningNode::Silo(silo)
             } else {
                 let builder = Client::from_config(config);
                 let builder = match &network {
@@ -274,7 +258,7 @@ impl SiloOrClient {
             };
             caller.set_started(started.caller().clone());
             let open = match &started {
-                RunningNode::Silo(silo, _) => Some(silo.opener()),
+                RunningNode::Silo(silo) => Some(silo.opener()),
                 RunningNode::Client(_) => None,
             };
             *running.lock().expect("no panic while locked") = Some(Arc::new(started));
@@ -302,7 +286,7 @@ impl SiloOrClient {
         run(py, bridge, async move {
             let _stopping = stopping.lock().await;
             match running.as_deref() {
-                Some(RunningNode::Silo(silo, _)) => silo.stop(drain).await,
+                Some(RunningNode::Silo(silo)) => silo.stop(drain).await,
                 Some(RunningNode::Client(client)) => client.stop(drain).await,
                 None => {}
             }
@@ -319,7 +303,7 @@ impl SiloOrClient {
         host::handle().or_raise(py)?.spawn(async move {
             let _stopping = stopping.lock().await;
             match &*running {
-                RunningNode::Silo(silo, _) => silo.stop(drain).await,
+                RunningNode::Silo(silo) => silo.stop(drain).await,
                 RunningNode::Client(client) => client.stop(drain).await,
             }
         });

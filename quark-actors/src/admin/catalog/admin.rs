@@ -88,7 +88,7 @@ impl Admin {
         })))
     }
 
-    /// Returns the queues of the tasks that are not in the default one, as workers have last stored them.
+    /// Returns the queues of the tasks, as workers have last stored them. Only a file of SQLite has those in the default one.
     pub async fn task_queues(&self) -> Result<BTreeMap<String, String>> {
         Ok(controls::read::<TaskQueues>(&self.link).await?.into_map())
     }

@@ -228,10 +228,12 @@ async fn last(link: &StoreLink, actor: &ActorKey, method: &str) -> Result<Option
         return Ok(Some(message.into()));
     }
     let now = link.now().await?.shown;
-    for stage in Stage::ALL {
-        let jobs =
-            reads::rows_of(link, actor, stage).await?.into_iter().filter(|row| row.start.method == method);
-        if let Some(job) = jobs.map(StoredJob::listed).rfind(|job| job.is_known(now)) {
+    // Those that have ended may be many, so they are read only if there is no other.
+    for stages in [&Stage::OPEN[..], &[Stage::Ended]] {
+        let rows =
+            reads::rows_at(link, actor, stages).await?.into_iter().filter(|row| row.start.method == method);
+        let jobs = rows.map(StoredJob::listed).filter(|job| job.is_known(now));
+        if let Some(job) = jobs.max_by_key(|job| (job.row().start.sent, job.row().number)) {
             return Ok(Some(job));
         }
     }

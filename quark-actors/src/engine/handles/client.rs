@@ -1,20 +1,21 @@
-//! Asks about jobs from anywhere: through the silos of their type, or in the store itself.
+//! Starts jobs, sends messages and asks about jobs from anywhere. [`Route`] decides between a silo and the store.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quark_core::hints::Listener;
 use quark_core::host::{CallKey, Reason};
-use quark_core::{Actor, Caller, Error, ErrorKind, MAX_TIMEOUT, Result};
+use quark_core::{Actor, Caller, Error, ErrorKind, MAX_TIMEOUT, Result, TransportConfig, View};
 use tokio::time::Instant;
 
 use super::book::{ASK, Answer, Question, Topic};
+use super::route::{self, Route};
 use super::store_client::StoreClient;
 use crate::engine::messages::intake;
 use crate::rules::jobs::{JobId, JobRecord};
 use crate::rules::workflows::Signal;
 use crate::storage::{ActorKey, hints};
+use crate::values::letter::Letter;
 
 /// The time for which a silo holds back the answer about an outcome.
 pub(crate) const HOLD: Duration = Duration::from_secs(10);
@@ -24,12 +25,82 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_m
 const CHECK_EVERY: u32 = 6;
 
 #[derive(Clone)]
-pub(crate) enum JobClient {
-    Silos(Caller),
-    Store(StoreClient),
-}
+pub(crate) struct JobClient(Route);
 
 impl JobClient {
+    pub(crate) fn of(caller: &Caller) -> Self {
+        Self(Route::of(caller))
+    }
+
+    pub(crate) fn in_store(store: StoreClient) -> Self {
+        Self(Route::Store(store))
+    }
+
+    /// Uses only the store of a silo or a client that runs, if that has one.
+    pub(crate) fn in_store_of(caller: &Caller) -> Option<Self> {
+        route::own_store(caller).map(Self::in_store)
+    }
+
+    /// Gives one that goes through a silo or a client the store of `other`.
+    pub(crate) fn or_in_store(self, other: &Self) -> Self {
+        match self.0 {
+            Route::Cluster { caller, .. } => {
+                Self(Route::Cluster { caller, store: other.store_only().cloned() })
+            }
+            Route::Store(_) => self,
+        }
+    }
+
+    /// Returns the store of one that uses nothing else.
+    pub(crate) fn store_only(&self) -> Option<&StoreClient> {
+        match &self.0 {
+            Route::Store(store) => Some(store),
+            Route::Cluster { .. } => None,
+        }
+    }
+
+    /// Stores a job. Returns its id, and the client for its handle: if the store has taken the start, that outlives the caller.
+    pub(crate) async fn start(
+        self,
+        letter: Letter,
+        key: Option<CallKey>,
+        timeout: Option<Duration>,
+    ) -> Result<(JobId, Self)> {
+        let caller = match &self.0 {
+            Route::Cluster { caller, .. } => caller,
+            Route::Store(store) => return Ok((store.start(letter, key, timeout).await?, self)),
+        };
+        let sealed = letter.clone().for_key(key.as_ref()).seal(None, caller)?;
+        // With one id and one key, both ways lead to the same job.
+        let (to, key, this) = (sealed.to(), &key.unwrap_or_else(CallKey::made), self.clone());
+        let letter = letter.id(to.actor_id.clone());
+        let through_silo =
+            |caller| async move { Ok((intake::start(&caller, sealed, key.clone(), timeout).await?, this)) };
+        let in_store = |store: StoreClient, left| async move {
+            Ok((store.start(letter, Some(key.clone()), left).await?, Self::in_store(store)))
+        };
+        self.0.send(&to, timeout, through_silo, in_store).await
+    }
+
+    /// Stores a message.
+    pub(crate) async fn enqueue(
+        &self,
+        letter: Letter,
+        key: Option<CallKey>,
+        timeout: Option<Duration>,
+    ) -> Result<()> {
+        let letter = letter.for_key(key.as_ref());
+        let letter = &match self.0.caller() {
+            Some(caller) => letter.seal(None, caller)?,
+            None => letter.seal_within(None, &View::default(), TransportConfig::default().max_payload)?,
+        };
+        let key = &key.unwrap_or_else(CallKey::made);
+        let through_silo =
+            |caller| async move { intake::hand_in(&caller, letter.clone(), key.clone(), timeout).await };
+        let in_store = |store: StoreClient, left| async move { store.enqueue(letter, key, left).await };
+        self.0.send(&letter.to(), timeout, through_silo, in_store).await
+    }
+
     /// Repeats the question through crashes, moves and updates, until the timeout.
     pub(crate) async fn ask(
         &self,
@@ -37,10 +108,29 @@ impl JobClient {
         question: &Question,
         timeout: Option<Duration>,
     ) -> Result<Answer> {
-        let caller = match self {
-            Self::Silos(caller) => caller,
-            Self::Store(client) => return client.ask(actor, question).await,
-        };
+        Ok(self.answer_and_source(actor, question, timeout).await?.0)
+    }
+
+    /// Also returns the store, if that has answered.
+    async fn answer_and_source(
+        &self,
+        actor: &ActorKey,
+        question: &Question,
+        timeout: Option<Duration>,
+    ) -> Result<(Answer, Option<StoreClient>)> {
+        let through_silo =
+            |caller| async move { Ok((Self::ask_silo(&caller, actor, question, timeout).await?, None)) };
+        let in_store =
+            |store: StoreClient, _| async move { Ok((store.ask(actor, question).await?, Some(store))) };
+        self.0.send(actor, timeout, through_silo, in_store).await
+    }
+
+    async fn ask_silo(
+        caller: &Caller,
+        actor: &ActorKey,
+        question: &Question,
+        timeout: Option<Duration>,
+    ) -> Result<Answer> {
         let (actor_type, actor_id) = (actor.actor_type.to_string(), actor.actor_id.to_string());
         let request = Bytes::from(Question { actor_type, actor_id, ..question.clone() }.encode_to_vec());
         let attempt = |_: &CallKey, left| {
@@ -123,10 +213,9 @@ impl JobClient {
         let end = timeout.map(|timeout| Instant::now() + timeout.min(MAX_TIMEOUT));
         let (mut polls, mut pause) = (if is_known { CHECK_EVERY - 1 } else { 0 }, PAUSES.0);
         let (mut job, mut problem, mut has_asked) = (job.clone(), String::new(), false);
-        let mut listener =
-            if let Self::Store(client) = self { client.listener() } else { Listener::default() };
+        let mut listener = self.store_only().map(StoreClient::listener);
         loop {
-            listener.follow(hints::end(&job));
+            listener.iter_mut().for_each(|listener| listener.follow(hints::end(&job)));
             let is_known = polls % CHECK_EVERY != 0;
             let question = Question {
                 topic: Topic::Outcome as i32,
@@ -134,11 +223,11 @@ impl JobClient {
                 is_known,
                 ..Question::default()
             };
-            let asked = unless_cancelled(self.ask(job.actor(), &question, Some(3 * HOLD)));
+            let asked = unless_cancelled(self.answer_and_source(job.actor(), &question, Some(3 * HOLD)));
             let late = || {
                 let seconds = timeout.unwrap_or_default().as_secs_f64();
-                let message = match self {
-                    Self::Silos(caller) if !has_asked && caller.view().silos().next().is_none() => {
+                let message = match self.0.caller() {
+                    Some(caller) if !has_asked && caller.view().silos().next().is_none() => {
                         format!(
                             "no silo has come within {seconds} s that could say whether the job {job} has ended"
                         )
@@ -154,11 +243,14 @@ impl JobClient {
                 None => asked.await,
             };
             has_asked = true;
-            let answer = answer.map(|mut answer| answer.jobs.pop());
+            let (answer, store) = match answer {
+                Ok((mut answer, store)) => (Ok(answer.jobs.pop()), store),
+                Err(error) => (Err(error), None),
+            };
             if let Ok(Some(found)) = &answer {
                 // Another job may run in its place.
                 job = found.id.parse().unwrap_or(job);
-                problem = why_not_ended(found, matches!(self, Self::Store(_)));
+                problem = why_not_ended(found, store.is_some());
             }
             match answer {
                 Ok(Some(job)) if job.status().has_ended() => return Ok(job),
@@ -169,11 +261,14 @@ impl JobClient {
                     return Err(error);
                 }
                 Err(error) if !self.may_pass(&error) => return Err(error),
-                Ok(_) if matches!(self, Self::Silos(_)) => polls += 1,
-                Ok(_) => {
-                    drop(tokio::time::timeout(pause, listener.next()).await);
-                    pause = PAUSES.1.min(pause + pause / 2);
-                }
+                Ok(_) => match store {
+                    Some(store) => {
+                        let listener = listener.get_or_insert_with(|| store.listener());
+                        drop(tokio::time::timeout(pause, listener.next()).await);
+                        pause = PAUSES.1.min(pause + pause / 2);
+                    }
+                    None => polls += 1,
+                },
                 Err(_) => tokio::time::sleep(HOLD / 20).await,
             }
         }
@@ -182,7 +277,7 @@ impl JobClient {
     /// A job outlasts any time without its silos, and so does the wait for it.
     fn may_pass(&self, error: &Error) -> bool {
         use ErrorKind::{Cancelled, InvalidArgument, PayloadTooLarge, Protocol, Unauthenticated};
-        let is_running = !matches!(self, Self::Silos(caller) if !caller.is_running());
+        let is_running = self.0.caller().is_none_or(Caller::is_running);
         is_running
             && error.reason() != Some(Reason::NoTimeLeft)
             && !matches!(

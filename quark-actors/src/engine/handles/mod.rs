@@ -2,5 +2,6 @@
 
 pub(crate) mod book;
 pub(crate) mod client;
+pub(crate) mod route;
 pub(crate) mod starts;
 pub(crate) mod store_client;

@@ -155,6 +155,27 @@ impl StoreClient {
         self.through_outage(timeout, |end| self.attempt(&letter, &id, key.as_ref(), end)).await
     }
 
+    /// Stores a message once for its key, as a silo does that does not run its type.
+    pub(super) async fn enqueue(
+        &self,
+        letter: &OutgoingMessage,
+        key: &CallKey,
+        timeout: Option<Duration>,
+    ) -> Result<()> {
+        key.check()?;
+        if !key.is_made() {
+            host::note_stored_key();
+        }
+        let write = |end: Instant| async move {
+            let (body, time_left) = ((*letter.body).clone(), end.saturating_duration_since(Instant::now()));
+            let is_job = body.terms.is_some().then_some(true);
+            let incoming = Incoming { to: letter.to(), body, key: key.clone(), is_job, time_left };
+            let wake = &|to, wakeup| self.wake(to, wakeup);
+            incoming.store(&self.link, &OperationOptions::default(), |_, _| (), |_| (), wake).await.map(drop)
+        };
+        self.through_outage(timeout, write).await
+    }
+
     /// Gives a task and an id a schedule.
     pub(crate) async fn schedule(&self, schedule: &TaskSchedule) -> Result<()> {
         let Some(due) = self.through_outage(None, |_| schedule.store(&self.link)).await? else {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quark_core::{Caller, TaskDefinitions, host};
+use quark_core::{Caller, host};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -13,7 +13,8 @@ use crate::persist::type_context::TypeContext;
 
 pub(crate) const DEFAULT_QUEUE: &str = "default";
 
-/// The tasks that are not in the default queue, as the worker that has started last has them.
+/// The tasks that are not in the default queue, as the worker that has started last has them. A file of SQLite also has the others,
+/// because its worker may be in no cluster that a command could ask.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct TaskQueues(BTreeMap<String, String>);
 
@@ -35,20 +36,18 @@ impl TaskQueues {
             return;
         };
         let (link, this, tasks) = (link.clone(), context.clone(), host::own_tasks(caller));
+        let is_file = context.options().store.as_ref().is_some_and(|store| store.system() == "sqlite");
         context.spawn(async move {
-            let update = |all: &mut Self| all.update(&tasks);
+            let update = |all: &mut Self| {
+                let before = all.0.clone();
+                all.0.extend(tasks.iter().map(|(name, task)| (name.to_owned(), task.queue().to_owned())));
+                all.0.retain(|_, queue| is_file || queue != DEFAULT_QUEUE);
+                all.0 != before
+            };
             while controls::amend(&link, update).await.is_err() && this.is_serving() {
                 sleep(INTERVAL).await;
             }
         });
-    }
-
-    /// Returns true if that changes them.
-    fn update(&mut self, tasks: &TaskDefinitions) -> bool {
-        let before = self.0.clone();
-        self.0.extend(tasks.iter().map(|(name, task)| (name.to_owned(), task.queue().to_owned())));
-        self.0.retain(|_, queue| queue != DEFAULT_QUEUE);
-        self.0 != before
     }
 
     pub(crate) fn into_map(self) -> BTreeMap<String, String> {

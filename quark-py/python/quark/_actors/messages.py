@@ -66,7 +66,7 @@ def enqueue(
     if is_async(target.caller):
         return _enqueue_on_loop(target, letter)
     with sending(letter) as letter:
-        target.caller._native.enqueue(None, letter, target.timeout, current.get(), target.key)
+        target.caller._jobs(target.timeout).enqueue(None, letter, current.get(), target.key)
     return Done()
 
 
@@ -79,7 +79,7 @@ async def _enqueue_on_loop(target: Target, letter: Letter) -> None:
     from .._runtime.event_loop import bridge, wait_for
 
     with sending(letter) as letter:
-        await wait_for(target.caller._native.enqueue(bridge(), letter, target.timeout, current.get(), target.key))
+        await wait_for(target.caller._jobs(target.timeout).enqueue(bridge(), letter, current.get(), target.key))
 
 
 def enqueue_in_turn(actor: Any, method: Any, values: Sequence[Any], names: Mapping[str, Any], instead_of: Any = None) -> Any:

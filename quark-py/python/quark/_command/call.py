@@ -9,7 +9,9 @@ from typing import List, Optional
 
 from .._quark import Jobs, Parts, variable
 from .._runtime import configuration
+from .._runtime.errors import MembershipUnavailableError
 from .._silo import local_cluster
+from .._silo.stores import jobs_if_usable
 from ..blocking import Client
 from . import arguments, output, start_options, stores, tasks
 from .options import Options, UsageError, add_cluster, count, seconds
@@ -64,32 +66,66 @@ def run(options: Options) -> int:
     is_once = options.enqueue or options.idempotency_key is not None
     if options.repeat and is_once:
         raise options.refused(f"--repeat does not go with {'--enqueue' if options.enqueue else '--key'}")
+    options.storage = configuration.value("storage")
     try:
         options.url()
     except UsageError as error:
-        options.storage = configuration.value("storage")
         if not (options.storage or local_cluster.storage()):
             raise
-        if not options.task:
-            raise options.refused(f"{error}. With --task, a task is stored and waits for a worker") from None
-        return _run_task(options, stores.opened(options).jobs(), None)
+        return _run_in_store(options, error)
     if is_once:
         options.check_discovery()
     client = options.client(Client)
     try:
-        client.start()
+        try:
+            client.start()
+        except MembershipUnavailableError:
+            if options.storage is None or not options.task:
+                raise
+            return _run_task(options, stores.opened(options).jobs(), None)
         takes_arguments = any(options.actor_type in silo.actors for silo in client.silos())
         if options.task or takes_arguments and tasks.is_task(client, options.actor_type, options.timeout):
-            return _run_task(options, client._native.jobs(options.timeout), client)
+            return _run_task(options, _jobs(options, client), client)
         _check_is_call(options, client)
-        return _run_once(options, client, takes_arguments) if is_once else _run_calls(options, client, takes_arguments)
+        if options.enqueue:
+            return _enqueue(options, _jobs(options, client), client if takes_arguments else None)
+        return _run_with_key(options, client) if is_once else _run_calls(options, client, takes_arguments)
     finally:
         client.stop(0.0)  # No calls are in progress.
 
 
+def _jobs(options: Options, client: Client) -> Jobs:
+    """Unlike that of a program, its cluster may be another than the settings name."""
+    jobs = client._native.jobs(options.timeout)
+    return jobs if options.storage is None else jobs.or_in_store(jobs_if_usable(options.storage, options.cluster))
+
+
+def _run_in_store(options: Options, no_cluster: UsageError) -> int:
+    """Does what needs no cluster. A worker in C, C++ or Rust on SQLite has none, but its store knows its tasks."""
+    name, refusal = options.actor_type, f"{no_cluster}. With --task, a task is stored and waits for a worker"
+    try:
+        jobs = stores.opened(options).jobs()
+    except UsageError:
+        if options.task:
+            raise
+        raise options.refused(refusal) from None
+    if options.task or name in (known := stores.admin(options)._native.task_queues()):
+        return _run_task(options, jobs, None)
+    if options.enqueue and options.method is not None and not _has_options_of_task(options):
+        return _enqueue(options, jobs, None)
+    if known:
+        problem = f"no worker of this store has had a task named {name}, and no cluster is found for a call"
+        refusal = f"{problem}; the tasks are {', '.join(sorted(known))}. With --task, it waits for a worker"
+    raise options.refused(output.printable(refusal))
+
+
+def _has_options_of_task(options: Options) -> bool:
+    return options.task_id is not None or bool(start_options.terms(options).options)
+
+
 def _check_is_call(options: Options, client: Client) -> None:
     """Refuses what can only be meant for a task, since no worker runs one of this name."""
-    name, has_terms = options.actor_type, options.task_id is not None or bool(start_options.terms(options).options)
+    name, has_terms = options.actor_type, _has_options_of_task(options)
     if options.method is not None and not has_terms:
         return
     if not any(silo.actor_types is None or name in silo.actor_types for silo in client.silos()):
@@ -134,15 +170,18 @@ def _run_calls(options: Options, client: Client, takes_arguments: bool) -> int:
     return 0
 
 
-def _run_once(options: Options, client: Client, has_silo: bool) -> int:
-    """Enqueues a message, or makes a call with a key. Only actors take these."""
-    call, key = (options.actor_type, options.actor_id, options.method, _arguments(options, client, options.method)), options.idempotency_key
-    if options.enqueue:
-        client._native.enqueue(None, (*call, None, None, None, "json"), options.timeout, None, key)
-        if not has_silo:
-            output.warn(f"the message is stored, and waits until a silo runs the type {options.actor_type}")
-    else:
-        _print_reply(client.call(*call, timeout=options.timeout, encoding="json", idempotency_key=key), True)
+def _enqueue(options: Options, jobs: Jobs, client: Optional[Client]) -> int:
+    """Stores a message for an actor. `client` is None unless a silo runs its type."""
+    letter = (options.actor_type, options.actor_id, options.method, _arguments(options, client, options.method), None, None, None, "json")
+    jobs.enqueue(None, letter, None, options.idempotency_key)
+    if client is None:
+        output.warn(f"the message is stored, and waits until a silo runs the type {options.actor_type}")
+    return 0
+
+
+def _run_with_key(options: Options, client: Client) -> int:
+    call = (options.actor_type, options.actor_id, options.method, _arguments(options, client, options.method))
+    _print_reply(client.call(*call, timeout=options.timeout, encoding="json", idempotency_key=options.idempotency_key), True)
     return 0
 
 

@@ -180,11 +180,14 @@ class Base:
         from .._workflows.jobs import handle_of
 
         stand_in.send_held_for(id)
-        return handle_of(self, self._native.jobs(timeout).job(id), returns)
+        return handle_of(self, self._jobs(timeout).job(id), returns)
 
-    def _starter(self, timeout: Optional[Seconds]) -> _quark.Jobs:
-        """Returns what starts the job of an actor."""
-        return self._native.jobs(timeout)
+    def _jobs(self, timeout: Optional[Seconds]) -> _quark.Jobs:
+        """Returns what takes starts, messages and questions about jobs. Without a store, it gets that of the settings."""
+        from . import stores
+
+        jobs, context = self._native.jobs(timeout), self._context
+        return jobs if context.store or not context.cluster else jobs.or_in_store(stores.of_cluster(context.cluster))
 
     def jobs(self, actor: "Union[str, Type[Actor[Any]], Task[..., Any]]", *, status: "Optional[JobStatus]" = None, timeout: Optional[Seconds] = None) -> "Jobs":
         """Lists the jobs of a class, of a task, or of the type with this name, that have not ended or are remembered:
@@ -558,13 +561,8 @@ class ClientBase(Base):
         }
         self._context = requests.HandlerContext()
         self._native = _quark.SiloOrClient(None, options, [], [])
-        self._cluster_name = cluster
+        self._context.cluster = cluster
         process.silos_and_clients.add(self._native)
-
-    def _starter(self, timeout: Optional[Seconds]) -> _quark.Jobs:
-        from . import stores
-
-        return self._native.jobs(timeout).or_in_store(stores.of_cluster(self._cluster_name))
 
     @classmethod
     def from_env(cls: "Type[ClientT]", **options: Any) -> "ClientT":

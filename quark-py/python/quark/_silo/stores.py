@@ -9,7 +9,7 @@ from typing import Any, Callable, NamedTuple, Optional, Protocol
 from .. import _quark
 from .._runtime import configuration, logging, process
 from .._runtime.configuration import Choice
-from .._runtime.errors import InvalidArgumentError
+from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
 from .._runtime.requests import running_store
 from .._sql import eager_store, stand_in
@@ -56,9 +56,9 @@ class Location(NamedTuple):
     cluster: str
 
     def jobs(self) -> _quark.Jobs:
-        """Returns its jobs: through a silo of this process if one has the store, because that tells the workers."""
+        """Returns its jobs. A silo of this process shares its connections, and tells the workers of each change."""
         for native, location in list(process.stores.items()):
-            if location == self and (found := native.jobs_in_store()) is not None:
+            if location == self and (found := native.own_store()) is not None:
                 return found
         with _lock:
             if self not in _open:
@@ -153,8 +153,16 @@ def of_cluster(cluster: str) -> Optional[_quark.Jobs]:
         url, name = framework.location() if framework.variables() else (None, None)
     else:
         url, name = configuration.value("storage"), configuration.value("cluster")
-    is_usable = url is not None and not url.startswith("memory:") and (name or cluster) == cluster
-    return Location(str(url), cluster).jobs() if is_usable else None
+    return jobs_if_usable(url, cluster) if url is not None and (name or cluster) == cluster else None
+
+
+def jobs_if_usable(url: str, cluster: str) -> Optional[_quark.Jobs]:
+    """Opens a store for a client, which can do without."""
+    try:
+        return None if url.startswith("memory:") else Location(url, cluster).jobs()
+    except QuarkError as error:  # The setting may be meant for other programs.
+        warn_once(f"unusable store of {cluster}", "starts and handles need a running silo: %s", error)
+        return None
 
 
 def _of_settings(task: str) -> Optional[tuple[str, str]]:

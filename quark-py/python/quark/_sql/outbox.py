@@ -130,7 +130,7 @@ class Message:
         """Returns it as a test cluster keeps it. `id` is one that PostgreSQL has given to its job."""
         if self._has_handle or self.is_task:
             return stand_in.Held(id or self.id, self.request(id))
-        return stand_in.Held(None, None, lambda: stand_in.any_of(cluster).enqueue(None, self.letter, None, None, self._key))
+        return stand_in.Held(None, None, lambda: stand_in.any_of(cluster).jobs(None).enqueue(None, self.letter, None, self._key))
 
     def request(self, id: Optional[str] = None) -> Tuple[messages.Letter, str, bool, Optional[str]]:
         """Returns it for a store that no transaction of the application reaches."""

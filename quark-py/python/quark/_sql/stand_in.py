@@ -130,7 +130,7 @@ def has_held(cluster: str) -> bool:
 
 def jobs_of(cluster: str) -> _quark.Jobs:
     """Returns the jobs in the store of a test cluster, in which no silo need run."""
-    of_silos = (native.jobs_in_store() for native in process.running_in(cluster))
+    of_silos = (native.own_store() for native in process.running_in(cluster))
     return next(filter(None, of_silos), None) or _quark.Jobs.in_store(*_stores[cluster])
 
 

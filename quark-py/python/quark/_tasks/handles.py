@@ -1,5 +1,6 @@
 """The handles that the start of a task returns. They need only the store."""
 
+import contextlib
 import functools
 from datetime import datetime, timezone
 from typing import Any, Callable, Generic, Optional, TypeVar
@@ -7,20 +8,23 @@ from typing import Any, Callable, Generic, Optional, TypeVar
 from .. import _quark
 from .._actors.retries import final
 from .._runtime.errors import InvalidArgumentError
+from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
 from .._silo import stores
 from .._silo.stores import Location
 from .._sql import stand_in, turns, uncommitted
 from .._sql.signals import Receiver, Signal
+from .._values.messages import shortened
 from .._workflows.jobs import JobHandle, JobInfo, JobStatus, NamesJob, StepInfo, asked, job_info
 from .._workflows.step_levels import running_task
 from . import eager, signalling, skipped_pauses
-from .definition import METHOD
+from .definition import METHOD, defined, started
 
 _Result = TypeVar("_Result", covariant=True)
 
 #: The timeout of a question for the result, in seconds, after ``eager`` has used up that of the caller.
 _LAST_LOOK = 0.5
+_ADVICE = "for the id that a start was given, use quark.last_job(task.using(id=…))"
 
 
 class TaskHandle(JobHandle[_Result]):
@@ -145,3 +149,24 @@ class BlockingJobHandle(NamesJob, Generic[_Result]):
 
     def __repr__(self) -> str:
         return f"<quark.BlockingJobHandle {self.id!r}>"
+
+
+def find_job(id: str) -> Any:
+    """Returns the handle of any job by its id, in any process that has the store: ``quark.find_job(id).info()``.
+
+    On an event loop it is a :class:`JobHandle`, whose methods are awaited, and otherwise a :class:`BlockingJobHandle`.
+    Its result is plain data, such as dicts and lists; :meth:`Task.job` gives that of a task its type.
+    """
+    if not isinstance(id, str):
+        raise TypeError(f"id={shortened(id)}: must be str, the id of a handle; {_ADVICE}")
+    try:
+        name, _ = _quark.actor_of_job(id)
+    except InvalidArgumentError:
+        raise InvalidArgumentError(f"id={shortened(id)}: is not the id of a handle; {_ADVICE}") from None
+    location, is_awaited = stores.location(name), has_running_loop()
+    if name not in defined and name not in started and eager.runner(location) is not None:
+        # `eager` has only the tasks of this program, so this is a job of the real store, if there is one.
+        with contextlib.suppress(InvalidArgumentError):
+            location = stores.location(name, may_be_eager=False)
+    handle: Any = TaskHandle(location, id, Any, is_awaited)
+    return handle if is_awaited else BlockingJobHandle(handle)

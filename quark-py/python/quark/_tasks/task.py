@@ -20,10 +20,10 @@ from .._runtime.process import has_running_loop
 from .._runtime.requests import current
 from .._runtime.types import ActorId, Seconds
 from .._silo import stores
-from .._sql import outbox, turns
+from .._sql import outbox, stand_in, turns
 from .._sql.signals import Receiver, Signal
 from .._values.messages import shortened
-from .._workflows.jobs import JobHandle, asked
+from .._workflows.jobs import JobHandle, TaskWithJobs, asked
 from .._workflows.step_levels import note_effect
 from . import eager, schedules, signalling
 from .current import DirectCall, mark_of_failure
@@ -49,7 +49,7 @@ _OF_CELERY = {
 }
 
 
-class Task(Startable, Generic[_Parameters, _Returned]):
+class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
     """A function that workers run as a job. Made by :func:`task`. Called directly, it is the plain function."""
 
     __name__: str
@@ -236,6 +236,17 @@ class Task(Startable, Generic[_Parameters, _Returned]):
     async def asignal(self, name: str, value: object = True, *, idempotency_key: Optional[str] = None) -> bool:
         """Same as :meth:`signal` on an event loop."""
         return await signalling.send_async(*self._signal(name, value, idempotency_key))
+
+    def _quark_last_job(self) -> Any:
+        if (id := self._id) is None:
+            raise TypeError(f"last_job needs the id of a task, as in quark.last_job({self.__name__}.using(id=7))")
+        location, is_awaited = stores.location(self.name), has_running_loop()
+
+        def ask(bridge: Any) -> Any:
+            stand_in.send_held_in_test()
+            return location.jobs().last(bridge, self.name, id, METHOD)
+
+        return asked(is_awaited, ask, lambda native: native and self._handle(location, native.id, is_awaited))
 
     def _signal(self, name: str, value: object, key: Optional[str]) -> tuple[Signal, str]:
         receiver, location = self._quark_receiver(name), stores.location(self.name)

@@ -226,8 +226,8 @@ def job_id_of(argument: str, job: object) -> str:
 
 
 class JobHandle(NamesJob, Generic[_Result]):
-    """Refers to a job, wherever it runs. Returned by :meth:`Task.astart`, :func:`start`, :func:`last_job` and
-    :meth:`Silo.job`.
+    """Refers to a job, wherever it runs. Returned by :meth:`Task.astart`, :func:`start`, :func:`find_job`,
+    :func:`last_job` and :meth:`Silo.job`.
 
     With a blocking silo or client, its methods are called without ``await``. They raise :class:`InvalidArgumentError`
     if the job is not known: it is remembered for the ``keep_jobs`` of its class after its end.
@@ -318,7 +318,7 @@ class Jobs:
             )
         self._caller, self._pages = (
             caller,
-            caller._native.jobs(timeout).list(getattr(actor, "type_name", actor), status),
+            caller._jobs(timeout).list(getattr(actor, "type_name", actor), status),
         )
 
     def __iter__(self) -> Iterator[JobInfo]:
@@ -383,30 +383,39 @@ def start(method: Callable[..., Any], /, *values: Any, **names: Any) -> Any:
 
     def ask(bridge: Any) -> Any:
         with messages.sending(letter) as sent:
-            return target.caller._starter(target.timeout).start(bridge, sent, current.get(), target.key)
+            return target.caller._jobs(target.timeout).start(bridge, sent, current.get(), target.key)
 
     return asked(is_async(target.caller), ask, lambda native: _handle(target, native))
 
 
+class TaskWithJobs:
+    """The base of tasks, for :func:`last_job`."""
+
+    def _quark_last_job(self) -> Any:
+        raise NotImplementedError
+
+
+@overload
+def last_job(method: TaskWithJobs, /) -> Any: ...
 @overload
 def last_job(method: Callable[..., Awaitable[_Other]], /) -> Awaitable[Optional[JobHandle[_Other]]]: ...
 @overload
 def last_job(method: Callable[..., _Other], /) -> Awaitable[Optional[JobHandle[_Other]]]: ...
 
 
-def last_job(method: Callable[..., Any], /) -> Any:
-    """Returns the handle of the newest job of a method that its actor has or remembers, or None:
-    ``await quark.last_job(order.fulfil)``.
+def last_job(method: Any, /) -> Any:
+    """Returns the handle of the newest job of a task and an id, or of an actor's method, or None:
+    ``quark.last_job(buy.using(id=7))``, ``await quark.last_job(order.fulfil)``.
+
+    A job that has not ended comes before those that have. For a task, it is awaited on an event loop, and otherwise
+    returns a :class:`BlockingJobHandle`.
     """
-    target = _job_of(method, "last_job(order.fulfil)")
-    if target.is_task:
-        raise TypeError(
-            f"method={target.actor_type!r}: is a task; "
-            f"keep the id of its handle, and give that to {target.actor_type}.job"
-        )
+    if isinstance(method, TaskWithJobs):
+        return method._quark_last_job()
+    target = _job_of(method, "last_job(order.fulfil), or a task, as in last_job(buy.using(id=7))")
 
     def ask(bridge: Any) -> Any:
-        return target.caller._native.jobs(target.timeout).last(bridge, target.actor_type, target.actor_id, target.name)
+        return target.caller._jobs(target.timeout).last(bridge, target.actor_type, target.actor_id, target.name)
 
     return asked(is_async(target.caller), ask, lambda native: _handle(target, native))
 
