@@ -104,6 +104,15 @@ def saga() -> None:
     raise ConnectionError("down")
 
 
+@quark.task(retry=quark.Retry(attempts=1))
+def starts_at_gate() -> list:
+    note("at the gate")
+    while not os.path.exists("gate"):
+        time.sleep(0.01)
+    jobs = [write.using(id=7).start("one"), *quark.start_many([write.prepare("other")])]
+    return [quark.find_job(jobs[1].id).status(), quark.last_job(write.using(id=7)).id == jobs[0].id]
+
+
 @quark.task
 def starts() -> list:
     async def on_own_loop():

@@ -275,3 +275,21 @@ def test_a_worker_names_the_line_at_which_its_import_waits(folder):
         started.wait_for(
             r"no task runs until hello is imported, and that waits at \S*hello.py:18: print\(welcome.start"
         )
+
+
+@pytest.mark.parametrize("server", ["redis", "postgres"])
+def test_a_call_stores_a_task_and_a_message_on_a_server_while_no_worker_runs(server, request, cluster_name):
+    env = {**ENVIRONMENT, "QUARK_STORAGE": request.getfixturevalue(f"{server}_url")}
+    job = printed("call", "pid", "--task", "--enqueue", "--cluster", cluster_name, env=env).strip()
+    assert job in printed("jobs", "list", "--cluster", cluster_name, env=env)
+    stored = run("call", "Account", "ann", "book", "--enqueue", "--cluster", cluster_name, env=env)
+    assert stored.returncode == 0 and "waits until a silo runs the type Account" in stored.stderr
+    assert "book" in printed("messages", "list", "--cluster", cluster_name, env=env)
+
+
+def test_a_call_stores_a_message_in_the_file_of_a_worker_that_has_stopped():
+    with worker():
+        printed("call", "pid")
+    assert "waits until a silo runs the type Account" in run("call", "Account", "ann", "book", "--enqueue").stderr
+    assert "book" in printed("messages", "list")
+    assert printed("call", "pid", "--enqueue").startswith("pid:")

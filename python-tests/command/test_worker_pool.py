@@ -155,3 +155,15 @@ def test_options_that_cannot_work_are_refused():
     assert "--max-memory needs --pool process" in wrong("run", program, "--max-memory", "1GB", code=2)
     assert "'500' must be a size with a unit" in wrong("run", program, *POOL, "--max-memory", "500", code=2)
     assert "not one in memory" in wrong("run", program, *POOL, "--storage", "memory://shop", code=2)
+
+
+def test_a_task_starts_and_finds_others_while_its_worker_drains():
+    with worker(*POOL, "--max-tasks", "1", "--drain", "600") as stopping:
+        job = chores.starts_at_gate.start()
+        wait_until(chores.noted, "the task has begun")
+        stopping.process.terminate()
+        stopping.wait_for("leav|stopping")
+        Path("gate").touch()
+        assert job.result(LIMIT) == ["queued", True]
+    with worker():
+        wait_until(lambda: sorted(chores.noted()) == ["at the gate", "one", "other"], "both have run")

@@ -2,9 +2,11 @@
 
 import asyncio
 
+import pytest
+
 import quark
 from behaviour import MARKS, scenario
-from support import LIMIT
+from support import LIMIT, until
 
 pytestmark = MARKS
 
@@ -27,6 +29,11 @@ class Probe(quark.Actor[None]):
 
     @quark.job
     async def work(self, script: str) -> float: ...
+
+
+@pytest.fixture(autouse=True)
+def store_for_clients(hosts, server_url, monkeypatch):
+    monkeypatch.setenv("QUARK_STORAGE", server_url)
 
 
 def worker(stage, *more, actors=()):
@@ -88,3 +95,34 @@ async def a_job_reads_the_context_that_it_has_inherited(stage):
     async with worker(stage, ask_probe, actors=[Starter]) as silo:
         await silo.actor(Starter, "a").start(f"@context=request=- {stage.outcomes}")
         await stage.outcomes.are("17")
+
+
+@scenario()
+async def a_silo_that_drains_starts_signals_and_awaits_a_task_while_it_sees_no_worker(stage):
+    options = {"membership": f"memory://{stage.cluster}", "storage": stage.url, "cluster": stage.cluster}
+    async with quark.Silo(tasks=[answer_plus], **options):
+        await quark.start(stage.client.actor("Probe", "ann").work, f"{stage.gate} @start=a=40 {stage.outcomes}")
+        await stage.gate.reached()
+        stopped = asyncio.ensure_future(stage.stop("a"))
+        await until("the silo has left", lambda: stage.client.owner("Probe", "ann") is None)
+        stage.gate.open()
+        await stopped
+        await stage.outcomes.are("42")
+
+
+@scenario()
+async def a_job_gets_the_signal_and_its_actor_the_message_that_were_sent_while_no_silo_ran(stage):
+    script = f"@signal=approved=60000 {stage.outcomes}"
+    job = await quark.start(stage.client.actor("Probe", "ann").work, script)
+    await stage.stop("a")
+    await job.signal("approved", 5)
+    await quark.enqueue(stage.client.actor("Probe", "bob").run, "add")
+    cancelled = await quark.start(stage.client.actor("Probe", "cy").work, str(stage.runs))
+    await cancelled.cancel()
+    assert await job.status() in ("queued", "waiting")
+    await stage.start("b")
+    await stage.outcomes.are("5")
+    await stage.reaches(1, "bob")
+    with pytest.raises(quark.JobCancelled):
+        await cancelled.result(LIMIT)
+    assert stage.runs.take() == ""

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 import quark
+from command_for_tests import printed, wrong
 from support import BUILT, LIMIT, ROOT, compiled, until
 from time_limits import keep_waiting
 
@@ -151,8 +152,13 @@ async def test_the_same_program_takes_the_queues_that_its_environment_names(star
 
 async def test_a_file_is_store_enough(start, tmp_path, monkeypatch):
     monkeypatch.setenv("QUARK_STORAGE", f"sqlite:{tmp_path}/tasks.db")
-    await start().shows("running ")
+    worker = start()
+    await worker.shows("running ")
     await (await walk.astart(str(tmp_path))).result(LIMIT)
+    printed("call", "paint", str(tmp_path), env=dict(os.environ))
+    printed("call", "walk", str(tmp_path), env=dict(os.environ))
+    assert "paint at" in worker.output and worker.output.count("walk at") == 2
+    assert re.search("task named wlak.*the tasks are .*walk", wrong("call", "wlak", code=2, env=dict(os.environ)))
 
 
 @pytest.mark.parametrize(

@@ -189,7 +189,31 @@ static void a_missing_field_is_an_error_if_it_is_required_and_a_warning_if_it_se
     CHECK(warnings.size() == 1 && warnings[0].find(R"("height", which keeps its default, and has the unknown field "lines")") != std::string::npos);
 }
 
+static void an_event_loop_starts_notifies_and_sends_without_a_worker_and_without_blocking() {
+    quark::Loop loop;
+    int ended = 0, handled = 0;
+    quark::Config config = config_in("gateway");
+    config.loop(loop).handler_for("Echo", [&](quark::Request request) { ++handled, request.reply("tea"); });
+    const quark::Silo gateway(config);
+    std::string id;
+    Jobs(gateway).start_then(task("draw"), [&](quark::Result<std::string> started) { id = started.value(), ++ended; });
+    Jobs(gateway).start_with_then(task("draw"), quark::jobs::Terms().priority(1000), [&](quark::Result<std::string> started) {
+        CHECK(fails(started, QUARK_INVALID_ARGUMENT, "priority"));
+        ++ended;
+    });
+    gateway.notify_then("Echo", "1", "m", {}, {}, [&](quark::Result<void> sent) { sent.value(), ++ended; });
+    quark::Envelope envelope;
+    envelope.set_text(QUARK_ENVELOPE_ACTOR_TYPE, "Echo").set_text(QUARK_ENVELOPE_ACTOR_ID, "1");
+    gateway.send_then(envelope, {}, [&](quark::Result<std::optional<quark::Envelope>> response) {
+        CHECK(response.value().value().bytes(QUARK_ENVELOPE_RESPONSE_PAYLOAD).str() == "tea");
+        ++ended;
+    });
+    wait_until([&] { return loop.run(), ended == 4 && handled == 2; });
+    CHECK(Jobs(gateway).status(id) == "queued");
+}
+
 int main() {
+    an_event_loop_starts_notifies_and_sends_without_a_worker_and_without_blocking();
     max_state_limits_results_and_steps();
     a_wide_group_leaves_threads_to_other_tasks_and_groups();
     what_tasks_can_do();
