@@ -408,7 +408,8 @@ quark_status_t quark_config_set_actor_threads(quark_config_t *config,
  * Sets the store for the states, reminders, messages and keys of actors:
  * `postgresql://USER@HOST/DATABASE` or `redis://HOST` (in any form that `quark_config_set_membership` accepts),
  * `sqlite:PATH`, or `memory://NAME` for tests. Without a store, states live in memory and move with their actors. All silos of a
- * cluster need the same store. See docs/actors/state.md.
+ * cluster need the same store. A client, or a silo without actors, uses it for its starts, messages and questions about jobs
+ * while no silo runs that can take them. See docs/actors/state.md.
  */
 quark_status_t quark_config_set_storage(quark_config_t *config,
                                         const char *url);
@@ -1764,8 +1765,8 @@ quark_status_t quark_turn_race(quark_turn_t *turn,
 /* ==== Results of jobs ============================================================================================== */
 
 /**
- * The jobs of a cluster. Its functions block, and any thread may call them. A job is named by its id, a text that any
- * process can use. See docs/reference/jobs.md.
+ * The jobs of a cluster. Its functions block unless their names end in `_async`, and any thread may call them. With a store in
+ * the config of its silo or client, they need no running worker. A job is named by its id, a text that any process can use. See docs/reference/jobs.md.
  */
 typedef struct quark_jobs_t quark_jobs_t;
 
@@ -1830,6 +1831,19 @@ quark_status_t quark_jobs_start_with_options(const quark_jobs_t *jobs,
                                              uint64_t timeout_ms,
                                              quark_bytes_t **job_id,
                                              quark_error_t **error);
+
+/**
+ * The same as `quark_jobs_start_with_options`, without waiting. `callback` is called exactly once, with the id of the job as its
+ * reply, or with the error. It may outlive `jobs`. Starts that are under way together may be stored in any order.
+ * `quark_silo_call_async` describes `callback`, and the errors of this function.
+ */
+quark_status_t quark_jobs_start_async(const quark_jobs_t *jobs,
+                                      const quark_letter_t *letter,
+                                      const quark_start_options_t *options,
+                                      const char *idempotency_key,
+                                      uint64_t timeout_ms,
+                                      quark_reply_fn callback,
+                                      void *user_data);
 
 /**
  * Waits until a job has ended, for at most `timeout_ms` (0: without a limit), and returns its reply.
@@ -2760,6 +2774,61 @@ bool quark_call_cancel(quark_call_t *call);
  * Frees the handle of a call, which continues if it is still in progress. NULL is allowed.
  */
 void quark_call_free(quark_call_t *call);
+
+/**
+ * The same as `quark_silo_notify`, without waiting. `callback` is called exactly once, with an empty reply once the request is
+ * queued, or with the error. Requests that have to wait for a link or for room may overtake each other. `quark_silo_call_async`
+ * describes `callback`, and the errors of this function.
+ */
+quark_status_t quark_silo_notify_async(const quark_silo_t *silo,
+                                       const char *actor_type,
+                                       const char *actor_id,
+                                       const char *method_name,
+                                       quark_bytes_view_t payload,
+                                       uint64_t timeout_ms,
+                                       quark_reply_fn callback,
+                                       void *user_data);
+
+/**
+ * Receives the outcome of `quark_silo_send_async`: either `response` or `error`, which the callback must free. Both are NULL
+ * once a one-way envelope is queued.
+ *
+ * Free `response` with `quark_envelope_free`, and `error` with `quark_error_free`.
+ */
+typedef void (*quark_response_fn)(void *user_data, quark_envelope_t *response, quark_error_t *error);
+
+/**
+ * The same as `quark_silo_send`, without waiting. `callback` is called exactly once, where the callbacks of calls run.
+ *
+ * Errors, after which no callback is called: `QUARK_INVALID_ARGUMENT` if `silo`, `envelope` or `callback` is NULL;
+ * `QUARK_NOT_RUNNING` in a forked child.
+ */
+quark_status_t quark_silo_send_async(const quark_silo_t *silo,
+                                     const quark_envelope_t *envelope,
+                                     uint64_t timeout_ms,
+                                     quark_response_fn callback,
+                                     void *user_data);
+
+/**
+ * As `quark_silo_notify_async`.
+ */
+quark_status_t quark_client_notify_async(const quark_client_t *client,
+                                         const char *actor_type,
+                                         const char *actor_id,
+                                         const char *method_name,
+                                         quark_bytes_view_t payload,
+                                         uint64_t timeout_ms,
+                                         quark_reply_fn callback,
+                                         void *user_data);
+
+/**
+ * As `quark_silo_send_async`.
+ */
+quark_status_t quark_client_send_async(const quark_client_t *client,
+                                       const quark_envelope_t *envelope,
+                                       uint64_t timeout_ms,
+                                       quark_response_fn callback,
+                                       void *user_data);
 
 /**
  * One of several calls made at once. Everything it points to is copied before the function returns.

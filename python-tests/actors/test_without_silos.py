@@ -121,7 +121,7 @@ async def test_a_running_silo_takes_the_work_so_that_its_checks_and_its_keep_key
             await quark.start(client.actor("Refund", "a").approve, "Ann")
         await quark.enqueue(client.actor(Refund, "a", idempotency_key="once").approve, "Ann")
     with contextlib.closing(sqlite3.connect(store.removeprefix("sqlite:"))) as file:
-        [(until,)] = file.execute("SELECT until FROM keys")
+        [(until,)] = file.execute("SELECT until_ms FROM answer")
     assert until / 1000 > time.time() + 29 * DAY
 
 

@@ -162,7 +162,7 @@ def test_a_task_starts_and_finds_others_while_its_worker_drains():
         job = chores.starts_at_gate.start()
         wait_until(chores.noted, "the task has begun")
         stopping.process.terminate()
-        stopping.wait_for("leav|stopping")
+        stopping.wait_for("stopping")
         Path("gate").touch()
         assert job.result(LIMIT) == ["queued", True]
     with worker():

@@ -231,7 +231,8 @@ def _holds_work(cluster: str) -> bool:
         return False
     try:
         store = _quark.Store(url, cluster)
-        return bool(store.list(None, None) or store.reminders(None, None)) or any(
+        has_states = any(record[0] != "quark.control" for record in store.list(None, None))  # Settings of workers.
+        return bool(has_states or store.reminders(None, None)) or any(
             True for _ in Admin(url, cluster).jobs(status="open")
         )
     except QuarkError:  # Only a silo can update its format, or say what is wrong with it.
