@@ -193,7 +193,7 @@ static void an_event_loop_starts_notifies_and_sends_without_a_worker_and_without
     quark::Loop loop;
     int ended = 0, handled = 0;
     quark::Config config = config_in("gateway");
-    config.loop(loop).handler_for("Echo", [&](quark::Request request) { ++handled, request.reply("tea"); });
+    config.loop(loop).handler_for("Echo", [&](quark::Request &request) { ++handled, request.reply("tea"); });
     const quark::Silo gateway(config);
     std::string id;
     Jobs(gateway).start_then(task("draw"), [&](quark::Result<std::string> started) { id = started.value(), ++ended; });
