@@ -70,7 +70,8 @@
  * These threads also send and receive messages between callbacks; another thread does so if a callback runs for more
  * than a millisecond or two. Their stack size is that of the program's threads. They block all signals, except that
  * during a callback, and in programs started by it, the signal mask is that of the program's main thread, which they
- * read from /proc/self on Linux.
+ * read from /proc/self on Linux. A change of that mask applies within 0.1 s, so `signalfd` or `sigwait` may be set up
+ * after the start. Where a sandbox hides /proc, they have the mask of the thread that started the silo.
  *
  * ## Batches
  *
@@ -81,6 +82,14 @@
  *
  * A program with its own event loop can run all callbacks and finalizers there: after quark_config_set_loop they wait
  * until the program calls quark_loop_run, which it should do when quark_loop_descriptor is readable.
+ *
+ * ## Memory checks
+ *
+ * The sanitizers for addresses, undefined behaviour and leaks need no settings. Give valgrind
+ * `--errors-for-leak-kinds=definite,indirect`, because Quark's threads still exist at exit, and
+ * `--undef-value-errors=no`, because of a false positive in the optimized library. The thread sanitizer cannot see the
+ * library's synchronization, so it needs the suppression `called_from_lib:libquark.so.0`. It still reports data that
+ * only a call orders, such as a variable that a handler writes and its caller reads.
  *
  * ## Compatibility
  *

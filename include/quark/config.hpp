@@ -10,6 +10,10 @@ namespace quark {
 
 /// Queue of callbacks for a program with its own event loop. After Config::loop(), handlers, actors with their timers,
 /// and completion callbacks run in run(). Avoid blocking calls on that thread; see quark_config_set_loop.
+///
+/// A job keeps run() busy until it waits or ends, and other callbacks can run inside its steps, so never hold a lock across
+/// a step. Set max_tasks to 1 if jobs are slow. Jobs that take steps on other threads need a silo without a loop. On the
+/// loop's thread, Reading::wait() fails with QUARK_REENTRANT, so read in a coroutine or in a method that takes a Reply.
 class Loop {
 public:
     static Result<Loop> create() {

@@ -626,7 +626,8 @@ struct ClientFunctions {
 
 }  // namespace detail
 
-/// A member of the cluster: runs handlers, owns a part of the ring and calls actors.
+/// A member of the cluster: runs handlers, owns a part of the ring and calls actors. Call stop() to let running
+/// requests finish. The destructor leaves the cluster at once, and then blocks until running functions have returned.
 class Silo : public Caller<detail::SiloFunctions> {
 public:
     /// Starts a silo; see quark_silo_start.

@@ -21,6 +21,14 @@ namespace quark::steps {
 /// They begin with that wait, and no function runs after its return, so functions may use the job's local variables. Each adding
 /// function is like the free one of its name, but copies its arguments. Functions run on other threads. Once the steps only wait,
 /// the job is suspended, and holds no thread. See quark_turn_all_steps.
+///
+/// A job that only waits for the children of one group is replayed when all have succeeded, or when one has failed. If they have
+/// a Limit, or the group has other waits too, it is replayed for each child that ends. So for thousands of children, put the
+/// limit on a step inside the child.
+///
+/// A thread that a step starts should run its work in that step's Context. Otherwise its steps count as those of the job itself,
+/// and is_cancelled() is true there only when it is true for all parallel steps. Prefer a group to std::async, whose branches
+/// hold a thread while they wait, and keep the job from being suspended.
 template <class A>
 class StepGroup {
 public:

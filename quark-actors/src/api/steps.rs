@@ -39,6 +39,10 @@
 //! ```
 //!
 //! Code outside of steps runs again each time that the job goes on. A job that is suspended or moved has its future dropped.
+//!
+//! `futures::join!` runs steps in parallel. A job is suspended soon only if it awaits nothing but steps, which Quark cannot see
+//! through `FuturesUnordered` or a `join_all` of more than 30. Steps in `tokio::spawn` are not nested in the step that spawns
+//! them. If the job drops a step that has an undo, that step runs again before the job ends.
 
 pub use crate::api::rust_actors::race::{Race, race};
 pub use crate::api::rust_actors::steps::{
