@@ -392,7 +392,7 @@ impl Plan {
         if !features.contains(&Feature::Flow) {
             features.retain(|it| ![Feature::LongWait, Feature::Haste, Feature::Edges].contains(it));
         }
-        // docs/actors/messages.md: a key that Quark makes is kept "a little beyond the call's deadline. So a turn that ends more than 30 s
+        // dev/ENGINE.md: a key that Quark makes is kept "a little beyond the call's deadline. So a turn that ends more than 30 s
         // after the deadline is not stored". That is measured on the store's clock.
         if faults.contains(&Fault::ClockJump) {
             features.remove(&Feature::MadeKey);

@@ -93,7 +93,7 @@ pub(crate) struct Runs {
     all: BTreeMap<RunId, MethodRun>,
     /// Each with the time of its end.
     upsets: Vec<(Upset, Duration)>,
-    /// docs/tasks/retries.md, of the store's clock: "If that jumps, or the store answers slowly, a repetition may come early, and a commit may
+    /// dev/ENGINE.md, of the store's clock: "If that jumps, or the store answers slowly, a repetition may come early, and a commit may
     /// be refused and repeated."
     has_unsure_clocks: bool,
 }

@@ -157,7 +157,7 @@ pub(super) fn take_effect_once(model: &Model, event: &Event) -> Option<String> {
         let mut runs = model.runs().of(Work::Job(id));
         let has_returned = runs.clone().any(|run| run.ending == Some(Ending::Returned));
         let is_done = ended.contains(&id) || letter.turns.iter().any(leaves_no_entry) || has_returned;
-        // docs/reference/jobs.md: "A turn that deletes the actor is the last one, too."
+        // dev/ENGINE.md: "A turn that deletes the actor is the last one, too."
         let is_dropped = may_delete(model, write) && (is_own(model, queued) || runs.next().is_some())
             || letter.is_job && cancels_jobs(model, write)
             || queued.is_dismissed;

@@ -18,7 +18,7 @@ fn turned_away<'a>(model: &'a Model, event: &Event) -> Option<&'a Call> {
         error.kind(),
         ErrorKind::Cancelled | ErrorKind::Timeout | ErrorKind::Reentrant | ErrorKind::Overloaded
     );
-    // docs/reference/settings.md: "After a failed start, calls fail with `ACTIVATION_FAILED`".
+    // docs/actors/actors.md: "After a failed start, calls fail with `ACTIVATION_FAILED`".
     let could_run = model.is_undisturbed() && !model.has_failed_to_start(call.actor);
     // A call whose time is too short for a new link, or to be sent again after a move, is told that cause. docs/reference/errors.md: "there
     // was no connection to the owner before the deadline", and "until the deadline, no silo took the call as the owner".
@@ -36,7 +36,7 @@ pub(super) fn turns_follow_the_actor(model: &Model, event: &Event) -> Option<Str
 
 pub(super) fn failures_stay_with_their_caller(model: &Model, event: &Event) -> Option<String> {
     turned_away(model, event).filter(|call| !call.is_for_turn)?;
-    // docs/reference/settings.md: with `restart`, "calls first fail with `ACTIVATION_FAILED`"; with `stop`, "the waiting calls fail".
+    // docs/actors/actors.md: with `restart`, "calls first fail with `ACTIVATION_FAILED`"; with `stop`, "the waiting calls fail".
     (model.on_failure() == OnFailure::Resume).then(|| "it has not run".into())
 }
 

@@ -95,13 +95,13 @@ impl<'a> Start<'a> {
             || self.has_seen(earlier.began, |upset| upset == Upset::NewView)
     }
 
-    /// docs/tasks/retries.md: "While the last silos of a type stop, calls find no silo, so a failure at that time does not count".
+    /// dev/ENGINE.md: "While the last silos of a type stop, calls find no silo, so a failure at that time does not count".
     pub(super) fn may_follow_last_stop(self, earlier: &MethodRun) -> bool {
         let silo = self.model.silo(earlier.silo);
         silo.is_leaving && self.silo != earlier.silo && silo.has_been_among_the_last
     }
 
-    /// docs/reference/jobs.md: "A cancellation, `delete()`, a suspension, a move and a stop interrupt the code of a job". But "a move or a stop lets a `def` job
+    /// dev/ENGINE.md: "A cancellation, `delete()`, a suspension, a move and a stop interrupt the code of a job". But "a move or a stop lets a `def` job
     /// that has begun no step run to its end".
     fn may_follow_cancellation(self, earlier: &MethodRun) -> bool {
         let is_deletion = |upset| upset == Upset::Deletion(self.actor);

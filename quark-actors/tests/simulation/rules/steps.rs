@@ -62,9 +62,9 @@ pub(super) fn once_without_an_excuse(model: &Model, event: &Event) -> Option<Str
         Ending::Failed | Ending::Interrupted | Ending::RetryLater(_) => true,
         // Only the innermost steps are waited for. Another rule asks why the run of the job was cancelled.
         Ending::Cancelled if matches!(step.plan.kind, Kind::Outer(_)) => true,
-        // docs/reference/jobs.md: "An `async` step that your code cancels has no outcome". Another rule asks whether it stays cancelled.
+        // dev/ENGINE.md: "An `async` step that your code cancels has no outcome". Another rule asks whether it stays cancelled.
         Ending::Dropped if step.plan.undo.is_none() => true,
-        // docs/languages/rust.md, of a step with an undo: "Such a step that your code drops runs again before the job ends". Quark holds errors back
+        // The module `steps`, of a step with an undo: "Such a step that your code drops runs again before the job ends". Quark holds errors back
         // for it, but cannot help if the code keeps one for later, as a `join` within a race does.
         Ending::Dropped if step.was_dropped_later => true,
         _ => may_be_unrecorded(start, previous) || may_have_lost_turn(start, step, previous),

@@ -23,7 +23,7 @@ fn has_failed_outer_step(model: &Model, job: LetterId, path: &str) -> bool {
 
 pub(super) fn cancelled_steps_stay_cancelled(model: &Model, event: &Event) -> Option<String> {
     let Event::Step(at, StepEvent::Began(_) | StepEvent::Passed(_)) = event else { return None };
-    // docs/reference/jobs.md: "If a later run does not cancel it again, it resumes after 2 s", and so does a step after a failure or a `RetryLater` around it.
+    // dev/ENGINE.md: "If a later run does not cancel it again, it resumes after 2 s", and so does a step after a failure or a `RetryLater` around it.
     let may_take_other_way = model.has_deploys()
         || has_failed_outer_step(model, at.letter, &at.path)
         || model.runs().of(Work::Job(at.letter)).any(has_failed);
