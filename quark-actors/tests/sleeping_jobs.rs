@@ -12,7 +12,7 @@ use quark_actors::messages::{self, Addressee as _};
 use quark_actors::steps::{sleep, step};
 use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome, RowChange};
 use quark_actors::storage::jobs::{
-    JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, NewJob, ReadyCount, StoredEntry,
+    ExpiringJob, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, NewJob, ReadyCount, StoredEntry,
     WholeJob,
 };
 use quark_actors::storage::queues::{
@@ -174,6 +174,7 @@ impl JobStore for Watched {
         load_job(actor: ActorKey, id: Option<MessageId>) -> Option<WholeJob>, |_| 1;
         find_jobs(query: JobQuery, after: Option<JobCursor>, most: usize) -> Vec<JobRow>, Vec::len;
         read_entries(job: JobId, after: u64, most: usize) -> Vec<(u64, StoredEntry)>, Vec::len;
+        expiring_jobs(partitions: Vec<u16>, until: SystemTime, most: usize) -> Vec<ExpiringJob>, Vec::len;
         count_ready(now: SystemTime) -> Vec<ReadyCount>, Vec::len;
     }
 
@@ -225,7 +226,7 @@ impl World {
         let WholeJob { row, arguments, body, .. } = job.unwrap();
         assert!(row.due() > Some(SystemTime::now() + DAY / 2), "{row:?} is not suspended");
         let entries = jobs!(self.store).read_entries(row.id, 0, 100).await.unwrap();
-        let start = JobChange::Start(NewJob { start: row.start, arguments, body, delayed_until: None });
+        let start = JobChange::Start(NewJob { start: row.start, arguments, body, delayed_until: None, expiry: None });
         let entries = entries.into_iter().map(|(_, entry)| JobChange::Add { entry, news_read: 0 });
         [start, JobChange::Update { state: row.state, result: None }].into_iter().chain(entries).collect()
     }

@@ -23,8 +23,9 @@ use super::handles::route;
 use super::handles::store_client::StoreClient;
 use super::job_census::CHANGED;
 use super::jobs::conversion;
+use super::jobs::expiries::ExpiryWatch;
 use super::limits::keeper;
-use super::messages::due_queues::{CLOCK_TOLERANCE, DueQueues, INTERVAL};
+use super::messages::due_queues::{CLOCK_TOLERANCE, DueQueues, INTERVAL, horizon};
 use super::messages::intake::{self, ENQUEUE, MESSAGES, SCHEDULE, START, partition_id};
 use super::messages::{admission, census};
 use super::reminders::calls::{CompletedCall, ReminderCalls};
@@ -67,6 +68,7 @@ pub(crate) fn add_to(silo: SiloBuilder, context: &TypeContext) -> SiloBuilder {
     silo.internal_actors(REMINDERS, |silo| {
         let shared = Arc::new(Shared {
             queues: Arc::new(DueQueues::new(link.clone(), &clock)),
+            expiries: Arc::new(ExpiryWatch::new(link.clone(), horizon(&clock))),
             link: link.clone(),
             own_store: Arc::new(StoreClient::new(StoreLink::for_tool(&store).on_clock(clock.clone()), None)),
             alarm: Alarm::new(clock.clone()),
@@ -87,6 +89,8 @@ pub(crate) fn add_to(silo: SiloBuilder, context: &TypeContext) -> SiloBuilder {
                 route::lend_store(caller, &shared.own_store);
             }
             clock.add_poller(Arc::downgrade(&(shared.clone() as Arc<dyn Poller>)));
+            clock.add_poller(Arc::downgrade(&(shared.expiries.clone() as Arc<dyn Poller>)));
+            tokio::spawn(shared.expiries.clone().run(caller.clone()));
             // At once, so that a test clock waits for the first look.
             shared.request_poll(None);
             if shared.link.transactions().is_some() {
@@ -107,6 +111,7 @@ struct Shared {
     /// Takes the starts and messages of the silo's own code while no silo can, as during its drain.
     own_store: Arc<StoreClient>,
     queues: Arc<DueQueues>,
+    expiries: Arc<ExpiryWatch>,
     alarm: Arc<Alarm>,
     /// The partitions whose reminders are to be read now; `None` for a look at everything.
     requests: Mutex<BTreeSet<Option<u16>>>,
@@ -199,6 +204,7 @@ impl Scanner {
             requests.into_iter().flatten().for_each(|partition| self.reminders.mark(partition));
             if let Some(work) = next_look.take_if(|_| look.is_none()) {
                 let (lanes, queues) = (self.by_lane(self.owned(MESSAGES)), self.shared.queues.clone());
+                self.shared.expiries.look_at(lanes.values().cloned().collect());
                 look = Some(tokio::spawn(queues.look(self.caller.clone(), self.store.clone(), lanes, work)));
             }
             // A silo that checks its membership after a suspension owns nothing, and no change of the view follows its return.
@@ -311,5 +317,6 @@ impl Drop for ScannerHandler {
     /// Stops the scanner when the silo is dropped.
     fn drop(&mut self) {
         self.shared.alarm.end();
+        self.shared.expiries.stop();
     }
 }

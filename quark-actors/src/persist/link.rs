@@ -16,7 +16,7 @@ use crate::storage::commit::{
     Commit, Condition, Found, FoundWithKeys, Outcome, RecordChange, RowChange, StateChange, TransactionStore,
 };
 use crate::storage::jobs::{
-    FoundTask, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, MinuteCounts, ReadyCount,
+    ExpiringJob, JobChange, FoundTask, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, MinuteCounts, ReadyCount,
     ReadyQuery, StoredEntry, WholeJob,
 };
 use crate::storage::new_tasks::NewTasks;
@@ -111,11 +111,13 @@ impl StoreLink {
         let written = whole_millis(SystemTime::now());
         let record = tags.map(|(expects, tag)| RecordChange { expects, tag, silo, written, state });
         rows.extend(reminders.into_iter().map(RowChange::Reminder));
+        let expiring = self.new_expiry_of_test(&rows);
         let commit = Commit { actor, record, conditions, rows };
         let outcome = match transaction {
             Some(transaction) => Box::pin(self.committer.commit_within(commit, transaction)).await?,
             None => self.committer.commit(commit).await?,
         };
+        self.announce_expiry(expiring);
         let first_due = first_due.filter(|_| outcome.is_stored());
         Ok(Decision { outcome, sent, first_due })
     }
@@ -129,8 +131,30 @@ impl StoreLink {
     pub(crate) async fn decide_rows(&self, actor: ActorKey, rows: Rows) -> Result<Decision> {
         let sent = self.date_for(&rows).await?;
         let (conditions, rows) = rows.into_commit(sent);
+        let expiring = self.new_expiry_of_test(&rows);
         let outcome = self.committer.commit(Commit { actor, record: None, conditions, rows }).await?;
+        self.announce_expiry(expiring);
         Ok(Decision { outcome, sent, first_due: None })
+    }
+
+    /// Returns the partition of a job to which these rows give an expiry, if the clock is that of a test.
+    fn new_expiry_of_test(&self, rows: &[RowChange]) -> Option<u16> {
+        let has_expiry = |change: &JobChange| match change {
+            JobChange::Start(job) => job.expiry.is_some(),
+            change => matches!(change, JobChange::SetExpiry(Some(_))),
+        };
+        let rows = if self.clock.is_test_clock() { rows } else { &[] };
+        rows.iter().find_map(|row| match row {
+            RowChange::Job(id, change) if has_expiry(change) => Some(id.actor().partition()),
+            _ => None,
+        })
+    }
+
+    /// A test clock must know each expiry, to stop at its time.
+    fn announce_expiry(&self, partition: Option<u16>) {
+        if partition.is_some() {
+            self.clock.wake_pollers(partition);
+        }
     }
 
     /// Commits for an actor of Quark's own, which has no writer. Returns false if it has another tag.
@@ -326,6 +350,11 @@ impl StoreLink {
     /// See [`JobStore::load_job`].
     pub(crate) async fn load_job(&self, actor: ActorKey, id: Option<MessageId>) -> Result<Option<WholeJob>> {
         self.committer.read_jobs("load_job", |store| store.load_job(actor, id)).await
+    }
+
+    /// See [`JobStore::expiring_jobs`].
+    pub(crate) async fn expiring_jobs(&self, partitions: Vec<u16>, until: SystemTime, most: usize) -> Result<Vec<ExpiringJob>> {
+        self.committer.read_jobs("list_jobs", |store| store.expiring_jobs(partitions, until, most)).await
     }
 
     pub(crate) async fn find_jobs(

@@ -39,6 +39,8 @@ const OVERDUE: Duration = Duration::from_millis(20);
 const COMMIT_LIFETIME: Duration = Duration::from_secs(600);
 /// The age at which a reading of the store's clock is renewed.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
+/// The system's clock counts as set if it has gained or lost more than this since a reading.
+const CLOCK_STEP: Duration = Duration::from_secs(1);
 
 /// Reads and writes the actors of one type. Clones share their batches.
 #[derive(Clone)]
@@ -161,13 +163,13 @@ impl Committer {
 
     /// Same as [`now`](Self::now), on any thread; `None` if the store has to be asked.
     pub(crate) fn known_time(&self) -> Option<SystemTime> {
-        let (at, time) = (*self.0.clock.as_ref().filter(|clock| clock.is_trusted())?.reading())?;
+        let Reading { at, time, .. } = (*self.0.clock.as_ref().filter(|clock| clock.is_trusted())?.reading())?;
         Some(at.elapsed()).filter(|age| *age < CLOCK_INTERVAL).map(|age| whole_millis(time + age))
     }
 
     /// Returns the store's time, however old the last reading is; `None` without one.
     pub(crate) fn estimated_time(&self) -> Option<SystemTime> {
-        self.0.clock.as_ref()?.reading().map(|(at, time)| time + at.elapsed())
+        self.0.clock.as_ref()?.reading().map(|reading| reading.time + reading.at.elapsed())
     }
 
     /// See [`CommitStore::maintain`].
@@ -433,16 +435,33 @@ fn no_answer() -> Error {
 /// The store's clock, continued from its last reading.
 struct StoreClock {
     store: Arc<dyn Store>,
-    reading: Mutex<Option<(Instant, SystemTime)>>,
+    reading: Mutex<Option<Reading>>,
     /// The clock may have been set since. The reading is still a better estimate than the system's clock.
     is_doubted: AtomicBool,
+}
+
+/// The store's `time`, and when it had that.
+#[derive(Clone, Copy)]
+struct Reading {
+    at: Instant,
+    time: SystemTime,
+    /// The system's two clocks, when the store was last asked.
+    system: (std::time::Instant, SystemTime),
+}
+
+impl Reading {
+    /// Returns true if the system's clock was set since, or the machine was suspended. The store may be on the same machine.
+    fn has_clock_jumped(self) -> bool {
+        let expected = self.system.1 + self.system.0.elapsed();
+        SystemTime::now().duration_since(expected).unwrap_or_else(|behind| behind.duration()) > CLOCK_STEP
+    }
 }
 
 impl StoreClock {
     /// Waits for the store only if there is no reading that it trusts.
     async fn now(self: &Arc<Self>) -> Result<SystemTime> {
         if self.is_trusted()
-            && let Some((at, time)) = &mut *self.reading()
+            && let Some(Reading { at, time, .. }) = &mut *self.reading()
         {
             let age = at.elapsed();
             let now = *time + age;
@@ -469,16 +488,16 @@ impl StoreClock {
         } else {
             read
         };
-        *self.reading() = Some((Instant::now(), now));
+        *self.reading() = Some(Reading { at: Instant::now(), time: now, system: (std::time::Instant::now(), own) });
         self.is_doubted.store(false, Ordering::Relaxed);
         Ok(now)
     }
 
     fn is_trusted(&self) -> bool {
-        !self.is_doubted.load(Ordering::Relaxed)
+        !self.is_doubted.load(Ordering::Relaxed) && !self.reading().is_some_and(Reading::has_clock_jumped)
     }
 
-    fn reading(&self) -> MutexGuard<'_, Option<(Instant, SystemTime)>> {
+    fn reading(&self) -> MutexGuard<'_, Option<Reading>> {
         self.reading.lock().expect("no panic while locked")
     }
 }

@@ -431,7 +431,8 @@ impl Body {
     pub(crate) fn new_job(&self, start: JobStart, delayed_until: Option<SystemTime>) -> NewJob {
         let rest =
             Self { method: String::new(), encoding: String::new(), arguments: Bytes::new(), ..self.clone() };
-        NewJob { start, arguments: self.arguments.clone(), body: rest.encode_to_vec().into(), delayed_until }
+        let expiry = self.terms.as_ref().and_then(|terms| terms.expiry());
+        NewJob { start, arguments: self.arguments.clone(), body: rest.encode_to_vec().into(), delayed_until, expiry }
     }
 
     pub(crate) fn priority(&self) -> i16 {

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use quark_actors::storage::commit::{Commit, CommitStore, Found, FoundWithKeys, Outcome, RowChange};
 use quark_actors::storage::items::{ItemPage, ItemStore, Span};
 use quark_actors::storage::jobs::{
-    FoundTask, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, ReadyQuery,
+    ExpiringJob, FoundTask, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, ReadyQuery,
     StoredEntry, WholeJob,
 };
 use quark_actors::storage::queues::{
@@ -324,6 +324,11 @@ impl JobStore for Gate {
 
     fn count_jobs(&self, with_ended: bool) -> Answer<Vec<JobCount>> {
         self.ask(move |database| database.memory().count_jobs(with_ended))
+    }
+
+    fn expiring_jobs(&self, partitions: Vec<u16>, until: SystemTime, most: usize) -> Answer<Vec<ExpiringJob>> {
+        let most = pick(&[most, 1]);
+        self.ask(move |database| database.memory().expiring_jobs(partitions, until, most))
     }
 
     fn count_ready(&self, now: SystemTime) -> Answer<Vec<ReadyCount>> {

@@ -36,7 +36,7 @@ pub(crate) fn new_job(sent: u64) -> NewJob {
         queue: "".into(),
         fairness_key: "".into(),
     };
-    NewJob { start, arguments: "[7]".into(), body: "trace".into(), delayed_until: None }
+    NewJob { start, arguments: "[7]".into(), body: "trace".into(), delayed_until: None, expiry: None }
 }
 
 pub(crate) fn start() -> JobChange {

@@ -1,8 +1,8 @@
-//! Ends a job that has a verdict, or has expired, without a run.
+//! Ends a job that has a verdict without a run.
 
 use quark_core::Result;
 
-use super::{lines, reads, retention, signals};
+use super::{expiries, lines, reads, retention, signals};
 use crate::engine::wakeup::Wake;
 use crate::persist::StoreLink;
 use crate::persist::rows::Rows;
@@ -28,19 +28,6 @@ pub(crate) async fn ending(
     }))
 }
 
-/// Cancels a task whose code has not begun in time. Returns false if that does not apply; otherwise the task must be read again.
-pub(crate) async fn expire(link: &StoreLink, job: &StoredJob, wake: Wake<'_>) -> Result<bool> {
-    let Some(verdict) = job.expired(link.now().await?.shown) else { return Ok(false) };
-    if job.may_meet_arrivals() {
-        // If one of them replaces the task or its expiry, the commit fails.
-        lines::take_in(link, job.actor(), wake).await?;
-    }
-    if lines::commit(link, job.actor(), job.rows(vec![verdict]), None, wake).await? {
-        tracing::info!(target: quark_core::HANDLER, id = %job.id(), "a task has expired before it began");
-    }
-    Ok(true)
-}
-
 /// Returns a job as its handle is to see it. No worker may be there to end a task that has expired.
 pub(crate) async fn unless_expired(
     link: &StoreLink,
@@ -52,7 +39,7 @@ pub(crate) async fn unless_expired(
             Box::pin(end_cancelled(link, job.id(), wake)).await?;
             return Ok(reads::load_known(link, job.id()).await?.unwrap_or(job));
         }
-        if !Box::pin(expire(link, &job, wake)).await? {
+        if !Box::pin(expiries::expire(link, &job, wake)).await? {
             break;
         }
         let Some(changed) = reads::load_known(link, job.id()).await? else { break };
@@ -65,9 +52,7 @@ pub(crate) async fn unless_expired(
 pub(crate) async fn end_cancelled(link: &StoreLink, id: &JobId, wake: Wake<'_>) -> Result<()> {
     let needs_no_run = |job: &StoredJob| job.policy().runs_anywhere() && StoredJob::ends_at_once(job.row());
     let Some(job) = reads::load(link, id).await?.filter(needs_no_run) else { return Ok(()) };
-    let task = &id.actor().actor_type;
-    let context =
-        TypeContext::stand_in_with(task.clone(), retention::options_of(link, task).await?, link.clone());
+    let context = retention::stand_in(link, &id.actor().actor_type).await?;
     if let Some((rows, record)) = ending(&context, &job, wake).await?
         && lines::commit(link, id.actor(), rows, None, wake).await?
     {

@@ -5,6 +5,7 @@ pub(crate) mod dropped;
 pub(crate) mod due;
 pub(crate) mod endings;
 pub(crate) mod erasures;
+pub(crate) mod expiries;
 pub(crate) mod forgetting;
 pub(crate) mod gatherings;
 pub(crate) mod lines;

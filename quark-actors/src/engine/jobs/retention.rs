@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quark_core::{Caller, Result, host};
+use quark_core::{Caller, Result, Text, host};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -51,9 +51,9 @@ pub(crate) fn declare(context: &Arc<TypeContext>, caller: &Caller) {
     });
 }
 
-/// Returns the settings of a task as far as the store knows them.
-pub(super) async fn options_of(link: &StoreLink, task: &str) -> Result<OperationOptions> {
+/// Returns the context of a task that this program may lack, with its settings as far as the store knows them.
+pub(super) async fn stand_in(link: &StoreLink, task: &Text) -> Result<Arc<TypeContext>> {
     let (Declared(all), default) = (controls::read(link).await?, OperationOptions::default());
-    let keep_jobs = all.get(task).map_or(default.keep_jobs, |millis| Duration::from_millis(*millis));
-    Ok(OperationOptions { keep_jobs, ..default })
+    let keep_jobs = all.get(task.as_str()).map_or(default.keep_jobs, |millis| Duration::from_millis(*millis));
+    Ok(TypeContext::stand_in_with(task.clone(), OperationOptions { keep_jobs, ..default }, link.clone()))
 }

@@ -10,7 +10,7 @@ use prost::Message as _;
 use quark_core::{Error, ErrorKind, Result};
 
 use super::lines::{self, Applied, Found};
-use super::{order, reads};
+use super::{expiries, order, reads};
 use crate::engine::wakeup::Wake;
 use crate::persist::StoreLink;
 use crate::rules::jobs::{Change, JobId, KnownSignals, Skipped, StoredJob};
@@ -46,6 +46,9 @@ async fn store(
         let Some(job) = lines::load(link, id, wake).await?.map(Found::into_row).transpose()? else {
             return Ok(None);
         };
+        if job.may_expire() && Box::pin(expiries::expire(link, &job, wake)).await? {
+            continue;
+        }
         if let Some((first, is_same)) = first_receiver(link, id.actor(), signal).await? {
             if is_same {
                 return Ok(Some((job, true)));
@@ -181,7 +184,7 @@ async fn store_in_order(link: &StoreLink, signals: Vec<&HandedSignal>, wake: Wak
     Ok(())
 }
 
-/// Returns the oldest job of a task and an id that has not ended, and has no verdict.
+/// Returns the oldest job of a task and an id that has neither ended nor expired, and has no verdict.
 pub(crate) async fn oldest(link: &StoreLink, actor: &ActorKey, wake: Wake<'_>) -> Result<Option<StoredJob>> {
     // A turn of Quark 0.3.0 has started a task by a message, which its owner may not have read yet.
     for listed in
@@ -200,6 +203,17 @@ pub(crate) async fn oldest(link: &StoreLink, actor: &ActorKey, wake: Wake<'_>) -
         // The stages are read one by one. In between, a job may have started its successor and ended.
         open = reads::open_rows(link, actor).await?;
     }
-    let open = open.into_iter().filter(|row| row.verdict.is_none());
-    Ok(open.min_by_key(|row| (row.state.is_delayed, row.number)).map(StoredJob::listed))
+    open.retain(|row| row.verdict.is_none());
+    open.sort_by_key(|row| (row.state.is_delayed, row.number));
+    for row in open {
+        // The expiry of a child is only in its terms, which a row lacks.
+        let whole = if row.start.is_task && row.may_expire() { reads::load(link, &row.id).await? } else { None };
+        if let Some(job) = whole
+            && Box::pin(expiries::expire(link, &job, wake)).await?
+        {
+            continue;
+        }
+        return Ok(Some(StoredJob::listed(row)));
+    }
+    Ok(None)
 }

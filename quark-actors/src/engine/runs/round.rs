@@ -21,7 +21,8 @@ use crate::base::clock::WorkGuard;
 use crate::base::haste;
 use crate::engine::controls::KnownOrders;
 use crate::engine::job_census;
-use crate::engine::jobs::{endings, erasures, gatherings, lines, order, pauses, reads, retries};
+use crate::engine::jobs::expiries::{self, ExpiredEnd};
+use crate::engine::jobs::{erasures, gatherings, lines, order, pauses, reads, retries};
 use crate::engine::wakeup::{NewestRead, Wakeup};
 use crate::rules::jobs::StoredJob;
 use crate::rules::runs::{Ending, QueuedMessage};
@@ -378,15 +379,13 @@ impl Round<'_> {
 
     /// Ends a task that has expired. Returns false if it has not.
     async fn expire(&self, job: &StoredJob) -> Result<bool> {
-        let (link, wake) = (self.courier.link, |to, wakeup| self.courier.wake(to, wakeup));
-        let has_expired = endings::expire(link, job, &wake).await?;
-        if has_expired
-            && let Some(job) = reads::load(link, job.id()).await?
-            && StoredJob::ends_at_once(job.row())
-        {
-            cancelled_jobs::end(&self.courier, &job).await?;
+        let Some(ExpiredEnd { rows, record }) = ExpiredEnd::of(self.courier.context, job).await? else {
+            return Ok(false);
+        };
+        if self.courier.commit_ending(rows, job.id().message(), record.clone()).await? {
+            record.inspect(expiries::report);
         }
-        Ok(has_expired)
+        Ok(true)
     }
 
     fn is_type_paused(&self) -> bool {

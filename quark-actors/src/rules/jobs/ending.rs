@@ -1,7 +1,7 @@
 //! The rows that end a job, whoever asks for that. They free its key and its slots, cancel its children, and tell its parent.
 //!
 //! 1. **A job that has failed is a *problem*, and so is a task that has timed out**, unless it is a child: then its parent reports it.
-//!    A step with an undo whose outcome is unknown always is.
+//!    A step with an undo whose outcome is unknown always is. So is a task that has expired before the time for which it was started.
 //! 2. **A run ends its job only if it has seen all news**, so that no signal is dropped in silence.
 
 use std::time::Duration;
@@ -107,6 +107,7 @@ impl JobEnd<'_> {
         let has_steps = self.history.has_steps || self.entries.len() > 0;
         match self.dismissal {
             _ if has_steps || self.job.body().is_tracked => true,
+            None if self.has_expired() => true,
             Some(Dismissal::Dropped | Dismissal::Erased) if self.outcome.is_err() => false,
             Some(_) => is_remembered(self.context, self.job.body()),
             // Whoever has cancelled it has a handle.
@@ -246,6 +247,7 @@ impl JobEnd<'_> {
         let has_timed_out = self.outcome.as_ref().is_err_and(verdicts::is_timed_out);
         let is_owed = job.row().start.sender.has_undos() && self.outcome.is_err();
         let is_alarming = status == JobStatus::Failed || is_owed || has_timed_out && policy.alarms_at_timeout;
+        let is_alarming = is_alarming || self.has_expired() && job.expires_before_its_time();
         progress.is_problem = is_alarming && body.parent.is_none() || !progress.doubts.is_empty();
 
         let after = |time: Duration| Some(to_millis((now + time + Duration::from_secs(1)).min(*NEVER)));
@@ -263,6 +265,10 @@ impl JobEnd<'_> {
             progress.kept_until = None;
         }
         job.with(progress, new_version(), self.outcome.clone().unwrap_or_default())
+    }
+
+    fn has_expired(&self) -> bool {
+        self.outcome.as_ref().is_err_and(verdicts::is_expired)
     }
 
     fn final_history(&self) -> History {

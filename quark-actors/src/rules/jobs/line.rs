@@ -213,7 +213,11 @@ impl Line {
         let is_later = time > self.now;
         self.rows.require(Condition::Job(JobCondition::NoEntry(old.id().message(), EntryKey::VERDICT, 0)));
         self.rows.push(RowChange::job(old.id(), JobChange::Replace(new.body().arguments.clone())));
+        if old.expiry() != new.expiry() {
+            self.rows.push(RowChange::job(old.id(), JobChange::SetExpiry(new.expiry().map(from_millis))));
+        }
         self.change(old.id(), |progress| {
+            progress.expires_before_its_time = new.expires_before_its_time();
             progress.replaced = Some(to_millis(sent));
             (progress.expires, progress.context) = (new.expiry(), new.body().context().clone());
             progress.rescheduled = Some(to_millis(since));

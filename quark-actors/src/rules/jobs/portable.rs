@@ -107,6 +107,7 @@ impl PortableJob {
         let key = whole.key().map(|key| RowChange::Key(key.held()));
         let (mut parts, mut last) = (self.parts(id), vec![whole.written()]);
         last.extend(key);
+        last.extend((whole.expiry() != job.expiry()).then(|| whole.expiry_indexed()));
         if parts.len() == 1 {
             let start = RowChange::job(id, JobChange::Start(job.new_job()));
             return vec![Rows::new(vec![job.is_absent()], [vec![start], parts.remove(0), last].concat())];

@@ -106,6 +106,9 @@ pub(crate) struct JobProgress {
     /// When a job with a chosen id expires. The starts of that id read only rows, without their terms.
     #[prost(int64, optional, tag = "33")]
     pub(super) expires: Option<i64>,
+    /// The last start that has replaced its arguments has a time as its delay, and expires before that.
+    #[prost(bool, tag = "39")]
+    pub(super) expires_before_its_time: bool,
     /// The context of the last start that has replaced its arguments.
     #[prost(btree_map = "string, string", tag = "34")]
     pub(super) context: BTreeMap<String, String>,

@@ -226,11 +226,31 @@ impl StoredJob {
             && !self.status().has_ended()
     }
 
+    /// Returns true if the store would have it in its index of expiries, if it had one.
+    pub(crate) fn may_be_indexed(&self) -> bool {
+        self.row.may_expire() && !self.is_incomplete()
+    }
+
+    /// Returns the error with which it is to end, if it has expired.
+    pub(crate) fn expiry_verdict(&self, now: SystemTime) -> Option<Error> {
+        let time = self.expiry().map(from_millis).filter(|time| *time <= now && self.may_be_indexed())?;
+        Some(verdicts::expired(time, self.wakes().filter(|_| self.expires_before_its_time())))
+    }
+
     /// Returns the change that cancels it if it has expired. That requires its version.
-    pub(crate) fn expired(&self, now: SystemTime) -> Option<RowChange> {
-        let time = self.expiry().map(from_millis);
-        let time = time.filter(|time| *time <= now && self.may_expire() && self.row.verdict.is_none())?;
-        Some(self.journal().news(&Entry::of_verdict(verdicts::expired(time))))
+    pub(super) fn expired(&self, now: SystemTime) -> Option<RowChange> {
+        self.expiry_verdict(now).map(|verdict| self.journal().news(&Entry::of_verdict(verdict)))
+    }
+
+    /// Returns the change that gives the store's index its expiry.
+    pub(crate) fn expiry_indexed(&self) -> RowChange {
+        RowChange::job(self.id(), JobChange::SetExpiry(self.expiry().map(from_millis)))
+    }
+
+    /// Returns true if it was started for a time that it could not reach before its expiry.
+    pub(super) fn expires_before_its_time(&self) -> bool {
+        let own = self.body.terms.as_ref().filter(|_| self.progress.replaced.is_none());
+        own.map_or(self.progress.expires_before_its_time, |terms| terms.expires_before_its_time(self.row.start.sent))
     }
 
     /// Returns true for a child and for an undo, which stand for nothing but themselves.

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 
 use super::entry::{EntryKey, StoredEntry};
+use super::expiry::Expiry;
 use super::row::{JobStart, JobState};
 use crate::storage::queues::MessageId;
 
@@ -56,6 +57,9 @@ pub enum JobChange {
     UpdateIfFirst(JobState),
     /// Replaces the arguments.
     Replace(Bytes),
+    /// Replaces the time under which it is in the index of expiries. Only the job's own actor commits this. PostgreSQL takes that time
+    /// from the note of the job's state instead.
+    SetExpiry(Option<SystemTime>),
     /// Counts news without an entry.
     Wake,
     /// Adds an entry of the job's own run.
@@ -112,9 +116,16 @@ pub struct NewJob {
     pub body: Bytes,
     /// It stays outside of the order, and is due at this time to join it.
     pub delayed_until: Option<SystemTime>,
+    /// For the index of expiries. PostgreSQL takes it from the body instead, as it does for the starts of its own functions.
+    pub expiry: Option<Expiry>,
 }
 
 impl NewJob {
+    /// Returns when it expires.
+    pub(crate) fn expires(&self) -> Option<SystemTime> {
+        self.expiry.map(|expiry| expiry.time(self.start.sent))
+    }
+
     /// Returns its first state.
     pub(crate) fn state(&self) -> JobState {
         let wakes = Some(self.delayed_until.unwrap_or(SystemTime::UNIX_EPOCH));

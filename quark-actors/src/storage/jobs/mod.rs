@@ -14,9 +14,12 @@
 //!    costs nothing while it waits.
 //! 9. A task whose start names a queue or a fairness key is [routed](JobStart::is_routed). Such tasks have an index of their own, so no
 //!    read passes over the backlog of another queue or key, and all other tasks cost no more. Workers of 0.4.0 do not find them.
+//! 10. A task with an expiry is in a [further index](JobStore::expiring_jobs) while it [may expire](JobRow::may_expire), whatever its stage
+//!     and its queue.
 
 mod change;
 mod entry;
+mod expiry;
 mod fairness;
 mod id;
 mod query;
@@ -33,6 +36,7 @@ use quark_core::{BoxFuture, Result};
 
 pub use self::change::{JobChange, JobCondition, NewJob};
 pub use self::entry::{EntryKey, StoredEntry};
+pub use self::expiry::{ExpiringJob, Expiry};
 pub use self::fairness::KeyCursor;
 pub use self::id::JobId;
 pub(super) use self::query::end_of_prefix;
@@ -94,6 +98,15 @@ pub trait JobStore: Send + Sync {
     /// Counts the tasks that [wait for a worker](JobRow::waits_for_worker), and are due by `now`. A name and queue may have several
     /// counts.
     fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>>;
+
+    /// Returns up to `most` of the jobs in these partitions that expire by `until`, the earliest first. The page may be short, but it has
+    /// the earliest of all.
+    fn expiring_jobs(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<ExpiringJob>>>;
 
     /// Counts the jobs with a status whose [times](JobRow::since) are within these Unix milliseconds. Returns `None` if the store could
     /// do no better than to [list](JobQuery::Newest) them.

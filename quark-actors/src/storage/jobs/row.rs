@@ -54,6 +54,15 @@ impl JobRow {
         self.start.is_task && matches!(self.state.status, JobStatus::Queued | JobStatus::Waiting)
     }
 
+    /// Returns true while its expiry counts, if it has one: its code has not begun, and it has neither a verdict nor a retry.
+    ///
+    /// The index `job_expiry` of PostgreSQL and SQLite has the same rule.
+    #[must_use]
+    pub fn may_expire(&self) -> bool {
+        let state = &self.state;
+        state.began.is_none() && state.retries == 0 && self.verdict.is_none() && !state.status.has_ended()
+    }
+
     /// Returns the time from which a task that is due could have run. That of one which news has woken is not stored.
     ///
     /// PostgreSQL, SQLite and `count_ready.lua` of Redis have the same rule.

@@ -1,5 +1,7 @@
 //! The rules of jobs for the stores that decide about a commit in this process. PostgreSQL and Redis have them in their own languages.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
 
 use super::change::{JobChange, JobCondition, NewJob};
@@ -42,6 +44,8 @@ pub(in crate::storage) trait JobTables {
 
     fn set_arguments(&mut self, id: &JobId, arguments: &Bytes) -> Result<(), Self::Error>;
 
+    fn set_expiry(&mut self, id: &JobId, time: Option<SystemTime>) -> Result<(), Self::Error>;
+
     /// Deletes a job with its entries.
     fn delete(&mut self, id: &JobId) -> Result<(), Self::Error>;
 
@@ -82,6 +86,7 @@ pub(in crate::storage) trait JobTables {
             JobChange::UpdateIfFirst(state) if row.is_first => set_state(self, row, state.clone(), None)?,
             JobChange::UpdateIfFirst(_) => {}
             JobChange::Replace(arguments) => self.set_arguments(id, arguments)?,
+            JobChange::SetExpiry(time) => self.set_expiry(id, *time)?,
             JobChange::Wake => self.update(JobRow { news: row.news + 1, ..row }, None)?,
             JobChange::Add { entry, news_read } => return add_own(self, row, entry, *news_read),
             JobChange::Remove(key) if *key == EntryKey::VERDICT => {}
@@ -100,8 +105,11 @@ pub(in crate::storage) trait JobTables {
 fn start<T: JobTables + ?Sized>(tables: &mut T, id: &JobId, job: &NewJob) -> Result<Effect, T::Error> {
     let (state, number) = (job.state(), tables.next_number(id.actor())?);
     let is_first = state.stage() == Stage::Ordered && tables.front(id.actor())?.is_none();
-    let (id, start) = (id.clone(), job.start.clone());
-    tables.insert(JobRow { id, start, state, number, is_first, news: 0, verdict: None }, job)?;
+    let start = job.start.clone();
+    tables.insert(JobRow { id: id.clone(), start, state, number, is_first, news: 0, verdict: None }, job)?;
+    if let Some(time) = job.expires() {
+        tables.set_expiry(id, Some(time))?;
+    }
     Ok(if is_first { Effect::Nothing } else { Effect::IsBehind })
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quark_core::Text;
 
 use crate::storage::jobs::{
-    Demand, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobTables, Lane, NewJob,
+    ExpiringJob, Demand, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobTables, Lane, NewJob,
     ReadyCount, RoutedIndex, Stage, StoredEntry, WholeJob, ready_tasks,
 };
 use crate::storage::queues::MessageId;
@@ -25,6 +25,7 @@ pub(super) struct Jobs {
     ready: BTreeMap<(Text, i16, i64, u64), JobId>,
     routed: BTreeMap<RoutedKey, JobId>,
     with_undos: BTreeSet<JobId>,
+    expiring: BTreeSet<ExpiringJob>,
     /// Numbers the jobs and the entries.
     counter: u64,
 }
@@ -36,6 +37,11 @@ struct Job {
     whole: WholeJob,
     entries: BTreeMap<u64, StoredEntry>,
     positions: HashMap<EntryKey, u64>,
+    expires: Option<SystemTime>,
+}
+
+fn expiry_key(Job { whole: WholeJob { row, .. }, expires, .. }: &Job) -> Option<ExpiringJob> {
+    expires.filter(|_| row.may_expire()).map(|time| ExpiringJob { time, id: row.id.clone() })
 }
 
 fn number_key(row: &JobRow) -> (ActorKey, Stage, u64) {
@@ -152,6 +158,11 @@ impl Jobs {
         due.map(count).collect()
     }
 
+    pub(super) fn expiring(&self, partitions: &[u16], until: SystemTime, most: usize) -> Vec<ExpiringJob> {
+        let due = self.expiring.iter().take_while(|job| job.time <= until);
+        due.filter(|job| partitions.contains(&job.id.actor().partition())).take(most).cloned().collect()
+    }
+
     fn ready(&self, demand: &Demand, now: SystemTime, most: usize) -> Vec<JobRow> {
         let name = &demand.name;
         let between = |(low, from), (high, to)| {
@@ -187,6 +198,7 @@ impl Jobs {
         self.by_due.extend(due_key(row).map(|key| (key, (row.id.clone(), row.state.stage()))));
         self.ready.extend(ready_key(row).map(|key| (key, row.id.clone())));
         self.routed.extend(routed_key(row).map(|key| (key, row.id.clone())));
+        self.expiring.extend(expiry_key(&job));
         if row.state.has_undos && !row.state.status.has_ended() {
             self.with_undos.insert(row.id.clone());
         }
@@ -204,6 +216,9 @@ impl Jobs {
         }
         if let Some(key) = routed_key(&job.whole.row) {
             self.routed.remove(&key);
+        }
+        if let Some(key) = expiry_key(&job) {
+            self.expiring.remove(&key);
         }
         self.with_undos.remove(id);
         Some(job)
@@ -279,7 +294,7 @@ impl JobTables for Jobs {
     fn insert(&mut self, row: JobRow, job: &NewJob) -> Result<(), Infallible> {
         let (arguments, body) = (job.arguments.clone(), job.body.clone());
         let whole = WholeJob { row, arguments, body, result: Bytes::new() };
-        self.put(Job { whole, entries: BTreeMap::new(), positions: HashMap::new() });
+        self.put(Job { whole, entries: BTreeMap::new(), positions: HashMap::new(), expires: None });
         Ok(())
     }
 
@@ -295,6 +310,13 @@ impl JobTables for Jobs {
     fn set_arguments(&mut self, id: &JobId, arguments: &Bytes) -> Result<(), Infallible> {
         if let Some(job) = self.jobs.get_mut(id) {
             job.whole.arguments = arguments.clone();
+        }
+        Ok(())
+    }
+
+    fn set_expiry(&mut self, id: &JobId, time: Option<SystemTime>) -> Result<(), Infallible> {
+        if let Some(job) = self.take(id) {
+            self.put(Job { expires: time, ..job });
         }
         Ok(())
     }

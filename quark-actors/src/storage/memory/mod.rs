@@ -21,7 +21,7 @@ use super::commit::{
 };
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, JobTables as _, ReadyCount, StoredEntry, WholeJob,
+    ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, JobTables as _, ReadyCount, StoredEntry, WholeJob,
 };
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -339,6 +339,15 @@ impl JobStore for MemoryStore {
 
     fn count_jobs(&self, _with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {
         self.run(|tables| tables.jobs.count())
+    }
+
+    fn expiring_jobs(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<ExpiringJob>>> {
+        self.run(move |tables| tables.jobs.expiring(&partitions, until, most))
     }
 
     fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {

@@ -19,9 +19,10 @@ fn conditions(commit: &Commit) -> impl Iterator<Item = (usize, &JobCondition)> {
     })
 }
 
+/// Leaves out the changes of expiries, which the trigger `move_expiry` makes.
 fn changes(commit: &Commit) -> impl Iterator<Item = (&JobId, &JobChange)> {
     commit.rows.iter().filter_map(|row| match row {
-        RowChange::Job(id, change) => Some((id, &**change)),
+        RowChange::Job(id, change) if !matches!(**change, JobChange::SetExpiry(_)) => Some((id, &**change)),
         _ => None,
     })
 }
@@ -308,6 +309,7 @@ impl Fields {
                 this.key = Some(arguments.clone());
                 "replace"
             }
+            JobChange::SetExpiry(_) => unreachable!("`changes` leaves it out"),
             JobChange::Forget => "forget",
         };
         this

@@ -13,7 +13,7 @@ use super::lookups::{EntryLookup, JobLookup, StageLookup};
 use super::rows::select;
 use super::{Inner, PostgresStore, rows, signed};
 use crate::storage::jobs::{
-    Conversion, EntryKey, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart,
+    ExpiringJob, Conversion, EntryKey, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart,
     JobState, JobStatus, JobStore, MinuteCounts, ReadyCount, ReadyQuery, StoredEntry, WholeJob,
     end_of_prefix,
 };
@@ -22,6 +22,7 @@ use crate::storage::{ActorKey, from_millis, to_millis};
 
 const OF_ACTORS: &str = select!("quark.jobs_of_actors_10($1, $2, $3, $4, $5, $6, $7)");
 const DUE: &str = select!("quark.due_jobs_10($1, $2, $3, $4, $5, $6, $7)");
+const EXPIRING: &str = "SELECT * FROM quark.expiring_jobs_13($1, $2, $3, $4)";
 const NEWEST: &str = select!(
     "quark.newest_jobs_10($1, $2, $3, $4, $5, $6) ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT $6"
 );
@@ -111,6 +112,19 @@ impl JobStore for PostgresStore {
                 .iter()
                 .map(|row| Columns::of(row).count())
                 .collect()
+        })
+    }
+
+    fn expiring_jobs(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<ExpiringJob>>> {
+        self.run(move |store| async move {
+            let parts: Vec<_> = partitions.into_iter().map(i32::from).collect();
+            let rows = store.read(EXPIRING, &[&parts, &to_millis(until), &signed(most)]).await?;
+            rows.iter().map(|row| Columns::of(row).expiring_job()).collect()
         })
     }
 
@@ -214,11 +228,19 @@ impl<'a> Columns<'a> {
         Ok(WholeJob { row: self.job()?, arguments, body, result })
     }
 
-    fn job(&self) -> Result<JobRow> {
+    fn id(&self) -> Result<JobId> {
         let id = self.get::<&[u8]>("job")?.try_into().map_err(|_| PostgresError::unreadable("job"))?;
         let actor = ActorKey::new(self.text("type")?, self.text("id")?);
+        Ok(JobId::new(actor, MessageId(u128::from_be_bytes(id))))
+    }
+
+    fn expiring_job(&self) -> Result<ExpiringJob> {
+        Ok(ExpiringJob { id: self.id()?, time: from_millis(self.get("expires")?) })
+    }
+
+    fn job(&self) -> Result<JobRow> {
         Ok(JobRow {
-            id: JobId::new(actor, MessageId(u128::from_be_bytes(id))),
+            id: self.id()?,
             start: JobStart {
                 sender: Queue::named(self.text("sender")?),
                 sent: from_millis(self.get("sent")?),

@@ -50,7 +50,7 @@ pub(super) static STORE_PART: PostgresPart = PostgresPart {
         (12, include_str!("migrations/11_to_12.sql")),
         (13, include_str!("migrations/12_to_13.sql")),
     ],
-    precaution: include_str!("migrations/before_12.sql"),
+    precaution: include_str!("migrations/before_13.sql"),
     oldest: 10,
     oldest_for_commands: 10,
     oldest_server: 14,

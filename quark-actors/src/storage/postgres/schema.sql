@@ -75,6 +75,7 @@ CREATE INDEX message_intake ON quark.message (queue, sender, place) WHERE queue 
 -- the job was told to end. Without news that it has not read, the job is `due` when it `wakes`; one that has ended is forgotten then.
 -- A task that nobody runs is found by the workers, in `job_ready`. No job waits behind one that `is_first`, unless that `was_followed`.
 -- A task whose start names a `queue` or a `fairness_key` is *routed*, and is found in `job_routed` instead.
+-- A task whose code must begin by the time `expires` is also in `job_expiry`. Triggers set that column.
 --
 -- Each claim and each end adds to all indexes. That costs least if their columns come first, if they begin with one that differs from row
 -- to row, and if they do not look for duplicates.
@@ -98,7 +99,7 @@ CREATE TABLE quark.job (
     has_undos bool NOT NULL DEFAULT false,
     method text NOT NULL, encoding text NOT NULL, sender text NOT NULL, parent text, holder text, waits_for text, replaced_by text,
     error text, watched bytea, note bytea, body bytea NOT NULL, arguments bytea NOT NULL, result bytea,
-    queue text COLLATE "C", fairness_key text COLLATE "C",
+    queue text COLLATE "C", fairness_key text COLLATE "C", expires int8,
     PRIMARY KEY (job, cluster, type, id) WITH (deduplicate_items = off)
 ) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
 -- The first two conditions always hold. Only the statements that an index is for have them, so no other can take it.
@@ -112,6 +113,8 @@ CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WITH 
 CREATE INDEX job_routed ON quark.job (cluster, type, coalesce(queue, ''), priority, due, coalesce(fairness_key, ''), number)
     WITH (deduplicate_items = off)
     WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
+CREATE INDEX job_expiry ON quark.job (cluster, expires)
+    WHERE expires IS NOT NULL AND began IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended';
 
 -- `key` is the `key_1` of `kind` and `name`.
 CREATE TABLE quark.entry (
@@ -416,6 +419,16 @@ AS $$ BEGIN
             AND (due, number) > (CASE WHEN p.part = a_part THEN its_due ELSE -1 END, its_number)
         ORDER BY due, number LIMIT most) j
     ORDER BY p.n LIMIT most;
+END $$;
+
+-- Returns the tasks of these partitions that expire by `until`, the earliest first.
+CREATE OR REPLACE FUNCTION quark.expiring_jobs_13(cl text, parts int4[], until int8, most int8)
+RETURNS TABLE (job bytea, type text, id text, expires int8) LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT j.job, j.type, j.id, j.expires FROM quark.job j
+    WHERE cluster = cl AND j.expires <= until AND began IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended' AND part = ANY (parts)
+    ORDER BY j.expires LIMIT most;
 END $$;
 
 -- Returns up to `mosts` tasks of each name that wait for a worker, are due by `until`, and have at least the priority in `lowests`: by
@@ -1325,6 +1338,75 @@ IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'quark.job'::regclass AND 
     WHERE status IN ('queued', 'waiting', 'running') AND substr(body, 1, 2) = '\xba03';
 END IF;
 
+-- Returns the numbers in a Protocol Buffers message, each at the place of its field. With `within`, it reads the message in that field.
+CREATE OR REPLACE FUNCTION quark.read_numbers_13(message bytea, within int4) RETURNS int8[] LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE size int4 := octet_length(message); at int4 := 0; inner_end int4 := 0; tag int8; value int8; byte int4; shift int4; numbers int8[];
+BEGIN
+    WHILE at < size LOOP
+        value := 0; shift := 0;
+        LOOP
+            byte := get_byte(message, at); at := at + 1; value := value | ((byte & 127)::int8 << shift); shift := shift + 7;
+            EXIT WHEN byte < 128 OR at = size;
+        END LOOP;
+        IF tag IS NULL THEN
+            tag := value;
+            CONTINUE;
+        ELSIF tag & 7 = 0 THEN
+            IF tag BETWEEN 8 AND 511 AND (within IS NULL OR at <= inner_end) THEN numbers[(tag >> 3)::int4] := value; END IF;
+        ELSIF tag & 7 <> 2 OR value NOT BETWEEN 0 AND size - at THEN
+            EXIT;
+        ELSIF tag >> 3 = within AND at > inner_end THEN
+            inner_end := at + value;
+        ELSE
+            at := at + value;
+        END IF;
+        tag := NULL;
+    END LOOP;
+    RETURN numbers;
+END $$;
+
+-- Returns when a task expires. Its terms, the field 14 of its body, have a duration in their field 9 or a time in 10. Once a start has
+-- replaced its arguments, which the field 32 of its note says, the field 33 counts instead.
+CREATE OR REPLACE FUNCTION quark.expiry_13(sent int8, body bytea, note bytea) RETURNS int8 LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE numbers int8[] := quark.read_numbers_13(note, NULL);
+BEGIN
+    IF numbers[32] IS NOT NULL THEN RETURN numbers[33]; END IF;
+    numbers := quark.read_numbers_13(body, 14);
+    RETURN coalesce(numbers[10], CASE WHEN numbers[9] BETWEEN 0 AND 1::int8 << 60 THEN sent + numbers[9] END);
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.set_expiry_13() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    NEW.expires := quark.expiry_13(NEW.sent, NEW.body, NEW.note);
+    RETURN NEW;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.move_expiry_13() RETURNS trigger LANGUAGE plpgsql AS $$
+DECLARE moved int8 := quark.expiry_13(NEW.sent, NEW.body, NEW.note);
+BEGIN
+    IF moved IS DISTINCT FROM NEW.expires THEN
+        UPDATE quark.job SET expires = moved WHERE job = NEW.job AND cluster = NEW.cluster AND type = NEW.type AND id = NEW.id;
+    END IF;
+    RETURN NULL;
+END $$;
+
+-- The triggers cover all ways to start and replace a task, also those of Quark 0.5.0. Their conditions look for the tags of those fields,
+-- and so spare nearly all jobs without an expiry the call. The terms of a task begin with \x0801. The shorter ways name no `number`.
+IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'quark.job'::regclass AND tgname = 'set_expiry') THEN
+    CREATE TRIGGER set_expiry BEFORE INSERT ON quark.job FOR EACH ROW WHEN (NEW.is_task AND (
+        position('\x48'::bytea IN substr(NEW.body, position('\x0801'::bytea IN NEW.body))) > 0
+        OR position('\x50'::bytea IN substr(NEW.body, position('\x0801'::bytea IN NEW.body))) > 0))
+    EXECUTE FUNCTION quark.set_expiry_13();
+    CREATE TRIGGER move_expiry AFTER UPDATE OF number ON quark.job FOR EACH ROW WHEN (
+        NEW.began IS NULL AND position('\x8002'::bytea IN NEW.note) > 0)
+    EXECUTE FUNCTION quark.move_expiry_13();
+    ALTER TABLE quark.job ENABLE ALWAYS TRIGGER set_expiry, ENABLE ALWAYS TRIGGER move_expiry;
+    -- The table is locked, so this looks at a limited number of tasks. The others expire when a worker, a handle or a signal finds them.
+    UPDATE quark.job j SET expires = waiting.expires FROM (
+        SELECT ctid, quark.expiry_13(sent, body, note) AS expires FROM quark.job
+        WHERE status <> '' AND status = 'queued' AND is_task AND began IS NULL LIMIT 5000) waiting
+    WHERE j.ctid = waiting.ctid AND waiting.expires IS NOT NULL;
+END IF;
+
 -- Adds an entry to a job that is locked, unless it has the key with at least that number. Returns true if it has added it.
 CREATE OR REPLACE FUNCTION quark.add_entry_10(its_journal int8, e quark.job_entry_10) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
     -- Positions are given out under the lock, so they become visible in order.
@@ -1905,6 +1987,17 @@ CREATE OR REPLACE FUNCTION quark.remove_signals_11(cl text, places int8[]) RETUR
     RETURN FOUND;
 END $$;
 
+-- Returns true if a task has expired, but nobody has ended it yet; without `its_id`, if that holds for all open jobs of its id. A start with
+-- an id that has not been admitted may yet lead to another job.
+CREATE OR REPLACE FUNCTION quark.has_expired_13(cl text, a_type text, a_id text, its_id bytea) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+    IF its_id IS NULL THEN
+        RETURN (SELECT bool_and((expires <= quark.now_1() AND began IS NULL AND retries = 0) IS TRUE) FROM quark.job
+            WHERE cluster = cl AND type = a_type AND id = a_id AND stage IN ('delayed', 'ordered') AND number > 0 AND verdict IS NULL) IS TRUE;
+    END IF;
+    RETURN (SELECT expires <= quark.now_1() AND began IS NULL AND retries = 0 AND (stage = 'ordered' OR stage = 'delayed' AND wakes > 0)
+        FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id) IS TRUE;
+END $$;
+
 CREATE OR REPLACE FUNCTION quark.signal(job text, name text, value jsonb DEFAULT 'true', key text DEFAULT NULL, cluster text DEFAULT 'quark',
     encoded bytea DEFAULT NULL) RETURNS bool LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE parts text[] := regexp_match(job, '^([^:]+):(.+):([0-9a-f]{32})$');
@@ -1912,15 +2005,17 @@ BEGIN
     IF parts IS NULL THEN
         RAISE invalid_parameter_value USING MESSAGE = format('job=%L: is no id of a job, which is TYPE:ID: and 32 hexadecimal digits', left(job, 80));
     END IF;
-    RETURN quark.signal_11(cluster, replace(replace(parts[1], '%3A', ':'), '%25', '%'), parts[2], decode(parts[3], 'hex'), name,
-        coalesce(encoded, convert_to(value::text, 'UTF8')), key);
+    parts[1] := replace(replace(parts[1], '%3A', ':'), '%25', '%');
+    RETURN NOT quark.has_expired_13(cluster, parts[1], parts[2], decode(parts[3], 'hex'))
+        AND quark.signal_11(cluster, parts[1], parts[2], decode(parts[3], 'hex'), name, coalesce(encoded, convert_to(value::text, 'UTF8')), key);
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.signal_task(task text, id text, name text, value jsonb DEFAULT 'true', key text DEFAULT NULL,
     cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL) RETURNS bool
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
     PERFORM quark.check_name_6('task', task), quark.check_name_6('id', id);
-    RETURN quark.signal_11(cluster, task, id, NULL, name, coalesce(encoded, convert_to(value::text, 'UTF8')), key);
+    RETURN NOT quark.has_expired_13(cluster, task, id, NULL)
+        AND quark.signal_11(cluster, task, id, NULL, name, coalesce(encoded, convert_to(value::text, 'UTF8')), key);
 END $$;
 
 -- Format 10 has the four that start, so an update from it keeps what the administrator has granted. Who may start tasks may signal.

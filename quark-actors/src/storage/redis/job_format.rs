@@ -10,12 +10,14 @@
 //!                         A flag is 0 or 1, and what is missing is "-". That of a task ends with " <rank>"
 //!   b:<job>, s:<job>      the rest of its start and of its state, in Protocol Buffers
 //!   c:<class>:Cart        the number of such jobs
+//!   x:<job>               when a task expires, in ms
 //! <cluster>:{1a3}:job-index, a sorted set with the score 0
 //!   a:Cart:ann:<stage>:<number>:<job>    the jobs of an actor
 //!   t:<due ms>:<job>                     by due time
 //!   r:Cart:<rank>:<due ms>:<sent ms>:<job>   the tasks that wait for a worker
 //!   n:<class>:Cart:<since ms>:<job>      for lists
 //!   u:<job>                              the jobs that have undos, and have not ended
+//!   x:<expires ms>:<job>                 one for each field `x:`. Both stay until that time, or until the job is forgotten
 //!   c:<class>:Cart                       the numbers that are not 0
 //! <cluster>:{1a3}:job:<job>, a hash
 //!   arguments, body, result
@@ -40,7 +42,7 @@ use quark_core::Text;
 use super::format;
 use super::mail_format::parse;
 use crate::storage::jobs::{
-    EntryKey, JobClass, JobCursor, JobId, JobRow, JobStart, JobState, NewJob, Stage, StoredEntry,
+    ExpiringJob, EntryKey, JobClass, JobCursor, JobId, JobRow, JobStart, JobState, NewJob, Stage, StoredEntry,
 };
 use crate::storage::names::{escape, unescape};
 use crate::storage::queues::Queue;
@@ -80,6 +82,12 @@ pub(super) fn stage_entry(job: &JobCursor) -> String {
 
 pub(super) fn due_entry(job: &JobCursor) -> Option<String> {
     Some(format!("t:{:019}:{}", to_millis(job.due?), name(&job.id)))
+}
+
+/// Reads an entry `x:`.
+pub(super) fn parse_expiry_entry(entry: &str) -> Option<ExpiringJob> {
+    let (time, job) = entry.strip_prefix("x:")?.split_once(':')?;
+    Some(ExpiringJob { time: from_millis(time.parse().ok()?), id: parse_name(job)? })
 }
 
 /// What the beginning of an entry `r:` says, up to the rank.

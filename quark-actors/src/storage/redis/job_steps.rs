@@ -12,13 +12,14 @@ use crate::storage::{ActorKey, to_millis};
 const IN_OUTBOX: &[u8] = b" ";
 
 /// The steps that change a job, each with the part that defines it.
-const STEPS: [(&str, Part); 10] = [
+const STEPS: [(&str, Part); 11] = [
     ("start_job", Part::JobOrder),
     ("retry_job", Part::JobOrder),
     ("update_job", Part::JobOrder),
     ("update_first_job", Part::JobOrder),
     ("forget_job", Part::JobOrder),
     ("replace_job", Part::JobOrder),
+    ("set_expiry", Part::JobOrder),
     ("tell_job", Part::JobNews),
     ("wake_job", Part::JobNews),
     ("add_entry", Part::JobEntry),
@@ -46,7 +47,10 @@ impl JobStep {
             JobChange::Start(job) => {
                 let start = [text(to_millis(job.start.sent)), job_format::start(&job.start)];
                 let values = [job.arguments.clone(), job.body.clone()];
-                ("start_job", [start, job_format::first_state(job), values].concat())
+                let mut arguments = [start, job_format::first_state(job), values].concat();
+                // The scripts of 0.5.0 ignore a further argument.
+                arguments.extend(job.expires().map(|time| text(to_millis(time))));
+                ("start_job", arguments)
             }
             JobChange::Tell { entry, retries } => {
                 ("tell_job", with_entry(entry, retries.map(text).unwrap_or_default()))
@@ -57,6 +61,7 @@ impl JobStep {
             }
             JobChange::UpdateIfFirst(state) => ("update_first_job", job_format::state(state).into()),
             JobChange::Replace(arguments) => ("replace_job", vec![arguments.clone()]),
+            JobChange::SetExpiry(time) => ("set_expiry", time.iter().map(|time| text(to_millis(*time))).collect()),
             JobChange::Wake => ("wake_job", Vec::new()),
             JobChange::Add { entry, news_read } => ("add_entry", with_entry(entry, text(news_read))),
             JobChange::Remove(key) => ("remove_entry", vec![key.joined().into()]),

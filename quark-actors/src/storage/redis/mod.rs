@@ -44,7 +44,7 @@ use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, StoredEntry, WholeJob,
+    ExpiringJob, Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, StoredEntry, WholeJob,
 };
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -216,6 +216,15 @@ impl JobStore for RedisStore {
 
     fn count_jobs(&self, _with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {
         self.run(move |store| async move { store.job_reads().count().await })
+    }
+
+    fn expiring_jobs(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<ExpiringJob>>> {
+        self.run(move |store| async move { store.job_reads().expiring(&partitions, until, most).await })
     }
 
     fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {

@@ -70,6 +70,7 @@ parts! {
     Take: "take";
     Targets: "targets";
     Forget: "forget";
+    DropExpiries: "drop_expiries" needs Steps, Job;
     ReadJob: "read_job";
     ReadEntries: "read_entries";
     NewestJobs: "newest_jobs";

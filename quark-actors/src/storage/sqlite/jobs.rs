@@ -11,7 +11,7 @@ use rusqlite::types::Type;
 use rusqlite::{CachedStatement, Connection, OptionalExtension as _, Params, Result, Row, ToSql, params};
 
 use crate::storage::jobs::{
-    Demand, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart, JobState, JobStatus,
+    ExpiringJob, Demand, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart, JobState, JobStatus,
     JobTables, Lane, MinuteCounts, NewJob, ReadyCount, ReadyQuery, RoutedIndex, Stage, StoredEntry, WholeJob,
     end_of_prefix, ready_tasks,
 };
@@ -86,6 +86,10 @@ const PROBLEMS: &str = select!(
     "INDEXED BY job_problem WHERE cluster = ?1 AND type = ?2 AND (since_ms, id, job) < (?3, ?4, ?5) AND is_problem
     ORDER BY since_ms DESC, id DESC, job DESC"
 );
+const EXPIRING: &str = "SELECT part, expires_ms, type, id, job FROM job INDEXED BY job_expiry
+    WHERE cluster = ?1 AND expires_ms <= ?2 AND began_ms IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended' ORDER BY expires_ms";
+const SET_EXPIRY: &str =
+    "UPDATE job INDEXED BY job_id SET expires_ms = ?5 WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND job = ?4";
 const NEXT_TYPE: &str = "SELECT min(type) FROM job INDEXED BY job_id WHERE cluster = ?1 AND type > ?2";
 const COUNT: &str =
     "SELECT count(*) FROM job INDEXED BY job_status WHERE cluster = ?1 AND type = ?2 AND status = ?3";
@@ -271,6 +275,25 @@ impl<'a> Jobs<'a> {
             );
         }
         Ok(counts)
+    }
+
+    pub(super) fn expiring(&self, partitions: &[u16], until: SystemTime, most: usize) -> Result<Vec<ExpiringJob>> {
+        let mut statement = match self.connection.prepare_cached(EXPIRING) {
+            // Only earlier releases have written this file.
+            Err(_) if !self.connection.column_exists(None, "job", "expires_ms")? => return Ok(Vec::new()),
+            prepared => prepared?,
+        };
+        let (mut rows, mut found) = (statement.query((self.cluster, to_millis(until)))?, Vec::new());
+        while found.len() < most
+            && let Some(row) = rows.next()?
+        {
+            if partitions.contains(&row.get(0)?) {
+                let actor = ActorKey::new(text(row, 2)?, text(row, 3)?);
+                let id = JobId::new(actor, parsed(row, 4, |id| id.parse().ok())?);
+                found.push(ExpiringJob { time: from_millis(row.get(1)?), id });
+            }
+        }
+        Ok(found)
     }
 
     /// Returns true for a file that only Quark 0.4.0 or an earlier release has written.
@@ -522,6 +545,10 @@ impl JobTables for Jobs<'_> {
 
     fn set_arguments(&mut self, id: &JobId, arguments: &Bytes) -> Result<()> {
         self.execute(SET_ARGUMENTS, id, params![&arguments[..]])
+    }
+
+    fn set_expiry(&mut self, id: &JobId, time: Option<SystemTime>) -> Result<()> {
+        self.execute(SET_EXPIRY, id, params![time.map(to_millis)])
     }
 
     fn delete(&mut self, id: &JobId) -> Result<()> {

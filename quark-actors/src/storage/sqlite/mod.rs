@@ -32,7 +32,7 @@ use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, MinuteCounts, ReadyCount,
+    ExpiringJob, Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, MinuteCounts, ReadyCount,
     StoredEntry, WholeJob,
 };
 use super::queues::{
@@ -188,6 +188,15 @@ impl JobStore for SqliteStore {
 
     fn count_jobs(&self, with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {
         self.query_table("job", move |connection, cluster| Jobs::new(connection, cluster).count(with_ended))
+    }
+
+    fn expiring_jobs(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        most: usize,
+    ) -> BoxFuture<'static, Result<Vec<ExpiringJob>>> {
+        self.query_table("job", move |connection, cluster| Jobs::new(connection, cluster).expiring(&partitions, until, most))
     }
 
     fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {

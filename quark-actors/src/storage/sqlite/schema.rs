@@ -171,8 +171,13 @@ CREATE TRIGGER routed_job_added AFTER INSERT ON job WHEN new.queue <> '' OR new.
     UPDATE job SET ready_ms = new.ready_ms WHERE journal = new.journal;
 END";
 
+/// The tasks that [may expire](crate::storage::jobs::JobRow::may_expire). SQLite keeps the index right also when Quark 0.5.0 writes a row.
+const CREATE_JOB_EXPIRY: &str = "ALTER TABLE job ADD COLUMN expires_ms INTEGER;
+CREATE INDEX job_expiry ON job (cluster, expires_ms)
+    WHERE expires_ms IS NOT NULL AND began_ms IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended'";
+
 /// The tables and indexes that Quark 0.1.0 neither creates nor reads, with their statements.
-pub(super) const ADDITIONS: [(&str, &str); 7] = [
+pub(super) const ADDITIONS: [(&str, &str); 8] = [
     ("mark", CREATE_MARK),
     ("queue", CREATE_QUEUE),
     ("answer", CREATE_ANSWER),
@@ -180,4 +185,5 @@ pub(super) const ADDITIONS: [(&str, &str); 7] = [
     ("queue_time", CREATE_QUEUE_TIME),
     ("job", CREATE_JOB),
     ("job_routed", CREATE_JOB_ROUTED),
+    ("job_expiry", CREATE_JOB_EXPIRY),
 ];

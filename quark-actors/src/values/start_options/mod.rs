@@ -19,6 +19,7 @@ use quark_core::{Error, ErrorKind, Result, Text, host};
 pub(crate) use self::table::time_text;
 pub use self::table::{OptionKind, OptionValue, StartOptions};
 use crate::base::clock::Clock;
+use crate::storage::jobs::Expiry;
 use crate::storage::queues::MessageId;
 use crate::storage::{NEVER, from_millis, to_millis};
 use crate::values::retry::StoredRetry;
@@ -149,7 +150,18 @@ impl Terms {
 
     /// Returns when a job expires that is started at this time, in Unix milliseconds.
     pub(crate) fn expiry_from(&self, sent: SystemTime) -> Option<i64> {
-        self.expires_at.or(self.expires_ms.map(|after| to_millis(sent).saturating_add_unsigned(after)))
+        self.expiry().map(|expiry| to_millis(expiry.time(sent)))
+    }
+
+    pub(crate) fn expiry(&self) -> Option<Expiry> {
+        let after = || self.expires_ms.map(|after| Expiry::After(Duration::from_millis(after)));
+        self.expires_at.map(|time| Expiry::At(from_millis(time))).or_else(after)
+    }
+
+    /// Returns true if a job that is started at this time expires before a delay that is a time. Its caller has probably counted the
+    /// expiry from that time.
+    pub(crate) fn expires_before_its_time(&self, sent: SystemTime) -> bool {
+        self.delay_until.zip(self.expiry_from(sent)).is_some_and(|(until, expires)| expires <= until)
     }
 
     pub(crate) fn has_expiry(&self) -> bool {

@@ -155,7 +155,7 @@ impl CheckJobs<'_> {
             fairness_key: format!("%/ {}", "ö".repeat(126)).into(),
         };
         let (arguments, body) = (all_bytes.repeat(4_000).into(), all_bytes.clone());
-        let new = NewJob { start: start.clone(), arguments, body, delayed_until: None };
+        let new = NewJob { start: start.clone(), arguments, body, delayed_until: None, expiry: None };
         self.change(&job, JobChange::Start(new.clone())).await?;
         let (number, state) = (self.row(&job).await?.number, JobState::default());
         let row = JobRow { id: job.clone(), start, state, number, is_first: true, news: 0, verdict: None };

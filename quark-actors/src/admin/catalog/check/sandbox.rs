@@ -19,7 +19,7 @@ use crate::storage::commit::{
 };
 use crate::storage::items::{ItemPage, ItemStore, ItemWrite, Span};
 use crate::storage::jobs::{
-    JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobState, JobStatus, JobStore, ReadyCount,
+    ExpiringJob, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobState, JobStatus, JobStore, ReadyCount,
     StoredEntry, WholeJob,
 };
 use crate::storage::queues::{
@@ -218,6 +218,11 @@ impl JobStore for Sandbox {
     forward!(@method read_entries (this, this.memory) (job: JobId, after: u64, most: usize) -> Vec<(u64, StoredEntry)>);
     forward!(@method count_jobs (this, this.memory) (with_ended: bool) -> Vec<JobCount>);
     forward!(@method count_ready (this, this.memory) (now: SystemTime) -> Vec<ReadyCount>);
+
+    /// A check replays each of its jobs.
+    fn expiring_jobs(&self, _: Vec<u16>, _: SystemTime, _: usize) -> BoxFuture<'static, Result<Vec<ExpiringJob>>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
 }
 
 impl QueueStore for Sandbox {

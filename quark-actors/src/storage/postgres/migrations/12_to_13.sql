@@ -3,3 +3,13 @@
 IF NOT pg_has_role((SELECT relowner FROM pg_class WHERE oid = 'quark.queue'::regclass), 'USAGE') THEN
     RAISE insufficient_privilege USING MESSAGE = 'the schema quark needs an update, which only the owner of its tables can make';
 END IF;
+
+-- Commits with jobs wait behind the lock for the table, and give up after 4 s.
+PERFORM set_config('lock_timeout', '3s', true);
+-- The readers of the view lock it before the table.
+IF to_regclass('quark.jobs') IS NOT NULL AND (SELECT format FROM quark.format WHERE part = 'store') >= 10 THEN
+    LOCK TABLE quark.jobs IN ACCESS EXCLUSIVE MODE;
+END IF;
+ALTER TABLE quark.job ADD COLUMN expires int8;
+CREATE INDEX job_expiry ON quark.job (cluster, expires)
+    WHERE expires IS NOT NULL AND began IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended';

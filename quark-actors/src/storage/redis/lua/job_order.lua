@@ -19,13 +19,21 @@ local function promote(key, job)
   j.is_first = '1'
   save_job(key, front, j)
 end
-function step.start_job(key, own, job, sent, start, head, state, arguments, body)
+-- Replaces the entry of a job in the index of expiries; without a time, removes it.
+local function index_expiry(key, job, time)
+  local old = call('HGET', KEYS[key + 0], 'x:' .. job)
+  if time then call('HSET', KEYS[key + 0], 'x:' .. job, time) elseif old then call('HDEL', KEYS[key + 0], 'x:' .. job) end
+  if old then call('ZREM', KEYS[key + 1], 'x:' .. padded(old) .. ':' .. job) end
+  if time then call('ZADD', KEYS[key + 1], '0', 'x:' .. padded(time) .. ':' .. job) end
+end
+function step.start_job(key, own, job, sent, start, head, state, arguments, body, expires)
   local j = not open_job(key, job) and fill({key = key, job = job, news = '0', verdict = '-', sent = sent}, STATE, head)
   if j then
     join(j)
     call('HSET', KEYS[key + 0], 'b:' .. job, start, 's:' .. job, state)
     call('HSET', KEYS[own + 0], 'arguments', arguments, 'body', body)
     save_job(key, job, j)
+    if expires then index_expiry(key, job, expires) end
   end
   at_front = at_front ~= false and j and j.is_first == '1'
 end
@@ -46,6 +54,9 @@ end
 function step.replace_job(key, own, job, arguments)
   if open_job(key, job) then call('HSET', KEYS[own + 0], 'arguments', arguments) end
 end
+function step.set_expiry(key, _, job, time)
+  if open_job(key, job) then index_expiry(key, job, time) end
+end
 
 function step.retry_job(key, own, job, retries, version)
   local j = open_job(key, job)
@@ -61,5 +72,6 @@ function step.forget_job(key, own, job)
   if not j then return end
   call('DEL', KEYS[own + 0], KEYS[own + 1])
   save_job(key, job)
+  index_expiry(key, job)
   if j.is_first == '1' then promote(key, job) end
 end
