@@ -182,6 +182,77 @@ def test_the_function_of_configure_adds_to_each_start_and_log_records_get_the_co
     assert contexts == [{"locale": "de"}, {"request": "7", "locale": "fr"}, {"called": "directly"}, {}]
 
 
+@pytest.fixture
+def tenant():
+    """The function of the settings reads it. Like a framework's current language, it always has a value."""
+    tenant = contextvars.ContextVar("tenant", default="default")
+
+    def context():
+        if tenant.get() is None:
+            raise LookupError("no request")
+        return {"tenant": tenant.get()}
+
+    quark.configure(context=context)
+    yield tenant
+    quark.configure(context=None)
+
+
+@pytest.mark.parametrize("kind", ["def", "async def"])
+@pytest.mark.parametrize("in_worker", ["default", None])
+def test_the_default_of_a_worker_replaces_no_inherited_context(quark_cluster, tenant, kind, in_worker, caplog):
+    seen = {}
+
+    @quark.task
+    def look(who: str) -> None:
+        seen[who] = quark.current_job().context
+
+    def steps(is_successor):
+        if is_successor:
+            return look("successor")
+        if in_worker is None:
+            tenant.set(None)
+        return quark.step("child", look, "child").undo(look, "compensation")
+
+    def blocking(is_successor: bool) -> None:
+        if step := steps(is_successor):
+            step.blocking()
+            order.using(id=1, if_exists="replace").start(True)
+            raise ValueError("declined")
+
+    async def awaited(is_successor: bool) -> None:
+        if step := steps(is_successor):
+            await step
+            await order.using(id=1, if_exists="replace").astart(True)
+            raise ValueError("declined")
+
+    order = quark.task(name=f"order of {kind} {in_worker}", retry=ONCE)(blocking if kind == "def" else awaited)
+    with quark_cluster.worker(tasks=[order, look]) as worker:
+        tenant.set("ann")
+        order.using(id=1).start(False)
+        worker.settle(allow_failures=True)
+    assert seen == dict.fromkeys(("child", "compensation", "successor"), {"tenant": "ann"})
+    assert (f"has raised LookupError in a job, so {order.name} gets" in caplog.text) == (in_worker is None)
+
+
+def test_a_parent_that_sets_a_tenant_before_each_child_gives_each_its_own(quark_cluster, tenant):
+    @quark.task
+    def whose() -> str:
+        return quark.current_job().context["tenant"]
+
+    @quark.task
+    def fan_out() -> list[str]:
+        found = [whose.start().result()]
+        for name in ("bob", "cat"):
+            tenant.set(name)
+            found.append(quark.step(name, whose).blocking())
+        return found
+
+    with quark_cluster.worker(tasks=[fan_out, whose]):
+        tenant.set("ann")
+        # A plain start inherits nothing.
+        assert fan_out.start().result(LIMIT) == ["default", "bob", "cat"]
+
+
 async def test_a_delay_and_a_later_attempt_take_a_time(quark_cluster, runs):
     @quark.task
     def remind(again: datetime) -> None:

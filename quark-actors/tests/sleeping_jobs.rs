@@ -12,8 +12,8 @@ use quark_actors::messages::{self, Addressee as _};
 use quark_actors::steps::{sleep, step};
 use quark_actors::storage::commit::{Commit, CommitStore, Found, Outcome, RowChange};
 use quark_actors::storage::jobs::{
-    ExpiringJob, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, NewJob, ReadyCount, StoredEntry,
-    WholeJob,
+    ExpiringJob, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, NewJob, ReadyCount,
+    StoredEntry, WholeJob,
 };
 use quark_actors::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -226,7 +226,8 @@ impl World {
         let WholeJob { row, arguments, body, .. } = job.unwrap();
         assert!(row.due() > Some(SystemTime::now() + DAY / 2), "{row:?} is not suspended");
         let entries = jobs!(self.store).read_entries(row.id, 0, 100).await.unwrap();
-        let start = JobChange::Start(NewJob { start: row.start, arguments, body, delayed_until: None, expiry: None });
+        let start =
+            JobChange::Start(NewJob { start: row.start, arguments, body, delayed_until: None, expiry: None });
         let entries = entries.into_iter().map(|(_, entry)| JobChange::Add { entry, news_read: 0 });
         [start, JobChange::Update { state: row.state, result: None }].into_iter().chain(entries).collect()
     }

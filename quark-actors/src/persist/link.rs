@@ -16,8 +16,8 @@ use crate::storage::commit::{
     Commit, Condition, Found, FoundWithKeys, Outcome, RecordChange, RowChange, StateChange, TransactionStore,
 };
 use crate::storage::jobs::{
-    ExpiringJob, JobChange, FoundTask, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, MinuteCounts, ReadyCount,
-    ReadyQuery, StoredEntry, WholeJob,
+    ExpiringJob, FoundTask, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore,
+    MinuteCounts, ReadyCount, ReadyQuery, StoredEntry, WholeJob,
 };
 use crate::storage::new_tasks::NewTasks;
 use crate::storage::queues::{
@@ -353,7 +353,12 @@ impl StoreLink {
     }
 
     /// See [`JobStore::expiring_jobs`].
-    pub(crate) async fn expiring_jobs(&self, partitions: Vec<u16>, until: SystemTime, most: usize) -> Result<Vec<ExpiringJob>> {
+    pub(crate) async fn expiring_jobs(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        most: usize,
+    ) -> Result<Vec<ExpiringJob>> {
         self.committer.read_jobs("list_jobs", |store| store.expiring_jobs(partitions, until, most)).await
     }
 

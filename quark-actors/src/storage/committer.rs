@@ -163,7 +163,8 @@ impl Committer {
 
     /// Same as [`now`](Self::now), on any thread; `None` if the store has to be asked.
     pub(crate) fn known_time(&self) -> Option<SystemTime> {
-        let Reading { at, time, .. } = (*self.0.clock.as_ref().filter(|clock| clock.is_trusted())?.reading())?;
+        let Reading { at, time, .. } =
+            (*self.0.clock.as_ref().filter(|clock| clock.is_trusted())?.reading())?;
         Some(at.elapsed()).filter(|age| *age < CLOCK_INTERVAL).map(|age| whole_millis(time + age))
     }
 
@@ -488,7 +489,8 @@ impl StoreClock {
         } else {
             read
         };
-        *self.reading() = Some(Reading { at: Instant::now(), time: now, system: (std::time::Instant::now(), own) });
+        *self.reading() =
+            Some(Reading { at: Instant::now(), time: now, system: (std::time::Instant::now(), own) });
         self.is_doubted.store(false, Ordering::Relaxed);
         Ok(now)
     }

@@ -193,6 +193,19 @@ pub fn postgres_schema() -> String {
     [quark_core::postgres::MEMBERSHIP_PART.script(), postgres::STORE_PART.script()].join("\n")
 }
 
+/// Runs a query for one string in the database of a store, on a connection of its own. It creates nothing. Not a stable interface.
+///
+/// # Errors
+/// `INVALID_ARGUMENT` for another kind of store; `STORAGE_UNAVAILABLE`.
+#[cfg(feature = "postgres")]
+#[doc(hidden)]
+pub async fn ask_postgres(url: &StorageUrl, query: &str) -> Result<Option<String>> {
+    match url {
+        StorageUrl::Postgres(url) => postgres::ask(url, query).await,
+        _ => Err(Error::invalid("storage", url.to_string(), "is not in PostgreSQL")),
+    }
+}
+
 /// Returns the channel and the payload of the `NOTIFY` that follows a transaction which has started this task or, without one, has
 /// sent other work. Not a stable interface.
 #[cfg(feature = "postgres")]

@@ -57,7 +57,7 @@ impl FromStr for StorageUrl {
             return Ok(Self::Memory(name.to_owned()));
         }
         if text.starts_with("redis") || text.starts_with("valkey") {
-            let (server, replicas) = split_replicas(text);
+            let (server, replicas) = RedisUrl::split_replicas(text);
             let server = RedisUrl::new("storage", &server)?;
             let number = replicas.map_or(Ok(0), str::parse);
             let invalid = |_| Error::invalid("storage", server.to_string(), "replicas= must be a number");
@@ -85,15 +85,6 @@ fn sqlite(path: &str) -> std::result::Result<PathBuf, &'static str> {
         return Err("takes no options");
     }
     Ok(path.into())
-}
-
-/// Separates the option `replicas` from the others, which are for the connection.
-fn split_replicas(text: &str) -> (String, Option<&str>) {
-    let Some((server, query)) = text.split_once('?') else { return (text.to_owned(), None) };
-    let (ours, others): (Vec<_>, Vec<_>) =
-        query.split('&').partition(|option| option.starts_with("replicas="));
-    let server = if others.is_empty() { server.to_owned() } else { format!("{server}?{}", others.join("&")) };
-    (server, ours.first().and_then(|option| option.strip_prefix("replicas=")))
 }
 
 impl fmt::Display for StorageUrl {

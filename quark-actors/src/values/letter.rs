@@ -432,7 +432,13 @@ impl Body {
         let rest =
             Self { method: String::new(), encoding: String::new(), arguments: Bytes::new(), ..self.clone() };
         let expiry = self.terms.as_ref().and_then(|terms| terms.expiry());
-        NewJob { start, arguments: self.arguments.clone(), body: rest.encode_to_vec().into(), delayed_until, expiry }
+        NewJob {
+            start,
+            arguments: self.arguments.clone(),
+            body: rest.encode_to_vec().into(),
+            delayed_until,
+            expiry,
+        }
     }
 
     pub(crate) fn priority(&self) -> i16 {

@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime};
 use quark_actors::storage::commit::{Commit, CommitStore, Found, FoundWithKeys, Outcome, RowChange};
 use quark_actors::storage::items::{ItemPage, ItemStore, Span};
 use quark_actors::storage::jobs::{
-    ExpiringJob, FoundTask, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, ReadyQuery,
-    StoredEntry, WholeJob,
+    ExpiringJob, FoundTask, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount,
+    ReadyQuery, StoredEntry, WholeJob,
 };
 use quark_actors::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -326,7 +326,12 @@ impl JobStore for Gate {
         self.ask(move |database| database.memory().count_jobs(with_ended))
     }
 
-    fn expiring_jobs(&self, partitions: Vec<u16>, until: SystemTime, most: usize) -> Answer<Vec<ExpiringJob>> {
+    fn expiring_jobs(
+        &self,
+        partitions: Vec<u16>,
+        until: SystemTime,
+        most: usize,
+    ) -> Answer<Vec<ExpiringJob>> {
         let most = pick(&[most, 1]);
         self.ask(move |database| database.memory().expiring_jobs(partitions, until, most))
     }

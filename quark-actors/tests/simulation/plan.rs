@@ -231,6 +231,8 @@ listed! {
         PausedJob,
         InterruptedTask,
         ExpiredTask,
+        /// A child has expired, and its parent has resumed.
+        ExpiredChild,
         ScheduledTask,
         /// A task that was started in this way waits behind another of its id.
         DirectTaskInLine,

@@ -14,7 +14,7 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.orm import Session, SessionTransaction
 
 from ._runtime.errors import InvalidArgumentError, QuarkError
-from ._runtime.logging import logger
+from ._sql import joining
 from ._sql.outbox import Message
 from ._tasks import eager
 from ._tasks.pending import Pending
@@ -43,10 +43,7 @@ class _Followed:
         is_own = self._connection is None or self._connection() is connection
         if is_own and connection.dialect.name == "postgresql" and _is_aborted(connection):
             self.pending.roll_back()
-            logger("quark.storage").warning(
-                "the starts and signals of a transaction are dropped, because PostgreSQL rolls it back after a failed "
-                "statement (hint: put a statement that may fail into begin_nested())"
-            )
+            joining.warn_of_abort("begin_nested()")
 
     def store(self) -> None:
         """With an asynchronous driver, the event loop keeps running meanwhile."""
@@ -71,11 +68,17 @@ _followed: "weakref.WeakKeyDictionary[Union[Session, Connection], _Followed]" = 
 _sessions: "weakref.WeakKeyDictionary[Connection, weakref.ref[Session]]" = weakref.WeakKeyDictionary()
 
 
+def ask_driver(connection: Connection, query: str) -> Any:
+    """Returns one value. Through the driver, this does not count among the queries of the application."""
+    with contextlib.closing(connection.connection.cursor()) as cursor:
+        cursor.execute(query)
+        row = cursor.fetchall()[0]
+    return next(iter(row.values() if isinstance(row, dict) else row))
+
+
 def _is_aborted(connection: Connection) -> bool:
-    """Uses the driver's own connection, so that this does not count among the queries of the application."""
     try:
-        with contextlib.closing(connection.connection.cursor()) as cursor:
-            cursor.execute("SELECT 1")
+        ask_driver(connection, "SELECT 1")
     except Exception:  # Any failure within a transaction aborts it.
         return True
     return False

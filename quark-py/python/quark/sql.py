@@ -7,8 +7,10 @@ import contextlib
 import functools
 from typing import TYPE_CHECKING, Any, AsyncIterator, Awaitable, Callable, Iterable, Iterator, Optional, overload
 
+from ._runtime import configuration
 from ._runtime.errors import InvalidArgumentError
-from ._sql import driver_internals, turns
+from ._runtime.logging import warn_once
+from ._sql import driver_internals, joining, stand_in, turns
 from ._sql.outbox import Message, without_transaction
 from ._sql.statements import Statement
 from ._sql.turns import Function
@@ -124,8 +126,44 @@ def _send(connection: Any, message: Any, *cluster: str) -> Any:
     if is_alone:
         raise without_transaction("put it in `with connection.transaction()`")
     if kind == "psycopg.Connection":
+        _check_database(connection)
         return message.send(functools.partial(_execute, connection), *cluster)
-    return message.send_async(functools.partial(_execute_async, connection), *cluster)
+    return _send_async(connection, message, *cluster)
+
+
+async def _send_async(connection: Any, message: Any, *cluster: str) -> Any:
+    await _check_database_async(connection)
+    return await message.send_async(functools.partial(_execute_async, connection), *cluster)
+
+
+def _check_database(connection: Any) -> None:
+    """A driver has no hook after its commit, so its transaction takes the work even if the store is elsewhere."""
+    if _needs_store() and not joining.is_store(_database_of(connection), lambda query: _execute(connection, Statement(query))):
+        _warn_of_other_store()
+
+
+async def _check_database_async(connection: Any) -> None:
+    if _needs_store() and not await joining.is_store_async(_database_of(connection), lambda query: _execute_async(connection, Statement(query))):
+        _warn_of_other_store()
+
+
+def _needs_store() -> bool:
+    return stand_in.current() is None and not configuration.is_eager()
+
+
+def _database_of(connection: Any) -> tuple[Any, ...]:
+    """asyncpg does not show what it is connected to, so each of its connections is asked."""
+    if _kind(connection).startswith("asyncpg."):
+        return connection.get_server_pid(), connection.get_server_version()
+    return connection.info.host, connection.info.port, connection.info.dbname
+
+
+def _warn_of_other_store() -> None:
+    text = (
+        "quark.sql writes to the database of its connection, but the settings name another store, so no worker of that "
+        "gets this work; connect to the database of the store, or start the task after the commit"
+    )
+    warn_once("quark.sql beside the store", text)
 
 
 def _execute(connection: Any, statement: Statement) -> Any:
@@ -149,6 +187,7 @@ def _begin(pool: Any) -> Iterator[turns.Open]:
     if _kind(pool) not in ("psycopg_pool.ConnectionPool", "psycopg_pool.NullConnectionPool"):
         raise InvalidArgumentError(f"pool: a `def` method needs a ConnectionPool of psycopg, not {_kind(pool)}")
     with pool.connection() as taken, taken.transaction(), driver_internals.watching_psycopg(taken, turns.begin_savepoint):
+        _check_database(taken)
         execute = functools.partial(_execute, taken)
         yield turns.Open(taken, execute, functools.partial(execute, _PROBE), taken.transaction, raw=taken)
 
@@ -159,6 +198,7 @@ async def _begin_async(pool: Any) -> AsyncIterator[turns.Open]:
     if kind not in ("asyncpg.Pool", "psycopg_pool.AsyncConnectionPool", "psycopg_pool.AsyncNullConnectionPool"):
         raise InvalidArgumentError(f"pool: an `async def` method needs a pool of asyncpg or an AsyncConnectionPool of psycopg, not {kind}")
     async with pool.acquire() if kind == "asyncpg.Pool" else pool.connection() as taken, taken.transaction():
+        await _check_database_async(taken)
         watching = driver_internals.watching_asyncpg if kind == "asyncpg.Pool" else driver_internals.watching_psycopg
         with watching(taken, turns.begin_savepoint):
             execute = functools.partial(_execute_async, taken)

@@ -1,7 +1,7 @@
 """One transaction with your own tables, for SQLAlchemy 2, where the store is the same database of PostgreSQL.
 
 :func:`enqueue`, :func:`start` and :func:`signal` send work from your transaction. :func:`atomic` makes your SQL part of a turn.
-With another database, such as SQLite in development, the work is stored just after the commit.
+With another store, such as SQLite in development, the work is stored just after the commit.
 """
 
 import contextlib
@@ -23,7 +23,7 @@ from . import _sqlalchemy_commits as commits
 from ._runtime import configuration
 from ._runtime.logging import warn_once
 from ._runtime.errors import InvalidArgumentError
-from ._sql import stand_in, turns, writes
+from ._sql import joining, stand_in, turns, writes
 from ._sql.batches import Batch
 from ._sql.outbox import Message, without_transaction
 from ._sql.signals import Signal
@@ -105,7 +105,7 @@ def atomic(sessions: Any) -> Callable[[Function], Function]:
     A ``def`` method needs a ``sessionmaker``, an ``async def`` one an ``async_sessionmaker``. For one that the actor has as a
     dependency, give a function: ``@quark.sqlalchemy.atomic(lambda self: self.sessions)``.
     """
-    return turns.decorator("sessions", turns.Source(sessions, _begin, _begin_async, can_join=_can_join))
+    return turns.decorator("sessions", turns.Source(sessions, _begin, _begin_async))
 
 
 def session() -> Any:
@@ -191,14 +191,18 @@ def _sole_bind(session: Any) -> Union[Engine, Connection, None]:
     return binds.pop() if len(binds) == 1 else None
 
 
-def _has_store(bind: Any) -> bool:
-    """Returns whether the transactions of an engine or a connection reach the store."""
-    return bind.dialect.name == "postgresql" and not configuration.names_store_beside_postgres() and not configuration.is_eager()
+def _has_store(connection: Connection) -> bool:
+    """Returns whether the transactions of a connection reach the store."""
+    if connection.dialect.name != "postgresql" or configuration.is_eager():
+        return False
+    run_async = getattr(connection.connection.dbapi_connection, "run_async", None)
+    # Engines with one URL may still reach different databases, through a `creator`.
+    return joining.is_store(weakref.ref(connection.engine.pool), functools.partial(commits.ask_driver, connection), run_async)
 
 
-def _can_join(sessions: Any) -> bool:
-    bind = getattr(sessions, "kw", {}).get("bind")
-    return bind is None or _has_store(bind)
+def _is_joined(connection: Connection) -> bool:
+    """The same for an atomic method, which no test cluster joins."""
+    return stand_in.current() is None and _has_store(connection)
 
 
 def _check_has_transaction(connection: Connection) -> None:
@@ -325,7 +329,7 @@ def _begin(sessions: Any) -> Iterator[turns.Open]:
     with sessions.begin() as taken:
         execute, check = functools.partial(_flush_and_execute, taken), functools.partial(_check_not_lost, taken)
         connection = taken.connection()
-        has_store, raw = _has_store(connection), connection.connection.dbapi_connection if connection.dialect.name == "postgresql" else None
+        has_store, raw = _is_joined(connection), connection.connection.dbapi_connection if connection.dialect.name == "postgresql" else None
         yield turns.Open(taken, execute, check, taken.begin_nested, connection, raw=raw, sender=functools.partial(_flush_and_send, taken), has_store=has_store)
 
 
@@ -336,5 +340,6 @@ async def _begin_async(sessions: Any) -> AsyncIterator[turns.Open]:
     _check_commits(sessions)
     async with sessions.begin() as taken:
         connection = (await taken.connection()).sync_connection
+        has_store = await taken.run_sync(lambda _: _is_joined(connection))
         execute, check = functools.partial(taken.run_sync, _flush_and_execute), functools.partial(taken.run_sync, _check_not_lost)
-        yield turns.Open(taken, execute, check, taken.begin_nested, connection, is_async=True, sender=functools.partial(taken.run_sync, _flush_and_send), has_store=_has_store(connection))
+        yield turns.Open(taken, execute, check, taken.begin_nested, connection, is_async=True, sender=functools.partial(taken.run_sync, _flush_and_send), has_store=has_store)

@@ -45,7 +45,8 @@ impl ExpiredEnd {
             false => Entries::default(),
         };
         let (history, outcome, news) = (job.history(), &Err(verdict), Some(*news));
-        let end = JobEnd { context, job, history, entries, outcome, dismissal: None, news, has_successor: false };
+        let end =
+            JobEnd { context, job, history, entries, outcome, dismissal: None, news, has_successor: false };
         Ok(Some(Self { rows: end.rows(""), record: end.record() }))
     }
 }
@@ -67,21 +68,20 @@ pub(crate) async fn expire(link: &StoreLink, job: &StoredJob, wake: Wake<'_>) ->
         return Ok(false);
     }
     let context = retention::stand_in(link, &job.actor().actor_type).await?;
-    expire_with(&context, job, wake).await
+    expire_with(&context, job, wake).await.map(|_| true)
 }
 
-/// The same with the settings of its task.
+/// The same with the settings of its task. Returns false if the task has changed since it was read.
 async fn expire_with(context: &TypeContext, job: &StoredJob, wake: Wake<'_>) -> Result<bool> {
     let link = context.link()?;
-    let Some(ExpiredEnd { rows, record }) = ExpiredEnd::of(context, job).await? else { return Ok(false) };
+    let Some(ExpiredEnd { rows, record }) = ExpiredEnd::of(context, job).await? else { return Ok(true) };
     if Phase::of(job.row()) == Phase::Arrived {
         // It may lead to another job. If it is admitted, the commit fails.
         lines::take_in(link, job.actor(), wake).await?;
     }
-    if lines::commit(link, job.actor(), rows, None, wake).await? {
-        record.inspect(report);
-    }
-    Ok(true)
+    let is_stored = lines::commit(link, job.actor(), rows, None, wake).await?;
+    record.filter(|_| is_stored).inspect(report);
+    Ok(is_stored)
 }
 
 /// Ends the tasks in the partitions of a scanner, each when it expires.
@@ -175,8 +175,7 @@ async fn serve_line(
                 link.commit_rows(job.actor().clone(), job.rows(vec![job.expiry_indexed()])).await?;
                 break;
             }
-            let is_arrival = Phase::of(job.row()) == Phase::Arrived;
-            if !expire_with(context, &job, wake).await? || !is_arrival {
+            if expire_with(context, &job, wake).await? {
                 break;
             }
         }

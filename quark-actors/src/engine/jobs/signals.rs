@@ -203,17 +203,8 @@ pub(crate) async fn oldest(link: &StoreLink, actor: &ActorKey, wake: Wake<'_>) -
         // The stages are read one by one. In between, a job may have started its successor and ended.
         open = reads::open_rows(link, actor).await?;
     }
-    open.retain(|row| row.verdict.is_none());
-    open.sort_by_key(|row| (row.state.is_delayed, row.number));
-    for row in open {
-        // The expiry of a child is only in its terms, which a row lacks.
-        let whole = if row.start.is_task && row.may_expire() { reads::load(link, &row.id).await? } else { None };
-        if let Some(job) = whole
-            && Box::pin(expiries::expire(link, &job, wake)).await?
-        {
-            continue;
-        }
-        return Ok(Some(StoredJob::listed(row)));
-    }
-    Ok(None)
+    let now = link.now().await?.shown;
+    let open = open.into_iter().filter(|row| row.verdict.is_none()).map(StoredJob::listed);
+    let open = open.filter(|job| job.expiry_verdict(now).is_none());
+    Ok(open.min_by_key(|job| (job.row().state.is_delayed, job.row().number)))
 }

@@ -250,7 +250,9 @@ impl StoredJob {
     /// Returns true if it was started for a time that it could not reach before its expiry.
     pub(super) fn expires_before_its_time(&self) -> bool {
         let own = self.body.terms.as_ref().filter(|_| self.progress.replaced.is_none());
-        own.map_or(self.progress.expires_before_its_time, |terms| terms.expires_before_its_time(self.row.start.sent))
+        own.map_or(self.progress.expires_before_its_time, |terms| {
+            terms.expires_before_its_time(self.row.start.sent)
+        })
     }
 
     /// Returns true for a child and for an undo, which stand for nothing but themselves.

@@ -73,9 +73,13 @@ pub(crate) fn is_timed_out(error: &Error) -> bool {
 /// Returns the verdict of a task whose code has not begun by this time. `delay` is the later time for which it was started.
 pub(crate) fn expired(time: SystemTime, delay: Option<SystemTime>) -> Error {
     let remark = delay.filter(|delay| *delay >= time).map(|delay| {
-        format!("; it could never run, because its delay lasts until {}, and expires counts from the start", time_text(delay))
+        format!(
+            "; it could never run, because its delay lasts until {}, and expires counts from the start",
+            time_text(delay)
+        )
     });
-    let how = format!("has expired, because it had not begun by {}{}", time_text(time), remark.unwrap_or_default());
+    let how =
+        format!("has expired, because it had not begun by {}{}", time_text(time), remark.unwrap_or_default());
     cancellation(&how).with_reason(Reason::Expired)
 }
 

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use quark_core::Text;
 
 use crate::storage::jobs::{
-    ExpiringJob, Demand, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobTables, Lane, NewJob,
-    ReadyCount, RoutedIndex, Stage, StoredEntry, WholeJob, ready_tasks,
+    Demand, EntryKey, ExpiringJob, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobTables, Lane,
+    NewJob, ReadyCount, RoutedIndex, Stage, StoredEntry, WholeJob, ready_tasks,
 };
 use crate::storage::queues::MessageId;
 use crate::storage::{ActorKey, to_millis};

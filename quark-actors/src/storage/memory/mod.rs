@@ -21,7 +21,8 @@ use super::commit::{
 };
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, JobTables as _, ReadyCount, StoredEntry, WholeJob,
+    ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, JobTables as _, ReadyCount,
+    StoredEntry, WholeJob,
 };
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,

@@ -13,8 +13,8 @@ use super::lookups::{EntryLookup, JobLookup, StageLookup};
 use super::rows::select;
 use super::{Inner, PostgresStore, rows, signed};
 use crate::storage::jobs::{
-    ExpiringJob, Conversion, EntryKey, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart,
-    JobState, JobStatus, JobStore, MinuteCounts, ReadyCount, ReadyQuery, StoredEntry, WholeJob,
+    Conversion, EntryKey, ExpiringJob, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow,
+    JobStart, JobState, JobStatus, JobStore, MinuteCounts, ReadyCount, ReadyQuery, StoredEntry, WholeJob,
     end_of_prefix,
 };
 use crate::storage::queues::{MessageId, Queue};

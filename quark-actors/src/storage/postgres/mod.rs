@@ -149,6 +149,12 @@ impl Inner {
     }
 }
 
+/// See [`ask_postgres`](super::ask_postgres).
+pub(super) async fn ask(url: &PostgresUrl, query: &str) -> Result<Option<String>> {
+    let links = Links::new(url, StoreOptions::default())?;
+    links.reads().read_text(query).await.map_err(|error| links.named(&error.into()))
+}
+
 fn signed(number: impl TryInto<i64>) -> i64 {
     number.try_into().unwrap_or(i64::MAX / 2)
 }

@@ -42,7 +42,7 @@ use quark_core::Text;
 use super::format;
 use super::mail_format::parse;
 use crate::storage::jobs::{
-    ExpiringJob, EntryKey, JobClass, JobCursor, JobId, JobRow, JobStart, JobState, NewJob, Stage, StoredEntry,
+    EntryKey, ExpiringJob, JobClass, JobCursor, JobId, JobRow, JobStart, JobState, NewJob, Stage, StoredEntry,
 };
 use crate::storage::names::{escape, unescape};
 use crate::storage::queues::Queue;

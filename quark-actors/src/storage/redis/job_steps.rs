@@ -61,7 +61,9 @@ impl JobStep {
             }
             JobChange::UpdateIfFirst(state) => ("update_first_job", job_format::state(state).into()),
             JobChange::Replace(arguments) => ("replace_job", vec![arguments.clone()]),
-            JobChange::SetExpiry(time) => ("set_expiry", time.iter().map(|time| text(to_millis(*time))).collect()),
+            JobChange::SetExpiry(time) => {
+                ("set_expiry", time.iter().map(|time| text(to_millis(*time))).collect())
+            }
             JobChange::Wake => ("wake_job", Vec::new()),
             JobChange::Add { entry, news_read } => ("add_entry", with_entry(entry, text(news_read))),
             JobChange::Remove(key) => ("remove_entry", vec![key.joined().into()]),

@@ -14,8 +14,8 @@ use super::ready_tasks::ReadyTasks;
 use super::script::{Part, Script, Table, text};
 use super::{MAX_READS, format, mail_format};
 use crate::storage::jobs::{
-    ExpiringJob, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, Occasion, ReadyCount, ReadyQuery, Stage,
-    StoredEntry, WholeJob, end_of_prefix,
+    ExpiringJob, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, Occasion, ReadyCount, ReadyQuery,
+    Stage, StoredEntry, WholeJob, end_of_prefix,
 };
 use crate::storage::names::{escape, unescape};
 use crate::storage::queues::MessageId;
@@ -159,7 +159,12 @@ impl<'a> Jobs<'a> {
     }
 
     /// Claims leave the entries `x:` alone, so that they cost no more. This removes those that it finds outdated.
-    pub(super) async fn expiring(&self, partitions: &[u16], until: SystemTime, most: usize) -> Result<Vec<ExpiringJob>> {
+    pub(super) async fn expiring(
+        &self,
+        partitions: &[u16],
+        until: SystemTime,
+        most: usize,
+    ) -> Result<Vec<ExpiringJob>> {
         let mut partitions = partitions.to_vec();
         loop {
             let firsts = self.expiry_entries(&partitions, until, 1).await?;
@@ -171,7 +176,9 @@ impl<'a> Jobs<'a> {
             let (jobs, places): (Vec<_>, Vec<_>) =
                 self.expiry_entries(earliest, until, most / earliest.len()).await?.into_iter().unzip();
             let (mut found, mut outdated) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-            for (job, (row, (partition, entry))) in jobs.into_iter().zip(self.rows(&places).await?.into_iter().zip(places)) {
+            for (job, (row, (partition, entry))) in
+                jobs.into_iter().zip(self.rows(&places).await?.into_iter().zip(places))
+            {
                 if row.is_some_and(|row| row.may_expire()) {
                     found.push(job);
                 } else {
@@ -183,16 +190,27 @@ impl<'a> Jobs<'a> {
                 return Ok(found);
             }
             let removal = |(partition, entries): (u16, Vec<Bytes>)| {
-                Script::on(self.cluster, Part::DropExpiries, partition, Table::Jobs).arguments(entries).command()
+                Script::on(self.cluster, Part::DropExpiries, partition, Table::Jobs)
+                    .arguments(entries)
+                    .command()
             };
             self.connection.read(outdated.into_iter().map(removal).collect()).await?;
         }
     }
 
     /// Returns the first entries `x:` of each partition up to a time, all in the order of their times.
-    async fn expiry_entries(&self, partitions: &[u16], until: SystemTime, each: usize) -> Result<Vec<(ExpiringJob, Place)>> {
+    async fn expiry_entries(
+        &self,
+        partitions: &[u16],
+        until: SystemTime,
+        each: usize,
+    ) -> Result<Vec<(ExpiringJob, Place)>> {
         let read = |partition: &u16| {
-            let range = RedisCommand::new("ZRANGEBYLEX").arg(format::partition_key(self.cluster, *partition, JOB_INDEX));
+            let range = RedisCommand::new("ZRANGEBYLEX").arg(format::partition_key(
+                self.cluster,
+                *partition,
+                JOB_INDEX,
+            ));
             let range = range.arg("[x:").arg(format!("(x:{:019};", to_millis(until)));
             range.arg("LIMIT").arg("0").arg(listing::limit(each).to_string())
         };
@@ -202,7 +220,8 @@ impl<'a> Jobs<'a> {
             for (partition, list) in some.iter().zip(&lists) {
                 for entry in self.connection.answers().strings(list)? {
                     let entry = String::from_utf8_lossy(entry).into_owned();
-                    let job = job_format::parse_expiry_entry(&entry).ok_or_else(|| self.unreadable(*partition))?;
+                    let job =
+                        job_format::parse_expiry_entry(&entry).ok_or_else(|| self.unreadable(*partition))?;
                     found.push((job, (*partition, entry)));
                 }
             }

@@ -44,7 +44,8 @@ use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    ExpiringJob, Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, StoredEntry, WholeJob,
+    Conversion, ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, StoredEntry,
+    WholeJob,
 };
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,

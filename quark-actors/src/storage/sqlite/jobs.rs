@@ -11,9 +11,9 @@ use rusqlite::types::Type;
 use rusqlite::{CachedStatement, Connection, OptionalExtension as _, Params, Result, Row, ToSql, params};
 
 use crate::storage::jobs::{
-    ExpiringJob, Demand, EntryKey, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart, JobState, JobStatus,
-    JobTables, Lane, MinuteCounts, NewJob, ReadyCount, ReadyQuery, RoutedIndex, Stage, StoredEntry, WholeJob,
-    end_of_prefix, ready_tasks,
+    Demand, EntryKey, ExpiringJob, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart,
+    JobState, JobStatus, JobTables, Lane, MinuteCounts, NewJob, ReadyCount, ReadyQuery, RoutedIndex, Stage,
+    StoredEntry, WholeJob, end_of_prefix, ready_tasks,
 };
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{ActorKey, MAX_LIST_BYTES, from_millis, to_millis};
@@ -88,8 +88,7 @@ const PROBLEMS: &str = select!(
 );
 const EXPIRING: &str = "SELECT part, expires_ms, type, id, job FROM job INDEXED BY job_expiry
     WHERE cluster = ?1 AND expires_ms <= ?2 AND began_ms IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended' ORDER BY expires_ms";
-const SET_EXPIRY: &str =
-    "UPDATE job INDEXED BY job_id SET expires_ms = ?5 WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND job = ?4";
+const SET_EXPIRY: &str = "UPDATE job INDEXED BY job_id SET expires_ms = ?5 WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND job = ?4";
 const NEXT_TYPE: &str = "SELECT min(type) FROM job INDEXED BY job_id WHERE cluster = ?1 AND type > ?2";
 const COUNT: &str =
     "SELECT count(*) FROM job INDEXED BY job_status WHERE cluster = ?1 AND type = ?2 AND status = ?3";
@@ -277,7 +276,12 @@ impl<'a> Jobs<'a> {
         Ok(counts)
     }
 
-    pub(super) fn expiring(&self, partitions: &[u16], until: SystemTime, most: usize) -> Result<Vec<ExpiringJob>> {
+    pub(super) fn expiring(
+        &self,
+        partitions: &[u16],
+        until: SystemTime,
+        most: usize,
+    ) -> Result<Vec<ExpiringJob>> {
         let mut statement = match self.connection.prepare_cached(EXPIRING) {
             // Only earlier releases have written this file.
             Err(_) if !self.connection.column_exists(None, "job", "expires_ms")? => return Ok(Vec::new()),

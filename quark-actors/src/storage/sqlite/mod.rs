@@ -32,8 +32,8 @@ use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    ExpiringJob, Conversion, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, MinuteCounts, ReadyCount,
-    StoredEntry, WholeJob,
+    Conversion, ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, MinuteCounts,
+    ReadyCount, StoredEntry, WholeJob,
 };
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -196,7 +196,9 @@ impl JobStore for SqliteStore {
         until: SystemTime,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<ExpiringJob>>> {
-        self.query_table("job", move |connection, cluster| Jobs::new(connection, cluster).expiring(&partitions, until, most))
+        self.query_table("job", move |connection, cluster| {
+            Jobs::new(connection, cluster).expiring(&partitions, until, most)
+        })
     }
 
     fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {

@@ -253,6 +253,15 @@ impl PostgresLink {
         Ok(rows.first().ok_or_else(|| PostgresError::unreadable("clock"))?.try_get(0)?)
     }
 
+    /// Runs a `SELECT` of one string that needs no table of the part.
+    ///
+    /// # Errors
+    /// None is in doubt.
+    pub async fn read_text(&self, sql: &str) -> Result<Option<String>> {
+        let rows = self.ask(sql, &[], false).await?;
+        Ok(rows.first().ok_or_else(|| PostgresError::unreadable("text"))?.try_get(0)?)
+    }
+
     /// See [`Connection::listen`].
     pub(super) async fn listen(&self, channel: &str) -> Option<BoxStream<'static, String>> {
         self.session().await.ok()?.connection.listen(channel, self.database.installation.limit()).await

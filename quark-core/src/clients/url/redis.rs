@@ -98,6 +98,18 @@ impl RedisUrl {
         parsed.map_err(|problem| Error::invalid(argument, scheme_only(text), &problem))
     }
 
+    /// Separates the option `replicas`, which is for a store, from the others, which are for the connection.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn split_replicas(text: &str) -> (String, Option<&str>) {
+        let Some((server, query)) = text.split_once('?') else { return (text.to_owned(), None) };
+        let (ours, others): (Vec<_>, Vec<_>) =
+            query.split('&').partition(|option| option.starts_with("replicas="));
+        let server =
+            if others.is_empty() { server.to_owned() } else { format!("{server}?{}", others.join("&")) };
+        (server, ours.first().and_then(|option| option.strip_prefix("replicas=")))
+    }
+
     /// Returns true if the URL names a Redis Cluster.
     #[doc(hidden)]
     #[must_use]

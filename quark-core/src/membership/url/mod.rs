@@ -63,7 +63,10 @@ impl FromStr for MembershipUrl {
         // The error must not quote the text, which may be a mistyped Redis URL with a password.
         let invalid = |problem: &str| Error::invalid("membership", scheme_only(text), problem);
         match scheme {
-            _ if is_redis_scheme(scheme) => RedisUrl::new("membership", text).map(Self::Redis),
+            // One URL may name both the store and the membership, whose rows wait for no replica.
+            _ if is_redis_scheme(scheme) => {
+                RedisUrl::new("membership", &RedisUrl::split_replicas(text).0).map(Self::Redis)
+            }
             "gossip" => gossip::parse(text, rest),
             "static" => static_and_memory::parse_static(text, rest),
             "memory" => static_and_memory::parse_memory(text, rest),

@@ -1,10 +1,11 @@
 """Interleaved methods and jobs: their copy of the state, and the turns that they take to change it."""
 
+import contextlib
 import functools
 from typing import TYPE_CHECKING, Any, Callable, Dict, Optional, Tuple, TypeVar, overload
 
 from .. import _quark
-from .._runtime import requests
+from .._runtime import configuration, requests
 from .._runtime.errors import ActivationFailedError, InvalidArgumentError, NotRunningError, QuarkError
 from .._runtime.owner import running
 from .._runtime.process import has_running_loop
@@ -70,7 +71,7 @@ def job(method: Optional[Function] = None, *, timeout: Optional[Seconds] = None,
 class View:
     """The state as an interleaved method sees it: a copy, as last stored."""
 
-    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_turns", "_after_turns", "_values", "level", "state_reads", "effect", "task", "thread")
+    __slots__ = ("job", "actor", "_seen", "_copy", "_encoded", "_turns", "_after_turns", "_values", "level", "state_reads", "effect", "task", "thread", "context_before")
 
     def __init__(self, job: "Job", actor: Any) -> None:
         self.job: "Job" = job
@@ -80,6 +81,8 @@ class View:
         #: The identity of the task, or of the thread, in which a job's own code runs.
         self.task: Optional[int] = None
         self.thread: Optional[int] = None
+        #: What the setting `context` returned before a job's code began.
+        self.context_before: Dict[str, str] = {}
         self.state_reads = 0
         #: What a job has done outside of steps, and where. It would do so again after a wait.
         self.effect: Optional[Tuple[str, str]] = None
@@ -92,6 +95,12 @@ class View:
         self._encoded: Optional[bytes] = None
         #: The latest values of maps that were read, by identity: map, converter, value and its bytes.
         self._values: "Optional[Dict[int, Tuple[str, Values, Any, Optional[bytes]]]]" = None
+
+    def note_context(self) -> None:
+        """Precedes the code of a job and its `around`, on their thread."""
+        if configuration.has_context() and self.job.start_context:
+            with contextlib.suppress(Exception):  # The function may need a request.
+                self.context_before = configuration.context()
 
     @property
     def store_time(self) -> Optional[float]:

@@ -103,9 +103,9 @@ def check_is_outside_of_turns(function: str) -> None:
         raise InvalidArgumentError(f"within a turn, use self.enqueue: {function} would send even if the turn fails")
 
 
-def target_in(actor: Any, method: Any) -> Target:
+def target_in(actor: Any, method: Any, *, inherits: bool = False) -> Target:
     """Returns the receiver of a message that an actor sends."""
-    target = (target_of(method) or _own_target(actor, method)).connected()
+    target = (target_of(method, inherits=inherits) or _own_target(actor, method)).connected()
     if target.key is not None:
         problem = "a message from a turn takes effect once without a key, and nothing would compare it"
         raise InvalidArgumentError(f"idempotency_key={shortened(target.key)}: {problem}")

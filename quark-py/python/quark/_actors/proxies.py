@@ -136,14 +136,14 @@ class Target(NamedTuple):
 class Startable:
     """A task, or a job with terms. It goes wherever the job of a proxy does."""
 
-    def _quark_target(self) -> Target:
+    def _quark_target(self, *, inherits: bool = False) -> Target:
         raise NotImplementedError
 
 
-def target_of(function: Any) -> Optional[Target]:
-    """Returns what the method of a proxy calls, or a task; None for anything else."""
+def target_of(function: Any, *, inherits: bool = False) -> Optional[Target]:
+    """Returns what the method of a proxy calls, or a task; None for anything else. A child or a compensation `inherits`."""
     if isinstance(function, Startable):
-        return function._quark_target()
+        return function._quark_target(inherits=inherits)
     if isinstance(function, _UntypedMethod):
         proxy, name, method = function.args[0], function.func.__name__, None
         codec, encode = proxy._codec, Parameters.unknown(f"{proxy._type}.{name}", proxy._codec).encoder()

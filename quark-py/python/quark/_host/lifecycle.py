@@ -536,6 +536,8 @@ def call(job: Job, method: Union[Method, Hook], actor: Any, values: Sequence[Any
         return send_all_blocking(job.request, result, method.reply)
 
     name, runner = getattr(method.function, "__qualname__", "the method"), actor._quark_runner
+    if job.is_job:
+        running.get().note_context()
     if runner.around is None:
         return requests.call_on_thread(work, name)
     with runner.around.of(runner.described(job, actor, method)):
@@ -567,6 +569,8 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
             actor, method, values, names = runner.begin(job)
             if task is not None and method.is_async:
                 job.on_cancel(bridge, functools.partial(task.cancel, cancelled))
+            if method.is_async and job.is_job:
+                running.get().note_context()
             if method.is_async and runner.around is None:
                 result = await _call_on_loop(job, method, actor, values, names)
             elif method.is_async and runner.around is not None:

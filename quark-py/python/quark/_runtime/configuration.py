@@ -106,10 +106,9 @@ def resolve(name: str, of_program: Optional[Callable[[], Optional[Choice]]] = No
     return (None if of_program is None else of_program()) or _of_variable(name)
 
 
-def names_store_beside_postgres() -> bool:
-    """Returns whether ``configure`` has chosen a store that no transaction of PostgreSQL reaches."""
-    others = ("sqlite:", "memory:", "redis", "valkey")  # PostgreSQL has many styles of URLs.
-    return _configured.storage is not None and str(value("storage")).startswith(others)
+def named_store() -> Optional[str]:
+    """Returns the URL of the store if ``configure`` or the settings of a framework name one."""
+    return of_framework().storage if _configured.storage is None else value("storage")
 
 
 def _of_variable(name: str) -> Optional[Choice]:
@@ -126,6 +125,10 @@ def value(name: str) -> Optional[str]:
 
 def cluster() -> str:
     return value("cluster") or "quark"
+
+
+def has_context() -> bool:
+    return _first("context") is not None
 
 
 def context() -> dict[str, str]:

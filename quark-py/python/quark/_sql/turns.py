@@ -62,7 +62,7 @@ class Open(NamedTuple):
     around: Callable[[], ContextManager[None]] = contextlib.nullcontext
     #: Takes a message in place of `execute`, and returns what its `send` or `send_async` would.
     sender: Optional[Callable[[Any], Any]] = None
-    #: False if `execute` cannot reach the store.
+    #: False if the store is elsewhere, so that the transaction commits by itself.
     has_store: bool = True
 
     def send(self, message: Any) -> Any:
@@ -81,8 +81,6 @@ class Source(NamedTuple):
     begin_async: Optional[Callable[[Any], AsyncContextManager[Open]]]
     #: In place of `begin` on a thread of the application.
     begin_plain: Optional[Callable[[Any], ContextManager[Open]]] = None
-    #: Returns False if the store is elsewhere, so that the transaction commits by itself.
-    can_join: Callable[[Any], bool] = lambda origin: True
 
 
 @dataclasses.dataclass
@@ -312,8 +310,8 @@ class _Call:
     def _hold(self) -> None:
         result = None
         try:
-            joined = self._join()
             with self._source.begin(self._origin) as transaction:
+                joined = self._join(transaction)
                 self._enter(transaction)
                 with self._breaker.armed(transaction.raw):
                     if joined:
@@ -371,8 +369,8 @@ class _Call:
 
         result = None
         try:
-            joined = self._join()
             async with cast(Any, self._source.begin_async)(self._origin) as transaction:
+                joined = self._join(transaction)
                 self._enter(transaction)
                 if joined:
                     with explained():
@@ -401,10 +399,10 @@ class _Call:
             finally:
                 self._ended(result)
 
-    def _join(self) -> Optional[_quark.Transaction]:
-        """Returns None in a test cluster, and with any other store than PostgreSQL, where the transaction commits by itself."""
+    def _join(self, transaction: Open) -> Optional[_quark.Transaction]:
+        """Returns None in a test cluster, and if the store is elsewhere, where the transaction commits by itself."""
         try:
-            self._joined = None if stand_in.current() or not self._source.can_join(self._origin) else self._turn.join_transaction()
+            self._joined = None if stand_in.current() or not transaction.has_store else self._turn.join_transaction()
         except ConflictError as moved:
             raise own(moved)
         return self._joined

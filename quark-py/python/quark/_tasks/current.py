@@ -12,10 +12,13 @@ from typing import Any, Callable, Optional
 
 from .. import _quark
 from .._actors.interleaving import View
+from .._runtime import configuration
 from .._runtime.clock import now
+from .._runtime.logging import warn_once
 from .._runtime.owner import direct_call, running
 from .._workflows import progress
 from .._workflows.jobs import AFTER_FAILURE, programs_context
+from .._workflows.step_levels import running_task
 
 
 class _DirectReports:
@@ -101,16 +104,35 @@ def running_context() -> dict[str, str]:
     return {} if (call := direct_call.get()) is None else dict(call.job.context)
 
 
-def mark_of_failure() -> dict[str, str]:
-    """Returns the entry for the context of a start, if the running code descends from a failure handler."""
-    job = _native_job()
-    return {AFTER_FAILURE: "1"} if job is not None and AFTER_FAILURE in dict(job.start_context) else {}
+def context_for_start(task: str, id: str, *, inherits: bool) -> dict[str, str]:
+    """Returns what the settings and the running job add to the context of a start. A successor always `inherits`."""
+    if (view := _view_of_job()) is None:
+        return configuration.context()
+    inherited = dict(view.job.start_context)
+    mark = {AFTER_FAILURE: "1"} if AFTER_FAILURE in inherited else {}
+    if not inherits and (running_task(), view.job.actor_id) != (task, id):
+        return {**configuration.context(), **mark}
+    try:
+        added = configuration.context()
+    except Exception as error:
+        text = "the function of the setting `context` has raised %s in a job, so %s gets only what it inherits"
+        warn_once(f"context of {task}", text, type(error).__name__, task)
+        return mark
+    # What the function returned before the job began is only the default of this worker.
+    changed = {
+        name: text for name, text in added.items() if name not in inherited or view.context_before.get(name) != text
+    }
+    return {**changed, **mark}
+
+
+def _view_of_job() -> Optional[View]:
+    owner = running.get()
+    view = owner.ticket._view if getattr(owner, "ticket", None) is not None else owner
+    return view if isinstance(view, View) and view.job.is_job else None
 
 
 def _native_job() -> Any:
-    owner = running.get()
-    view = owner.ticket._view if getattr(owner, "ticket", None) is not None else owner
-    return view.job if isinstance(view, View) and view.job.is_job else None
+    return None if (view := _view_of_job()) is None else view.job
 
 
 class DirectCall:

@@ -37,8 +37,8 @@ class _ExternalTask(Task[Any, Any]):
     def _has_no_body(self, advice: str) -> TypeError:
         return final(TypeError(f"{self.name} is an external task, which has no body here; {advice}"))
 
-    def _quark_target(self) -> Target:
-        return super()._quark_target()._replace(encode=self._by_position)
+    def _quark_target(self, *, inherits: bool = False) -> Target:
+        return super()._quark_target(inherits=inherits)._replace(encode=self._by_position)
 
     def _by_position(self, values: Sequence[Any], names: Mapping[str, Any]) -> bytes:
         """The worker knows neither the names of the parameters nor their defaults.

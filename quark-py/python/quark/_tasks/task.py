@@ -14,7 +14,7 @@ from .._actors import messages
 from .._actors.proxies import Startable, Target, Unconnected, id_text
 from .._actors.retries import Retry, final
 from .._actors.terms import IfExists, Terms
-from .._runtime import configuration, spelling
+from .._runtime import spelling
 from .._runtime.errors import InvalidArgumentError
 from .._runtime.process import has_running_loop
 from .._runtime.requests import current
@@ -26,7 +26,7 @@ from .._values.messages import shortened
 from .._workflows.jobs import JobHandle, TaskWithJobs, asked
 from .._workflows.step_levels import note_effect
 from . import eager, schedules, signalling
-from .current import DirectCall, mark_of_failure
+from .current import DirectCall, context_for_start
 from .definition import METHOD, Definition, defined, started
 from .handles import BlockingJobHandle, TaskHandle
 from .options import Options, default_handler
@@ -296,9 +296,9 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
         handle: Any = TaskHandle(location, id, self._definition.method.signature.return_annotation, is_awaited)
         return handle if is_awaited else BlockingJobHandle(handle)
 
-    def _quark_target(self) -> Target:
+    def _quark_target(self, *, inherits: bool = False) -> Target:
         name, method, id, terms = self._definition.name, self._definition.method, self._id or "", self._terms
-        if added := {**configuration.context(), **mark_of_failure()}:
+        if added := context_for_start(name, id, inherits=inherits):
             terms = terms.using(context={**added, **terms.options.get("context", {})})
         terms.check(has_id=bool(id))
         if started.get(name) is not self._definition:

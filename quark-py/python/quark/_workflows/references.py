@@ -45,7 +45,7 @@ class _Job(Startable):
     def __init__(self, target: Target) -> None:
         self._target = target
 
-    def _quark_target(self) -> Target:
+    def _quark_target(self, *, inherits: bool = False) -> Target:
         return self._target
 
     def __call__(self, /, *values: Any, **names: Any) -> Any:

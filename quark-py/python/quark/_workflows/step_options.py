@@ -102,7 +102,7 @@ class Undo:
     def __init__(
         self, steps: _quark.Steps, actor: Any, method: Any, values: Sequence[Any], names: Mapping[str, Any]
     ) -> None:
-        target = self._target = target_in(actor, method)
+        target = self._target = target_in(actor, method, inherits=True)
         self._values, self._names = values, names
         self._letter: Optional[Letter] = None
         if not any(value is RESULT for value in [*values, *names.values()]):

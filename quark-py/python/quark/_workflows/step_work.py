@@ -417,7 +417,7 @@ def work_of(level: Level, function: Any, values: tuple[Any, ...], names: dict[st
         return Work(level, function, values, names)
     while type(function) is functools.partial:
         function, values, names = function.func, (*function.args, *values), {**function.keywords, **names}
-    target = target_of(function)
+    target = target_of(function, inherits=True)
     if target is not None:
         return (ChildWork if target.is_job else CallWork)(level, function, target.connected(), values, names)
     if isinstance(getattr(function, "__self__", None), Startable) and function.__name__ in ("start", "astart"):

@@ -4,12 +4,14 @@ Django's hooks keep that, because it drops them with their savepoints. Where the
 go before those of the application, which may raise.
 """
 
+import contextlib
 from typing import Any, Callable, Optional
 
 from django.db import transaction
 
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import logger
+from .._sql import joining
 from .._sql.outbox import Message
 from . import _internals
 
@@ -39,10 +41,51 @@ def note_start(connection: Any, job: Optional[str]) -> None:
         _internals.on_commit(connection, Started(connection, job))
 
 
+def ask_driver(connection: Any, query: str) -> Any:
+    """Returns one value. Through the driver, this does not count among the queries of the application."""
+    connection.ensure_connection()
+    with connection.connection.cursor() as cursor:
+        cursor.execute(query)
+        return cursor.fetchone()[0]
+
+
+class _ServerTransaction:
+    """The open transaction of a connection, as its server knows it.
+
+    After a failed statement, PostgreSQL answers COMMIT with a rollback, and Django still runs its hooks. Django has no
+    hook before the commit, so this asks the server afterwards.
+    """
+
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+        self._id: Optional[int] = None
+        self._was_aborted = False
+
+    def note_request(self) -> None:
+        """A transaction that is aborted already can be saved only by a rollback that also drops the request."""
+        if self._id is None and self._connection.vendor == "postgresql":
+            try:
+                # A standby gives out no ids.
+                self._id = int(
+                    ask_driver(self._connection, "SELECT CASE WHEN pg_is_in_recovery() THEN 0 ELSE txid_current() END")
+                )
+            except Exception:  # Any failure within a transaction aborts it.
+                self._was_aborted = True
+
+    def was_rolled_back(self) -> bool:
+        """Follows the COMMIT, which counts if the server cannot be asked any more."""
+        if self._id is None:
+            return self._was_aborted
+        with contextlib.suppress(self._connection.Database.Error):
+            return self._id > 0 and ask_driver(self._connection, f"SELECT txid_status({self._id})") == "aborted"
+        return False
+
+
 class _Batch:
     """The hook that stores the requests of one transaction."""
 
-    def __init__(self, store: Callable[[list[Message]], None]) -> None:
+    def __init__(self, connection: Any, store: Callable[[list[Message]], None]) -> None:
+        self.transaction = _ServerTransaction(connection)
         self._store = store
         self._messages: list[Message] = []
         self._signals: list[Callable[[], object]] = []
@@ -53,6 +96,8 @@ class _Batch:
         (self._messages if isinstance(request, Message) else self._signals).append(request)
 
     def __call__(self) -> None:
+        if (self._messages or self._signals) and self.transaction.was_rolled_back():
+            return joining.warn_of_abort("an inner transaction.atomic()")
         for work in (lambda: self._store(self._messages[::-1]), *reversed(self._signals)):
             try:
                 work()
@@ -72,6 +117,7 @@ class _Batch:
 class _Request:
     def __init__(self, batch: _Batch, request: Any) -> None:
         self.batch, self._request = batch, request
+        batch.transaction.note_request()
 
     def __call__(self) -> None:
         self.batch.take(self._request)
@@ -80,14 +126,14 @@ class _Request:
 def keep(connection: Any, request: Any, store: Callable[[list[Message]], None]) -> None:
     """Has a message stored with the others of the open transaction, or a function called after that."""
     if not _internals.has_known_hooks(connection):
-        alone = _Batch(store)
+        alone = _Batch(connection, store)
         for hook in (_Request(alone, request), alone, alone.raise_error):
             transaction.on_commit(hook, connection.alias)
         return
     first = next(_internals.hooks(connection), None)
     batch = first.batch if isinstance(first, _Request) else first
     if not isinstance(batch, _Batch):
-        batch = _Batch(store)
+        batch = _Batch(connection, store)
         transaction.on_commit(batch, connection.alias)
         _internals.put_last_hook_first(connection).clear()  # It outlives the savepoint of its first request.
     _internals.on_commit(connection, _Request(batch, request))

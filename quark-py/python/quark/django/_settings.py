@@ -17,6 +17,7 @@ from .._runtime.errors import InvalidArgumentError, NoSiloError
 from .._silo import local_cluster
 from .._silo.base import ClientBase, SiloBase
 from .._silo.environment import is_server
+from .._sql import joining
 
 #: The keys that are not passed to a silo or a client. Those of `Settings` reach them as the ones of ``quark.configure`` do.
 _OF_PROJECT = {"database", "connections", *Settings._fields} - {"storage", "cluster"}
@@ -124,10 +125,9 @@ def membership() -> Optional[str]:
 
 
 def has_one_transaction() -> bool:
-    """Returns whether work is stored through Django's connection."""
+    """Returns whether both the database and the store are PostgreSQL. Only a connection can tell whether they are the same."""
     given = _named("storage")
-    is_other = given is not None and (not is_server(given) or given.startswith(("redis", "valkey")))
-    return connections[database()].vendor == "postgresql" and not is_other
+    return connections[database()].vendor == "postgresql" and (given is None or joining.is_postgres(given))
 
 
 def is_own_database_the_store() -> bool:

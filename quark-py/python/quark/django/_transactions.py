@@ -15,7 +15,7 @@ from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
 from .._silo import local_cluster, stores
 from .._silo.stores import Location
-from .._sql import stand_in, turns
+from .._sql import joining, stand_in, turns
 from .._sql.batches import Batch
 from .._sql.outbox import Message
 from .._sql.signals import Signal
@@ -71,7 +71,7 @@ async def astart(
 
 def atomic(method: Function) -> Function:
     """Runs a ``def`` task, step or method of an actor in ``transaction.atomic()``, in which its outcome is stored too."""
-    source = turns.Source(lambda *actor: _settings.database(), _begin, None, _begin_plain, lambda alias: _settings.has_one_transaction())
+    source = turns.Source(lambda *actor: _settings.database(), _begin, None, _begin_plain)
     return turns.atomic(source, method)
 
 
@@ -135,7 +135,7 @@ class Django:
             return None
         execute, is_held = functools.partial(_execute, connection.alias), _is_held(connection)
         is_for_server = not is_held and stand_in.current() is None and eager.runner() is None
-        if is_for_server and _settings.has_one_transaction() and signal.is_possible(execute):
+        if is_for_server and _has_store(connection) and signal.is_possible(execute):
             if is_found := signal.send(execute, _settings.cluster()):
                 transaction.on_commit(signal.hurry, connection.alias)
             return is_found
@@ -197,6 +197,12 @@ def _has_transaction(connection: Any) -> bool:
     return _internals.is_in_own_block(connection) or connection.connection is not None and not connection.in_atomic_block and not connection.autocommit
 
 
+def _has_store(connection: Any) -> bool:
+    """Returns whether work is stored through a connection."""
+    database = tuple(str(connection.settings_dict.get(name)) for name in ("HOST", "PORT", "NAME", "OPTIONS"))
+    return _settings.has_one_transaction() and joining.is_store(database, functools.partial(_pending.ask_driver, connection))
+
+
 def _connection_for_sending() -> Any:
     alias = _settings.database()
     connection = connections[alias]
@@ -220,8 +226,7 @@ def _send(message: Message) -> Optional[str]:
 def _send_many(batch: Batch) -> Optional[list[str]]:
     connection = _connection_for_sending()
     is_in_test = _is_held(connection) or stand_in.current() is not None
-    is_joined = _settings.has_one_transaction() and all(map(_fits_transaction, batch.messages))
-    if is_in_test or eager.runner() is not None or not is_joined:
+    if is_in_test or eager.runner() is not None or not (_has_store(connection) and all(map(_fits_transaction, batch.messages))):
         if not is_in_test and not _has_transaction(connection):
             return None
         batch.check()
@@ -244,7 +249,7 @@ def _send_on(connection: Any, message: Message) -> Optional[str]:
         job: Optional[str] = message.send_in_sql(execute, _settings.cluster()) if is_for_others else None
         _test_cases.hold(lambda cluster: message.held(cluster, job))
         return job or message.id
-    if stand_in.current() is not None or _settings.has_one_transaction() and not _is_eager(message) and _fits_transaction(message):
+    if stand_in.current() is not None or not _is_eager(message) and _has_store(connection) and _fits_transaction(message):
         job = message.send(execute, _settings.cluster(), functools.partial(transaction.on_commit, using=connection.alias))
         if stand_in.current() is None and (connection.in_atomic_block or connection.get_autocommit()):
             transaction.on_commit(functools.partial(_send_hint, connection, message), connection.alias)
@@ -323,4 +328,5 @@ def _begin_plain(alias: str) -> Iterator[turns.Open]:
         after_commit = functools.partial(transaction.on_commit, using=alias) if is_real else None
         execute, probe = functools.partial(_execute, alias), Statement(f"SELECT 1{connection.features.bare_select_suffix}")
         raw, around = connection.connection if is_real else None, functools.partial(_connections.closing_blocks, [connection])
-        yield turns.Open(None, execute, functools.partial(execute, probe), nested, connection, after_commit, Django(), raw=raw, around=around)
+        has_store = stand_in.current() is None and _has_store(connection)
+        yield turns.Open(None, execute, functools.partial(execute, probe), nested, connection, after_commit, Django(), raw=raw, around=around, has_store=has_store)

@@ -19,8 +19,8 @@ use crate::storage::commit::{
 };
 use crate::storage::items::{ItemPage, ItemStore, ItemWrite, Span};
 use crate::storage::jobs::{
-    ExpiringJob, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobState, JobStatus, JobStore, ReadyCount,
-    StoredEntry, WholeJob,
+    ExpiringJob, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobState, JobStatus, JobStore,
+    ReadyCount, StoredEntry, WholeJob,
 };
 use crate::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -220,7 +220,12 @@ impl JobStore for Sandbox {
     forward!(@method count_ready (this, this.memory) (now: SystemTime) -> Vec<ReadyCount>);
 
     /// A check replays each of its jobs.
-    fn expiring_jobs(&self, _: Vec<u16>, _: SystemTime, _: usize) -> BoxFuture<'static, Result<Vec<ExpiringJob>>> {
+    fn expiring_jobs(
+        &self,
+        _: Vec<u16>,
+        _: SystemTime,
+        _: usize,
+    ) -> BoxFuture<'static, Result<Vec<ExpiringJob>>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 }

@@ -81,6 +81,7 @@ fn changes(rows: &Rows, job: MessageId) -> String {
         JobChange::Retry { .. } => "retry",
         JobChange::Update { .. } => "update",
         JobChange::Replace(_) => "arguments",
+        JobChange::SetExpiry(_) => "expiry",
         other => panic!("unexpected: {other:?}"),
     };
     let own = rows.changes().iter().filter_map(RowChange::as_job).filter(|(id, _)| id.message() == job);

@@ -1,0 +1,180 @@
+"""An expiry is a due time that any worker serves, whatever the queue of its job."""
+
+import asyncio
+from datetime import timedelta
+
+import psycopg
+import pytest
+import redis
+
+import quark
+import quark.admin
+from boxes import each_store  # noqa: F401
+from support import LIMIT, ends_well, eventually
+
+all_stores = pytest.mark.parametrize("each_store", ["memory", "sqlite", "postgres", "redis"], indirect=True)
+
+
+@pytest.fixture
+def runs():
+    return []
+
+
+@pytest.fixture
+def sms(runs):
+    @quark.task(queue="sms")
+    async def sms(text: str) -> None:
+        runs.append(text)
+
+    return sms
+
+
+@pytest.fixture
+def checkout():
+    @quark.task
+    async def checkout() -> str:
+        return await quark.until("paid")
+
+    return checkout
+
+
+@pytest.fixture
+def admin(each_store):
+    return quark.admin.Admin(each_store["storage"], each_store["cluster"])
+
+
+async def listed(admin, status):
+    """A list decides nothing, unlike a handle."""
+    return await asyncio.to_thread(lambda: {job.id for job in admin.jobs(status=status)})
+
+
+@all_stores
+async def test_a_parent_resumes_when_its_child_expires_although_no_worker_has_that(quark_cluster, each_store, sms):
+    @quark.task
+    async def send_code() -> float:
+        began = await quark.step("began", lambda: quark.now().timestamp())
+        with pytest.raises(quark.StepFailed, match="has expired"):
+            await quark.step("sms", sms.using(expires=600), "1234")
+        return quark.now().timestamp() - began
+
+    async with quark_cluster.silo("a", tasks=[send_code], **each_store):
+        job = await send_code.astart()
+        await quark_cluster.settle()
+        await quark_cluster.advance(days=1)
+        # It has not waited for the end of the day.
+        assert 599 < await job.result(LIMIT) < 3600
+
+
+async def test_a_worker_finds_an_expiry_by_the_real_clock(tmp_path, cluster_name, sms, checkout):
+    options = {"membership": f"memory://{cluster_name}", "storage": f"sqlite:{tmp_path}/jobs.db"}
+    async with quark.Silo("a", tasks=[checkout], **options):
+        job = await sms.using(expires=0.3).astart("late")
+        # A new view makes the scanner look.
+        async with quark.Silo("b", tasks=[checkout], **options):
+            admin = quark.admin.Admin(options["storage"])
+            await eventually(lambda: listed(admin, "cancelled"))
+        assert await listed(admin, "cancelled") == {job.id}
+
+
+@all_stores
+async def test_each_job_expires_at_the_time_of_its_last_start(quark_cluster, each_store, admin, sms, checkout):
+    async def replaced(id, old, new):
+        await sms.using(id=id, expires=old).astart("old")
+        return await sms.using(id=id, expires=new, if_exists="replace").astart("new")
+
+    async with quark_cluster.silo("a", tasks=[checkout], **each_store):
+        soon = [
+            await sms.using(expires=600).astart("plain"),
+            await sms.using(expires=quark.now() + timedelta(minutes=10)).astart("at a time"),
+            await sms.using(expires=600, delay=60, fairness_key="HP", context={"H": "P"}).astart("routed"),
+            await replaced("shortened", 7200, 600),
+            await replaced("given", None, 600),
+        ]
+        later = await replaced("prolonged", 600, 7200)
+        never = [await replaced("cleared", 600, None), await sms.using(context={"H": "P"}).astart("none")]
+        begun = await checkout.using(expires=600).astart()
+        await quark_cluster.settle()
+        await quark_cluster.advance(hours=1)
+        assert await listed(admin, "cancelled") == {job.id for job in soon}
+        await quark_cluster.advance(hours=2)
+        assert await listed(admin, "cancelled") == {job.id for job in (*soon, later)}
+        assert await listed(admin, "queued") == {job.id for job in never}
+        assert await listed(admin, "waiting") == {begun.id} and await listed(admin, "problem") == set()
+
+
+async def test_an_expired_job_holds_up_no_later_one(quark_cluster, each_store, sms, runs):
+    async with quark_cluster.silo("a", tasks=[sms], queues=["sms"], **each_store):
+        await sms.using(id=8, queue="retired", expires=600).astart("expired")
+        await sms.using(id=8).astart("live")
+        await quark_cluster.advance(hours=1)
+        await quark_cluster.settle()
+        assert runs == ["live"]
+
+
+def test_an_expired_job_takes_no_signal_while_no_worker_runs(quark_cluster, checkout):
+    expired = [checkout.using(id=id, expires=600).start() for id in (6, 7, 8)]
+    live = checkout.using(id=7).start()
+    quark_cluster.advance(hours=1)
+    assert not checkout.using(id=6).signal("paid", "in vain")
+    assert checkout.using(id=7).signal("paid", "by card")
+    with pytest.raises(quark.InvalidArgumentError, match="ended|cancelled"):
+        expired[2].signal("paid", "in vain")
+    with quark_cluster.worker(tasks=[checkout]):
+        assert live.result(LIMIT) == "by card"
+
+
+@pytest.mark.parametrize("each_store", ["postgres"], indirect=True)
+async def test_the_functions_of_sql_start_and_signal_with_expiries(quark_cluster, each_store, admin, checkout, sms):
+    def ask(call):
+        return connection.execute(f"SELECT quark.{call}, cluster => %s)", [each_store["cluster"]]).fetchone()[0]
+
+    async with quark_cluster.silo("a", tasks=[sms], **each_store):
+        with psycopg.connect(each_store["storage"], autocommit=True) as connection:
+            with connection.transaction():
+                expired = ask(
+                    """start_task_with('checkout', options => '{"expires": "2020-01-01T00:00:00Z"}', id => '7'"""
+                )
+                assert not ask("signal_task('checkout', '7', 'paid'")
+            soon = ask("""start_task_with('checkout', options => '{"expires": 600}'""")
+            ask("""start_task_with('checkout', options => '{"expires": 7200}', id => '8'""")
+            assert ask("signal_task('checkout', '8', 'paid'")
+        await quark_cluster.advance(hours=1)
+        assert await listed(admin, "cancelled") == {expired, soon}
+
+
+@pytest.mark.parametrize("each_store", ["sqlite", "redis"], indirect=True)
+async def test_an_index_that_an_earlier_release_has_not_kept_ends_no_job_early(
+    quark_cluster, each_store, admin, sms, checkout
+):
+    async with quark_cluster.silo("a", tasks=[checkout], **each_store):
+        later, never = await sms.using(expires=7200).astart("later"), await sms.astart("never")
+        if (url := each_store["storage"]).startswith("sqlite:"):
+            # In a process of its own, because two libraries of SQLite in one would drop each other's locks.
+            code = f"import sqlite3; sqlite3.connect({url[7:]!r}, isolation_level=None).execute('UPDATE job SET expires_ms = 1')"
+            await asyncio.to_thread(ends_well, code)
+        else:
+            with redis.Redis.from_url(url, decode_responses=True) as client:
+                for key in client.scan_iter(f"{each_store['cluster']}:*:jobs", count=10_000):
+                    for job in (field[2:] for field in client.hkeys(key) if field.startswith("h:")):
+                        index = key.removesuffix("s") + "-index"
+                        client.zremrangebylex(index, "[x:", "(x;")
+                        client.hset(key, f"x:{job}", 1)
+                        client.zadd(index, {f"x:{1:019}:{job}": 0})
+        await quark_cluster.advance(hours=1)
+        assert await listed(admin, "queued") == {later.id, never.id}
+        await quark_cluster.advance(hours=2)
+        assert await listed(admin, "cancelled") == {later.id}
+
+
+@pytest.mark.parametrize("is_replacement", [False, True])
+async def test_a_job_that_expires_before_the_time_of_its_delay_is_a_problem(quark_cluster, sms, is_replacement):
+    admin, in_an_hour = quark.admin.Admin(quark_cluster.url), quark.now() + timedelta(hours=1)
+    async with quark_cluster.silo("a", tasks=[sms]):
+        if is_replacement:
+            await sms.using(id=1, delay=3000).astart("old")
+        mistake = await sms.using(id=1, delay=in_an_hour, expires=600, if_exists="replace").astart("mistake")
+        # A deadline that comes before a pause has ended may well be meant.
+        await sms.using(delay=7200, expires=in_an_hour).astart("too late")
+        await quark_cluster.advance(hours=3)
+        assert len(await listed(admin, "cancelled")) == 2 and await listed(admin, "problem") == {mistake.id}
+        assert "could never run, because its delay lasts until" in (await mistake.info()).error
