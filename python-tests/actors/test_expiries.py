@@ -38,13 +38,9 @@ def checkout():
     return checkout
 
 
-@pytest.fixture
-def admin(each_store):
-    return quark.admin.Admin(each_store["storage"], each_store["cluster"])
-
-
-async def listed(admin, status):
+async def listed(store, status):
     """A list decides nothing, unlike a handle."""
+    admin = quark.admin.Admin(store["storage"], store.get("cluster"))
     return await asyncio.to_thread(lambda: {job.id for job in admin.jobs(status=status)})
 
 
@@ -59,7 +55,6 @@ async def test_a_parent_resumes_when_its_child_expires_although_no_worker_has_th
 
     async with quark_cluster.silo("a", tasks=[send_code], **each_store):
         job = await send_code.astart()
-        await quark_cluster.settle()
         await quark_cluster.advance(days=1)
         # It has not waited for the end of the day.
         assert 599 < await job.result(LIMIT) < 3600
@@ -71,13 +66,12 @@ async def test_a_worker_finds_an_expiry_by_the_real_clock(tmp_path, cluster_name
         job = await sms.using(expires=0.3).astart("late")
         # A new view makes the scanner look.
         async with quark.Silo("b", tasks=[checkout], **options):
-            admin = quark.admin.Admin(options["storage"])
-            await eventually(lambda: listed(admin, "cancelled"))
-        assert await listed(admin, "cancelled") == {job.id}
+            await eventually(lambda: listed(options, "cancelled"))
+        assert await listed(options, "cancelled") == {job.id}
 
 
 @all_stores
-async def test_each_job_expires_at_the_time_of_its_last_start(quark_cluster, each_store, admin, sms, checkout):
+async def test_each_job_expires_at_the_time_of_its_last_start(quark_cluster, each_store, sms, checkout):
     async def replaced(id, old, new):
         await sms.using(id=id, expires=old).astart("old")
         return await sms.using(id=id, expires=new, if_exists="replace").astart("new")
@@ -93,13 +87,13 @@ async def test_each_job_expires_at_the_time_of_its_last_start(quark_cluster, eac
         later = await replaced("prolonged", 600, 7200)
         never = [await replaced("cleared", 600, None), await sms.using(context={"H": "P"}).astart("none")]
         begun = await checkout.using(expires=600).astart()
-        await quark_cluster.settle()
+        await eventually(begun.steps)
         await quark_cluster.advance(hours=1)
-        assert await listed(admin, "cancelled") == {job.id for job in soon}
+        assert await listed(each_store, "cancelled") == {job.id for job in soon}
         await quark_cluster.advance(hours=2)
-        assert await listed(admin, "cancelled") == {job.id for job in (*soon, later)}
-        assert await listed(admin, "queued") == {job.id for job in never}
-        assert await listed(admin, "waiting") == {begun.id} and await listed(admin, "problem") == set()
+        assert await listed(each_store, "cancelled") == {job.id for job in (*soon, later)}
+        assert await listed(each_store, "queued") == {job.id for job in never}
+        assert await listed(each_store, "waiting") == {begun.id} and await listed(each_store, "problem") == set()
 
 
 async def test_an_expired_job_holds_up_no_later_one(quark_cluster, each_store, sms, runs):
@@ -124,7 +118,7 @@ def test_an_expired_job_takes_no_signal_while_no_worker_runs(quark_cluster, chec
 
 
 @pytest.mark.parametrize("each_store", ["postgres"], indirect=True)
-async def test_the_functions_of_sql_start_and_signal_with_expiries(quark_cluster, each_store, admin, checkout, sms):
+async def test_the_functions_of_sql_start_and_signal_with_expiries(quark_cluster, each_store, checkout, sms):
     def ask(call):
         return connection.execute(f"SELECT quark.{call}, cluster => %s)", [each_store["cluster"]]).fetchone()[0]
 
@@ -139,19 +133,19 @@ async def test_the_functions_of_sql_start_and_signal_with_expiries(quark_cluster
             ask("""start_task_with('checkout', options => '{"expires": 7200}', id => '8'""")
             assert ask("signal_task('checkout', '8', 'paid'")
         await quark_cluster.advance(hours=1)
-        assert await listed(admin, "cancelled") == {expired, soon}
+        assert await listed(each_store, "cancelled") == {expired, soon}
 
 
 @pytest.mark.parametrize("each_store", ["sqlite", "redis"], indirect=True)
 async def test_an_index_that_an_earlier_release_has_not_kept_ends_no_job_early(
-    quark_cluster, each_store, admin, sms, checkout
+    quark_cluster, each_store, sms, checkout
 ):
     async with quark_cluster.silo("a", tasks=[checkout], **each_store):
         later, never = await sms.using(expires=7200).astart("later"), await sms.astart("never")
         if (url := each_store["storage"]).startswith("sqlite:"):
             # In a process of its own, because two libraries of SQLite in one would drop each other's locks.
-            code = f"import sqlite3; sqlite3.connect({url[7:]!r}, isolation_level=None).execute('UPDATE job SET expires_ms = 1')"
-            await asyncio.to_thread(ends_well, code)
+            connection = f"import sqlite3; sqlite3.connect({url[7:]!r}, isolation_level=None)"
+            await asyncio.to_thread(ends_well, f"{connection}.execute('UPDATE job SET expires_ms = 1')")
         else:
             with redis.Redis.from_url(url, decode_responses=True) as client:
                 for key in client.scan_iter(f"{each_store['cluster']}:*:jobs", count=10_000):
@@ -161,14 +155,14 @@ async def test_an_index_that_an_earlier_release_has_not_kept_ends_no_job_early(
                         client.hset(key, f"x:{job}", 1)
                         client.zadd(index, {f"x:{1:019}:{job}": 0})
         await quark_cluster.advance(hours=1)
-        assert await listed(admin, "queued") == {later.id, never.id}
+        assert await listed(each_store, "queued") == {later.id, never.id}
         await quark_cluster.advance(hours=2)
-        assert await listed(admin, "cancelled") == {later.id}
+        assert await listed(each_store, "cancelled") == {later.id}
 
 
 @pytest.mark.parametrize("is_replacement", [False, True])
 async def test_a_job_that_expires_before_the_time_of_its_delay_is_a_problem(quark_cluster, sms, is_replacement):
-    admin, in_an_hour = quark.admin.Admin(quark_cluster.url), quark.now() + timedelta(hours=1)
+    store, in_an_hour = {"storage": quark_cluster.url}, quark.now() + timedelta(hours=1)
     async with quark_cluster.silo("a", tasks=[sms]):
         if is_replacement:
             await sms.using(id=1, delay=3000).astart("old")
@@ -176,5 +170,5 @@ async def test_a_job_that_expires_before_the_time_of_its_delay_is_a_problem(quar
         # A deadline that comes before a pause has ended may well be meant.
         await sms.using(delay=7200, expires=in_an_hour).astart("too late")
         await quark_cluster.advance(hours=3)
-        assert len(await listed(admin, "cancelled")) == 2 and await listed(admin, "problem") == {mistake.id}
+        assert len(await listed(store, "cancelled")) == 2 and await listed(store, "problem") == {mistake.id}
         assert "could never run, because its delay lasts until" in (await mistake.info()).error

@@ -214,22 +214,22 @@ def test_the_default_of_a_worker_replaces_no_inherited_context(quark_cluster, te
         return quark.step("child", look, "child").undo(look, "compensation")
 
     def blocking(is_successor: bool) -> None:
-        if step := steps(is_successor):
+        if (step := steps(is_successor)) is not None:
             step.blocking()
             order.using(id=1, if_exists="replace").start(True)
             raise ValueError("declined")
 
     async def awaited(is_successor: bool) -> None:
-        if step := steps(is_successor):
+        if (step := steps(is_successor)) is not None:
             await step
             await order.using(id=1, if_exists="replace").astart(True)
             raise ValueError("declined")
 
     order = quark.task(name=f"order of {kind} {in_worker}", retry=ONCE)(blocking if kind == "def" else awaited)
-    with quark_cluster.worker(tasks=[order, look]) as worker:
+    with quark_cluster.worker(tasks=[order, look]):
         tenant.set("ann")
         order.using(id=1).start(False)
-        worker.settle(allow_failures=True)
+        quark_cluster.settle()
     assert seen == dict.fromkeys(("child", "compensation", "successor"), {"tenant": "ann"})
     assert (f"has raised LookupError in a job, so {order.name} gets" in caplog.text) == (in_worker is None)
 
@@ -241,7 +241,7 @@ def test_a_parent_that_sets_a_tenant_before_each_child_gives_each_its_own(quark_
 
     @quark.task
     def fan_out() -> list[str]:
-        found = [whose.start().result()]
+        found = [quark.step("plain", lambda: whose.start().id).blocking()]
         for name in ("bob", "cat"):
             tenant.set(name)
             found.append(quark.step(name, whose).blocking())
@@ -249,8 +249,9 @@ def test_a_parent_that_sets_a_tenant_before_each_child_gives_each_its_own(quark_
 
     with quark_cluster.worker(tasks=[fan_out, whose]):
         tenant.set("ann")
+        plain, *children = fan_out.start().result(LIMIT)
         # A plain start inherits nothing.
-        assert fan_out.start().result(LIMIT) == ["default", "bob", "cat"]
+        assert (whose.job(plain).result(LIMIT), children) == ("default", ["bob", "cat"])
 
 
 async def test_a_delay_and_a_later_attempt_take_a_time(quark_cluster, runs):

@@ -128,17 +128,17 @@ async def test_a_transaction_of_django_that_postgres_has_aborted_starts_nothing(
     def stored():
         jobs = {}
         with driver.transaction():
-            jobs["before"] = welcome_customer.start("before")
+            jobs["before"] = driver.module.start(welcome_customer, "before")
             fail()
         with driver.transaction():
             fail()
-            jobs["after"] = welcome_customer.start("after")
+            jobs["after"] = driver.module.start(welcome_customer, "after")
         with driver.transaction():
-            jobs["rescued"] = welcome_customer.start("rescued")
+            jobs["rescued"] = driver.module.start(welcome_customer, "rescued")
             fail(driver.savepoint)
         for name, job in jobs.items():
             with contextlib.suppress(quark.InvalidArgumentError):
-                job.status()
+                welcome_customer.job(job).status()
                 yield name
 
     quark.configure(storage=f"sqlite:{tmp_path}/jobs.db", eager=eager)

@@ -157,3 +157,18 @@ async fn the_clock_is_read_again_after_a_commit_has_come_too_late() {
         assert_eq!(committer.commit(Commit { conditions, ..keep("a", None) }).await.unwrap(), expected);
     }
 }
+
+#[tokio::test]
+async fn the_clock_of_the_store_is_read_again_after_that_of_the_system_was_set() {
+    let (committer, _) = slow(&[]);
+    let step = 300 * SECOND;
+    for was_ahead in [true, false] {
+        let before = committer.now().await.unwrap();
+        let moved = |time: SystemTime| if was_ahead { time + step } else { time - step };
+        if let Some(reading) = &mut *committer.0.clock.as_ref().unwrap().reading() {
+            (reading.time, reading.system.1) = (moved(reading.time), moved(reading.system.1));
+        }
+        assert_eq!(committer.known_time(), None);
+        assert!((before..before + step / 2).contains(&committer.now().await.unwrap()));
+    }
+}
