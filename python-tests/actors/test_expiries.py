@@ -1,6 +1,7 @@
 """An expiry is a due time that any worker serves, whatever the queue of its job."""
 
 import asyncio
+import json
 from datetime import timedelta
 
 import psycopg
@@ -158,6 +159,33 @@ async def test_an_index_that_an_earlier_release_has_not_kept_ends_no_job_early(
         assert await listed(each_store, "queued") == {later.id, never.id}
         await quark_cluster.advance(hours=2)
         assert await listed(each_store, "cancelled") == {later.id}
+
+
+@pytest.mark.parametrize("time", ["delay", "expires"])
+def test_a_start_that_expires_before_its_delay_ends_is_stored_with_one_warning(quark_cluster, caplog, time):
+    task = quark.task(name=f"remind_{time}")(lambda: None)
+
+    def start(**seconds):
+        return task.using(**{**seconds, time: quark.now() + timedelta(seconds=seconds[time])}).start()
+
+    start(delay=600, expires=3600)
+    assert "never run" not in caplog.text
+    assert [start(delay=3600, expires=600).status() for _ in range(3)] == ["queued"] * 3
+    [warning] = [text for text in caplog.messages if "never run" in text]
+    assert f"a job of remind_{time} " in warning and "expires=time + …" in warning
+
+
+def test_the_function_of_sql_warns_of_that_too(postgres_url, cluster_name):
+    with psycopg.connect(postgres_url, autocommit=True) as connection:
+        connection.execute(quark._quark.postgres_schema())
+        notices = []
+        connection.add_notice_handler(lambda notice: notices.append((notice.severity, notice.message_primary[:29])))
+        for delay, expires in (("2100-01-01T00:00Z", 600), (600, "2020-01-01T00:00Z"), (600, "2100-01-01T00:00Z")):
+            options = json.dumps({"delay": delay, "expires": expires})
+            connection.execute(
+                "SELECT quark.start_task_with('remind', '[]', %s, cluster => %s)", [options, cluster_name]
+            )
+    assert notices == [("WARNING", "a job of remind can never run")] * 2
 
 
 @pytest.mark.parametrize("is_replacement", [False, True])

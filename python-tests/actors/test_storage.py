@@ -239,6 +239,11 @@ async def test_a_turn_that_fails_returns_to_its_last_save(kind: Any, has_store: 
             assert await log.read() == ["saved"] * count
 
 
+async def test_one_url_of_redis_with_replicas_names_the_store_and_the_membership(redis_url: str, cluster_name: str):
+    async with quark.Silo.from_env(actors=[Cart], storage=f"{redis_url}?replicas=0", cluster=cluster_name) as silo:
+        assert silo.owner("Cart", "ann") == silo.silo_id
+
+
 @pytest.mark.parametrize("has_store", [True, False])
 async def test_a_state_may_have_the_size_that_its_silo_allows(has_store: bool, tmp_path: Path, cluster_name: str):
     membership, storage = f"memory://{cluster_name}", f"sqlite:{tmp_path}/states.db" if has_store else None

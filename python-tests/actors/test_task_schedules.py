@@ -136,6 +136,26 @@ async def test_times_that_were_missed_without_a_worker_come_as_one_job(cluster):
     assert RUNS == [("Ann", 13, 2, 0), ("Ann", 16, 0, 0)]
 
 
+@pytest.mark.parametrize(("hours", "is_timely"), [(44, True), (47, False)])
+async def test_the_clock_tells_whether_the_run_after_an_outage_is_timely(cluster, hours, is_timely):
+    """As the guide advises. The outage ends at 8:30 or at 11:30, and `due` is on the day before."""
+
+    @quark.task
+    async def good_morning(every: float) -> None:
+        now, reminder = quark.now(), quark.current_request().reminder
+        last = reminder.due + reminder.missed * timedelta(hours=every)
+        assert now - reminder.due > timedelta(days=1)
+        RUNS.append(now - last < timedelta(hours=1) if every else now.astimezone(timezone.utc).hour == 8)
+
+    await good_morning.using(id="cron").prepare(0).aschedule(cron="0 8 * * *")
+    await good_morning.using(id="every").prepare(14.5).aschedule(every=timedelta(hours=14.5))
+    await cluster.advance(hours=hours)
+    async with cluster.silo("a", tasks=[good_morning]):
+        await cluster.advance(minutes=1)
+        await cluster.settle()
+    assert RUNS == [is_timely, is_timely]
+
+
 async def test_a_task_ends_its_own_schedule_and_leaves_that_of_its_decorator(cluster):
     @quark.cron("0 15 * * *")
     @quark.task

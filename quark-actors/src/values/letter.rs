@@ -168,6 +168,14 @@ impl Letter {
         self.terms.as_ref().map_or(Ok(()), |terms| terms.check(!self.lacks_id))
     }
 
+    /// Returns a warning if the job can never run, for a host that logs it itself. Otherwise whatever sends the letter does. Not a stable
+    /// interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn take_warning(&self) -> Option<String> {
+        self.terms.as_ref()?.take_warning(&self.to.actor_type)
+    }
+
     /// Lets all starts of a task with this key meet, also without an id.
     pub(crate) fn for_key(mut self, key: Option<&CallKey>) -> Self {
         if let Some(key) = key.filter(|_| self.lacks_id) {
@@ -224,6 +232,9 @@ impl Letter {
         limit: usize,
     ) -> Result<OutgoingMessage> {
         self.check_terms()?;
+        if let Some(warning) = self.take_warning() {
+            tracing::warn!(target: quark_core::HANDLER, "{warning}");
+        }
         let Self { mut to, method, arguments, encoding, on_error, scope, terms, lacks_id, max_payload } =
             self;
         let limit = max_payload.unwrap_or(limit);

@@ -63,12 +63,20 @@ fn strings(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Vec<(String, String
     dict.iter().map(entry).collect()
 }
 
-/// Raises an error for terms that no start would take.
+/// Raises an error for terms that no start would take. For the start of a `task`, it may return a warning.
 #[pyfunction]
+#[pyo3(signature = (terms, has_id, task))]
 #[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
-pub(crate) fn check_terms(py: Python<'_>, terms: Terms<'_>, has_id: bool) -> PyResult<()> {
-    let letter = Letter::encoded_task("", "").options(&terms.options()?);
-    (if has_id { letter.id("") } else { letter }).check_terms().or_raise(py)
+pub(crate) fn check_terms(
+    py: Python<'_>,
+    terms: Terms<'_>,
+    has_id: bool,
+    task: Option<&str>,
+) -> PyResult<Option<String>> {
+    let letter = Letter::encoded_task(task.unwrap_or_default().to_owned(), "").options(&terms.options()?);
+    let letter = if has_id { letter.id("") } else { letter };
+    letter.check_terms().or_raise(py)?;
+    Ok(task.and_then(|_| letter.take_warning()))
 }
 
 /// Returns the options of terms as the functions of PostgreSQL take them.

@@ -1874,6 +1874,9 @@ BEGIN
         PERFORM quark.refuse_option_12('expires', options -> 'expires', 'must be above 0');
     ELSIF expires_ms <= delay_ms OR expires_at <= delay_until THEN
         PERFORM quark.refuse_option_12('expires', options -> 'expires', 'must be later than the end of the delay, or the job could never run');
+    ELSIF quark.now_1() + expires_ms <= delay_until OR delay_ms > 0 AND expires_at <= quark.now_1() + delay_ms THEN
+        RAISE WARNING USING MESSAGE = format('a job of %s can never run: expires=%s comes before the end of delay=%s', left(name, 80),
+            options -> 'expires', options -> 'delay'), HINT = 'A duration counts from the start. Write expires=time + ... instead.';
     END IF;
     terms := terms || quark.number_field_10(9, expires_ms) || quark.number_field_10(10, expires_at) || quark.number_field_10(13, delay_until);
     delay_ms := coalesce(delay_ms, greatest(delay_until - quark.now_1(), 0));

@@ -6,6 +6,7 @@
 //!    starts its own id passes on both, and its queue.
 //! 3. **An option that comes after 0.5.0 is named in [`Terms::later_options`].** A worker leaves a job alone if it does not know one.
 
+mod late_delay;
 mod table;
 
 use std::collections::BTreeMap;

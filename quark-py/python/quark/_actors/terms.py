@@ -1,9 +1,10 @@
 """The options of a start, which go to the core whole."""
 
 from collections.abc import Mapping
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, Optional
 
 from .. import _quark
+from .._runtime.logging import logger
 
 IfExists = Literal["queue", "skip", "replace"]
 
@@ -28,9 +29,10 @@ class Terms(NamedTuple):
         terms.check(has_id=True)  # A later call may give the id.
         return terms
 
-    def check(self, *, has_id: bool) -> None:
-        if self.options:
-            _quark.check_terms(self, has_id)
+    def check(self, *, has_id: bool, task: Optional[str] = None) -> None:
+        """With the `task` of a start, it also logs the warning of the core, in the caller's thread and context."""
+        if self.options and (warning := _quark.check_terms(self, has_id, task)) is not None:
+            logger("quark.handler").warning("%s", warning)
 
     def __str__(self) -> str:
         return ", ".join(f"{name}={value!r}" for name, value in self.options.items())

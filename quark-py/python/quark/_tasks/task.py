@@ -300,7 +300,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
         name, method, id, terms = self._definition.name, self._definition.method, self._id or "", self._terms
         if added := context_for_start(name, id, inherits=inherits):
             terms = terms.using(context={**added, **terms.options.get("context", {})})
-        terms.check(has_id=bool(id))
+        terms.check(has_id=bool(id), task=name)
         if started.get(name) is not self._definition:
             started[name] = self._definition
         return Target(Unconnected(None), name, id, METHOD, "json", method.payload, method, None, self._key, terms)
