@@ -229,7 +229,8 @@ def test_the_default_of_a_worker_replaces_no_inherited_context(quark_cluster, te
     with quark_cluster.worker(tasks=[order, look]):
         tenant.set("ann")
         order.using(id=1).start(False)
-        quark_cluster.settle()
+        with pytest.raises(quark.HandlerFailedError, match="declined"):
+            quark_cluster.settle()
     assert seen == dict.fromkeys(("child", "compensation", "successor"), {"tenant": "ann"})
     assert (f"has raised LookupError in a job, so {order.name} gets" in caplog.text) == (in_worker is None)
 
