@@ -20,7 +20,7 @@ pytestmark = pytest.mark.one_python
 NAMES = 100
 #: A silo reads the orders of operators once a second, so the server's counters need no clock.
 ORDERS = "read_actor_1"
-READY, HAS_NEW = "ready_tasks_12", "has_new_tasks_11"
+READY, HAS_NEW = "ready_tasks_13", "has_new_tasks_11"
 BUFFERS = "shared_blks_hit + shared_blks_read"
 #: A worker with 8 slots reads 32 tasks ahead, and each name's share is rounded up.
 WINDOW = 2 * (8 + 32)
@@ -220,8 +220,8 @@ async def test_a_read_of_a_backlog_fills_one_window_however_many_names_take_turn
 def entries_of_a_read(server, queues=()):
     """Returns the number of entries in indexes and tables that the server passes for one read of a worker."""
     passed = "SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE relname ~ '^job'"
-    values = "%s, '{load_0}', '{16}', '{-100}', quark.now_1(), '{}', %s, %s, '{}', '{}'"
-    read = f"SELECT count(*) FROM quark.ready_tasks_12({values})"
+    values = "%s, '{load_0}', '{16}', '{-100}', quark.now_1(), '{}', %s, %s, '{}', '{}', '{}'"
+    read = f"SELECT count(*) FROM quark.{READY}({values})"
     with server._connection.transaction():
         before = server.value(passed)
         server.value(read, server.cluster, int(not queues), list(queues))
@@ -280,6 +280,35 @@ def test_a_read_passes_over_no_other_queues_and_no_keys_that_sleep(server):
     add_routed(server, 300, key="n")
     server.start(300)
     assert entries_of_a_read(server, ["big"]) < 15
+
+
+def test_a_read_of_all_queues_costs_no_more_among_many(server):
+    add_routed(server, 300, queue="'q' || mod(n, 2)")
+    few = entries_of_a_read(server)
+    add_routed(server, 300, queue="'r' || n")
+    assert entries_of_a_read(server) <= few < 40
+
+
+def test_a_read_finds_a_tenant_behind_a_backlog_that_was_due_at_a_time_and_passes_over_none_of_it(server):
+    add_routed(server, 1_000, key="CASE WHEN n < 1000 THEN 'big' ELSE 'small' END", wakes="n")
+    values = "%s, '{load_0}', '{16}', '{-100}', quark.now_1(), '{}', 1, '{}', '{}', '{}', '{}'"
+    keys = server.value(f"SELECT array_agg(fairness_key) FROM quark.{READY}({values})", server.cluster)
+    assert keys == ["big", "small", *["big"] * 14]
+    assert entries_of_a_read(server) < 80
+
+
+async def test_behind_a_backup_a_worker_reads_as_far_ahead_with_fairness_keys_as_without(server):
+    add_routed(server, 4_000, key="mod(n, 4)")
+    with psycopg.connect(server.url) as backup:
+        backup.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+        ours = "FROM quark.job WHERE cluster = %s"
+        older_half = f"DELETE {ours} AND number < (SELECT avg(number) {ours})"
+        server._connection.execute(older_half, [server.cluster] * 2)
+        server.reset()
+        async with server.worker(TASKS[:1], drain=0):
+            await until("many have run", lambda: len(began) >= 400)
+    server._connection.execute(f"DELETE {ours}", [server.cluster])
+    assert server.mean("rows", READY) > 2 * 8 + 1
 
 
 async def test_polls_stay_cheap_during_a_backup_and_the_health_names_it(server):

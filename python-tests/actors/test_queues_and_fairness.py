@@ -41,7 +41,25 @@ async def fair_stays(label: str) -> None:
         raise RuntimeError("not yet")
 
 
-TASKS = [fair_work, fair_mail, fair_parent, fair_stays]
+VENDOR = quark.Limit("vendor", rate=2, per=60)
+
+
+@quark.task
+async def fair_limited(label: str) -> None:
+    await quark.step("ask", ran.append, label).limit(VENDOR)
+
+
+@quark.task
+async def fair_upload(serial: int) -> None:
+    ran.append(str(serial))
+    if serial == 1005:
+        for key in ("0007", "admin"):
+            await fair_upload.using(fairness_key=key).astart(0)
+    if 1000 <= serial < 1080:
+        await fair_upload.using(fairness_key=serial + 10).astart(serial + 10)
+
+
+TASKS = [fair_work, fair_mail, fair_parent, fair_stays, fair_limited, fair_upload]
 
 
 @pytest.fixture
@@ -89,6 +107,47 @@ async def test_more_keys_than_a_worker_reads_ahead_each_get_one_job_in_a_round(r
     assert collections.Counter(ran) == dict.fromkeys(keys, 3)
     # A key whose job begins during a read may get a second one.
     assert set(ran[:20]) == set(keys)
+
+
+async def test_a_round_comes_to_the_keys_below_and_above_a_stream_of_rising_ones(quark_cluster, options):
+    async with quark_cluster.silo("a", queues=["none"], **options):
+        await quark.astart_many(fair_upload.using(fairness_key=serial).prepare(serial) for serial in range(1000, 1010))
+        async with quark_cluster.silo("b", max_tasks=1, **options):
+            await until("both have run", lambda: ran.count("0") == 2)
+    assert ran[:60].count("0") == 2
+
+
+async def test_keys_take_turns_among_the_jobs_whose_delays_have_ended(quark_cluster, options):
+    async with quark_cluster.silo("a", queues=["none"], **options):
+        await quark.astart_many(fair_work.using(fairness_key="big", delay=60).prepare("big") for _ in range(60))
+        small = await fair_work.using(fairness_key="small", delay=90).astart("small")
+        await quark_cluster.advance(seconds=120)
+        async with quark_cluster.silo("b", max_tasks=1, **options):
+            await ended(small)
+    assert ran.index("small") < 10
+
+
+async def test_keys_take_turns_at_a_limit_and_the_jobs_of_one_keep_their_order(quark_cluster, options):
+    async with quark_cluster.silo("a", max_tasks=1, **options):
+        for label in ["a1", "a2", "a3", "a4", "a5", "a6", "b1", "b2", "-1"]:
+            await fair_limited.using(fairness_key=label[0].strip("-") or None).astart(label)
+            await quark_cluster.advance(seconds=1)
+        assert ran == ["a1", "a2"]
+        await quark_cluster.advance(minutes=5)
+    assert ran[2:] == ["a3", "b1", "-1", "a4", "b2", "a5", "a6"]
+
+
+async def test_a_key_gets_its_turn_behind_more_requests_than_a_limit_reads_at_once(quark_cluster):
+    ran.clear()
+    async with quark_cluster.silo("a", storage="memory://long-line", tasks=TASKS, max_tasks=50, drain=0):
+        await quark.astart_many(fair_limited.using(fairness_key="big").prepare("big") for _ in range(520))
+        await quark_cluster.advance(seconds=1)
+        await quark.astart_many(fair_limited.using(fairness_key="small").prepare("small") for _ in range(3))
+        await quark_cluster.advance(seconds=1)
+        before = len(ran)
+        await quark_cluster.advance(minutes=5)
+        assert sorted(ran[before : before + 6]) == ["big"] * 3 + ["small"] * 3
+        assert ran[before + 6 : before + 8] == ["big"] * 2
 
 
 async def test_the_children_of_one_tenant_do_not_hold_up_another(quark_cluster, options):

@@ -16,6 +16,9 @@ use quark_core::{Error, Result, Text};
 /// Quark 0.1 finds no such method, so it keeps the reminder and tries again, until the actor is on a later silo.
 const MARK: &str = "quark.cron;";
 
+/// The most bytes of a cron expression. One that lists each second, minute, hour, day and month has about half.
+const MAX_LENGTH: usize = 1024;
+
 /// A cron text with its time zone. See [`Schedule::cron`](crate::Schedule::cron).
 #[derive(Clone, Debug)]
 pub struct Cron {
@@ -29,8 +32,20 @@ impl Cron {
     /// Reads a cron text and the name of a zone, such as `0 3 * * *` and `Europe/Berlin`.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` if the text cannot be read or names no time that comes, and if the zone is unknown.
+    /// `INVALID_ARGUMENT` if the text has more than 1,024 bytes, cannot be read or names no time that comes, and if the zone is unknown.
     pub fn new(text: &str, zone: &str) -> Result<Self> {
+        if text.len() > MAX_LENGTH {
+            return Err(Error::invalid(
+                "cron",
+                text,
+                &format!("has {} bytes, the limit is {MAX_LENGTH}", text.len()),
+            ));
+        }
+        Self::of_any_length(text, zone)
+    }
+
+    /// Earlier releases have stored expressions without a limit.
+    fn of_any_length(text: &str, zone: &str) -> Result<Self> {
         let parse = |rule| {
             let parser = CronParser::builder().year(Year::Disallowed).fixed_time_rule(rule).build();
             parser.parse(text).map_err(|error| {
@@ -86,7 +101,7 @@ impl Cron {
         let Some(rest) = stored.strip_prefix(MARK) else { return Ok((None, stored)) };
         let mut parts = rest.splitn(3, ';');
         let [text, zone, method] = std::array::from_fn(|_| parts.next().unwrap_or_default());
-        Ok((Some(Self::new(text, zone)?), method))
+        Ok((Some(Self::of_any_length(text, zone)?), method))
     }
 
     /// Returns the cron text and the zone in the stored method of a reminder, as people read them; `None` if it has none.
@@ -130,6 +145,14 @@ mod tests {
         assert_eq!(times("0 */2 * * *", spring, 2), ["28T01:00", "28T02:00"]);
         assert_eq!(times("0 */2 * * *", autumn, 2), ["31T00:00", "31T03:00"]);
         assert_eq!(times("30 2 * * *", "2027-10-31T01:10:00Z", 1), ["01T01:30"], "it has come an hour ago");
+    }
+
+    #[test]
+    fn a_long_expression_is_refused_unless_it_is_stored() {
+        let text = format!("{}0 3 * * *", "0,".repeat(600));
+        let error = Cron::new(&text, "UTC").unwrap_err();
+        assert!(error.message().ends_with("has 1209 bytes, the limit is 1024"), "{error}");
+        assert!(Cron::split(&format!("{MARK}{text};UTC;close")).unwrap().0.is_some());
     }
 
     #[test]

@@ -375,6 +375,11 @@ impl StoreLink {
         self.committer.read_jobs("list_jobs", |store| store.find_tasks(query)).await
     }
 
+    /// See [`JobStore::has_dear_reads`](crate::storage::jobs::JobStore::has_dear_reads).
+    pub(crate) fn has_dear_reads(&self) -> bool {
+        self.committer.has_dear_reads()
+    }
+
     pub(crate) async fn count_ready(&self, now: SystemTime) -> Result<Vec<ReadyCount>> {
         self.committer.read_jobs("list_jobs", |store| store.count_ready(now)).await
     }

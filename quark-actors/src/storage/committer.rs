@@ -133,6 +133,10 @@ impl Committer {
             .map_err(|error| error.with_delivered(Delivered::No))
     }
 
+    pub(crate) fn has_dear_reads(&self) -> bool {
+        self.jobs().is_ok_and(JobStore::has_dear_reads)
+    }
+
     /// Returns true if the store keeps logs and maps.
     pub(crate) fn has_items(&self) -> bool {
         self.0.store.items().is_some()

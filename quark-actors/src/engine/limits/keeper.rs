@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::offers;
 use super::places::Places;
+use super::waiting_keys::WaitingKeys;
 use crate::base::clock::{Alarm, Clock, WorkGuard};
 use crate::engine::growth::Growth;
 use crate::engine::messages::due_queues::horizon;
@@ -61,9 +62,18 @@ pub(crate) fn define(caller: &Caller, limit: &Limit) -> Result<()> {
 pub(crate) fn add_to(silo: SiloBuilder, link: &StoreLink, clock: &Clock) -> SiloBuilder {
     silo.internal_actors(LIMITS, |silo| {
         let (link, clock, alarm) = (link.clone(), clock.clone(), Alarm::new(clock.clone()));
-        let (awake, lines, doubted, damaged) = Default::default();
-        let keeper =
-            Arc::new(Keeper { link, clock, alarm, silo: OnceLock::new(), awake, lines, doubted, damaged });
+        let (awake, lines, long_lines, doubted, damaged) = Default::default();
+        let keeper = Arc::new(Keeper {
+            link,
+            clock,
+            alarm,
+            silo: OnceLock::new(),
+            awake,
+            lines,
+            long_lines,
+            doubted,
+            damaged,
+        });
         let silo = silo.actors(LIMITS, Arc::new(Woken(keeper.clone())));
         silo.before_requests(move |caller| drop(keeper.silo.set((caller.clone(), Handle::current()))))
     })
@@ -78,6 +88,8 @@ struct Keeper {
     awake: Mutex<HashMap<Text, Awake>>,
     /// The keys for which many requests wait.
     lines: Mutex<BTreeMap<Text, Growth>>,
+    /// The keys whose lines are longer than a page, and have fairness keys.
+    long_lines: Mutex<HashMap<Text, WaitingKeys>>,
     /// The keys whose first job is to look again, because a deploy may have changed its limit. If it then withdraws, the next ones do.
     doubted: Mutex<HashSet<Text>>,
     /// The keys that this silo has reported as damaged.
@@ -111,9 +123,10 @@ impl Handler for Woken {
 
     fn job_troubles(&self) -> Vec<JobTrouble> {
         let (mut lines, now) = (self.0.lines.lock().expect("no panic while locked"), Instant::now());
-        lines.retain(|id, _| {
-            self.0.silo.get().is_some_and(|(caller, _)| caller.owns(LIMITS, id).unwrap_or(false))
-        });
+        let is_own =
+            |id: &Text| self.0.silo.get().is_some_and(|(caller, _)| caller.owns(LIMITS, id).unwrap_or(false));
+        lines.retain(|id, _| is_own(id));
+        self.0.long_lines.lock().expect("no panic while locked").retain(|id, _| is_own(id));
         let growing = lines.iter().filter(|(_, line)| line.is_growing(now)).map(|(id, line)| JobTrouble {
             actor_type: LIMITS.to_owned(),
             count: line.length() as u64,
@@ -188,7 +201,7 @@ impl Keeper {
         }
         let is_doubted = self.doubted.lock().expect("no panic while locked").contains(&actor.actor_id);
         let mut to_wake = usize::from(is_doubted);
-        for (id, event) in events {
+        for (id, mut event) in events {
             changes.push(RowChange::Remove { queue: Queue::EVENTS, id });
             changes.extend(places.hear(&event));
             let Ok(ticket) = event.ticket.parse() else { continue };
@@ -197,6 +210,7 @@ impl Keeper {
                     changes.extend(places.grant(&event, now));
                 }
                 PlaceEventKind::Ask => {
+                    event.waits_since = to_millis(now);
                     places.expect(&event);
                     let message = StoredMessage::new(Queue::ASKING, event.encode_to_vec().into());
                     let progress = Progress { due: *NEVER, ..Progress::default() };
@@ -228,14 +242,23 @@ impl Keeper {
             (line, is_line_read) =
                 (all.chain(new).filter(|asked| !withdrawn.contains(&asked.ticket)).collect(), true);
         }
-        while let Some(asked) = places.take_next(&mut line, to_millis(now)) {
+        let long_line = self.long_lines.lock().expect("no panic while locked").remove(&actor.actor_id);
+        let mut long_line =
+            (!is_line_read && places.round().is_some()).then(|| long_line.unwrap_or_default());
+        let mut turns = self.in_turn(actor, &mut places, &line, long_line.as_mut(), to_millis(now)).await?;
+        turns.retain(|asked| !withdrawn.contains(&asked.ticket));
+        let mut granted = HashSet::new();
+        while let Some(asked) = places.take_next(&mut turns, to_millis(now)) {
             changes.extend(asked.ticket.parse().map(|id| RowChange::Remove { queue: Queue::ASKING, id }));
             changes.extend(places.grant(&asked, now));
+            long_line.iter_mut().for_each(|keys| keys.serve(&asked));
+            granted.insert(asked.ticket);
         }
+        line.retain(|asked| !granted.contains(&asked.ticket));
         if is_line_read {
             places.expect_only(&line);
         }
-        let has_room = line.is_empty() && places.has_room(None, to_millis(now));
+        let has_room = turns.is_empty() && places.has_room(None, to_millis(now));
         let is_awaited = !line.is_empty() || !is_line_read;
         self.take_back_offers(caller, &mut places, is_awaited, now).await?;
         let next_jobs = line.iter().take(to_wake).filter_map(|asked| asked.job.parse::<JobId>().ok());
@@ -264,6 +287,8 @@ impl Keeper {
                 return Ok(Some(Duration::ZERO));
             }
         }
+        let long_line = long_line.map(|keys| (actor.actor_id.clone(), keys));
+        self.long_lines.lock().expect("no panic while locked").extend(long_line);
         if is_doubted {
             self.doubted.lock().expect("no panic while locked").remove(&actor.actor_id);
         }
@@ -271,6 +296,26 @@ impl Keeper {
         let line = Growth::after(lines.remove(&actor.actor_id), length, Instant::now());
         lines.extend(line.map(|line| (actor.actor_id.clone(), line)));
         Ok(next.map(|next| next.duration_since(now).unwrap_or_default()))
+    }
+
+    /// Returns the requests that may get a slot now, in the order of their turns. `line` has the first ones that have come.
+    async fn in_turn(
+        &self,
+        actor: &ActorKey,
+        places: &mut Places,
+        line: &[PlaceEvent],
+        long_line: Option<&mut WaitingKeys>,
+        now: i64,
+    ) -> Result<Vec<PlaceEvent>> {
+        let most = places.room(now).min(PAGE);
+        let Some(round) = places.round() else { return Ok(line.to_vec()) };
+        let mut turns = match long_line {
+            Some(_) if most == 0 => Vec::new(),
+            Some(keys) => keys.next_in_turn(&self.link, actor, round, most).await?,
+            None => line.to_vec(),
+        };
+        round.arrange(&mut turns, PlaceEvent::turn);
+        Ok(turns)
     }
 
     /// Returns `None` for a state that is damaged, and logs that once.

@@ -4,3 +4,4 @@ pub(crate) mod keeper;
 mod offers;
 pub(crate) mod places;
 pub(crate) mod usage;
+mod waiting_keys;

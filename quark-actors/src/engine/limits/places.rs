@@ -3,7 +3,7 @@
 //! A step with several limits tells only the first. Each limit that has a place for it passes its request on to the next, and the last
 //! one answers the job. All later events take the same way, so none overtakes the request.
 //!
-//! Requests are served in order, with three exceptions:
+//! The fairness keys of requests [take turns](KeyCursor), and the requests of one key are served in order. There are three exceptions:
 //!
 //! 1. **A slot that is held for a child is lent to one of its descendants at a time**, so a family never waits for itself. The jobs
 //!    ahead of them in their lines may borrow it too, and so may their descendants.
@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::rules::jobs::{JobId, PlaceEvent, PlaceEventKind};
 use crate::rules::workflows::JournalRows;
 use crate::storage::commit::RowChange;
+use crate::storage::jobs::KeyCursor;
 use crate::storage::{from_millis, to_millis};
 use crate::values::limit::{LIMITS, Numbers, OFFER, shown};
 
@@ -68,6 +69,9 @@ pub(crate) struct Places {
     /// A request may wait that goes first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_returning: bool,
+    /// Where the round of the keys stands, while a request with a fairness key may wait.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    round: Option<KeyCursor>,
 }
 
 impl Places {
@@ -108,6 +112,9 @@ impl Places {
 
     /// Notes a request that waits.
     pub(crate) fn expect(&mut self, asked: &PlaceEvent) {
+        if !asked.turn().key.is_empty() {
+            self.round.get_or_insert_default();
+        }
         self.has_returning |= asked.is_returning();
         self.held_by_waiting.extend(asked.held().iter().cloned());
         self.wanted.extend(self.lenders(asked).cloned().collect::<Vec<_>>());
@@ -116,7 +123,13 @@ impl Places {
     /// The same for all that wait.
     pub(crate) fn expect_only(&mut self, line: &[PlaceEvent]) {
         (self.has_returning, self.wanted, self.held_by_waiting) = Default::default();
+        self.round.take_if(|_| line.is_empty());
         line.iter().for_each(|asked| self.expect(asked));
+    }
+
+    /// Returns `None` while no request has a fairness key.
+    pub(crate) fn round(&self) -> Option<&KeyCursor> {
+        self.round.as_ref()
     }
 
     /// Returns true if a request anywhere in the line may get a slot now.
@@ -125,7 +138,7 @@ impl Places {
             || self.wanted.iter().any(|lender| !self.is_lent(lender)) && self.has_rate_for(None, now)
     }
 
-    /// Takes the request out of the line that gets a slot next, if any does now.
+    /// Takes the request out of the line that gets a slot next, if any does now. The line is in the order of the turns.
     pub(crate) fn take_next(&mut self, line: &mut Vec<PlaceEvent>, now: i64) -> Option<PlaceEvent> {
         let borrower = line.iter().position(|asked| self.free_lender(asked).is_some());
         let borrower = borrower.filter(|place| self.has_rate_for(line[*place].cost, now));
@@ -135,6 +148,10 @@ impl Places {
         let holds_them = |asked: &PlaceEvent| asked.held().iter().any(|limit| needs.contains(&limit));
         let first = if needs.is_empty() { first } else { line.iter().position(holds_them).unwrap_or(first) };
         let place = borrower.or_else(|| self.has_room(line.get(first)?.cost, now).then_some(first))?;
+        // An exception must not make the round skip other keys.
+        if let Some(round) = self.round.as_mut().filter(|_| place == 0) {
+            round.pass(&line[0].turn(), now);
+        }
         Some(line.remove(place))
     }
 
@@ -253,6 +270,14 @@ impl Places {
 
     pub(crate) fn has_room(&mut self, cost: Option<u32>, now: i64) -> bool {
         self.has_rate_for(cost, now) && self.numbers.at_once.is_none_or(|most| self.holding() < most as usize)
+    }
+
+    /// Returns the most requests that can get a slot now, without borrowing one.
+    pub(crate) fn room(&mut self, now: i64) -> usize {
+        let used = self.used(now);
+        let of_rate = self.numbers.rate.map(|most| u64::from(most).saturating_sub(used) as usize);
+        let of_slots = self.numbers.at_once.map(|most| (most as usize).saturating_sub(self.holding()));
+        of_rate.into_iter().chain(of_slots).min().unwrap_or(usize::MAX)
     }
 
     /// A cost above the whole rate, as after a deploy that lowers it, has room when nothing else counts.

@@ -197,6 +197,7 @@ impl Shared {
             child: child.unwrap_or_default(),
             family: family.map(|id| id.to_string()).collect(),
             held: job.body().parent.as_ref().map(|parent| parent.limits.clone()).unwrap_or_default(),
+            fairness_key: job.row().start.fairness_key.to_string(),
         }
     }
 

@@ -5,6 +5,7 @@ use prost::Message;
 use crate::rules::workflows::Entry;
 use crate::storage::ActorKey;
 use crate::storage::commit::RowChange;
+use crate::storage::jobs::Turn;
 use crate::storage::queues::{Queue, StoredMessage};
 use crate::values::limit::{Demand, LIMITS, Numbers};
 
@@ -53,6 +54,9 @@ pub(crate) struct PlaceEvent {
     /// For a slot that is held for a child: the ids of the messages of the jobs that must end before it can run.
     #[prost(string, repeated, tag = "25")]
     pub(crate) ahead: Vec<String>,
+    /// The Unix millisecond at which a request has joined the line of its limit.
+    #[prost(int64, tag = "26")]
+    pub(crate) waits_since: i64,
 }
 
 /// What may let a request pass others.
@@ -72,6 +76,9 @@ pub(crate) struct Standing {
     /// The limits of which that family holds a slot.
     #[prost(string, repeated, tag = "4")]
     pub(crate) held: Vec<String>,
+    /// That of its job.
+    #[prost(string, tag = "5")]
+    pub(crate) fairness_key: String,
 }
 
 impl PlaceEvent {
@@ -84,6 +91,12 @@ impl PlaceEvent {
 
     pub(crate) fn is_returning(&self) -> bool {
         self.standing.as_ref().is_some_and(|standing| standing.is_returning)
+    }
+
+    /// Returns what decides the turn of a request. Limits have no priorities.
+    pub(crate) fn turn(&self) -> Turn {
+        let key = self.standing.as_ref().map_or("", |standing| &standing.fairness_key);
+        Turn { priority: 0, key: key.into(), since: self.waits_since }
     }
 
     pub(crate) fn held(&self) -> &[String] {

@@ -38,13 +38,14 @@ pub use self::change::{JobChange, JobCondition, NewJob};
 pub use self::entry::{EntryKey, StoredEntry};
 pub use self::expiry::{ExpiringJob, Expiry};
 pub use self::fairness::KeyCursor;
+pub(crate) use self::fairness::{JobsByKey, Turn};
 pub use self::id::JobId;
 pub(super) use self::query::end_of_prefix;
 pub use self::query::{JobClass, JobCount, JobCursor, JobQuery};
 pub(crate) use self::ready::order_of_tasks;
 pub(super) use self::ready::ready_tasks;
 pub use self::ready::{Demand, Occasion, ReadyCount, ReadyQuery};
-pub(super) use self::routed::{Lane, RoutedIndex};
+pub(super) use self::routed::{Due, Lane, RoutedIndex};
 pub use self::row::{FoundTask, JobRow, JobStart, JobState, Stage, WholeJob};
 pub use self::status::JobStatus;
 pub(super) use self::tables::{Effect, JobTables};
@@ -80,6 +81,11 @@ pub trait JobStore: Send + Sync {
     fn find_tasks(&self, query: ReadyQuery) -> BoxFuture<'static, Result<Vec<FoundTask>>> {
         let rows = self.find_jobs(JobQuery::Ready(query), None, usize::MAX);
         Box::pin(async move { Ok(rows.await?.into_iter().map(FoundTask::Listed).collect()) })
+    }
+
+    /// Returns true if the last such read has passed over many rows that are gone. Few large reads then cost less than many small ones.
+    fn has_dear_reads(&self) -> bool {
+        false
     }
 
     /// Returns up to `most` entries of a job in the order in which they were added, each with a position from which `after` goes on.

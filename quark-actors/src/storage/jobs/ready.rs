@@ -12,8 +12,9 @@ use crate::storage::to_millis;
 /// Asks for the tasks of each name that are due, in the order of `order_of_tasks`. The answer also has the next task to become due, among
 /// the priorities that this reaches, and may have further such ones.
 ///
-/// [Routed](super::JobStart::is_routed) tasks come on top of the others: for each queue, up to [`Demand::most`] that were due at a time, and
-/// as many that are due at once, in the order of the [cursor](Demand::cursor). The worker merges them.
+/// [Routed](super::JobStart::is_routed) tasks come on top of the others: up to [`Demand::most`] that were due at a time, and as many that are due
+/// at once, as the [cursor](Demand::cursor) selects them. So many may come of the task's own queue, and of each of `queues` or else of all
+/// named queues together. The worker merges them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadyQuery {
     /// One for each name.

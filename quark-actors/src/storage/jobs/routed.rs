@@ -1,10 +1,14 @@
-//! Reads the [routed](super::JobStart::is_routed) tasks from an index by name, queue, priority, due time and fairness key.
-//! `ready_tasks_12` in the schema of PostgreSQL takes the same steps.
+//! Reads the [routed](super::JobStart::is_routed) tasks. `ready_tasks_13` in the schema of PostgreSQL takes the same steps.
 //!
-//! Only the tasks that are due at once are found by their keys. So a read never passes over keys whose jobs all sleep.
+//! 1. **A read has one [lane](Lane) for each queue of its worker.** If the worker takes all queues, the named ones are one lane together.
+//!    So a read costs no more among many queues, and passes over the backlog of no other.
+//! 2. **The tasks that are due at once are found by their keys.**
+//! 3. **Those that were due at a time are found by that time, while a read has room for all of them.** Only a backlog of such tasks is
+//!    read by keys too, and only then does a read pass over the entries of tasks that still sleep.
 
 use quark_core::Text;
 
+use super::fairness::{JobsByKey, Turn};
 use super::ready::{Demand, ReadyQuery};
 use super::row::JobRow;
 use crate::storage::to_millis;
@@ -13,16 +17,23 @@ use crate::storage::to_millis;
 #[derive(Clone, Copy)]
 pub(in crate::storage) struct Lane<'a> {
     pub(in crate::storage) name: &'a Text,
-    pub(in crate::storage) queue: &'a Text,
+    /// Empty for the tasks whose starts name no queue; `None` for all whose starts name one.
+    pub(in crate::storage) queue: Option<&'a str>,
     pub(in crate::storage) priority: i16,
 }
 
-/// The routed tasks that wait for a worker. A store has the methods without a body.
-pub(in crate::storage) trait RoutedIndex {
-    type Error;
+/// The tasks of a lane that are due in one way.
+#[derive(Clone, Copy)]
+pub(in crate::storage) enum Due {
+    /// They are in the order of their numbers.
+    AtOnce,
+    /// At a time, up to this Unix millisecond. They are in the order of their times.
+    Until(i64),
+}
 
-    /// Returns the first queue from this one on in which a name has tasks.
-    fn queue_from(&self, name: &Text, queue: &str) -> Result<Option<Text>, Self::Error>;
+/// The routed tasks that wait for a worker. A store has the methods without a body.
+pub(in crate::storage) trait RoutedIndex: Sized {
+    type Error;
 
     /// Returns the highest priority with tasks, up to that of the lane.
     fn highest(&self, lane: Lane<'_>) -> Result<Option<i16>, Self::Error>;
@@ -30,13 +41,14 @@ pub(in crate::storage) trait RoutedIndex {
     /// Returns the first tasks whose due times are within two Unix milliseconds.
     fn timed(&self, lane: Lane<'_>, times: (i64, i64), most: usize) -> Result<Vec<JobRow>, Self::Error>;
 
-    /// Returns the oldest task that is due at once of the first key from this one on.
-    fn first_from(&self, lane: Lane<'_>, key: &str) -> Result<Option<JobRow>, Self::Error>;
+    /// Returns the first task of the first key from this one on.
+    fn first_from(&self, lane: Lane<'_>, due: Due, key: &str) -> Result<Option<JobRow>, Self::Error>;
 
-    /// Returns the tasks of a key that are due at once, without the `skipped` oldest.
+    /// Returns the tasks of a key, without its first `skipped` ones.
     fn of_key(
         &self,
         lane: Lane<'_>,
+        due: Due,
         key: &Text,
         skipped: usize,
         most: usize,
@@ -49,61 +61,52 @@ pub(in crate::storage) trait RoutedIndex {
         demand: &Demand,
         most: usize,
     ) -> Result<Vec<JobRow>, Self::Error> {
-        let (now, name, mut found, mut from) =
-            (to_millis(query.now), &demand.name, Vec::new(), String::new());
-        while let Some(queue) = self.queue_from(name, &from)? {
-            let (mut room, mut limit) = (demand.room(most), query.takes(demand, &queue).then_some(i16::MAX));
-            let lane = |priority| Lane { name, queue: &queue, priority };
+        let (now, mut found) = (to_millis(query.now), Vec::new());
+        let named = query.queues.iter().map(|queue| Some(queue.as_str()));
+        let named = named.chain(query.queues.is_empty().then_some(None));
+        for queue in demand.takes_own_queue.then_some(Some("")).into_iter().chain(named) {
+            let (mut room, mut limit) = (demand.room(most), Some(i16::MAX));
+            let lane = |priority| Lane { name: &demand.name, queue, priority };
             while room > 0
                 && let Some(priority) = limit.map(|limit| self.highest(lane(limit))).transpose()?.flatten()
                 && priority >= demand.lowest
             {
-                let timed = self.timed(lane(priority), (1, now), room)?;
-                let at_once = by_key(self, lane(priority), demand.cursor.last(priority), room)?;
+                let lane = lane(priority);
+                let by_key = |due| demand.cursor.select(priority, &DueTasks { index: self, lane, due }, room);
+                let mut timed = self.timed(lane, (1, now), room.saturating_add(1))?;
+                if timed.len() > room {
+                    timed = by_key(Due::Until(now))?;
+                }
+                let at_once = by_key(Due::AtOnce)?;
                 room = room.saturating_sub(timed.len() + at_once.len());
                 found.extend(timed.into_iter().chain(at_once));
-                found.extend(self.timed(lane(priority), (now + 1, i64::MAX), 1)?);
+                found.extend(self.timed(lane, (now + 1, i64::MAX), 1)?);
                 limit = priority.checked_sub(1);
             }
-            from = successor(&queue);
         }
         Ok(found)
     }
 }
 
-/// Returns the lowest name above this one.
-fn successor(name: &str) -> String {
-    format!("{name}\u{1}")
+struct DueTasks<'a, T> {
+    index: &'a T,
+    lane: Lane<'a>,
+    due: Due,
 }
 
-/// Returns up to `most` tasks that are due at once: one of each key, beginning after `last`, and then equal shares of the room that is left.
-fn by_key<T: RoutedIndex + ?Sized>(
-    index: &T,
-    lane: Lane<'_>,
-    last: &str,
-    most: usize,
-) -> Result<Vec<JobRow>, T::Error> {
-    let mut found = Vec::new();
-    for (mut from, end) in [(successor(last), None), (String::new(), Some(last))] {
-        while found.len() < most
-            && let Some(task) = index.first_from(lane, &from)?
-            && end.is_none_or(|end| task.start.fairness_key.as_str() <= end)
-        {
-            from = successor(&task.start.fairness_key);
-            found.push(task);
-        }
+impl<T: RoutedIndex> JobsByKey for DueTasks<'_, T> {
+    type Job = JobRow;
+    type Error = T::Error;
+
+    fn first_from(&self, key: &str) -> Result<Option<JobRow>, T::Error> {
+        self.index.first_from(self.lane, self.due, key)
     }
-    let (mut keys, mut skipped): (Vec<_>, _) =
-        (found.iter().map(|task| task.start.fairness_key.clone()).collect(), 1);
-    while found.len() < most && !keys.is_empty() {
-        let room = most - found.len();
-        let share = (room / keys.len()).max(1);
-        for key in std::mem::take(&mut keys).into_iter().take(room) {
-            let tasks = index.of_key(lane, &key, skipped, share)?;
-            keys.extend((tasks.len() == share).then_some(key));
-            found.extend(tasks);
-        }
-        skipped = skipped.saturating_add(share);
+
+    fn of_key(&self, key: &Text, skipped: usize, most: usize) -> Result<Vec<JobRow>, T::Error> {
+        self.index.of_key(self.lane, self.due, key, skipped, most)
     }
-    Ok(found)
+
+    fn turn(&self, task: &JobRow) -> Turn {
+        task.turn()
+    }
 }

@@ -5,9 +5,11 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use quark_core::Text;
 
+use super::fairness::Turn;
 use super::id::JobId;
 use super::status::JobStatus;
 use crate::storage::queues::Queue;
+use crate::storage::to_millis;
 
 /// A job, without the parts that may be large.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,6 +71,12 @@ impl JobRow {
     pub(in crate::storage) fn ready_since(&self) -> Option<SystemTime> {
         let is_known = |due: &SystemTime| *due > SystemTime::UNIX_EPOCH || !self.state.was_claimed;
         self.due().filter(is_known).map(|due| due.max(self.start.sent))
+    }
+
+    /// Returns what decides the turn of a task that is due.
+    pub(crate) fn turn(&self) -> Turn {
+        let since = to_millis(self.due().map_or(self.start.sent, |due| due.max(self.start.sent)));
+        Turn { priority: self.start.priority, key: self.start.fairness_key.clone(), since }
     }
 
     /// Returns the time under which the scanners find it. They leave a task to the workers, unless it has a verdict.

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use quark_core::Text;
 
 use crate::storage::jobs::{
-    Demand, EntryKey, ExpiringJob, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobTables, Lane,
-    NewJob, ReadyCount, RoutedIndex, Stage, StoredEntry, WholeJob, ready_tasks,
+    Demand, Due, EntryKey, ExpiringJob, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobTables,
+    Lane, NewJob, ReadyCount, RoutedIndex, Stage, StoredEntry, WholeJob, ready_tasks,
 };
 use crate::storage::queues::MessageId;
 use crate::storage::{ActorKey, to_millis};
@@ -23,6 +23,7 @@ pub(super) struct Jobs {
     by_due: BTreeMap<(u16, SystemTime, u64), (JobId, Stage)>,
     /// The tasks that wait for a worker, and are not routed: by name, priority, due time and number.
     ready: BTreeMap<(Text, i16, i64, u64), JobId>,
+    /// Those that are routed. One that names a queue is also in the lane of all named queues.
     routed: BTreeMap<RoutedKey, JobId>,
     with_undos: BTreeSet<JobId>,
     expiring: BTreeSet<ExpiringJob>,
@@ -31,7 +32,7 @@ pub(super) struct Jobs {
 }
 
 /// The name, queue, priority, due time, fairness key and number of a routed task that waits for a worker.
-type RoutedKey = (Text, Text, i16, i64, Text, u64);
+type RoutedKey = (Text, Option<Text>, i16, i64, Text, u64);
 
 struct Job {
     whole: WholeJob,
@@ -57,14 +58,18 @@ fn ready_key(row: &JobRow) -> Option<(Text, i16, i64, u64)> {
     Some((row.id.actor().actor_type.clone(), row.start.priority, to_millis(due), row.number))
 }
 
-fn routed_key(row: &JobRow) -> Option<RoutedKey> {
-    let (start, due) = (&row.start, row.due().filter(|_| row.waits_for_worker() && row.start.is_routed())?);
-    let lane = Lane { name: &row.id.actor().actor_type, queue: &start.queue, priority: start.priority };
-    Some(in_lane(lane, to_millis(due), start.fairness_key.clone(), row.number))
+fn routed_keys(row: &JobRow) -> Vec<RoutedKey> {
+    let (start, name) = (&row.start, &row.id.actor().actor_type);
+    let Some(due) = row.due().filter(|_| row.waits_for_worker() && start.is_routed()) else {
+        return Vec::new();
+    };
+    let queues = [Some(start.queue.as_str())].into_iter().chain((!start.queue.is_empty()).then_some(None));
+    let lanes = queues.map(|queue| Lane { name, queue, priority: start.priority });
+    lanes.map(|lane| in_lane(lane, to_millis(due), start.fairness_key.clone(), row.number)).collect()
 }
 
 fn in_lane(lane: Lane<'_>, due: i64, key: Text, number: u64) -> RoutedKey {
-    (lane.name.clone(), lane.queue.clone(), lane.priority, due, key, number)
+    (lane.name.clone(), lane.queue.map(Text::from), lane.priority, due, key, number)
 }
 
 impl Jobs {
@@ -147,7 +152,8 @@ impl Jobs {
     }
 
     pub(super) fn count_ready(&self, now: SystemTime) -> Vec<ReadyCount> {
-        let waiting = self.ready.values().chain(self.routed.values()).map(|id| &self.jobs[id].whole.row);
+        let routed = self.routed.iter().filter(|((_, queue, ..), _)| queue.is_some()).map(|(_, id)| id);
+        let waiting = self.ready.values().chain(routed).map(|id| &self.jobs[id].whole.row);
         let due = waiting.filter(|row| row.due().is_some_and(|due| to_millis(due) <= to_millis(now)));
         let count = |row: &JobRow| ReadyCount {
             name: row.id.actor().actor_type.clone(),
@@ -183,6 +189,14 @@ impl Jobs {
         ids.map(|(_, id)| &self.jobs[id].whole.row)
     }
 
+    /// Iterates over the due tasks of a lane from a key on, in the order of the index.
+    fn due_from(&self, lane: Lane<'_>, due: Due, key: &str) -> impl Iterator<Item = &JobRow> {
+        let (key, times) = (Text::from(key), if let Due::Until(now) = due { (1, now) } else { (0, 0) });
+        let (from, to) =
+            (in_lane(lane, times.0, key.clone(), 0), in_lane(lane, times.1 + 1, Text::default(), 0));
+        self.routed_between(from, to).filter(move |task| task.start.fairness_key >= key)
+    }
+
     fn rows(&self) -> impl Iterator<Item = &JobRow> {
         self.jobs.values().map(|job| &job.whole.row)
     }
@@ -197,7 +211,7 @@ impl Jobs {
         self.by_number.insert(number_key(row), row.id.clone());
         self.by_due.extend(due_key(row).map(|key| (key, (row.id.clone(), row.state.stage()))));
         self.ready.extend(ready_key(row).map(|key| (key, row.id.clone())));
-        self.routed.extend(routed_key(row).map(|key| (key, row.id.clone())));
+        self.routed.extend(routed_keys(row).into_iter().map(|key| (key, row.id.clone())));
         self.expiring.extend(expiry_key(&job));
         if row.state.has_undos && !row.state.status.has_ended() {
             self.with_undos.insert(row.id.clone());
@@ -214,7 +228,7 @@ impl Jobs {
         if let Some(key) = ready_key(&job.whole.row) {
             self.ready.remove(&key);
         }
-        if let Some(key) = routed_key(&job.whole.row) {
+        for key in routed_keys(&job.whole.row) {
             self.routed.remove(&key);
         }
         if let Some(key) = expiry_key(&job) {
@@ -227,11 +241,6 @@ impl Jobs {
 
 impl RoutedIndex for Jobs {
     type Error = Infallible;
-
-    fn queue_from(&self, name: &Text, queue: &str) -> Result<Option<Text>, Infallible> {
-        let from = in_lane(Lane { name, queue: &queue.into(), priority: i16::MIN }, 0, Text::default(), 0);
-        Ok(self.routed.range(from..).next().filter(|(key, _)| key.0 == *name).map(|(key, _)| key.1.clone()))
-    }
 
     fn highest(&self, lane: Lane<'_>) -> Result<Option<i16>, Infallible> {
         let from = in_lane(Lane { priority: i16::MIN, ..lane }, 0, Text::default(), 0);
@@ -247,22 +256,26 @@ impl RoutedIndex for Jobs {
         Ok(self.routed_between(from, to).take(most).cloned().collect())
     }
 
-    fn first_from(&self, lane: Lane<'_>, key: &str) -> Result<Option<JobRow>, Infallible> {
-        Ok(self
-            .routed_between(in_lane(lane, 0, key.into(), 0), in_lane(lane, 1, Text::default(), 0))
-            .next()
-            .cloned())
+    fn first_from(&self, lane: Lane<'_>, due: Due, key: &str) -> Result<Option<JobRow>, Infallible> {
+        let mut tasks = self.due_from(lane, due, key);
+        Ok(match due {
+            Due::AtOnce => tasks.next().cloned(),
+            Due::Until(_) => tasks.min_by_key(|task| &task.start.fairness_key).cloned(),
+        })
     }
 
     fn of_key(
         &self,
         lane: Lane<'_>,
+        due: Due,
         key: &Text,
         skipped: usize,
         most: usize,
     ) -> Result<Vec<JobRow>, Infallible> {
-        let [from, to] = [0, u64::MAX].map(|number| in_lane(lane, 0, key.clone(), number));
-        Ok(self.routed_between(from, to).skip(skipped).take(most).cloned().collect())
+        let has_key = |task: &&JobRow| task.start.fairness_key == *key;
+        let tasks =
+            self.due_from(lane, due, key).take_while(|task| matches!(due, Due::Until(_)) || has_key(task));
+        Ok(tasks.filter(has_key).skip(skipped).take(most).cloned().collect())
     }
 }
 

@@ -84,6 +84,10 @@ impl JobStore for PostgresStore {
         })
     }
 
+    fn has_dear_reads(&self) -> bool {
+        self.0.ready_tasks.was_dear()
+    }
+
     fn read_entries(
         &self,
         job: JobId,

@@ -7,6 +7,7 @@
 //!
 //! An idle worker's poll also looks at the intake, which saves its silo a statement for that.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
@@ -21,18 +22,21 @@ use crate::storage::to_millis;
 
 /// Small tasks have their values. The `body` of the others is null. Without a task, there is a row that only has the last three columns.
 const READ: &str = select!(
-    "(SELECT plain, routed, pg_stat_get_xact_tuples_returned(plain) + pg_stat_get_xact_tuples_returned(routed),
+    "(SELECT indexes, (SELECT sum(pg_stat_get_xact_tuples_returned(one))::int8 FROM unnest(indexes) one),
             pg_sequence_last_value('quark.numbers'), CASE WHEN $7 THEN quark.has_intake_6($1) OR quark.has_intake_6($1 || ' signals') END
-        FROM to_regclass('quark.job_ready') plain, to_regclass('quark.job_routed') routed OFFSET 0
-    ) start (plain, routed, before, last_number, has_intake)
-    LEFT JOIN quark.ready_tasks_12($1, $2, $3, $4, $5, $6, $8, $9, $10, $11) ON true,
+        FROM CAST('{quark.job_ready,quark.job_routed,quark.job_queued,quark.job_timed}' AS regclass[]) indexes OFFSET 0
+    ) start (indexes, before, last_number, has_intake)
+    LEFT JOIN quark.ready_tasks_13($1, $2, $3, $4, $5, $6, $8, $9, $10, $11, $12) ON true,
     LATERAL (SELECT result IS NULL AND octet_length(arguments) + octet_length(body) <= 2048) size (is_small)",
     ", CASE WHEN is_small THEN arguments END AS arguments, CASE WHEN is_small THEN body END AS body,
-    pg_stat_get_xact_tuples_returned(plain) + pg_stat_get_xact_tuples_returned(routed) - before AS passed, last_number, has_intake"
+    pg_stat_get_xact_tuples_returned(indexes[1]) + pg_stat_get_xact_tuples_returned(indexes[2])
+        + pg_stat_get_xact_tuples_returned(indexes[3]) + pg_stat_get_xact_tuples_returned(indexes[4]) - before AS passed, last_number, has_intake"
 );
 const HAS_NEW: &str = "SELECT quark.has_new_tasks_11($1, $2, $3), pg_sequence_last_value('quark.numbers')";
 /// A read is slow if it passes over this many entries of the index for nothing.
 const MANY: usize = 5_000;
+/// A read is [dear](crate::storage::jobs::JobStore::has_dear_reads) if it passes over this many.
+const SOME: usize = 500;
 /// For this long after such reads, a poll misses a task that was started earlier than [`SLACK`] before them.
 const SPARED_FOR: Duration = Duration::from_secs(5);
 const SLACK: Duration = Duration::from_secs(1);
@@ -42,6 +46,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(super) struct ReadyTasks {
     last: Mutex<LastRead>,
+    was_dear: AtomicBool,
     intake_seen_empty: Mutex<Option<Instant>>,
 }
 
@@ -63,6 +68,10 @@ impl ReadyTasks {
     /// Returns when the last read began that has found the intake empty.
     pub(super) fn intake_seen_empty(&self) -> Option<Instant> {
         *self.intake_seen_empty.lock().expect("no panic while locked")
+    }
+
+    pub(super) fn was_dear(&self) -> bool {
+        self.was_dear.load(Ordering::Relaxed)
     }
 
     /// `most` limits that of each demand.
@@ -89,18 +98,22 @@ impl ReadyTasks {
         let (is_idle, began) = (query.occasion != Occasion::News, Instant::now());
         let owned = demands.partition_point(|demand| demand.takes_own_queue) as i32;
         let queues: Vec<_> = query.queues.iter().map(Text::as_str).collect();
-        let (mut rounds, mut last_keys) = (Vec::new(), Vec::new());
+        let (mut rounds, mut last_keys, mut closed) = (Vec::new(), Vec::new(), Vec::new());
         for demand in &demands {
-            for (priority, key) in demand.cursor.iter() {
+            for (priority, round) in demand.cursor.iter() {
                 rounds.push(format!("{priority} {}", demand.name));
-                last_keys.push(key);
+                last_keys.push(round.last());
+                closed.push(round.closed_at().unwrap_or(i64::MAX));
             }
         }
         let (until, rounds) = (to_millis(*now), Vec::from_iter(rounds.iter().map(String::as_str)));
         let mut found = store
             .read(
                 READ,
-                &[&names, &mosts, &lowests, &until, &taken, &is_idle, &owned, &queues, &rounds, &last_keys],
+                &[
+                    &names, &mosts, &lowests, &until, &taken, &is_idle, &owned, &queues, &rounds, &last_keys,
+                    &closed,
+                ],
             )
             .await?;
         if found.first().is_some_and(|row| matches!(row.try_get("has_intake"), Ok(Some(false)))) {
@@ -108,6 +121,7 @@ impl ReadyTasks {
         }
         let column = |name: &str| found.first().and_then(|row| row.try_get::<_, i64>(name).ok());
         let passed = column("passed").unwrap_or(0);
+        self.was_dear.store(passed >= signed(SOME + 3 * (found.len() + taken.len())), Ordering::Relaxed);
         let next = match last {
             _ if passed < signed(MANY + found.len() + taken.len()) => LastRead::Fast,
             LastRead::Fast => LastRead::Slow,

@@ -74,7 +74,8 @@ CREATE INDEX message_intake ON quark.message (queue, sender, place) WHERE queue 
 -- 'ended'. `version` is the claim of the silo `holder`. `news` counts what others have told the job, and `verdict` is its value when
 -- the job was told to end. Without news that it has not read, the job is `due` when it `wakes`; one that has ended is forgotten then.
 -- A task that nobody runs is found by the workers, in `job_ready`. No job waits behind one that `is_first`, unless that `was_followed`.
--- A task whose start names a `queue` or a `fairness_key` is *routed*, and is found in `job_routed` instead.
+-- A task whose start names a `queue` or a `fairness_key` is *routed*, and is found in `job_routed` instead. A worker of all
+-- queues finds those that name one in `job_queued`. `job_timed` has those that are due at a time by their keys.
 -- A task whose code must begin by the time `expires` is also in `job_expiry`. Triggers set that column.
 --
 -- Each claim and each end adds to all indexes. That costs least if their columns come first, if they begin with one that differs from row
@@ -115,6 +116,10 @@ CREATE INDEX job_routed ON quark.job (cluster, type, coalesce(queue, ''), priori
     WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
 CREATE INDEX job_expiry ON quark.job (cluster, expires)
     WHERE expires IS NOT NULL AND began IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended';
+CREATE INDEX job_queued ON quark.job (cluster, type, priority, due, coalesce(fairness_key, ''), number) WITH (deduplicate_items = off)
+    WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NOT NULL;
+CREATE INDEX job_timed ON quark.job (cluster, type, priority, coalesce(fairness_key, ''), due, number, queue) WITH (deduplicate_items = off)
+    WHERE due > 0 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
 
 -- `key` is the `key_1` of `kind` and `name`.
 CREATE TABLE quark.entry (
@@ -497,12 +502,135 @@ CREATE OR REPLACE FUNCTION quark.routed_12(cl text) RETURNS SETOF quark.job LANG
     WHERE cluster = cl AND due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL)
 $$;
 
--- Returns what `ready_tasks_11` does, and the routed tasks on top of that, for each queue by itself. Of a priority, these are the ones that
--- were due at a time, as many that are due at once, and the next one to become due.
+-- Returns what `ready_tasks_11` does, and the routed tasks on top of that, for each lane by itself. A *lane* has the tasks without a queue,
+-- those of one queue or, if `its_queue` is null, all that have one. Of a priority, it returns the tasks that were due at a time, as many that
+-- are due at once, and the next one to become due.
 --
 --   owned      Tasks without a queue are wanted for so many of the first names.
 --   queues     The others are wanted if they have one of these, or if there are none.
---   rounds     Each is a priority, a space and a name. Its fairness keys go on after the one at its place in `last_keys`.
+--   rounds     Each is a priority, a space and a name. Its fairness keys go on after the one at its place in `last_keys`. A key whose first
+--              task has come after the time at that place in `closed` waits for the next round.
+CREATE OR REPLACE FUNCTION quark.ready_tasks_13(cl text, names text[], mosts int8[], lowests int4[], until int8, taken int8[], owned int4,
+    queues text[], rounds text[], last_keys text[], closed int8[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
+AS $$
+DECLARE
+    lane record; its_priority int4; room int8; timed int8; at_once int8; round int4; by_time quark.job[];
+BEGIN
+    RETURN QUERY SELECT * FROM quark.ready_tasks_11(cl, names[:owned], mosts[:owned], lowests[:owned], until, taken);
+    -- Backwards, because the entries of tasks that have run are at the front.
+    PERFORM FROM quark.routed_12(cl) ORDER BY type DESC, coalesce(queue, '') DESC LIMIT 1;
+    IF NOT FOUND THEN RETURN; END IF;
+    FOR lane IN
+        SELECT w.*, q.queue FROM unnest(names, mosts, lowests) WITH ORDINALITY w (name, most, low, nth),
+            LATERAL (SELECT FROM quark.routed_12(cl) WHERE type = w.name ORDER BY coalesce(queue, '') DESC LIMIT 1) any_task,
+            unnest(ARRAY[''] || CASE WHEN queues = '{}' THEN '{NULL}' ELSE queues END) q (queue)
+        WHERE q.queue IS DISTINCT FROM '' OR w.nth <= owned
+    LOOP
+        its_priority := 32768; room := lane.most;
+        WHILE room > 0 LOOP
+            IF lane.queue IS NULL THEN
+                SELECT priority INTO its_priority FROM quark.routed_12(cl)
+                WHERE type = lane.name AND queue IS NOT NULL AND priority < its_priority AND priority >= lane.low ORDER BY priority DESC LIMIT 1;
+            ELSE
+                SELECT priority INTO its_priority FROM quark.routed_12(cl)
+                WHERE type = lane.name AND coalesce(queue, '') = lane.queue AND priority < its_priority AND priority >= lane.low
+                ORDER BY priority DESC LIMIT 1;
+            END IF;
+            EXIT WHEN NOT FOUND;
+            round := array_position(rounds, its_priority || ' ' || lane.name);
+            by_time := ARRAY(SELECT task FROM quark.tasks_by_time_13(cl, lane.name, lane.queue, its_priority, 1, '', 0, until, room + 1, taken) task);
+            IF cardinality(by_time) <= room THEN
+                RETURN QUERY SELECT * FROM unnest(by_time);
+            ELSE
+                RETURN QUERY SELECT * FROM quark.tasks_by_key_13(cl, lane.name, lane.queue, its_priority, until,
+                    coalesce(last_keys[round], ''), closed[round], room, taken);
+            END IF;
+            GET DIAGNOSTICS timed = ROW_COUNT;
+            RETURN QUERY SELECT * FROM quark.tasks_by_key_13(cl, lane.name, lane.queue, its_priority, 0,
+                coalesce(last_keys[round], ''), closed[round], room, taken);
+            GET DIAGNOSTICS at_once = ROW_COUNT;
+            room := room - timed - at_once;
+            RETURN QUERY SELECT * FROM quark.tasks_by_time_13(cl, lane.name, lane.queue, its_priority, until + 1, '', 0, 9223372036854775807, 1, '{}');
+        END LOOP;
+    END LOOP;
+END $$;
+
+-- Returns up to `most` tasks of a lane that are due by `until`, in the order of due times, keys and numbers, after the given ones.
+CREATE OR REPLACE FUNCTION quark.tasks_by_time_13(cl text, a_type text, its_queue text, its_priority int4, its_due int8, its_key text,
+    its_number int8, until int8, most int8, taken int8[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF its_queue IS NULL THEN
+        RETURN QUERY SELECT * FROM quark.routed_12(cl)
+        WHERE type = a_type AND queue IS NOT NULL AND priority = its_priority
+            AND (due, coalesce(fairness_key, ''), number) > (its_due, its_key, its_number) AND due <= until AND number <> ALL (taken)
+        ORDER BY due, coalesce(fairness_key, ''), number LIMIT most;
+    ELSE
+        RETURN QUERY SELECT * FROM quark.routed_12(cl)
+        WHERE type = a_type AND coalesce(queue, '') = its_queue AND priority = its_priority
+            AND (due, coalesce(fairness_key, ''), number) > (its_due, its_key, its_number) AND due <= until AND number <> ALL (taken)
+        ORDER BY due, coalesce(fairness_key, ''), number LIMIT most;
+    END IF;
+END $$;
+
+-- The same in the order of keys, due times and numbers. If `until` is 0, it returns the tasks that are due at once, and otherwise the others.
+CREATE OR REPLACE FUNCTION quark.tasks_from_key_13(cl text, a_type text, its_queue text, its_priority int4, its_due int8, its_key text,
+    its_number int8, until int8, most int8, taken int8[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF until = 0 THEN
+        RETURN QUERY SELECT * FROM quark.tasks_by_time_13(cl, a_type, its_queue, its_priority, 0, its_key, its_number, 0, most, taken);
+    ELSE
+        RETURN QUERY SELECT * FROM quark.routed_12(cl)
+        WHERE type = a_type AND priority = its_priority AND (coalesce(fairness_key, ''), due, number) > (its_key, its_due, its_number)
+            AND due > 0 AND due <= until AND coalesce(coalesce(queue, '') = its_queue, queue IS NOT NULL) AND number <> ALL (taken)
+        ORDER BY coalesce(fairness_key, ''), due, number LIMIT most;
+    END IF;
+END $$;
+
+-- Returns up to `room` of those tasks: one of each fairness key, beginning after `last_key`, and then equal shares of the room that is left.
+CREATE OR REPLACE FUNCTION quark.tasks_by_key_13(cl text, a_type text, its_queue text, its_priority int4, until int8, last_key text,
+    closed int8, room int8, taken int8[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    task quark.job; last quark.job; low text := last_key || chr(1); has_wrapped bool := false; share int8; n int8;
+    -- The task that was returned last of each key that may have more, and the first tasks of the keys that wait for the next round.
+    lasts quark.job[] := '{}'; late quark.job[] := '{}'; next_lasts quark.job[];
+BEGIN
+    WHILE cardinality(lasts) < room LOOP
+        SELECT * INTO task FROM quark.tasks_from_key_13(cl, a_type, its_queue, its_priority, 0, low, 0, until, 1, taken);
+        EXIT WHEN has_wrapped AND (NOT FOUND OR coalesce(task.fairness_key, '') > last_key COLLATE "C");
+        IF NOT FOUND THEN
+            low := ''; has_wrapped := true;
+            CONTINUE;
+        ELSIF has_wrapped OR (greatest(task.sent, task.due) > closed) IS NOT TRUE THEN
+            lasts := lasts || task;
+        ELSIF cardinality(late) < room THEN
+            late := late || task;
+        END IF;
+        low := coalesce(task.fairness_key, '') || chr(1);
+    END LOOP;
+    lasts := (lasts || late)[:least(room, 2147483647)];
+    RETURN QUERY SELECT * FROM unnest(lasts);
+    room := room - cardinality(lasts);
+    WHILE room > 0 AND cardinality(lasts) > 0 LOOP
+        share := greatest(room / cardinality(lasts), 1); next_lasts := '{}';
+        FOREACH last IN ARRAY lasts LOOP
+            EXIT WHEN room = 0;
+            n := 0;
+            FOR task IN SELECT * FROM quark.tasks_from_key_13(cl, a_type, its_queue, its_priority, last.due, coalesce(last.fairness_key, ''),
+                last.number, until, share, taken)
+            LOOP
+                EXIT WHEN task.fairness_key IS DISTINCT FROM last.fairness_key;
+                RETURN NEXT task;
+                last := task; n := n + 1;
+            END LOOP;
+            room := room - n;
+            IF n = share THEN next_lasts := next_lasts || last; END IF;
+        END LOOP;
+        lasts := next_lasts;
+    END LOOP;
+END $$;
+
+-- The predecessor of `ready_tasks_13`, for silos of Quark 0.5.0.
 CREATE OR REPLACE FUNCTION quark.ready_tasks_12(cl text, names text[], mosts int8[], lowests int4[], until int8, taken int8[], owned int4,
     queues text[], rounds text[], last_keys text[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
@@ -544,8 +672,7 @@ BEGIN
     END LOOP;
 END $$;
 
--- Returns up to `room` routed tasks that are due at once: one of each fairness key, beginning after `last_key`, and then equal shares of
--- the room that is left.
+-- The predecessor of `tasks_by_key_13`.
 CREATE OR REPLACE FUNCTION quark.tasks_by_key_12(cl text, a_type text, its_queue text, its_priority int4, last_key text, room int8,
     taken int8[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
 DECLARE

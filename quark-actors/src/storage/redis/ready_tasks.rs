@@ -7,8 +7,8 @@ use std::time::{Duration, Instant, SystemTime};
 use foldhash::HashMap;
 
 use super::job_format::{self, Rank};
-use crate::storage::PARTITIONS;
-use crate::storage::jobs::{ReadyQuery, order_of_tasks};
+use crate::storage::jobs::{ReadyQuery, Turn, order_of_tasks};
+use crate::storage::{PARTITIONS, to_millis};
 
 /// The time within which each partition has its turn, and the same while hints tell of changes.
 const ROUND: Duration = Duration::from_secs(1);
@@ -34,6 +34,13 @@ struct Listed {
     due: SystemTime,
     sent: SystemTime,
     entry: String,
+}
+
+impl Listed {
+    fn turn(&self) -> Turn {
+        let since = to_millis(self.due.max(self.sent));
+        Turn { priority: self.rank.priority, key: self.rank.fairness_key.clone(), since }
+    }
 }
 
 impl ReadyTasks {
@@ -96,9 +103,7 @@ impl ReadyTasks {
         for (tasks, demand) in due.iter_mut().zip(demands) {
             tasks.sort_by_key(|(_, task)| (order_of_tasks(task.rank.priority, task.due), task.sent));
             if tasks.iter().any(|(_, task)| !task.rank.fairness_key.is_empty()) {
-                demand
-                    .cursor
-                    .arrange(tasks, |(_, task)| (task.rank.priority, task.rank.fairness_key.clone()));
+                demand.cursor.arrange(tasks, |(_, task)| task.turn());
             }
             tasks.truncate(demand.room(most));
             self.stale.extend(tasks.iter().map(|(partition, _)| *partition));

@@ -12,7 +12,7 @@ use rusqlite::{CachedStatement, Connection, OptionalExtension as _, Params, Resu
 
 use crate::storage::jobs::{
     Demand, EntryKey, ExpiringJob, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart,
-    JobState, JobStatus, JobTables, Lane, MinuteCounts, NewJob, ReadyCount, ReadyQuery, RoutedIndex, Stage,
+    JobState, JobStatus, JobTables, MinuteCounts, NewJob, ReadyCount, ReadyQuery, RoutedIndex as _, Stage,
     StoredEntry, WholeJob, end_of_prefix, ready_tasks,
 };
 use crate::storage::queues::{MessageId, Queue};
@@ -20,7 +20,7 @@ use crate::storage::{ActorKey, MAX_LIST_BYTES, from_millis, to_millis};
 
 /// Completes a statement whose rows [`read_row`] takes.
 macro_rules! select {
-    ($rest:literal) => {
+    ($rest:expr) => {
         concat!(
             "SELECT type, id, job, sender, sent_ms, method, encoding, parent, priority, number, is_first, news, verdict, version, status,
             holder, was_claimed, is_delayed, has_undos, is_problem, news_read, wakes_ms, retry_at_ms, watched, began_ms, ended_ms, attempts,
@@ -29,6 +29,7 @@ macro_rules! select {
         )
     };
 }
+pub(super) use select;
 
 /// Puts the `journal` of the job that the first four values name between two parts of a statement.
 macro_rules! with_journal {
@@ -62,22 +63,7 @@ const HIGHEST: &str = "SELECT max(priority) FROM job INDEXED BY job_ready
     WHERE cluster = ?1 AND type = ?2 AND priority <= ?3 AND ready_ms IS NOT NULL";
 const HAS_ROUTED: &str =
     "SELECT 1 FROM job INDEXED BY job_routed WHERE cluster = ?1 AND routed_ms IS NOT NULL";
-const QUEUE_FROM: &str = "SELECT queue FROM job INDEXED BY job_routed
-    WHERE cluster = ?1 AND type = ?2 AND queue >= ?3 AND routed_ms IS NOT NULL ORDER BY queue LIMIT 1";
-const HIGHEST_ROUTED: &str = "SELECT max(priority) FROM job INDEXED BY job_routed
-    WHERE cluster = ?1 AND type = ?2 AND queue = ?3 AND priority <= ?4 AND routed_ms IS NOT NULL";
-const TIMED: &str = select!(
-    "INDEXED BY job_routed WHERE cluster = ?1 AND type = ?2 AND queue = ?3 AND priority = ?4 AND routed_ms BETWEEN ?5 AND ?6
-    ORDER BY routed_ms, fairness_key, journal"
-);
-const FROM_KEY: &str = select!(
-    "INDEXED BY job_routed WHERE cluster = ?1 AND type = ?2 AND queue = ?3 AND priority = ?4 AND routed_ms = 0 AND fairness_key >= ?5
-    ORDER BY fairness_key, journal"
-);
-const OF_KEY: &str = select!(
-    "INDEXED BY job_routed WHERE cluster = ?1 AND type = ?2 AND queue = ?3 AND priority = ?4 AND routed_ms = 0 AND fairness_key = ?5
-    ORDER BY journal LIMIT -1 OFFSET ?6"
-);
+const FURTHER_INDEXES: [&str; 2] = ["job_queued", "job_timed"];
 const WITH_STATUS: &str = select!(
     "INDEXED BY job_status WHERE cluster = ?1 AND type = ?2 AND (since_ms, id, job) < (?3, ?4, ?5) AND status = ?6
     ORDER BY since_ms DESC, id DESC, job DESC"
@@ -147,6 +133,10 @@ pub(super) struct Jobs<'a> {
 impl<'a> Jobs<'a> {
     pub(super) fn new(connection: &'a Connection, cluster: &'a str) -> Self {
         Self { connection, cluster }
+    }
+
+    pub(super) fn cluster(&self) -> &'a str {
+        self.cluster
     }
 
     pub(super) fn load(&self, actor: &ActorKey, id: Option<MessageId>) -> Result<Option<WholeJob>> {
@@ -305,11 +295,16 @@ impl<'a> Jobs<'a> {
         Ok(!self.connection.column_exists(None, "job", "routed_ms")?)
     }
 
-    /// Prepares a statement. In a file that [lacks routes](Self::lacks_routes), its rows have empty ones.
-    fn prepare(&self, statement: &str) -> Result<CachedStatement<'a>> {
+    /// Prepares a statement. In a file that [lacks routes](Self::lacks_routes), its rows have empty ones. Until the first
+    /// write of this release adds the further indexes of routed tasks, it uses the first one.
+    pub(super) fn prepare(&self, statement: &str) -> Result<CachedStatement<'a>> {
         match self.connection.prepare_cached(statement) {
             Err(_) if self.lacks_routes()? => {
                 self.connection.prepare_cached(&statement.replace("queue, fairness_key FROM", "'', '' FROM"))
+            }
+            Err(_) if FURTHER_INDEXES.iter().any(|index| statement.contains(index)) => {
+                let replace = |statement: String, index: &&str| statement.replace(index, "job_routed");
+                self.connection.prepare_cached(&FURTHER_INDEXES.iter().fold(statement.to_owned(), replace))
             }
             prepared => prepared,
         }
@@ -403,7 +398,7 @@ impl<'a> Jobs<'a> {
         }
     }
 
-    fn rows(&self, statement: &str, values: impl Params, most: usize) -> Result<Vec<JobRow>> {
+    pub(super) fn rows(&self, statement: &str, values: impl Params, most: usize) -> Result<Vec<JobRow>> {
         self.prepare(statement)?.query_map(values, read_row)?.take(most).collect()
     }
 
@@ -467,42 +462,6 @@ impl<'a> Jobs<'a> {
             &*start.fairness_key,
         ];
         self.execute(PUT, &row.id, values)
-    }
-}
-
-impl RoutedIndex for Jobs<'_> {
-    type Error = rusqlite::Error;
-
-    fn queue_from(&self, name: &Text, queue: &str) -> Result<Option<Text>> {
-        self.prepare(QUEUE_FROM)?
-            .query_row((self.cluster, name.as_str(), queue), |row| text(row, 0))
-            .optional()
-    }
-
-    fn highest(&self, Lane { name, queue, priority }: Lane<'_>) -> Result<Option<i16>> {
-        let values = (self.cluster, name.as_str(), queue.as_str(), priority);
-        self.prepare(HIGHEST_ROUTED)?.query_row(values, |row| row.get(0))
-    }
-
-    fn timed(&self, lane: Lane<'_>, (from, to): (i64, i64), most: usize) -> Result<Vec<JobRow>> {
-        self.rows(
-            TIMED,
-            (self.cluster, lane.name.as_str(), lane.queue.as_str(), lane.priority, from, to),
-            most,
-        )
-    }
-
-    fn first_from(&self, lane: Lane<'_>, key: &str) -> Result<Option<JobRow>> {
-        Ok(self
-            .rows(FROM_KEY, (self.cluster, lane.name.as_str(), lane.queue.as_str(), lane.priority, key), 1)?
-            .pop())
-    }
-
-    fn of_key(&self, lane: Lane<'_>, key: &Text, skipped: usize, most: usize) -> Result<Vec<JobRow>> {
-        let skipped = i64::try_from(skipped).unwrap_or(i64::MAX);
-        let values =
-            (self.cluster, lane.name.as_str(), lane.queue.as_str(), lane.priority, key.as_str(), skipped);
-        self.rows(OF_KEY, values, most)
     }
 }
 

@@ -10,6 +10,7 @@ mod lock;
 mod parts;
 mod queues;
 mod reminders;
+mod routed;
 mod schema;
 mod states;
 mod sweep;

@@ -176,8 +176,13 @@ const CREATE_JOB_EXPIRY: &str = "ALTER TABLE job ADD COLUMN expires_ms INTEGER;
 CREATE INDEX job_expiry ON job (cluster, expires_ms)
     WHERE expires_ms IS NOT NULL AND began_ms IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended'";
 
+/// Further orders of the routed tasks: all that name a queue together, and those with a due time by their keys.
+const CREATE_JOB_QUEUED: &str =
+    "CREATE INDEX job_queued ON job (cluster, type, priority, routed_ms, fairness_key) WHERE routed_ms IS NOT NULL AND queue <> '';
+CREATE INDEX job_timed ON job (cluster, type, priority, fairness_key, routed_ms, journal, queue) WHERE routed_ms > 0";
+
 /// The tables and indexes that Quark 0.1.0 neither creates nor reads, with their statements.
-pub(super) const ADDITIONS: [(&str, &str); 8] = [
+pub(super) const ADDITIONS: [(&str, &str); 9] = [
     ("mark", CREATE_MARK),
     ("queue", CREATE_QUEUE),
     ("answer", CREATE_ANSWER),
@@ -186,4 +191,5 @@ pub(super) const ADDITIONS: [(&str, &str); 8] = [
     ("job", CREATE_JOB),
     ("job_routed", CREATE_JOB_ROUTED),
     ("job_expiry", CREATE_JOB_EXPIRY),
+    ("job_queued", CREATE_JOB_QUEUED),
 ];

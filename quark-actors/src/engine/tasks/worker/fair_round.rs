@@ -2,9 +2,23 @@
 //!
 //! 1. **Queues have no shares.** The jobs of one key go in the order of their starts, whichever of the worker's queues they are in.
 //! 2. **While jobs have keys, the worker reads only a little ahead.** A job of a further key waits for all that has been read.
+//!    Only while the store's reads are dear does it read as far as for jobs without keys.
+
+use std::time::SystemTime;
 
 use super::shares::Share;
-use crate::storage::jobs::{FoundTask, JobRow, JobStart, KeyCursor};
+use crate::storage::jobs::{FoundTask, JobRow, KeyCursor};
+use crate::storage::to_millis;
+
+/// What a worker knows before a read.
+#[derive(Clone, Copy)]
+pub(super) struct Read {
+    pub(super) now: SystemTime,
+    /// Those of the worker and its rivals.
+    pub(super) slots: usize,
+    /// See [`JobStore::has_dear_reads`](crate::storage::jobs::JobStore::has_dear_reads).
+    pub(super) is_dear: bool,
+}
 
 #[derive(Default)]
 pub(super) struct FairRound {
@@ -13,6 +27,8 @@ pub(super) struct FairRound {
     cursor: KeyCursor,
     /// The cursor with which the last read was sent.
     read_from: KeyCursor,
+    /// The store's time of that read, in Unix milliseconds.
+    read_at: i64,
     /// The last read that has found tasks has found a routed one.
     has_routed: bool,
     /// The same for one with a fairness key.
@@ -29,9 +45,10 @@ impl FairRound {
         if self.has_keys { share.at_most(self.window) } else { share }
     }
 
-    /// Returns the cursor for a read. `slots` are those of the worker and its rivals.
-    pub(super) fn begin_read(&mut self, slots: usize) -> KeyCursor {
-        (self.read_from, self.window) = (self.cursor.clone(), 2 * slots);
+    /// Returns the cursor for a read.
+    pub(super) fn begin_read(&mut self, read: Read) -> KeyCursor {
+        (self.read_from, self.read_at) = (self.cursor.clone(), to_millis(read.now));
+        self.window = if read.is_dear { usize::MAX } else { 2 * read.slots };
         self.cursor.clone()
     }
 
@@ -49,14 +66,13 @@ impl FairRound {
             tasks.sort_by_key(|task| task.row().start.sent);
         }
         tasks.sort_by_cached_key(|task| order(task.row()));
-        self.read_from
-            .arrange(tasks, |task| (task.row().start.priority, task.row().start.fairness_key.clone()));
+        self.read_from.arrange(tasks, |task| task.row().turn());
     }
 
     /// Moves on past the key of a task that has had its turn.
-    pub(super) fn pass(&mut self, task: &JobStart) {
+    pub(super) fn pass(&mut self, task: &JobRow) {
         if self.has_keys {
-            self.cursor.set(task.priority, task.fairness_key.clone());
+            self.cursor.pass(&task.turn(), self.read_at);
         }
     }
 }

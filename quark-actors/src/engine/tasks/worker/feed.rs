@@ -11,7 +11,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::LONG_PAUSE;
-use super::fair_round::FairRound;
+use super::fair_round::{FairRound, Read};
 use super::shares::Share;
 use crate::engine::dispatcher::Dispatcher;
 use crate::engine::growth::PATIENCE;
@@ -144,15 +144,15 @@ impl TaskFeed {
         is_needed
     }
 
-    /// Precedes a read. Without a share, that leaves the name out. `slots` are those of the worker and its rivals.
-    pub(super) fn demand(&mut self, share: Option<Share>, may_keep: bool, slots: usize) -> Option<Demand> {
+    /// Precedes a read. Without a share, that leaves the name out.
+    pub(super) fn demand(&mut self, share: Option<Share>, may_keep: bool, read: Read) -> Option<Demand> {
         self.busy = self.dispatcher.upgrade().map(|it| it.ids_with_job_rounds()).unwrap_or_default();
         self.taken.retain(|(id, _)| self.busy.contains(id));
         let may_keep = may_keep && !self.round.has_routed();
         let keeps = share.filter(|share| may_keep && self.more.is_some() && share.skipped().is_none());
         let whole = self.ready.iter().take_while(|task| matches!(task, FoundTask::Whole(_)));
         self.kept = whole.take(keeps.map_or(0, |share| 2 * share.most())).map(|it| it.row().number).collect();
-        let cursor = self.round.begin_read(slots);
+        let cursor = self.round.begin_read(read);
         self.share = self.round.limit(share.unwrap_or_default().beside(self.kept.len()));
         let taken = self.taken.iter().map(|(_, number)| number).chain(&self.kept).copied().collect();
         Some(Demand {
@@ -190,7 +190,7 @@ impl TaskFeed {
         }
         if self.round.has_routed() {
             self.round.arrange(&mut tasks, order);
-            // Each queue has had the whole share, so only that many are sure to go before all that the read has left out.
+            // Each lane has had the whole share, so only that many are sure to go before all that the read has left out.
             let busy =
                 tasks.iter().filter(|task| self.busy.contains(&task.row().id.actor().actor_id)).count();
             tasks.truncate(self.share.most() + busy.min(self.taken.len()));
@@ -232,7 +232,7 @@ impl TaskFeed {
             return Some(slot);
         };
         let (id, number) = (task.row().id.actor().actor_id.clone(), task.row().number);
-        self.round.pass(&task.row().start);
+        self.round.pass(task.row());
         let spare = dispatcher.take_task(task, slot);
         if spare.is_none() {
             self.begun += 1;

@@ -28,6 +28,7 @@ use quark_core::{Caller, Result, TaskDefinitions, Text, View, host};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use self::fair_round::Read;
 use self::feed::TaskFeed;
 use self::feeds::{Next, TaskFeeds};
 use self::shares::Share;
@@ -260,7 +261,9 @@ impl Worker {
         let (link, workers) = (self.context.link()?.clone(), self.workers());
         let now = link.now().await?.shown;
         KnownOrders::of(&self.caller).let_run(&self.context).await;
-        let (demands, queues) = (self.demands(workers), self.queues.clone());
+        let slots = self.slots.count() * workers.clamp(1, RIVALS);
+        let read = Read { now, slots, is_dear: link.has_dear_reads() };
+        let (demands, queues) = (self.demands(workers, read), self.queues.clone());
         let query = ReadyQuery { demands, queues, now, changed: self.slots.take_changed(), occasion };
         self.rest_lines();
         let (mut due, mut next) = (HashMap::<_, Vec<_>>::default(), None);
@@ -326,13 +329,13 @@ impl Worker {
     }
 
     /// Returns what the next read is to bring.
-    fn demands(&mut self, workers: usize) -> Vec<Demand> {
+    fn demands(&mut self, workers: usize, read: Read) -> Vec<Demand> {
         let (rivals, orders) = (workers.clamp(1, RIVALS), KnownOrders::of(&self.caller));
         let (now, pause, news) = (Instant::now(), self.pause_of_idle_name(), self.slots.take_news());
         // Among many names, even one task for each is more than a window.
         let backlog = if pause.is_some() { TaskFeed::rest } else { TaskFeed::backlog };
         let backlogs: Vec<_> = self.feeds.in_turn().map(|feed| backlog(feed)).collect();
-        let (window, slots) = (self.window() * rivals, self.slots.count() * rivals);
+        let window = self.window() * rivals;
         let shares = match self.is_exact() {
             true => vec![Share::whole(window); backlogs.len()],
             false => Share::all(&backlogs, window, rivals),
@@ -345,7 +348,7 @@ impl Worker {
                 return None;
             }
             let may_run = feed.can_run() && orders.is_paused(feed.name()) == Some(false);
-            feed.demand(may_run.then_some(share), may_keep, slots)
+            feed.demand(may_run.then_some(share), may_keep, read)
         };
         self.feeds.in_turn().zip(shares).filter_map(demand).collect()
     }
