@@ -515,6 +515,12 @@ static void errand(void *nothing, quark_turn_t *job) {
         } else if (strncmp(word, "reply=", 6) == 0) {
             quark_turn_reply(job, view_of(word + 6));
             return;
+        } else if (is(word, "start")) {
+            quark_jobs_t *jobs = NULL;
+            quark_bytes_t *id = NULL;
+            quark_silo_jobs(quark_turn_silo(job), &jobs);
+            quark_jobs_start(jobs, &(quark_letter_t){"elsewhere", NULL, QUARK_TASK, QUARK_BYTES("[]")}, NULL, 0, &id, &error);
+            quark_bytes_free(id), quark_jobs_free(jobs);
         } else if (strncmp(word, "result=", 7) == 0) {
             quark_jobs_t *jobs = NULL;
             quark_bytes_t *result = NULL;

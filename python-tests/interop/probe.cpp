@@ -271,7 +271,8 @@ static std::uint32_t errand(quark::TaskContext job, const std::string &script) {
         if (word == "refuse") throw quark::refusal(Declined{1});
         if (word == "fresh" && job.was_interrupted()) break;
         if (word == "count") job.report(job.progress<int>().value_or(0) + 1);
-        if (word == "fresh" || word == "count") continue;
+        if (word == "start") quark::jobs::Jobs(job.own_silo()).start(quark::jobs::task("elsewhere"));
+        if (word == "fresh" || word == "count" || word == "start") continue;
         if (word == "last") return job.in_last_turn([](auto &) {}), 1;
         if (word.rfind("result=", 0) == 0) return quark::jobs::Jobs(job.own_silo()).result<std::uint32_t>(word.substr(7));
         if (word.rfind("edit=", 0) != 0) {

@@ -460,6 +460,10 @@ class Def(Base):
 def mourn(id: str, error: str) -> None: ...
 
 
+@quark.external_task
+def elsewhere() -> None: ...
+
+
 def follow_errand(script: str) -> Iterator[Any]:
     """Yields the steps to take, and None while it waits at a gate."""
     for word in script.split():
@@ -471,6 +475,9 @@ def follow_errand(script: str) -> Iterator[Any]:
                 return
         elif word == "count":
             quark.current_job().report((quark.current_job().progress or 0) + 1)
+        elif word == "start":
+            if asyncio.iscoroutine(started := quark.start(elsewhere)):
+                yield started
         elif word.startswith("result="):
             mourn.job(word[7:]).result()
         elif word.startswith("edit="):

@@ -494,6 +494,7 @@ async fn errand(job: Beside<()>, script: String) -> Result<u32> {
             ("count", _) => job.report(&(job.progress::<u32>()?.unwrap_or(0) + 1))?,
             ("last", _) => job.in_turn(Turn::finish_job).await??,
             ("fail", _) => return Err("broken".into()),
+            ("start", _) => drop(Jobs::of(job.silo()).start(Letter::encoded_task("elsewhere", "[]")).await?),
             _ if word.starts_with("result=") => {
                 return Jobs::of(job.silo()).job(word[7..].parse()?).result(None).await;
             }

@@ -97,17 +97,16 @@ async def a_job_reads_the_context_that_it_has_inherited(stage):
         await stage.outcomes.are("17")
 
 
-@scenario()
-async def a_silo_that_drains_starts_signals_and_awaits_a_task_while_it_sees_no_worker(stage):
-    options = {"membership": f"memory://{stage.cluster}", "storage": stage.url, "cluster": stage.cluster}
-    async with quark.Silo(tasks=[answer_plus], **options):
-        await quark.start(stage.client.actor("Probe", "ann").work, f"{stage.gate} @start=a=40 {stage.outcomes}")
-        await stage.gate.reached()
-        stopped = asyncio.ensure_future(stage.stop("a"))
-        await until("the silo has left", lambda: stage.client.owner("Probe", "ann") is None)
-        stage.gate.open()
-        await stopped
-        await stage.outcomes.are("42")
+@scenario(max_tasks=1)
+async def the_only_worker_starts_a_task_during_its_drain(stage):
+    job = await quark.start(stage.client.actor("errand", "a").run, f"{stage.gate} start")
+    await stage.gate.reached()
+    stopped = asyncio.ensure_future(stage.stop("a"))
+    await until("the worker has left", lambda: stage.client.owner("errand", "any") is None)
+    stage.gate.open()
+    await stopped
+    assert await job.result(LIMIT) == 1
+    assert [job.status async for job in stage.client.jobs("elsewhere")] == ["queued"]
 
 
 @scenario()

@@ -315,7 +315,9 @@ impl Approval {
 pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
     book.run.count(Feature::Task);
     let store: Arc<dyn Store> = Arc::new(memory.clone());
-    let jobs = [Jobs::of(book.run.client()), Jobs::in_store(&store)];
+    let (through_silos, in_store) = (Jobs::of(book.run.client()), Jobs::in_store(&store));
+    let in_either_way = through_silos.clone().or_in_store(&in_store);
+    let jobs = [through_silos, in_store, in_either_way];
     let starter = Starter { book: &book, jobs, memory, admin: Admin::of(&store, Clock::default()) };
     let mut checks = vec![
         starter.in_line("Errand", Some("x")).boxed(),
@@ -353,15 +355,15 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
 
 struct Starter<'a> {
     book: &'a Book,
-    /// Through the silos, and in the store.
-    jobs: [Jobs; 2],
+    /// Through the silos; in the store; and in the store only while no silo can be reached.
+    jobs: [Jobs; 3],
     memory: MemoryStore,
     admin: Admin,
 }
 
 impl Starter<'_> {
     fn any(&self) -> &Jobs {
-        &self.jobs[fastrand::usize(..2)]
+        &self.jobs[fastrand::usize(..self.jobs.len())]
     }
 
     /// Repeats a write until it is acknowledged. It takes the way of any silo to the store, to get the faults of that.
