@@ -1,4 +1,4 @@
-"""Chat sessions that answer word by word. Each session is an actor in one worker, reachable through any of them."""
+"""Chat sessions that answer word by word. A task writes each answer to the actor of its session, which browsers watch."""
 
 import asyncio
 import contextlib
@@ -39,43 +39,70 @@ class Event:
     text: str = ""
 
 
-class Chat(quark.Actor[Optional[str]]):
-    """One session. Its state is the unfinished answer, if there is one."""
+@dataclasses.dataclass
+class Session:
+    #: The number of the last question, and of the last one that is answered or stopped.
+    asked: int = 0
+    closed: int = 0
+    #: The number of the run that may write, and its unfinished answer.
+    run: int = 0
+    text: Optional[str] = None
+
+
+class Chat(quark.Actor[Session]):
+    """One session. It keeps what the task `answer` writes, for all who watch."""
 
     history = quark.Log[Event]()
 
     async def ask(self, text: str) -> None:
-        """Stores a question. It is answered after the earlier ones."""
+        """Stores a question. The jobs of one id run in order, so it is answered after the earlier ones."""
         self.history.append(Event("question", text))
-        self.enqueue(self._answer, text)
+        self.state.asked += 1
+        self.enqueue(answer.using(id=self.id), self.id, self.state.asked, text)
 
     async def stop(self) -> None:
         """Ends the answer where it is, and leaves the waiting questions unanswered."""
-        self.cancel_jobs()
-        self._finish()
+        await self.finish(self.state.run, self.state.asked)
 
-    @quark.job
-    async def _answer(self, text: str) -> None:
-        # After a crash or a move this begins again, and the tabs drop the words of the earlier run.
-        async with self.turn():
-            self.state = ""
-            self.history.append(Event("begin"))
-        async for word in generate(text):
-            async with self.turn():
-                self.state += word
-                self.history.append(Event("word", word))
-        async with self.turn(last=True):
-            self._finish()
+    async def begin(self, question: int) -> Optional[int]:
+        """Returns the number of a new run, or None if the question is closed. The tabs drop the words of an earlier run."""
+        if question <= self.state.closed:
+            return None
+        self.state.run, self.state.text = self.state.run + 1, ""
+        self.history.append(Event("begin"))
+        return self.state.run
 
-    def _finish(self) -> None:
-        if self.state is not None:
-            self.history.append(Event("answer", self.state))
-            self.state = None
+    async def write(self, run: int, word: str) -> bool:
+        """Returns False if that run was stopped or replaced."""
+        if run != self.state.run or self.state.text is None:
+            return False
+        self.state.text += word
+        self.history.append(Event("word", word))
+        return True
+
+    async def finish(self, run: int, question: int) -> None:
+        if run == self.state.run:
+            if self.state.text is not None:
+                self.history.append(Event("answer", self.state.text))
+            self.state.closed, self.state.text = max(self.state.closed, question), None
+
+
+@quark.task(retry=quark.Retry(attempts=20, pauses=(0.1, 5)))
+async def answer(name: str, question: int, text: str) -> None:
+    """Any worker runs this. After a crash or a failure, it begins again."""
+    chat = quark.ref(Chat, name)
+    if (run := await chat.begin(question)) is None:
+        return
+    async for word in generate(text):
+        if not await chat.write(run, word):
+            return
+    await chat.finish(run, question)
 
 
 @contextlib.asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
-    async with quark.Silo(membership=MEMBERSHIP, storage=STORAGE, actors=[Chat], min_silos=2) as app.state.silo:
+    work = {"actors": [Chat], "tasks": [answer], "max_tasks": 100}
+    async with quark.Silo(membership=MEMBERSHIP, storage=STORAGE, min_silos=2, **work) as app.state.silo:
         await app.state.silo.ready()  # The workers have found each other.
         yield
 

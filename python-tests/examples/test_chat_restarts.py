@@ -22,7 +22,7 @@ SILO = """
 import asyncio, sys, quark, chat
 
 async def main(name, membership, cluster, storage):
-    silo = quark.Silo(name, membership=membership, cluster=cluster, storage=storage, actors=[chat.Chat])
+    silo = quark.Silo(name, membership=membership, cluster=cluster, storage=storage, actors=[chat.Chat], tasks=[chat.answer], max_tasks=100)
     await silo.start()
     print("ready", flush=True)
     await asyncio.get_running_loop().run_in_executor(None, sys.stdin.read)
