@@ -21,6 +21,13 @@ class Turnstile(quark.Actor[int]):
         return self.state
 
 
+class Watchman(quark.Actor):
+    @quark.job
+    def nap(self) -> str:
+        quark.sleep("nap", 1.5).blocking()
+        return "awake"
+
+
 @quark.task(retry=ONCE)
 def pass_turnstile(actor_type: str = "Turnstile") -> int:
     return quark.step("count", quark.ref(actor_type, "door").count).blocking()
@@ -138,6 +145,14 @@ def test_eager_runs_a_class_that_appears_within_the_task_and_keeps_nothing_runni
 
     assert [with_late_import.start().result() for _ in range(2)] == [2, 4]
     assert not any(silo.is_running for silo in quark._runtime.process.silos_and_clients)
+
+
+def test_eager_resumes_the_job_of_an_actor_that_has_outlasted_its_start(eager):
+    @quark.task(retry=ONCE)
+    def wait_for_watchman() -> str:
+        return quark.step("child", quark.ref(Watchman, "ann").nap).blocking()
+
+    assert wait_for_watchman.start().result(LIMIT) == "awake"
 
 
 async def test_eager_runs_actors_for_a_caller_on_an_event_loop(eager):

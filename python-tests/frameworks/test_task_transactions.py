@@ -202,6 +202,31 @@ async def test_the_rows_of_an_atomic_function_are_stored_with_its_outcome(db, sq
     assert sorted(item for *_, item in db.invoices()) == sorted(mails) == [1, 3, 4]
 
 
+@pytest.mark.parametrize("driver", ["Psycopg"], indirect=True)
+async def test_an_atomic_task_sends_a_message_to_a_reference_only_with_its_commit(db, sql):
+    class Till(quark.Actor[list[int]]):
+        def ring_up(self, attempt: int) -> list[int]:
+            self.state.append(attempt)
+            has_rung.set()
+            return self.state
+
+    till, has_rung = quark.ref(Till, 1), threading.Event()
+
+    @quark.task(retry=quark.Retry(attempts=2, pauses=(0.01, 0.01)))
+    @sql.atomic
+    def bill() -> None:
+        with pytest.raises(quark.InvalidArgumentError, match="even after a rollback; give the transaction to"):
+            quark.enqueue(till.ring_up, 9)
+        quark.sql.enqueue(quark.sql.connection(), till.ring_up, quark.current_job().attempt)
+        if quark.current_job().attempt == 1:
+            raise ConnectionError("the printer is down")
+
+    async with db.silo(Till, tasks=[bill]) as silo:
+        await (await bill.astart()).result(LIMIT)
+        assert await asyncio.to_thread(has_rung.wait, LIMIT)
+        assert await silo.actor(Till, 1).ring_up(0) == [2, 0]
+
+
 @one_driver
 async def test_an_atomic_task_whose_commit_fails_has_not_ended(db, sql):
     @quark.task(retry=quark.Retry(attempts=2, pauses=(0.01, 0.01)))

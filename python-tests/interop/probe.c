@@ -493,6 +493,24 @@ static void count_in_progress(quark_turn_t *job, quark_error_t **error) {
     quark_turn_report(job, view_of(text), error);
 }
 
+static void deal(quark_turn_t *job, quark_error_t **error) {
+    const quark_letter_t add = {"Probe", "card", "run", view_of("[\"add\"]")}, undo = {"Probe", "card", "run", view_of("[\"add add\"]")};
+    const quark_letter_t work = {"Probe", "card", "work", view_of("[\"@turn=a=add\"]")}, ring = {"Bell", "door", "ring", view_of("[1]")};
+    quark_jobs_t *jobs = NULL;
+    quark_bytes_t *id = NULL;
+    quark_silo_jobs(quark_turn_silo(job), &jobs);
+    charge(job, error);
+    if (*error == NULL) quark_silo_enqueue(quark_turn_silo(job), &add, NULL, "message", 0, error);
+    if (*error == NULL) quark_jobs_start(jobs, &work, "start", 0, &id, error);
+    quark_bytes_free(id), quark_jobs_free(jobs);
+    if (*error != NULL) return;
+    quark_step_t *pay = quark_step_new_call("pay", &add);
+    quark_step_set_undo(pay, &undo);
+    quark_turn_step(job, pay, NULL, error);
+    if (*error == NULL) quark_turn_step(job, quark_step_new_child("child", &work), NULL, error);
+    if (*error == NULL) quark_turn_step(job, quark_step_new_call("ring", &ring), NULL, error);
+}
+
 static void errand(void *nothing, quark_turn_t *job) {
     (void)nothing;
     char arguments[TEXT], words[TEXT] = "", *rest = words, *word;
@@ -532,6 +550,7 @@ static void errand(void *nothing, quark_turn_t *job) {
             if (error == NULL) quark_turn_step(job, quark_step_new("old", QUARK_STEP_FUNCTION, append_one, word + 5), NULL, &error);
         } else if (word[0] == '+') write_attempt(job, word + 1);
         else if (is(word, "last")) quark_turn_ask(job, finish, NULL, &error);
+        else if (is(word, "deal")) deal(job, &error);
         else if (is(word, "count")) count_in_progress(job, &error);
         else wait_for(NULL, job, word, &error);
     }

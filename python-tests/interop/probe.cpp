@@ -265,14 +265,27 @@ private:
     const long number_ = ++numbers;
 };
 
+static void deal(const quark::TaskContext &job) {
+    using namespace quark::steps;
+    const auto card = [](const char *method, const std::string &script) { return quark::Json::letter("Probe", "card", method, script); };
+    std::istringstream nothing;
+    Probe::follow(job.own_silo(), job.operation(), "charge", nothing);
+    quark::enqueue(job.own_silo(), card("run", "add"), "message");
+    quark::jobs::Jobs(job.own_silo()).start(card("work", "@turn=a=add"), "start");
+    call_step<std::array<long, 3>>(job, Step("pay").undo(card("run", "add add")), card("run", "add"));
+    child_step<double>(job, "child", card("work", "@turn=a=add"));
+    call_step<long>(job, "ring", quark::Json::letter("Bell", "door", "ring", 1));
+}
+
 static std::uint32_t errand(quark::TaskContext job, const std::string &script) {
     std::istringstream words(script);
     for (std::string word; words >> word;) {
         if (word == "refuse") throw quark::refusal(Declined{1});
         if (word == "fresh" && job.was_interrupted()) break;
         if (word == "count") job.report(job.progress<int>().value_or(0) + 1);
+        if (word == "deal") deal(job);
         if (word == "start") quark::jobs::Jobs(job.own_silo()).start(quark::jobs::task("elsewhere"));
-        if (word == "fresh" || word == "count" || word == "start") continue;
+        if (word == "fresh" || word == "count" || word == "start" || word == "deal") continue;
         if (word == "last") return job.in_last_turn([](auto &) {}), 1;
         if (word.rfind("result=", 0) == 0) return quark::jobs::Jobs(job.own_silo()).result<std::uint32_t>(word.substr(7));
         if (word.rfind("edit=", 0) != 0) {

@@ -464,6 +464,24 @@ def mourn(id: str, error: str) -> None: ...
 def elsewhere() -> None: ...
 
 
+class Declared(Async):
+    type_name = "Probe"
+
+
+def deal() -> Iterator[Any]:
+    card = quark.ref(Declared, "card")
+
+    def call_send_and_start() -> None:
+        quark.ref(Declared, "card", idempotency_key=quark.current_job().id).run("add")
+        quark.enqueue(quark.ref(Declared, "card", idempotency_key="message").run, "add")
+        quark.start(quark.ref(Declared, "card", idempotency_key="start").work, "@turn=a=add")
+
+    yield quark.step("rest", call_send_and_start)
+    yield quark.step("pay", card.run, "add").undo(card.run, "add add")
+    yield quark.step("child", card.work, "@turn=a=add")
+    yield quark.step("ring", quark.ref("Bell", "door").ring, 1)
+
+
 def follow_errand(script: str) -> Iterator[Any]:
     """Yields the steps to take, and None while it waits at a gate."""
     for word in script.split():
@@ -473,6 +491,8 @@ def follow_errand(script: str) -> Iterator[Any]:
         elif word == "fresh":
             if quark.current_job().was_interrupted:
                 return
+        elif word == "deal":
+            yield from deal()
         elif word == "count":
             quark.current_job().report((quark.current_job().progress or 0) + 1)
         elif word == "start":

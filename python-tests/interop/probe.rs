@@ -484,6 +484,17 @@ async fn wait(silo: &Caller, word: &str, rest: &mut std::str::SplitWhitespace<'_
     Ok(())
 }
 
+async fn deal(job: &Beside<()>) -> Result<()> {
+    let (card, in_step) = (Probe::to("card"), || "@turn=a=add".to_owned());
+    charge(job.silo(), job.operation()).await?;
+    messages::enqueue(job.silo(), card.run("add".to_owned())).idempotency_key("message").await?;
+    Jobs::of(job.silo()).start(card.work(in_step())).idempotency_key("start").await?;
+    let pay = steps::call_step::<[i64; 3], _>(job, "pay", card.run("add".to_owned()));
+    pay.undo(|_| Probe::to("card").run("add add".to_owned())).await?;
+    steps::child_step::<f64, _>(job, "child", card.work(in_step())).await?;
+    steps::call_step::<i64, _>(job, "ring", Letter::new(("Bell", "door"), "ring", (1,))).await.map(drop)
+}
+
 async fn errand(job: Beside<()>, script: String) -> Result<u32> {
     let mut words = script.split_whitespace();
     while let Some(word) = words.next() {
@@ -491,6 +502,7 @@ async fn errand(job: Beside<()>, script: String) -> Result<u32> {
             ("refuse", _) => return Err(Declined { count: 1 }.into()),
             ("fresh", _) if job.operation().is_some_and(|operation| operation.was_interrupted) => break,
             ("fresh", _) => {}
+            ("deal", _) => deal(&job).await?,
             ("count", _) => job.report(&(job.progress::<u32>()?.unwrap_or(0) + 1))?,
             ("last", _) => job.in_turn(Turn::finish_job).await??,
             ("fail", _) => return Err("broken".into()),

@@ -91,6 +91,21 @@ async def a_task_takes_bytes_a_step_with_a_limit_and_a_signal_and_resumes_on_ano
 
 
 @scenario(max_tasks=1)
+async def a_task_calls_actors_and_handlers_sends_starts_and_compensates(stage):
+    rung = []
+
+    def ring(request):
+        rung.append(request.payload)
+        return b"1"
+
+    async with quark.Silo(membership=stage.url, cluster=stage.cluster, handlers={"Bell": ring}):
+        with pytest.raises(Declined):
+            await (await start(stage, errand, "deal refuse")).result()
+    await stage.reaches(7, "card")
+    assert rung == [b"[1]"]
+
+
+@scenario(max_tasks=1)
 async def a_retry_skips_a_signal_that_does_not_fit_and_successors_get_the_unread_ones_and_the_options(stage):
     await start(stage, errand, str(stage.gate))
     await stage.gate.reached()
