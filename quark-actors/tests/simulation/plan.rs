@@ -251,6 +251,8 @@ listed! {
         OfferTakenBack,
         /// A task sends several undos.
         UndoneTask,
+        /// A task compensates its call of an actor.
+        UndoneTransfer,
         /// A task succeeds, and has undone a step that has lost its race.
         UndoneLoser,
         /// A task is retried whose race has failed.

@@ -7,6 +7,7 @@ mod options;
 mod races;
 mod routes;
 mod schedules;
+mod transfers;
 mod workflows;
 
 use std::collections::BTreeMap;
@@ -37,8 +38,20 @@ use crate::invoices::insist;
 use crate::plan::{Feature, Situation, millis, one_in, pick, up_to};
 use crate::run::Run;
 
-pub(crate) const TYPES: [&str; 10] =
-    ["Errand", "Approval", "Visit", "Saga", "Gamble", "Alarm", "Clerk", "Limited", "Fragile", "Perishable"];
+pub(crate) const TYPES: [&str; 12] = [
+    "Errand",
+    "Approval",
+    "Visit",
+    "Saga",
+    "Gamble",
+    "Alarm",
+    "Clerk",
+    "Limited",
+    "Fragile",
+    "Perishable",
+    "Transfer",
+    "Purse",
+];
 /// The most by which a silo is wrong about the store's time.
 const TOLERANCE: Duration = millis(50);
 
@@ -154,8 +167,9 @@ impl Book {
         let builder = builder.tasks_with(
             options(),
             2,
-            attempts::tasks(self, silo).into_iter().chain([options::task(self, silo)]),
+            attempts::tasks(self, silo).into_iter().chain([options::task(self, silo), transfers::task()]),
         );
+        let builder = __add_type(builder, options(), None, |_| transfers::Purse);
         let builder = routes::with_any_queues(self, silo, builder);
         __add_type(builder, options(), None, move |_| Visit(five.clone(), silo))
     }
@@ -338,6 +352,7 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
         starter.share_a_slot().boxed(),
         starter.pass_an_offer().boxed(),
         starter.undo().boxed(),
+        starter.transfer().boxed(),
         starter.gamble().boxed(),
         starter.use_a_rare_queue().boxed(),
         starter.schedule().boxed(),
