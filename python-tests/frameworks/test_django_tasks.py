@@ -419,13 +419,19 @@ def chain() -> None:
         note.using(delay=60).start("second")
     Row.objects.create(text="first")
 
+@quark.task
+def fill_cart() -> int:
+    from .actors import Cart
+
+    return quark.step("add", quark.ref(Cart, 1).add).blocking()
+
 def texts() -> list:
     return list(Row.objects.order_by("pk").values_list("text", flat=True))
 """
 EAGER_CHECKS = """
 import contextlib, pytest, quark
 from django.db import transaction
-from shop.tasks import Row, acount, buy, chain, fail, note, texts
+from shop.tasks import Row, acount, buy, chain, fail, fill_cart, note, texts
 
 def check():
     with transaction.atomic():
@@ -447,6 +453,7 @@ def check():
     assert texts()[2:] == ["first", "second"]
     quark.start_many([chain.prepare(), note.prepare("last of many")])
     assert texts()[4] == "first" and sorted(texts()[5:]) == ["last of many", "second"]
+    assert [fill_cart.start().result() for _ in range(2)] == [1, 2]
     job = fail.start()
     with pytest.raises(quark.JobFailed, match="no such user"):
         job.result()
