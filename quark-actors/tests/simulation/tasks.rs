@@ -352,14 +352,17 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
         starter.share_a_slot().boxed(),
         starter.pass_an_offer().boxed(),
         starter.undo().boxed(),
-        starter.transfer().boxed(),
         starter.gamble().boxed(),
         starter.use_a_rare_queue().boxed(),
         starter.schedule().boxed(),
     ];
     // With all at once, a seed would take long, and most tasks would begin after the faults.
     checks.retain(|_| fastrand::bool());
-    checks.extend([starter.in_every_way().boxed(), starter.pause_type().boxed()]);
+    checks.extend([
+        starter.in_every_way().boxed(),
+        starter.transfers().boxed(),
+        starter.pause_type().boxed(),
+    ]);
     let problem = match timeout(crate::LIMIT, try_join_all(checks)).await {
         Ok(Ok(_)) => return,
         Ok(Err(problem)) => problem,

@@ -9,7 +9,10 @@ use tokio::time::sleep;
 
 use super::{Starter, policy};
 use crate::invoices::insist;
-use crate::plan::{Situation, millis, one_in, pick, up_to};
+use crate::plan::{Situation, millis, pick, up_to};
+
+/// A transfer to this purse is refused after its first step.
+const CLOSED: &str = "closed";
 
 /// Its state has each amount that was booked.
 pub(super) struct Purse;
@@ -32,10 +35,10 @@ fn booking(purse: &str, amount: i64) -> Letter {
     Letter::new(("Purse", purse), "book", (amount,))
 }
 
-async fn transfer(job: Beside<()>, from: String, to: String, is_declined: bool) -> Result<()> {
+async fn transfer(job: Beside<()>, from: String, to: String) -> Result<()> {
     call_step::<(), _>(&job, "take", booking(&from, -1)).undo(move |_| booking(&from, 1)).await?;
     steps::sleep(&job, "pause", pick(&[0, 1_500].map(millis))).await?;
-    if is_declined {
+    if to == CLOSED {
         return Err(Declined.into());
     }
     call_step(&job, "give", booking(&to, 1)).await
@@ -46,19 +49,22 @@ pub(super) fn task() -> Task {
 }
 
 impl Starter<'_> {
-    pub(super) async fn transfer(&self) -> Result<(), String> {
+    pub(super) async fn transfers(&self) -> Result<(), String> {
+        tokio::try_join!(self.transfer("ann", "bob"), self.transfer("eve", CLOSED)).map(drop)
+    }
+
+    async fn transfer(&self, from: &'static str, to: &'static str) -> Result<(), String> {
         sleep(up_to(millis(3_000))).await;
-        let is_declined = one_in(3);
-        let job = self.start(Letter::task("Transfer", ("ann", "bob", is_declined))).await?;
+        let job = self.start(Letter::task("Transfer", (from, to))).await?;
         let expected: [&[i64]; 2] = match job.result::<()>(None).await {
-            Ok(()) if !is_declined => [&[-1], &[1]],
-            Err(error) if is_declined && Declined::of(&error).is_some() => {
+            Ok(()) if to != CLOSED => [&[-1], &[1]],
+            Err(error) if to == CLOSED && Declined::of(&error).is_some() => {
                 self.book.run.count(Situation::UndoneTransfer);
                 [&[-1, 1], &[]]
             }
             other => return Err(format!("the transfer {} has ended with {other:?}", job.id())),
         };
-        for (purse, expected) in ["ann", "bob"].into_iter().zip(expected) {
+        for (purse, expected) in [from, to].into_iter().zip(expected) {
             let booked = self.amounts(purse, expected.len()).await?;
             if booked != expected {
                 let problem = format!("{purse} has {booked:?}, not {expected:?}");
