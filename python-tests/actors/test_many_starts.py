@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 import quark
-from quark._sql.batches import Batch
+from quark._sql.outbox import Batch
 from quark.admin import Admin
 from support import LIMIT
 

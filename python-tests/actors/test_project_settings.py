@@ -6,7 +6,6 @@ import pickle
 import re
 from typing import Callable, Optional, Union
 
-import psycopg
 import pytest
 
 import command_for_tests
@@ -208,14 +207,6 @@ def test_a_raised_limit_holds_within_a_job(quark_cluster):
 
     with quark_cluster.worker(tasks=[parent, project_size]):
         assert parent.start().result(LIMIT) == len(LARGE)
-
-
-def test_a_transaction_of_postgres_says_that_its_limit_stays_and_goes_on(postgres_url):
-    quark.configure(max_payload=8 << 20)
-    with psycopg.connect(postgres_url) as connection:
-        with pytest.raises(quark.PayloadTooLargeError, match="cannot raise that.*start it after the commit"):
-            quark.sql.start(connection, project_size, LARGE)
-        assert connection.execute("SELECT 7").fetchone() == (7,)
 
 
 # Retry(only=…)

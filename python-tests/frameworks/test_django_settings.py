@@ -98,16 +98,14 @@ def test_inline_tasks_follow_the_settings_in_tests_and_keep_the_connection_of_a_
     assert app.view(view) == "1 MainThread True"
 
 
-def test_a_start_that_is_too_large_for_the_transaction_is_stored_after_its_commit(app):
+def test_a_raised_limit_holds_within_the_transaction(app):
     app.configure(max_payload=8 << 20)
     app.migrate()
     view = """
-        import contextlib, logging, quark
+        import contextlib, quark
         from django.db import transaction
         from shop.tasks import add
 
-        logging.getLogger("quark").addHandler(handler := logging.Handler())
-        handler.emit = lambda record: "too large" in record.getMessage() and print("warned")
         large = "x" * (5 << 20)
         with contextlib.suppress(KeyError), transaction.atomic():
             add.start(large)
@@ -120,7 +118,7 @@ def test_a_start_that_is_too_large_for_the_transaction_is_stored_after_its_commi
             cursor.execute("SELECT count(*) FROM quark.jobs")
             print(cursor.fetchone()[0])
     """
-    assert app.view(view).split() == ["warned", "4", "4"]
+    assert app.view(view).split() == ["4", "4"]
 
 
 @pytest.mark.parametrize(

@@ -153,7 +153,8 @@ except quark.InvalidArgumentError as error:
     print(error)
 if connection.vendor == "sqlite":
     with transaction.atomic():
-        keyed.start("jam")
+        twice = note.using(idempotency_key="two")
+        twice.start("tea"), twice.start("jam")  # The store learns of both only after the commit.
         later = export_rows.start()
     later.result(20)
 """

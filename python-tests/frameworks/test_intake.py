@@ -115,7 +115,7 @@ async def test_an_open_transaction_holds_up_nothing_and_is_not_missed(database):
             enqueue(database, "ann", "put", '["slow"]', slow, key="key")
             enqueue(database, "ann", "put", '["quick"]')
             await eventually(ann.values, ["quick"])
-            await quark.enqueue(silo.actor(Inbox, "ann", idempotency_key="key").put, "other")
+            await quark.enqueue(silo.actor(Inbox, "ann", idempotency_key="other key").put, "other")
             await eventually(ann.values, ["quick", "other"])
         await eventually(ann.values, ["quick", "other", "slow"])
 
@@ -137,7 +137,7 @@ async def test_a_key_sends_once(database, driver):
     for _ in range(2):
         await driver.send("enqueue", keyed.put, [1, 2])
     enqueue(database, "ann", "put", "[ [1,   2] ]", key="order 7")
-    with pytest.raises(quark.InvalidArgumentError, match="key='order 7': was used for double with other arguments"):
+    with pytest.raises(quark.InvalidArgumentError, match='idempotency_key="order 7": was used for double with other arguments'):
         await driver.send("start", keyed.double, 3)
     database.rows("UPDATE quark.answer SET ends = 0 WHERE cluster = %s", database.cluster)
     await driver.send("enqueue", keyed.put, [3])
@@ -188,7 +188,7 @@ def test_a_role_needs_only_the_function_and_has_nothing_without_it(database):
     database.rows("CREATE ROLE web; GRANT USAGE ON SCHEMA quark TO web")
     with psycopg.connect(database.url, autocommit=True) as web:
         web.execute("SET ROLE web")
-        for refused in ("quark.enqueue('Inbox', 'ann', 'put')", "quark.hand_in_10(false, 'c', 'T', 'i', 'm', '[]', NULL, NULL, 'json', NULL)"):
+        for refused in ("quark.enqueue('Inbox', 'ann', 'put')", "quark.start_one_13('c', false, false, 'T', 'i', 'm', 'json', '[]', NULL, NULL, NULL)"):
             with pytest.raises(psycopg.errors.InsufficientPrivilege):
                 web.execute(f"SELECT {refused}")
         database.rows("GRANT EXECUTE ON FUNCTION quark.enqueue TO web")

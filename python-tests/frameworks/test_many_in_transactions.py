@@ -49,7 +49,7 @@ async def test_many_tasks_start_if_the_transaction_commits(db, sql):
     assert await sql.send("start_many", []) == []
     jobs = await sql.send("start_many", starts)
     assert await sql.send("start", keyed, "once") == jobs[1] == jobs[3]
-    with pytest.raises(quark.InvalidArgumentError, match=r"starts\[1\]: key=.*other arguments"):
+    with pytest.raises(quark.InvalidArgumentError, match=r"starts\[1\]: idempotency_key=.*other arguments"):
         await sql.send("start_many", [many_echo.prepare("lost"), keyed.prepare("other")])
     async with db.silo(tasks=[many_echo]):
         assert [await many_echo.ajob(job).result(LIMIT) for job in jobs] == [odd, "once", "chosen", "once", "late"]
@@ -61,15 +61,13 @@ def test_its_rows_are_those_of_a_single_start_and_need_only_its_privilege(db):
     tasks = [one.using(idempotency_key=str(number)) for number, one in enumerate((task, task.using(id=7)))]
     rows = """SELECT part, id, sender, priority, queue, fairness_key, is_first, is_delayed, stage, wakes, due, arguments
         FROM quark.job WHERE cluster = %s ORDER BY number"""
-    privileges = "SELECT DISTINCT proacl::text FROM pg_proc WHERE proname IN ('start_task', 'start_tasks_12')"
     with psycopg.connect(db.url) as connection:
-        assert len(connection.execute(privileges).fetchall()) == 1
         for one in tasks:
             quark.sql.start(connection, one, "same")
         single = connection.execute(rows, (db.cluster,)).fetchall()
         connection.rollback()
         connection.execute(f"CREATE ROLE {role}; GRANT USAGE ON SCHEMA quark TO {role}")
-        connection.execute(f"GRANT EXECUTE ON FUNCTION quark.start_tasks_12 TO {role}; SET ROLE {role}")
+        connection.execute(f"GRANT EXECUTE ON FUNCTION quark.start_task TO {role}; SET ROLE {role}")
         quark.sql.start_many(connection, [one.prepare("same") for one in tasks])
         connection.execute("RESET ROLE")
         assert connection.execute(rows, (db.cluster,)).fetchall() == single

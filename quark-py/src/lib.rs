@@ -61,7 +61,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<actors::steps::Steps>()?;
     module.add_class::<actors::witness::Witness>()?;
     module.add_function(wrap_pyfunction!(actors::jobs::check_signal, module)?)?;
-    module.add_function(wrap_pyfunction!(actors::jobs::job_id, module)?)?;
+    module.add_function(wrap_pyfunction!(actors::starts::id_before_commit, module)?)?;
     module.add_function(wrap_pyfunction!(actors::jobs::postgres_hint, module)?)?;
     module.add_function(wrap_pyfunction!(actors::jobs::actor_of_job, module)?)?;
     module.add_function(wrap_pyfunction!(actors::steps::waiting_time, module)?)?;

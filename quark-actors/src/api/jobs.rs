@@ -46,8 +46,6 @@ use crate::engine::handles::book::{Answer, Cursor, Question, Topic};
 use crate::engine::handles::client::JobClient;
 #[doc(hidden)]
 pub use crate::engine::handles::starts::Starts;
-#[doc(hidden)]
-pub use crate::engine::handles::store_client::Request;
 use crate::engine::handles::store_client::StoreClient;
 #[doc(hidden)]
 pub use crate::engine::reminders::task_schedules::TaskSchedule;
@@ -58,6 +56,8 @@ pub use crate::rules::jobs::{JobId, JobStatus};
 use crate::rules::workflows;
 use crate::storage::{ActorKey, Store};
 use crate::values::letter::Letter;
+#[doc(hidden)]
+pub use crate::values::letter::in_start_of;
 pub use crate::values::start_options::IfExists;
 #[doc(hidden)]
 pub use crate::values::start_options::{OptionKind, OptionValue, StartOptions};
@@ -195,13 +195,13 @@ impl Jobs {
         }
     }
 
-    /// Stores what a transaction on another database has sent, after its commit. Not a stable interface.
+    /// Returns the ids that a transaction on another database gives out for its starts. Not a stable interface.
     ///
     /// # Errors
-    /// Those of [`start`](Self::start).
+    /// `INVALID_ARGUMENT` for a key that was used with other arguments; those of the store.
     #[doc(hidden)]
-    pub async fn store_all(&self, requests: Vec<Request>) -> Result<()> {
-        self.in_store_only()?.store_all(requests).await
+    pub async fn look_up(&self, starts: &Starts) -> Result<Vec<JobId>> {
+        starts.look_up(self.in_store_only()?).await
     }
 
     /// Stores the signals that committed transactions have sent to a task and an id, as silos do soon after. Not a stable interface.
@@ -213,7 +213,7 @@ impl Jobs {
         self.in_store_only()?.take_in_signals(&ActorKey::new(task, id)).await
     }
 
-    /// Stores many starts of tasks, and returns the ids of their jobs. Not a stable interface.
+    /// Stores any number of starts, and returns the ids of their jobs. Not a stable interface.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` for a key that was used with other arguments; those of the store, after which some may be stored.

@@ -24,6 +24,7 @@ use super::handles::store_client::StoreClient;
 use super::job_census::CHANGED;
 use super::jobs::conversion;
 use super::jobs::expiries::ExpiryWatch;
+use super::jobs::start_writer::StartWriter;
 use super::limits::keeper;
 use super::messages::due_queues::{CLOCK_TOLERANCE, DueQueues, INTERVAL, horizon};
 use super::messages::intake::{self, ENQUEUE, MESSAGES, SCHEDULE, START, partition_id};
@@ -33,7 +34,6 @@ use super::reminders::due::DueReminders;
 use super::wakeup::Wakeup;
 use crate::base::clock::{Alarm, Clock, Poller, WorkGuard};
 use crate::persist::StoreLink;
-use crate::persist::settings::OperationOptions;
 use crate::persist::type_context::TypeContext;
 use crate::storage::{ActorKey, PARTITIONS, Store};
 
@@ -123,9 +123,7 @@ impl Shared {
     async fn stand_in(&self, caller: &Caller, request: &Request) -> Result<Bytes> {
         let wake = &|to, wakeup: Wakeup| wakeup.send(caller, to, self.alarm.work());
         if request.method_name() != ASK {
-            let options = &OperationOptions::default();
-            return intake::take_in(request, &self.link, options, |_| Ok(None), |_, _| (), |_| (), wake)
-                .await;
+            return intake::take_in(request, StartWriter::new(&self.link, wake, None), |_| Ok(None)).await;
         }
         let unreadable = |_| Error::new(ErrorKind::Protocol, "the question about a job cannot be read");
         let question = Question::decode(request.payload().clone()).map_err(unreadable)?;

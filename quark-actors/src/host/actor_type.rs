@@ -17,6 +17,7 @@ use crate::engine::controls;
 use crate::engine::handles::book;
 use crate::engine::inspect::{Details, HangWatch, LoopWatch, Reports, TypeMetrics, watchdog};
 use crate::engine::jobs::retention;
+use crate::engine::jobs::start_writer::{OwnType, StartWriter};
 use crate::engine::messages::intake;
 use crate::engine::reminders::declared_crons::{self, DECLARE, DECLARED};
 use crate::engine::reminders::notice::REMIND;
@@ -320,16 +321,14 @@ async fn take_in<H: Host>(directory: Arc<Directory<Hosted<H>>>, mut request: Req
     let taken = async {
         context.check_queues()?;
         let (caller, dispatcher) = (context.caller().ok_or_else(silo_ended)?, hosted.dispatcher());
-        intake::take_in(
-            &request,
-            context.link()?,
-            context.operations(),
-            |body| context.check_message(body).map(Some),
-            |to, job| dispatcher.offer(&to.actor_id, job),
-            |name| _ = hosted.key_reader().take(request.actor_id(), name),
-            &|to, wakeup| wakeup.send(caller, to, dispatcher.work()),
-        )
-        .await
+        let own_type = OwnType {
+            options: context.operations(),
+            offer: &|to, job| dispatcher.offer(&to.actor_id, job),
+            uses_key: &|name| _ = hosted.key_reader().take(request.actor_id(), name),
+        };
+        let wake = &|to, wakeup: Wakeup| wakeup.send(caller, to, dispatcher.work());
+        let writer = StartWriter::new(context.link()?, wake, Some(own_type));
+        intake::take_in(&request, writer, |body| context.check_message(body).map(Some)).await
     };
     match taken.await {
         Ok(reply) => drop(request.reply(reply)),

@@ -19,7 +19,7 @@ use crate::storage::jobs::{
     ExpiringJob, FoundTask, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore,
     MinuteCounts, ReadyCount, ReadyQuery, StoredEntry, WholeJob,
 };
-use crate::storage::new_tasks::NewTasks;
+use crate::storage::new_starts::NewStarts;
 use crate::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueSummary, StoredKey, StoredMessage,
 };
@@ -208,8 +208,12 @@ impl StoreLink {
         self.committer.transactions()
     }
 
+    pub(crate) fn starts_at_once(&self) -> usize {
+        self.committer.starts_at_once()
+    }
+
     /// See [`Committer::start_tasks`].
-    pub(crate) async fn start_tasks(&self, tasks: NewTasks, sent: SystemTime) -> Result<bool> {
+    pub(crate) async fn start_tasks(&self, tasks: NewStarts, sent: SystemTime) -> Result<bool> {
         self.committer.start_tasks(tasks, sent).await
     }
 

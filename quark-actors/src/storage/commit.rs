@@ -20,7 +20,7 @@ use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result, Text};
 
 use super::items::{Generation, ItemStore, ItemWrite};
 use super::jobs::{Effect, JobChange, JobCondition, JobId, JobStore};
-use super::new_tasks::NewTasks;
+use super::new_starts::NewStarts;
 use super::options::check_length;
 use super::queues::{MessageId, Progress, Queue, QueueStore, StoredKey, StoredMessage};
 use super::transactions::{HandedSignal, Transaction};
@@ -375,6 +375,11 @@ pub trait CommitStore: Send + Sync + 'static {
         Some(1)
     }
 
+    /// Returns the number of starts that a list of them puts into one commit.
+    fn starts_at_once(&self) -> usize {
+        10_000
+    }
+
     /// Returns the lane of a [partition](ActorKey::partition). Parts of a store that can fail by themselves have different
     /// lanes.
     fn lane(&self, _partition: u16) -> u64 {
@@ -454,7 +459,7 @@ pub trait TransactionStore: Send + Sync {
     fn remove_signals(&self, signals: Vec<HandedSignal>) -> BoxFuture<'static, Result<()>>;
 
     /// Adds tasks without keys as a transaction would, as of this time. Returns false if the store's format is too old for that.
-    fn start_tasks(&self, tasks: NewTasks, sent: SystemTime) -> BoxFuture<'static, Result<bool>>;
+    fn start_tasks(&self, tasks: NewStarts, sent: SystemTime) -> BoxFuture<'static, Result<bool>>;
 
     /// Has a commit join a transaction. Returns false if the store has refused it. Errors are those of
     /// [`CommitStore::commit`].

@@ -22,7 +22,7 @@ use super::commit::{
 use super::health::StoreHealth;
 use super::items::{ItemPage, Span};
 use super::jobs::JobStore;
-use super::new_tasks::NewTasks;
+use super::new_starts::NewStarts;
 use super::queues::QueueStore;
 use super::transactions::Transaction;
 use super::{ActorKey, Store, hints, whole_millis};
@@ -150,6 +150,11 @@ impl Committer {
             .map_err(|error| error.with_delivered(Delivered::No))
     }
 
+    /// See [`CommitStore::starts_at_once`].
+    pub(crate) fn starts_at_once(&self) -> usize {
+        self.0.store.starts_at_once()
+    }
+
     /// Returns the lane of a partition.
     pub(crate) fn lane(&self, partition: u16) -> u64 {
         self.0.store.lane(partition)
@@ -220,9 +225,9 @@ impl Committer {
     }
 
     /// See [`TransactionStore::start_tasks`]. Returns false for a store without that.
-    pub(crate) async fn start_tasks(&self, new: NewTasks, sent: SystemTime) -> Result<bool> {
+    pub(crate) async fn start_tasks(&self, new: NewStarts, sent: SystemTime) -> Result<bool> {
         let Some(store) = self.transactions() else { return Ok(false) };
-        let names: BTreeSet<_> = new.tasks.iter().map(|task| &task.id.actor().actor_type).collect();
+        let names: BTreeSet<_> = new.starts.iter().map(|task| &task.id.actor().actor_type).collect();
         let hints = names.into_iter().map(|name| hints::task(name)).collect();
         let is_stored =
             self.0.measured("update_messages", Delivered::Unknown, store.start_tasks(new, sent)).await?;

@@ -45,7 +45,7 @@ mod memory;
 mod mount;
 mod names;
 #[doc(hidden)]
-pub mod new_tasks;
+pub mod new_starts;
 mod options;
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -84,7 +84,7 @@ use self::options::MAX_LIST_BYTES;
 pub use self::options::{StoreOptions, check_size};
 #[cfg(feature = "postgres")]
 #[doc(hidden)]
-pub use self::postgres::postgres_tasks;
+pub use self::postgres::postgres_starts;
 pub use self::record::{ActorKey, Record, Tag};
 pub(crate) use self::record::{NEVER, from_millis, to_millis, whole_millis};
 pub use self::reminders::{DueReminder, Reminder, ReminderChange, ReminderStore};

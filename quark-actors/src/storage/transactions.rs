@@ -12,6 +12,10 @@ use tokio::sync::oneshot;
 
 use super::ActorKey;
 
+/// Begins the name of the row that a transaction writes for the key of a start. A commit that requires such a key to be free also fails
+/// while an open transaction has it.
+pub(crate) const SQL_KEY: &str = "quark.sql ";
+
 /// A signal that a transaction has handed in. It waits in an intake of its own, which silos of Quark 0.3.0 do not read.
 pub struct HandedSignal {
     actor: ActorKey,

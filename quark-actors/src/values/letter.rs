@@ -15,9 +15,12 @@ use crate::storage::queues::{MessageId, Queue, StoredKey, StoredMessage};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
 use crate::values::reminder::DueCall;
 use crate::values::start_options::{
-    IfExists, StartOptions, TASK_METHOD, Terms, id_made_of, is_made_id, made_id,
+    IfExists, StartOptions, TASK_METHOD, Terms, id_made_of, made_id, may_be_made,
 };
 use crate::values::typed_calls::{JSON, encode_stored_arguments};
+
+/// The most bytes in the id of a task, as in that of an actor.
+const MAX_ID: usize = 1_024;
 
 /// A message that is yet to be enqueued: the receiver, a method and its arguments.
 #[derive(Clone)]
@@ -149,6 +152,11 @@ impl Letter {
         }
     }
 
+    /// Returns the name of the task that it starts.
+    pub(crate) fn task_name(&self) -> Option<Text> {
+        self.terms.as_ref().is_some_and(|terms| terms.is_task).then(|| self.to.actor_type.clone())
+    }
+
     /// Returns true if it starts the task with this name and id.
     pub(crate) fn starts_task_of(&self, actor: &ActorKey) -> bool {
         self.terms.as_ref().is_some_and(|terms| terms.is_task)
@@ -165,7 +173,8 @@ impl Letter {
     /// # Errors
     /// `INVALID_ARGUMENT`.
     pub fn check_terms(&self) -> Result<()> {
-        self.terms.as_ref().map_or(Ok(()), |terms| terms.check(!self.lacks_id))
+        let checked = self.terms.as_ref().map_or(Ok(()), |terms| terms.check(!self.lacks_id));
+        checked.map_err(|error| in_start_of(self.task_name().as_deref(), error))
     }
 
     /// Returns a warning if the job can never run, for a host that logs it itself. Otherwise whatever sends the letter does. Not a stable
@@ -235,14 +244,20 @@ impl Letter {
         if let Some(warning) = self.take_warning() {
             tracing::warn!(target: quark_core::HANDLER, "{warning}");
         }
-        let Self { mut to, method, arguments, encoding, on_error, scope, terms, lacks_id, max_payload } =
+        let task = self.task_name();
+        let named = |error| in_start_of(task.as_deref(), error);
+        let Self { mut to, method, arguments, encoding, on_error, scope, mut terms, lacks_id, max_payload } =
             self;
         let limit = max_payload.unwrap_or(limit);
         if lacks_id && to.actor_id.is_empty() {
             to.actor_id = made_id(None);
         }
+        if let Some(terms) = terms.as_mut().filter(|terms| terms.is_task && !lacks_id) {
+            host::check_name("id", &to.actor_id, MAX_ID).map_err(named)?;
+            terms.has_chosen_id = true;
+        }
         host::check_call(&to.actor_type, &to.actor_id, &method)?;
-        let (arguments, is_own) = (arguments?, author == Some(&to));
+        let (arguments, is_own) = (arguments.map_err(named)?, author == Some(&to));
         if method.starts_with('_') && !is_own {
             return Err(Error::invalid(
                 "method",
@@ -270,8 +285,7 @@ impl Letter {
             ));
         }
         if arguments.len() > limit {
-            let is_task = terms.as_ref().is_some_and(|terms| terms.is_task);
-            let (name, size) = (if is_task { &to.actor_type } else { &method }, arguments.len());
+            let (name, size) = (task.as_ref().unwrap_or(&method), arguments.len());
             let message = format!(
                 "the arguments of {name} have {size} bytes, the limit is {limit}; pass less, or raise max_payload"
             );
@@ -298,11 +312,18 @@ impl Letter {
             terms,
             ..Body::default()
         };
-        Ok(OutgoingMessage {
-            actor_type: to.actor_type.into(),
-            actor_id: to.actor_id.into(),
-            body: Box::new(body),
-        })
+        Ok(OutgoingMessage::new(to, body))
+    }
+}
+
+/// Adds the name of a task, if there is one, to the error about an argument of its start. Not a stable interface.
+#[must_use]
+pub fn in_start_of(task: Option<&str>, error: Error) -> Error {
+    match task.filter(|name| !name.is_empty()) {
+        Some(name) => {
+            Error::new(error.kind(), format!("{} (in a start of {})", error.message(), name.escape_debug()))
+        }
+        None => error,
     }
 }
 
@@ -318,6 +339,10 @@ pub(crate) struct OutgoingMessage {
 }
 
 impl OutgoingMessage {
+    pub(crate) fn new(to: ActorKey, body: Body) -> Self {
+        Self { actor_type: to.actor_type.into(), actor_id: to.actor_id.into(), body: Box::new(body) }
+    }
+
     pub(crate) fn to(&self) -> ActorKey {
         ActorKey::new(&*self.actor_type, &*self.actor_id)
     }
@@ -404,6 +429,12 @@ impl Body {
         self.terms.as_ref().is_some_and(|terms| terms.is_task)
     }
 
+    /// Returns true if the caller has chosen the id of its task, so that other jobs may have that too. For a job of an earlier release,
+    /// only the form of the id can tell.
+    pub(crate) fn has_chosen_id(&self, task: &ActorKey) -> bool {
+        self.terms.as_ref().is_some_and(|terms| terms.has_chosen_id) || !may_be_made(&task.actor_id)
+    }
+
     /// Returns the change by which a commit sends it to any actor. A task is a row at once, and all else waits in a queue.
     pub(crate) fn posted(&self, to: ActorKey, id: MessageId, sender: Queue) -> RowChange {
         if self.is_task() {
@@ -416,7 +447,7 @@ impl Body {
     /// Returns the change that starts a job without a look at the others. Unless its terms concern none of them, and need no time, it is
     /// an *arrival*: a delayed row that is due at once.
     pub(crate) fn requested(&self, id: &JobId, sender: Queue) -> RowChange {
-        let is_alone = self.is_task() && is_made_id(&id.actor().actor_id) && !self.has_delay();
+        let is_alone = self.is_task() && !self.has_chosen_id(id.actor()) && !self.has_delay();
         let start = self.start(sender, SystemTime::UNIX_EPOCH);
         RowChange::job(
             id,

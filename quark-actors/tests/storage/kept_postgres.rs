@@ -225,9 +225,9 @@ async fn commands_write_to_format_10_and_its_update_keeps_its_silos_and_its_gran
     let new = definitions(&server);
     run("DROP SCHEMA quark CASCADE");
     run(&std::fs::read_to_string(testdata("0.3.0/tasks.postgres.sql")).unwrap());
-    // A dump has no empty lines.
+    // A dump has no empty lines. Format 13 drops `hand_in_10`, which only other functions have called.
     let numbered = r"SELECT oid::regproc, md5(regexp_replace(pg_get_functiondef(oid), '\n+', ' ', 'g')) FROM pg_proc
-        WHERE pronamespace = 'quark'::regnamespace AND proname ~ '_(\d|10)$' ORDER BY proname";
+        WHERE pronamespace = 'quark'::regnamespace AND proname ~ '_(\d|10)$' AND proname <> 'hand_in_10' ORDER BY proname";
     let (released, before) = (definitions(&server), run(numbered));
 
     let mut options = StoreOptions::default();

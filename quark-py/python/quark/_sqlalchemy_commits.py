@@ -29,7 +29,7 @@ class _Followed:
     """The open transaction of a session or a connection that has pending requests."""
 
     def __init__(self, connection: Optional[Connection]) -> None:
-        self.pending = Pending()
+        self.pending = Pending(self._block)
         #: Whether the savepoint or the transaction that is ending has committed. Only sessions need it.
         self.has_committed = False
         #: The error of the store, until the session is in a state in which it can be raised.
@@ -46,13 +46,15 @@ class _Followed:
             joining.warn_of_abort("begin_nested()")
 
     def store(self) -> None:
+        if self.pending.needs_store():
+            self._block(self.pending.store)
+
+    def _block(self, work: Callable[[], None]) -> None:
         """With an asynchronous driver, the event loop keeps running meanwhile."""
-        if not self.pending.needs_store():
-            return
         if self._run_async is not None:
-            self._run_async(lambda driver: asyncio.shield(asyncio.to_thread(self.pending.store)))
+            self._run_async(lambda driver: asyncio.shield(asyncio.to_thread(work)))
         else:
-            self.pending.store()
+            work()
 
     def run_eagerly(self) -> None:
         """Follows the end of the transaction, because an inline task may use the same session, and may raise."""

@@ -24,8 +24,7 @@ from ._runtime import configuration
 from ._runtime.logging import warn_once
 from ._runtime.errors import InvalidArgumentError
 from ._sql import joining, stand_in, turns, writes
-from ._sql.batches import Batch
-from ._sql.outbox import Message, without_transaction
+from ._sql.outbox import Batch, Message, without_transaction
 from ._sql.signals import Signal
 from ._sql.statements import Statement
 from ._sql.turns import Function
@@ -130,7 +129,7 @@ def _send_blocking(session: Any, message: Union[Message, Batch]) -> Any:
     if isinstance(message, Batch):
         return _send_batch(session, message)
     if (pending := _pending(session)) is not None:
-        return pending.add_message(message)
+        return pending.add(Batch.of_one(message))[0]
     job = message.send_in_sql(functools.partial(_execute, session), None)
     commits.hint_after_commit(_connection_of(session), message)
     return job
@@ -138,8 +137,7 @@ def _send_blocking(session: Any, message: Union[Message, Batch]) -> Any:
 
 def _send_batch(session: Any, batch: Batch) -> list[str]:
     if (pending := _pending(session)) is not None:
-        batch.check()
-        return [str(pending.add_message(message)) for message in batch.messages]
+        return list(map(str, pending.add(batch)))
     jobs = batch.send_in_sql(functools.partial(_execute, session), None)
     for message in batch.one_of_each_task():
         commits.hint_after_commit(_connection_of(session), message)

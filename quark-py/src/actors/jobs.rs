@@ -7,11 +7,12 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
 use quark_actors::Clock;
 use quark_actors::host::SimulatedNetwork;
-use quark_actors::jobs::{self, JobId, JobInfo, Request, Signal, StepInfo};
+use quark_actors::jobs::{self, JobId, JobInfo, Signal, StepInfo};
 use quark_actors::storage::{self, StorageUrl, StoreOptions};
 use quark_core::{Result, host};
 
 use crate::actors::inherited_context::{self, CallOrigin};
+use crate::actors::starts;
 use crate::base::errors::OrRaise as _;
 use crate::base::{args, interpreter_state};
 use crate::bridge::async_or_blocking::{ReturnValue, run};
@@ -88,12 +89,6 @@ fn signal_of((name, value, key): SignalFields<'_>) -> PyResult<Signal> {
 #[pyfunction]
 pub(crate) fn check_signal(py: Python<'_>, signal: SignalFields<'_>) -> PyResult<()> {
     signal_of(signal)?.check().or_raise(py)
-}
-
-/// Returns the id of a job. A task without an id of its own gets one from that of the message.
-#[pyfunction]
-pub(crate) fn job_id(py: Python<'_>, actor_type: &str, actor_id: &str, message: &str) -> PyResult<String> {
-    Ok(Request::job_id(actor_type, actor_id, message.parse().or_raise(py)?).to_string())
 }
 
 /// See [`storage::postgres_hint`].
@@ -191,17 +186,10 @@ impl Jobs {
         Self(store.map_or_else(|| self.0.clone(), |store| self.0.clone().or_in_store(&store.0)))
     }
 
-    /// Stores what a transaction has sent: each message with its id, whether that was given out, and its key. Blocks.
-    fn store_all<'py>(
-        &self,
-        py: Python<'py>,
-        requests: Vec<(LetterFields<'py>, String, bool, Option<String>)>,
-    ) -> Reply<'py> {
-        let request = |(message, id, has_handle, key): (_, String, _, _)| {
-            Ok(Request::new(operations::letter(message, None)?, id.parse().or_raise(py)?, has_handle, key))
-        };
-        let (all, requests) = (self.0.clone(), requests.into_iter().map(request).collect::<PyResult<_>>()?);
-        ask(py, None, async move { all.store_all(requests).await }, |py, ()| Ok(py.None()))
+    /// Stores what a transaction on another database has committed. Blocks.
+    fn store_all<'py>(&self, py: Python<'py>, requests: starts::Committed<'py>) -> Reply<'py> {
+        let (all, starts) = (self.0.clone(), starts::committed(py, requests)?);
+        ask(py, None, async move { all.start_many(&starts).await }, |py, _| Ok(py.None()))
     }
 
     #[pyo3(signature = (bridge, task, id))]

@@ -1,4 +1,4 @@
-//! The classes behind `quark.start_many` and the schedules of tasks. They check all when they are made. Without a bridge, their methods block.
+//! The classes behind the starts of transactions, `quark.start_many` and the schedules of tasks. They check all when they are made. Without a bridge, their methods block.
 
 use std::sync::Arc;
 
@@ -6,35 +6,81 @@ use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use quark_actors::jobs::{self, JobId};
 use quark_actors::storage;
-use quark_core::host;
+use quark_core::host::{self, RequestScope};
 
 use crate::actors::inherited_context::{self, CallOrigin};
 use crate::actors::jobs::{Jobs, ask};
+use crate::base::args;
 use crate::base::errors::OrRaise as _;
 use crate::bridge::asyncio_bridge::Bridge;
 use crate::values::operations::{self, LetterFields};
 use crate::values::times::{self, Given};
 
-/// Many starts of tasks.
+/// The starts of one call.
 #[pyclass(frozen, module = "quark")]
 pub(crate) struct Starts(Arc<jobs::Starts>);
 
+/// A letter, its key, and whether its sender gets a handle.
+type StartFields<'py> = (LetterFields<'py>, Option<Bound<'py, PyAny>>, bool);
+
+fn single(
+    (message, key, has_handle): StartFields<'_>,
+    py: Python<'_>,
+    context: Option<RequestScope>,
+) -> PyResult<jobs::Starts> {
+    jobs::Starts::renew_ids();
+    jobs::Starts::single(operations::letter(message, context)?, key_of(key)?, has_handle).or_raise(py)
+}
+
+fn key_of(key: Option<Bound<'_, PyAny>>) -> PyResult<Option<String>> {
+    key.map(|key| args::text("idempotency_key", &key)).transpose()
+}
+
+fn texts(py: Python<'_>, ids: Vec<JobId>) -> PyResult<Py<PyAny>> {
+    Vec::from_iter(ids.into_iter().map(|id| id.to_string())).into_py_any(py)
+}
+
+/// Checks a start, and returns the id that a transaction on another database gives out for it without a look at the store.
+#[pyfunction]
+pub(crate) fn id_before_commit(py: Python<'_>, start: StartFields<'_>) -> PyResult<String> {
+    Ok(single(start, py, None)?.ids_before_commit().map(|id| id.to_string()).collect())
+}
+
+/// Checks and joins what a transaction on another database has committed: each start with the id from before the commit.
+pub(crate) fn committed(py: Python<'_>, starts: Committed<'_>) -> PyResult<jobs::Starts> {
+    let mut all = jobs::Starts::default();
+    for ((message, key, has_handle), id) in starts {
+        let (letter, id) = (operations::letter(message, None)?, id.parse().or_raise(py)?);
+        all.add_committed(letter, key_of(key)?, id, has_handle).or_raise(py)?;
+    }
+    Ok(all)
+}
+
+/// See [`committed`].
+pub(crate) type Committed<'py> = Vec<(StartFields<'py>, String)>;
+
 #[pymethods]
 impl Starts {
-    /// Takes each letter with its key, and with the id that its job has had in an attempt that has failed.
+    /// Takes each start with the id that its job has had in an attempt that has failed. Without `is_list`, there is one, which may be a
+    /// message.
     #[new]
-    #[pyo3(signature = (starts, current))]
+    #[pyo3(signature = (starts, current, is_list))]
     #[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
     fn new<'py>(
         py: Python<'py>,
-        starts: Vec<(LetterFields<'py>, Option<String>, Option<String>)>,
+        mut starts: Vec<(StartFields<'py>, Option<String>)>,
         current: Option<CallOrigin<'py>>,
+        is_list: bool,
     ) -> PyResult<Self> {
-        let (mut all, mut context) =
-            (jobs::Starts::default(), inherited_context::inherited(current.as_ref()));
-        for (message, key, id) in starts {
+        let mut context = inherited_context::inherited(current.as_ref());
+        if let Some((start, _)) = starts.pop_if(|_| !is_list) {
+            return Ok(Self(Arc::new(single(start, py, context)?)));
+        }
+        jobs::Starts::renew_ids();
+        let mut all = jobs::Starts::default();
+        for ((message, key, _), id) in starts {
             let id = id.map(|id| id.parse::<JobId>()).transpose().or_raise(py)?;
-            all.add(operations::letter(message, context.take())?, key, id.as_ref()).or_raise(py)?;
+            all.add(operations::letter(message, context.take())?, key_of(key)?, id.as_ref()).or_raise(py)?;
         }
         Ok(Self(Arc::new(all)))
     }
@@ -44,9 +90,18 @@ impl Starts {
         self.0.ids().map(JobId::to_string).collect()
     }
 
-    /// Returns the tasks and the trace for each call of `quark.start_tasks_12`.
-    fn statements(&self) -> Vec<(String, [String; 3])> {
-        self.0.statements().map(|new| (storage::postgres_tasks(&new.tasks), new.trace)).collect()
+    /// Returns the starts, the trace and the position of the first start for each call of `quark.start_13`.
+    fn statements(&self) -> Vec<(String, [String; 3], Option<usize>)> {
+        self.0
+            .statements()
+            .map(|(first, new)| (storage::postgres_starts(&new.starts), new.trace, first))
+            .collect()
+    }
+
+    /// Returns the ids that a transaction on another database gives out. Blocks.
+    fn look_up<'py>(&self, py: Python<'py>, jobs: &Jobs) -> PyResult<Bound<'py, PyAny>> {
+        let (starts, jobs) = (self.0.clone(), jobs.0.clone());
+        ask(py, None, async move { jobs.look_up(&starts).await }, texts)
     }
 
     /// Returns the ids of the jobs.
@@ -63,7 +118,7 @@ impl Starts {
         let stored = inherited_context::run_in(inherited_context::inherited(current.as_ref()), || {
             host::inheriting(Box::pin(async move { jobs.start_many(&starts).await }))
         });
-        ask(py, bridge, stored, |py, ids| Vec::from_iter(ids.iter().map(JobId::to_string)).into_py_any(py))
+        ask(py, bridge, stored, texts)
     }
 }
 

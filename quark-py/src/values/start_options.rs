@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use pyo3::prelude::*;
 use pyo3::types::{PyDateTime, PyDict};
-use quark_actors::jobs::{OptionKind, OptionValue, StartOptions};
+use quark_actors::jobs::{OptionKind, OptionValue, StartOptions, in_start_of};
 use quark_actors::messages::Letter;
 use quark_core::Error;
 
@@ -25,6 +25,11 @@ impl Terms<'_> {
     }
 
     pub(crate) fn options(&self) -> PyResult<StartOptions> {
+        self.options_of("")
+    }
+
+    /// The same with the name of a task, for errors.
+    fn options_of(&self, task: &str) -> PyResult<StartOptions> {
         let (mut options, py) = (StartOptions::default(), self.options.py());
         for (name, value) in &self.options {
             let name = args::borrowed_text("option", &name)?;
@@ -37,7 +42,7 @@ impl Terms<'_> {
                 OptionKind::Moment => OptionValue::After(args::delay(name, &value)?),
                 OptionKind::Strings => OptionValue::Strings(strings(name, &value)?.into_iter().collect()),
             };
-            options.set(name, value).or_raise(py)?;
+            options.set(name, value).map_err(|error| in_start_of(Some(task), error)).or_raise(py)?;
         }
         Ok(options)
     }
@@ -63,20 +68,21 @@ fn strings(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Vec<(String, String
     dict.iter().map(entry).collect()
 }
 
-/// Raises an error for terms that no start would take. For the start of a `task`, it may return a warning.
+/// Raises an error for terms that no start would take. It names `task` unless that is empty, and with `warns`, it may return a warning.
 #[pyfunction]
-#[pyo3(signature = (terms, has_id, task))]
+#[pyo3(signature = (terms, task, *, has_id, warns))]
 #[expect(clippy::needless_pass_by_value, reason = "PyO3 passes it by value")]
 pub(crate) fn check_terms(
     py: Python<'_>,
     terms: Terms<'_>,
+    task: &str,
     has_id: bool,
-    task: Option<&str>,
+    warns: bool,
 ) -> PyResult<Option<String>> {
-    let letter = Letter::encoded_task(task.unwrap_or_default().to_owned(), "").options(&terms.options()?);
+    let letter = Letter::encoded_task(task, "").options(&terms.options_of(task)?);
     let letter = if has_id { letter.id("") } else { letter };
     letter.check_terms().or_raise(py)?;
-    Ok(task.and_then(|_| letter.take_warning()))
+    Ok(warns.then(|| letter.take_warning()).flatten())
 }
 
 /// Returns the options of terms as the functions of PostgreSQL take them.

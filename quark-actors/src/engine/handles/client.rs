@@ -5,15 +5,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use quark_core::host::{CallKey, Reason};
-use quark_core::{Actor, Caller, Error, ErrorKind, MAX_TIMEOUT, Result, TransportConfig, View};
+use quark_core::{Actor, Caller, Error, ErrorKind, MAX_TIMEOUT, Result};
 use tokio::time::Instant;
 
 use super::book::{ASK, Answer, Question, Topic};
 use super::route::{self, Route};
 use super::store_client::StoreClient;
 use crate::engine::messages::intake;
-use crate::rules::jobs::{JobId, JobRecord};
+use crate::rules::jobs::{JobId, JobRecord, Start};
 use crate::rules::workflows::Signal;
+use crate::storage::queues::MessageId;
 use crate::storage::{ActorKey, hints};
 use crate::values::letter::Letter;
 
@@ -66,20 +67,19 @@ impl JobClient {
         key: Option<CallKey>,
         timeout: Option<Duration>,
     ) -> Result<(JobId, Self)> {
-        let caller = match &self.0 {
-            Route::Cluster { caller, .. } => caller,
-            Route::Store(store) => return Ok((store.start(letter, key, timeout).await?, self)),
-        };
-        let sealed = letter.clone().for_key(key.as_ref()).seal(None, caller)?;
+        let start = self.checked(letter, key)?.with_handle();
+        if let Route::Store(store) = &self.0 {
+            return Ok((store.start(&start.repeatable(), timeout).await?, self));
+        }
         // With one id and one key, both ways lead to the same job.
-        let (to, key, this) = (sealed.to(), &key.unwrap_or_else(CallKey::made), self.clone());
-        let letter = letter.id(to.actor_id.clone());
-        let through_silo =
-            |caller| async move { Ok((intake::start(&caller, sealed, key.clone(), timeout).await?, this)) };
-        let in_store = |store: StoreClient, left| async move {
-            Ok((store.start(letter, Some(key.clone()), left).await?, Self::in_store(store)))
+        let ((start, key), this) = (&start.with_key(), self.clone());
+        let through_silo = |caller| async move {
+            Ok((intake::start(&caller, start.letter(), key.clone(), timeout).await?, this))
         };
-        self.0.send(&to, timeout, through_silo, in_store).await
+        let in_store = |store: StoreClient, left| async move {
+            Ok((store.start(start, left).await?, Self::in_store(store)))
+        };
+        self.0.send(start.actor(), timeout, through_silo, in_store).await
     }
 
     /// Stores a message.
@@ -89,16 +89,17 @@ impl JobClient {
         key: Option<CallKey>,
         timeout: Option<Duration>,
     ) -> Result<()> {
-        let letter = letter.for_key(key.as_ref());
-        let letter = &match self.0.caller() {
-            Some(caller) => letter.seal(None, caller)?,
-            None => letter.seal_within(None, &View::default(), TransportConfig::default().max_payload)?,
-        };
-        let key = &key.unwrap_or_else(CallKey::made);
+        let (start, key) = &self.checked(letter, key)?.with_key();
         let through_silo =
-            |caller| async move { intake::hand_in(&caller, letter.clone(), key.clone(), timeout).await };
-        let in_store = |store: StoreClient, left| async move { store.enqueue(letter, key, left).await };
-        self.0.send(&letter.to(), timeout, through_silo, in_store).await
+            |caller| async move { intake::hand_in(&caller, start.letter(), key.clone(), timeout).await };
+        let in_store = |store: StoreClient, left| async move { store.store(start, left).await.map(drop) };
+        self.0.send(start.actor(), timeout, through_silo, in_store).await
+    }
+
+    /// Checks a letter within the limits of the silo or client, if there is one.
+    fn checked(&self, letter: Letter, key: Option<CallKey>) -> Result<Start> {
+        let caller = self.0.caller().or_else(|| self.store_only()?.caller());
+        Start::new(letter, key, MessageId::ascending(), caller)
     }
 
     /// Repeats the question through crashes, moves and updates, until the timeout.

@@ -1,111 +1,192 @@
-//! Many starts of tasks that are checked together, and stored with a few commits.
+//! The [starts](Start) that a host hands over in one call, and the order in which the [writer](StartWriter) gets them.
 //!
-//! 1. **All are checked before any is stored**, also their keys. An error names the position of its start.
-//! 2. **Each has the id of its job in advance**, so the repetition of a commit adds nothing.
-//! 3. **No line is read.** A start with a chosen id is an arrival. Only one with a key needs a commit of its own, and those are sent together.
-//! 4. **The starts of one task and id keep their order.**
+//! 1. **A list is checked before any of it is stored**, also its keys. An error names the position of its start.
+//! 2. **The starts of one task and id keep their order.** All others that fit into a commit are sent at once.
+//! 3. **What a transaction has committed is stored as far as it can be.** A start that is refused holds up no other.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
-use bytes::Bytes;
-use futures_util::future::try_join_all;
-use prost::Message as _;
+use futures_util::future::{join_all, try_join_all};
 use quark_core::host::{self, CallKey};
-use quark_core::{Error, Result, TransportConfig, View};
+use quark_core::{Error, ErrorKind, Result, TransportConfig};
 
-use super::store_client::{BATCH, StoreClient};
-use crate::engine::wakeup::Wakeup;
-use crate::persist::rows::Rows;
-use crate::persist::settings::OperationOptions;
-use crate::persist::{Moment, StoreLink};
-use crate::rules::jobs::{JobId, StoredJob};
-use crate::rules::runs::keys::{KeyUse, KeyedAttempt};
-use crate::storage::new_tasks::{NewTask, NewTasks};
-use crate::storage::queues::{MessageId, Queue};
-use crate::values::letter::{Body, Letter, OutgoingMessage};
-use crate::values::start_options::{id_made_of, made_id};
+use super::store_client::StoreClient;
+use crate::engine::jobs::start_writer::{KeyWas, StartWriter, for_function};
+use crate::rules::jobs::{Among, Committed, JobId, Start};
+use crate::storage::new_starts::NewStarts;
+use crate::storage::queues::MessageId;
+use crate::values::letter::Letter;
 
 /// The number of starts with keys that are looked up or sent at once.
 const KEYS_AT_ONCE: usize = 256;
+/// The size of arguments after which a commit takes no further start.
+const COMMIT_BYTES: usize = 8 << 20;
 
-/// Starts of tasks, in their order. They have the trace of the first. Not a stable interface.
-#[derive(Default)]
-pub struct Starts(Vec<Start>);
-
-struct Start {
-    position: usize,
-    /// With a key, the store chooses another.
-    id: JobId,
-    letter: OutgoingMessage,
-    key: Option<CallKey>,
+/// The most starts in one commit or statement, and the size of arguments after which it takes no further one.
+#[derive(Clone, Copy)]
+struct Size {
+    starts: usize,
+    bytes: usize,
 }
 
+const STATEMENT: Size = Size { starts: 10_000, bytes: COMMIT_BYTES };
+/// Only within one statement are keys locked in a fixed order.
+const STATEMENT_WITH_KEYS: Size = Size { starts: usize::MAX, bytes: 128 << 20 };
+
+/// Starts in their order. The default is an empty list. Not a stable interface.
+#[derive(Default)]
+pub struct Starts {
+    all: Vec<Start>,
+    kind: Kind,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Kind {
+    /// Starts of tasks that share the trace of the first.
+    #[default]
+    List,
+    Single,
+    /// What a transaction on another database has sent.
+    Committed,
+}
+
+/// What the store has for the key of a start.
+enum KeyState {
+    /// With the id that a new job can have.
+    Free(JobId),
+    Used(Option<JobId>),
+}
+
+#[expect(clippy::missing_errors_doc, reason = "each has those of a letter that could never be handled")]
 impl Starts {
-    /// Adds the start of a task. `id` is the one that it has had in an attempt with an unknown outcome.
-    ///
-    /// # Errors
-    /// Those of a letter that could never be handled.
+    /// Returns one start or message. With `has_handle`, its sender gets the id of the job.
+    pub fn single(letter: Letter, key: Option<String>, has_handle: bool) -> Result<Self> {
+        let start = Start::new(letter, key.map(CallKey::given), MessageId::ascending(), None)?;
+        Ok(Self { all: vec![if has_handle { start.with_handle() } else { start }], kind: Kind::Single })
+    }
+
+    /// Adds the start of a task to a list. `id` is the one that it has had in an attempt with an unknown outcome.
     pub fn add(&mut self, letter: Letter, key: Option<String>, id: Option<&JobId>) -> Result<()> {
-        let (position, key) = (self.0.len(), key.map(CallKey::given));
-        let message = id.map_or_else(MessageId::ascending, JobId::message);
-        let letter = if key.is_some() { letter.for_key(key.as_ref()) } else { letter.for_job(message) };
-        let sealed = key.iter().try_for_each(CallKey::check).and_then(|()| {
-            letter.seal_within(None, &View::default(), TransportConfig::default().max_payload)
-        });
-        let mut letter = sealed.map_err(|error| at(position, &error))?;
-        if let Some(first) = self.0.first() {
-            let Body { correlation_id, traceparent, tracestate, .. } = first.letter.body.in_same_trace();
-            *letter.body = Body { correlation_id, traceparent, tracestate, ..*letter.body };
-        }
-        self.0.push(Start { position, id: JobId::new(letter.to(), message), letter, key });
+        let number = id.filter(|_| key.is_none()).map_or_else(MessageId::ascending, JobId::message);
+        let start = Start::new(letter, key.map(CallKey::given), number, None);
+        let mut start = start.map_err(|error| self.at(self.all.len(), error))?;
+        self.all.first().inspect(|first| start.take_trace_of(first));
+        self.all.push(start);
         Ok(())
+    }
+
+    /// Adds a start or message of a transaction that has committed on another database. `id` is from [`Self::ids_before_commit`], and
+    /// with `has_handle`, the program has got it.
+    pub fn add_committed(
+        &mut self,
+        letter: Letter,
+        key: Option<String>,
+        id: JobId,
+        has_handle: bool,
+    ) -> Result<()> {
+        let start = Start::new(letter, key.map(CallKey::given), id.message(), None)?;
+        let start = if has_handle { start.with_handle() } else { start };
+        self.all.push(start.after(Committed { id, has_handle }));
+        self.kind = Kind::Committed;
+        Ok(())
+    }
+
+    /// Lets the ids that this thread makes differ from those of the process from which it was forked, and of that one's other children.
+    pub fn renew_ids() {
+        let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as u64;
+        fastrand::seed(fastrand::u64(..) ^ time ^ (u64::from(std::process::id()) << 40));
     }
 
     /// Iterates over the ids that the jobs get, unless their starts have keys.
     pub fn ids(&self) -> impl Iterator<Item = &JobId> {
-        self.0.iter().map(|start| &start.id)
+        self.all.iter().map(Start::id)
     }
 
-    /// Iterates over the statements with which a transaction of the application stores them.
-    pub fn statements(&self) -> impl Iterator<Item = NewTasks> {
-        self.commits().into_iter().map(|range| new_tasks(&Vec::from_iter(&self.0[range])))
+    /// Iterates over the ids that a transaction on another database gives out if it cannot ask the store.
+    pub fn ids_before_commit(&self) -> impl Iterator<Item = JobId> {
+        self.all.iter().map(|start| start.id_of_key().unwrap_or_else(|| start.id().clone()))
     }
 
-    /// Stores them, and returns the ids of their jobs.
-    pub(crate) async fn store(&self, client: &StoreClient) -> Result<Vec<JobId>> {
-        if self.0.iter().any(|start| start.key.is_some()) {
-            host::note_stored_key();
-            client.through_outage(None, |_| self.check_keys(client.link())).await?;
-        }
-        let mut ids: Vec<_> = self.ids().cloned().collect();
-        for range in self.commits() {
-            let mut left = &self.0[range];
-            while !left.is_empty() {
-                let (independent, rest) = left.split_at(independent(left));
-                let (keyed, plain): (Vec<_>, Vec<_>) =
-                    independent.iter().partition(|start| start.key.is_some());
-                if !plain.is_empty() {
-                    client.through_outage(None, |_| store_plain(client, &plain)).await?;
-                }
-                for some in keyed.chunks(KEYS_AT_ONCE) {
-                    let stored = try_join_all(Vec::from_iter(some.iter().map(|start| start.store(client))));
-                    some.iter().zip(stored.await?).for_each(|(start, id)| ids[start.position] = id);
-                }
-                left = rest;
+    /// Iterates over the statements with which a transaction of PostgreSQL stores them, each with the position that errors give to its
+    /// first start.
+    pub fn statements(&self) -> impl Iterator<Item = (Option<usize>, NewStarts)> {
+        let among = if self.all.len() > 1 { Among::Others } else { Among::Nothing };
+        let ranges = self.ranges(if self.has_keys() { STATEMENT_WITH_KEYS } else { STATEMENT });
+        ranges.into_iter().map(move |range| {
+            let position = (self.kind == Kind::List).then_some(range.start);
+            (position, for_function(&Vec::from_iter(&self.all[range]), among))
+        })
+    }
+
+    /// Returns the ids that a transaction on another database gives out: for a key that is in use, that of its job.
+    pub(crate) async fn look_up(&self, client: &StoreClient) -> Result<Vec<JobId>> {
+        let wake = &|to, wakeup| client.wake(to, wakeup);
+        let writer = StartWriter::new(client.link(), wake, None);
+        let keys = client.through_outage(Some(Duration::ZERO), |_| self.check_keys(&writer)).await?;
+        let mut ids: Vec<_> = self.ids_before_commit().collect();
+        for (position, state) in keys {
+            if let KeyState::Free(id) | KeyState::Used(Some(id)) = state {
+                ids[position] = id;
             }
         }
         Ok(ids)
     }
 
-    /// Divides them into ranges that fit into one commit.
-    fn commits(&self) -> Vec<Range<usize>> {
+    /// Stores them, and returns the ids of their jobs.
+    pub(crate) async fn store(&self, client: &StoreClient) -> Result<Vec<JobId>> {
+        let wake = &|to, wakeup| client.wake(to, wakeup);
+        let writer = &StartWriter::new(client.link(), wake, None);
+        let is_committed = self.kind == Kind::Committed;
+        // A message may be handled and gone before its repetition comes.
+        let timeout = is_committed.then_some(Duration::ZERO);
+        let mut keys = HashMap::new();
+        if self.has_keys() && !is_committed {
+            host::note_stored_key();
+            keys = client.through_outage(None, |_| self.check_keys(writer)).await?;
+        }
+        let store_keyed = |position: &usize| {
+            let is_free = matches!(keys.get(position), Some(KeyState::Free(_)));
+            let (start, was) = (&self.all[*position], if is_free { KeyWas::Free } else { KeyWas::Unknown });
+            client.through_outage(timeout, move |_| writer.store(start, time_for_key(), was))
+        };
+        let (mut ids, mut refusal) = (Vec::from_iter(self.ids().cloned()), None);
+        for mut left in self.ranges(Size { starts: client.link().starts_at_once(), bytes: COMMIT_BYTES }) {
+            while !left.is_empty() {
+                let end = left.start + self.independent(&self.all[left.clone()]);
+                let (keyed, plain): (Vec<_>, Vec<_>) =
+                    (left.start..end).partition(|position| self.all[*position].key().is_some());
+                let plain = Vec::from_iter(plain.into_iter().map(|position| &self.all[position]));
+                client.through_outage(timeout, |_| writer.store_together(&plain)).await?;
+                for some in keyed.chunks(KEYS_AT_ONCE) {
+                    let stored = join_all(Vec::from_iter(some.iter().map(store_keyed))).await;
+                    for (position, job) in some.iter().zip(stored) {
+                        match job {
+                            Ok(job) => job.into_iter().for_each(|job| ids[*position] = job),
+                            Err(error) if is_committed && error.kind() != ErrorKind::StorageUnavailable => {
+                                refusal.get_or_insert(error);
+                            }
+                            Err(error) => return Err(self.at(*position, error)),
+                        }
+                    }
+                }
+                left.start = end;
+            }
+        }
+        refusal.map_or(Ok(ids), Err)
+    }
+
+    fn has_keys(&self) -> bool {
+        self.all.iter().any(|start| start.key().is_some())
+    }
+
+    /// Divides them into ranges of at most this size.
+    fn ranges(&self, most: Size) -> Vec<Range<usize>> {
         let (mut ranges, mut first, mut bytes) = (Vec::new(), 0, 0);
-        for start in &self.0 {
-            let end = start.position + 1;
-            bytes += start.letter.body.encoded_len();
-            if end - first >= BATCH.0 || bytes >= BATCH.1 || end == self.0.len() {
+        for (end, start) in (1..).zip(&self.all) {
+            bytes += start.body().arguments.len();
+            if end - first >= most.starts || bytes >= most.bytes || end == self.all.len() {
                 ranges.push(first..end);
                 (first, bytes) = (end, 0);
             }
@@ -113,117 +194,60 @@ impl Starts {
         ranges
     }
 
+    /// Returns the number of leading starts that may be sent at once, because none with a key shares its line with another. Those of
+    /// a transaction were made one by one, so none of them passes another for its key.
+    fn independent(&self, starts: &[Start]) -> usize {
+        let has_key = |start: &Start| start.key().is_some();
+        if !starts.iter().any(has_key) {
+            return starts.len();
+        }
+        let mut lines = HashMap::new();
+        let must_wait = |start: &Start| {
+            lines.insert(start.actor().clone(), has_key(start)).is_some_and(|had| had || has_key(start))
+                || self.kind == Kind::Committed && has_key(start) != has_key(&starts[0])
+        };
+        starts.iter().position(must_wait).unwrap_or(starts.len())
+    }
+
+    /// Returns the state of each key, by the position of its start.
+    ///
     /// # Errors
     /// `INVALID_ARGUMENT` for a key that the store or an earlier start has with other arguments.
-    async fn check_keys(&self, link: &StoreLink) -> Result<()> {
-        let (now, mut earlier) = (link.now().await?, HashMap::new());
-        let attempts: Vec<_> = self.0.iter().filter_map(|start| Some((start, start.attempt(now)?))).collect();
-        for some in attempts.chunks(KEYS_AT_ONCE) {
-            let reads = some.iter().map(|(start, it)| link.load_key(start.letter.to(), it.name().clone()));
-            for ((start, attempt), stored) in some.iter().zip(try_join_all(Vec::from_iter(reads)).await?) {
-                let before =
-                    earlier.insert((start.id.actor(), attempt.name()), attempt.row(&Ok(Bytes::new())));
-                attempt.recall(before.or(stored)).map_err(|error| at(start.position, &error))?;
+    async fn check_keys(&self, writer: &StartWriter<'_>) -> Result<HashMap<usize, KeyState>> {
+        let mut keyed = Vec::new();
+        for (position, start) in self.all.iter().enumerate() {
+            if let Some(key) = start.key() {
+                keyed.push((position, start, writer.forms(start, key, time_for_key()).await?));
             }
         }
-        Ok(())
-    }
-}
-
-impl Start {
-    /// Stores a start with a key.
-    async fn store(&self, client: &StoreClient) -> Result<JobId> {
-        let stored =
-            client.through_outage(None, |end| client.attempt(&self.letter, &self.id, self.key.as_ref(), end));
-        stored.await.map_err(|error| at(self.position, &error))
-    }
-
-    fn attempt(&self, now: Moment) -> Option<KeyedAttempt> {
-        let (key, body) = (self.key.clone()?, &self.letter.body);
-        let usage = KeyUse {
-            method: &body.method,
-            arguments: &body.arguments,
-            encoding: &body.encoding,
-            options: &OperationOptions::default(),
-            is_message: true,
-            time_left: Duration::ZERO,
-            may_take: Duration::ZERO,
-        };
-        Some(KeyedAttempt::new(key, &usage, now))
-    }
-
-    fn has_chosen_id(&self) -> bool {
-        let made =
-            self.key.as_ref().map_or_else(|| id_made_of(self.id.message()), |key| made_id(Some(key.text())));
-        self.id.actor().actor_id != made
-    }
-
-    fn new_task(&self) -> NewTask {
-        let (body, none) = (&self.letter.body, Box::default());
-        let terms = body.terms.as_ref().unwrap_or(&none);
-        NewTask {
-            position: self.position,
-            id: self.id.clone(),
-            has_chosen_id: self.has_chosen_id(),
-            key: self.key.as_ref().map(|key| key.text().into()),
-            priority: body.priority(),
-            delay: terms.delay_from(SystemTime::now()),
-            delay_until: terms.end_of_delay(),
-            queue: body.queue().into(),
-            fairness_key: body.fairness_key().into(),
-            arguments: body.arguments.clone(),
-            terms: terms.encode_to_vec().into(),
-        }
-    }
-}
-
-/// Returns the number of leading starts that may be sent at once, because none with a key shares its line with another.
-fn independent(starts: &[Start]) -> usize {
-    let mut lines = HashMap::new();
-    for (count, start) in starts.iter().enumerate() {
-        let has_key = start.key.is_some();
-        if lines.insert(start.id.actor(), has_key).is_some_and(|had_key| had_key || has_key) {
-            return count;
-        }
-    }
-    starts.len()
-}
-
-fn new_tasks(starts: &[&Start]) -> NewTasks {
-    let trace = starts.first().map(|first| first.letter.body.in_same_trace()).unwrap_or_default();
-    let tasks = starts.iter().map(|start| start.new_task()).collect();
-    NewTasks { trace: [trace.correlation_id, trace.traceparent, trace.tracestate], tasks }
-}
-
-/// Stores starts without keys, at least one, in one commit.
-async fn store_plain(client: &StoreClient, starts: &[&Start]) -> Result<()> {
-    let link = client.link();
-    let now = link.now().await?.shown;
-    // The function of PostgreSQL keeps to the default limit, because applications may call it.
-    let limit = TransportConfig::default().max_payload;
-    let fit = starts.iter().all(|start| start.letter.body.arguments.len() <= limit);
-    if link.transactions().is_none() || !fit || !link.start_tasks(new_tasks(starts), now).await? {
-        let mut rows = Rows::default();
-        for start in starts {
-            let (id, body) = (&start.id, &start.letter.body);
-            match start.has_chosen_id() {
-                true => rows.push(body.requested(id, Queue::OUTSIDE)),
-                false => {
-                    rows.extend(StoredJob::new(id.clone(), Queue::OUTSIDE, now, (**body).clone()).started());
-                }
+        let (mut states, mut earlier) = (HashMap::new(), HashMap::new());
+        for some in keyed.chunks(KEYS_AT_ONCE) {
+            let reads = Vec::from_iter(some.iter().map(|(_, start, forms)| writer.read(start, forms)));
+            for ((position, start, forms), stored) in some.iter().zip(try_join_all(reads).await?) {
+                let before = earlier.insert((start.actor(), forms.direct().name()), forms);
+                let checked = before.map_or(Ok(()), |before| forms.check_repeats(before));
+                let first = checked.and_then(|()| forms.first(&stored));
+                let free = || forms.derived().filter(|_| stored.derived_job.is_none()).unwrap_or(start.id());
+                let state = match first.map_err(|error| self.at(*position, error))? {
+                    Some(first) => KeyState::Used(first.job),
+                    None => KeyState::Free(free().clone()),
+                };
+                states.insert(*position, state);
             }
         }
-        link.commit_rows(starts[0].letter.to(), rows).await?;
+        Ok(states)
     }
-    // A worker looks at all tasks of a name in a partition.
-    let lines = starts.iter().map(|start| start.id.actor());
-    let by_partition: BTreeMap<_, _> =
-        lines.map(|line| ((&line.actor_type, line.partition()), line)).collect();
-    by_partition.into_values().for_each(|line| client.wake(line.clone(), Wakeup::Ready));
-    Ok(())
+
+    /// Adds the position to the error about a start of a list.
+    fn at(&self, position: usize, error: Error) -> Error {
+        if self.kind != Kind::List {
+            return error;
+        }
+        Error::new(error.kind(), format!("starts[{position}]: {}", error.message()))
+            .with_delivered(error.delivered())
+    }
 }
 
-fn at(position: usize, error: &Error) -> Error {
-    Error::new(error.kind(), format!("starts[{position}]: {}", error.message()))
-        .with_delivered(error.delivered())
+fn time_for_key() -> Duration {
+    TransportConfig::default().default_timeout
 }

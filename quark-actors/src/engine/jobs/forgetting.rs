@@ -13,14 +13,15 @@ use crate::engine::wakeup::Wake;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::TypeContext;
 use crate::persist::{Pages, StoreLink};
-use crate::rules::jobs::{Change, JobId, ON_JOB_END, StoredJob};
+use crate::rules::jobs::{Change, JobId, ON_JOB_END, StoredJob, rows_of_key};
 use crate::rules::runs::QueuedMessage;
 use crate::rules::runs::keys;
 use crate::rules::workflows::{Dismissal, Entry, EntryKind};
 use crate::storage::commit::{RowChange, StateChange};
 use crate::storage::items::{ItemWrite, MAX_ITEM_KEY, Span};
-use crate::storage::jobs::{JobRow, Stage};
-use crate::storage::queues::Queue;
+use crate::storage::jobs::{JobChange, JobRow, Stage};
+use crate::storage::queues::{Queue, StoredKey};
+use crate::storage::transactions::SQL_KEY;
 use crate::storage::{ActorKey, Tag};
 
 /// The number of messages or items that one commit removes.
@@ -135,18 +136,26 @@ pub(crate) async fn job(link: &StoreLink, id: &JobId, only_looks: bool) -> Resul
     }
     add_families(link, vec![id.clone()], &mut HashSet::new(), &mut erasure.jobs).await?;
     let keys = keys_of(link, &job).await?;
-    erasure.keys = keys.len();
+    erasure.keys =
+        HashSet::<&str>::from_iter(keys.iter().map(|(_, name)| name.trim_start_matches(SQL_KEY))).len();
     if !only_looks {
+        let (own, others): (Vec<_>, Vec<_>) = keys.into_iter().partition(|(actor, _)| actor == job.actor());
+        // A job whose id a transaction has given out may have its key on another actor, beside an alias.
+        for (actor, name) in others {
+            let alias = RowChange::job(&JobId::new(actor.clone(), id.message()), JobChange::Forget);
+            link.commit_rows(actor, vec![RowChange::Key(StoredKey::removed(name)), alias].into()).await?;
+        }
+        let keys = Vec::from_iter(own.into_iter().map(|(_, name)| name));
         lines::apply(link, &job, Change::Erase(&keys), NOBODY).await?;
         controls::announce(link).await?;
     }
     Ok(erasure)
 }
 
-/// Returns the names of the keys that lead to a job, or to an alias of it. An actor has too many other keys to read them all.
-async fn keys_of(link: &StoreLink, job: &StoredJob) -> Result<Vec<Text>> {
+/// Returns the actors and names of the keys that lead to a job, or to an alias of it. An actor has too many other keys to read them all.
+async fn keys_of(link: &StoreLink, job: &StoredJob) -> Result<Vec<(ActorKey, Text)>> {
     let (actor, mut ids) = (job.actor(), vec![job.id().message()]);
-    let mut names: Vec<_> = job.body().key.iter().map(|key| key.held().name).collect();
+    let mut names = rows_of_key(job);
     if job.may_meet_arrivals() {
         let ended = reads::rows_of(link, actor, Stage::Ended).await?.into_iter().map(StoredJob::listed);
         ids.extend(
@@ -154,13 +163,14 @@ async fn keys_of(link: &StoreLink, job: &StoredJob) -> Result<Vec<Text>> {
                 .filter(|row| row.replaced_by().as_ref() == Some(job.id()))
                 .map(|alias| alias.id().message()),
         );
-        names = link.all_key_names(actor).await?;
+        names = link.all_key_names(actor).await?.into_iter().map(|name| (actor.clone(), name)).collect();
     }
     let mut found = Vec::new();
-    for name in names {
+    for (actor, name) in names {
         let key = link.load_key(actor.clone(), name).await?;
         found.extend(
-            key.filter(|key| keys::job_of(key).is_some_and(|id| ids.contains(&id))).map(|key| key.name),
+            key.filter(|key| keys::job_of(key).is_some_and(|id| ids.contains(&id)))
+                .map(|key| (actor, key.name)),
         );
     }
     Ok(found)

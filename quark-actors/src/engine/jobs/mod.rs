@@ -16,3 +16,4 @@ pub(crate) mod reads;
 pub(crate) mod retention;
 pub(crate) mod retries;
 pub(crate) mod signals;
+pub(crate) mod start_writer;

@@ -20,7 +20,9 @@ use super::stored::{Phase, StoredJob};
 use crate::persist::rows::Rows;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{EntryKey, JobChange, JobCondition, JobId, JobRow, JobStart, JobStatus, NewJob};
+use crate::storage::queues::Queue;
 use crate::storage::{NEVER, from_millis, to_millis};
+use crate::values::letter::Body;
 use crate::values::start_options::IfExists;
 use crate::values::typed_calls::JSON;
 
@@ -34,6 +36,27 @@ const AT_ONCE: (usize, usize) = (100, 1 << 20);
 /// A caller without the class names no encoding.
 fn or_json(encoding: &str) -> &str {
     if encoding.is_empty() { JSON } else { encoding }
+}
+
+fn alias_of(other: &JobId, now: SystemTime, lifetime: Duration) -> JobProgress {
+    JobProgress {
+        status: JobStatus::Cancelled as i32,
+        replaced_by: other.to_string(),
+        ended: Some(to_millis(now)),
+        wakes: Some(to_millis(now + lifetime)),
+        ..JobProgress::default()
+    }
+}
+
+/// Returns the changes that let an id without a row lead to a job, which may be of another line. `start` is a start of its method.
+pub(super) fn alias_rows(id: &JobId, start: &Body, job: &JobId, now: SystemTime) -> Vec<RowChange> {
+    let mut body = Body { method: start.method.clone(), encoding: start.encoding.clone(), ..Body::default() };
+    if start.is_task() {
+        body.terms.get_or_insert_default().is_task = true;
+    }
+    let alias = StoredJob::new(id.clone(), Queue::OUTSIDE, now, body);
+    let ended = alias.with(alias_of(job, now, ALIAS_LIFETIME), new_version(), Bytes::new());
+    vec![RowChange::job(id, JobChange::Start(alias.new_job())), ended.written()]
 }
 
 pub(crate) struct Line {
@@ -115,8 +138,9 @@ impl Line {
         if is_known {
             let alias = NewJob { arguments: Bytes::new(), ..job.new_job() };
             self.rows.push(RowChange::job(job.id(), JobChange::Start(alias)));
-            self.rows
-                .push(job.with(self.alias_of(&other, ALIAS_LIFETIME), new_version(), Bytes::new()).written());
+            self.rows.push(
+                job.with(alias_of(&other, self.now, ALIAS_LIFETIME), new_version(), Bytes::new()).written(),
+            );
         }
         other
     }
@@ -139,7 +163,7 @@ impl Line {
         let has_key =
             arrival.key().is_some() || arrival.body().terms.as_ref().is_some_and(|terms| terms.is_own_key);
         let lifetime = keep_jobs.filter(|_| !has_key).map_or(ALIAS_LIFETIME, |keep| keep.min(ALIAS_LIFETIME));
-        let alias = self.alias_of(&other, lifetime);
+        let alias = alias_of(&other, self.now, lifetime);
         self.change(id, |progress| *progress = alias);
         self.rows.extend(arrival.key().map(|key| RowChange::Key(key.released(self.now))));
         // A turn gets no handle.
@@ -226,16 +250,6 @@ impl Line {
                 (progress.is_delayed, progress.wakes) = (true, Some(to_millis(time)));
             }
         });
-    }
-
-    fn alias_of(&self, other: &JobId, lifetime: Duration) -> JobProgress {
-        JobProgress {
-            status: JobStatus::Cancelled as i32,
-            replaced_by: other.to_string(),
-            ended: Some(to_millis(self.now)),
-            wakes: Some(to_millis(self.now + lifetime)),
-            ..JobProgress::default()
-        }
     }
 
     /// Requires the version with which a job was read.

@@ -19,6 +19,8 @@ mod portable;
 mod progress;
 mod record;
 mod reported;
+mod start;
+mod start_key;
 mod stored;
 pub(crate) mod verdicts;
 
@@ -32,5 +34,7 @@ pub(crate) use self::portable::PortableJob;
 pub(crate) use self::progress::JobProgress;
 pub(crate) use self::record::JobRecord;
 pub(crate) use self::reported::Reported;
+pub(crate) use self::start::{Among, Committed, Start};
+pub(crate) use self::start_key::{StartKeyForms, StoreKind, StoredForms, derived_id, rows_of_key};
 pub(crate) use self::stored::{Phase, StoredJob};
 pub use crate::storage::jobs::{JobId, JobStatus};

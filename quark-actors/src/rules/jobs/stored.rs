@@ -25,7 +25,7 @@ use crate::storage::queues::{Queue, StoredKey};
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
 use crate::values::job_policy::JobPolicy;
 use crate::values::letter::{Body, Parent, StartKey};
-use crate::values::start_options::{IfExists, is_made_id};
+use crate::values::start_options::IfExists;
 use crate::values::step_failed::JobError;
 
 /// For this long, a worker leaves a job with an unknown option to the others.
@@ -263,7 +263,7 @@ impl StoredJob {
     /// Returns true for an arrival, and for a job beside which there may be some.
     pub(crate) fn may_meet_arrivals(&self) -> bool {
         Phase::of(&self.row) == Phase::Arrived
-            || self.row.start.is_task && !is_made_id(&self.actor().actor_id)
+            || self.row.start.is_task && self.body.has_chosen_id(self.actor())
     }
 
     /// Returns true if it was [started unseen](Self::started_unseen) after this arrival.

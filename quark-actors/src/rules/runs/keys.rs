@@ -17,6 +17,7 @@ use crate::persist::type_context::TypeContext;
 use crate::rules::workflows::SIGNAL_KEY;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::queues::{MessageId, StoredKey};
+use crate::storage::transactions::SQL_KEY;
 use crate::storage::whole_millis;
 use crate::values::letter::StoredError;
 
@@ -128,6 +129,11 @@ impl KeyedAttempt {
         &self.name
     }
 
+    /// Returns the end of the row.
+    pub(crate) fn until(&self) -> SystemTime {
+        self.until
+    }
+
     /// Returns false if no earlier attempt can have written the row.
     pub(crate) fn may_be_repeated(&self) -> bool {
         !self.key.is_made() || self.key.is_in_doubt()
@@ -158,8 +164,16 @@ impl KeyedAttempt {
     /// # Errors
     /// `INVALID_ARGUMENT` if the key was used for something else.
     pub(crate) fn recall(&self, stored: Option<StoredKey>) -> Result<Option<(Result<Bytes>, Rows)>> {
+        self.recall_for(self.name.split('\n').next().unwrap_or_default(), stored)
+    }
+
+    /// The same with the name that errors give to the method, such as that of its task.
+    pub(crate) fn recall_for(
+        &self,
+        method: &str,
+        stored: Option<StoredKey>,
+    ) -> Result<Option<(Result<Bytes>, Rows)>> {
         let Some(stored) = stored.filter(|stored| stored.until >= self.now) else { return Ok(None) };
-        let method = self.name.split('\n').next().unwrap_or_default();
         let refuse = |problem: &str| {
             Error::invalid("idempotency_key", self.key.text(), &format!("was used for {method} {problem}"))
         };
@@ -183,10 +197,10 @@ impl KeyedAttempt {
     }
 }
 
-/// Returns the job that the start or signal with this key has led to. `seal_10` in the schema of PostgreSQL writes the keys of transactions, with
-/// names that no silo creates, and with the id at the beginning.
+/// Returns the job that the start or signal with this key has led to. The keys of signals and of transactions have its id at their
+/// beginning.
 pub(crate) fn job_of(key: &StoredKey) -> Option<MessageId> {
-    if key.name.starts_with("quark.sql ") || key.name.starts_with(SIGNAL_KEY) {
+    if key.name.starts_with(SQL_KEY) || key.name.starts_with(SIGNAL_KEY) {
         return Some(MessageId(u128::from_be_bytes(*key.body.first_chunk()?)));
     }
     let remembered = Remembered::decode(key.body.clone()).ok().filter(|remembered| remembered.is_message)?;

@@ -12,10 +12,13 @@ use super::rows::{field, reminder_body};
 use crate::storage::commit::{Commit, Condition, Findings, Head, Outcome, RowChange, StateChange, expired};
 use crate::storage::items::{Generation, ItemWrite};
 use crate::storage::queues::{Queue, StoredKey};
+use crate::storage::transactions::SQL_KEY;
 use crate::storage::{ActorKey, ReminderChange, Tag, to_millis};
 
 const COMMIT_WITH_JOBS: &str =
     "quark.commit_with_jobs_10($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16)";
+const COMMIT_WITH_KEYS: &str =
+    "quark.commit_with_keys_13($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16)";
 const COMMIT: &str = "quark.commit_10($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)";
 
 /// What of an actor a commit compares or changes.
@@ -206,6 +209,21 @@ impl<'a> Batch<'a> {
             false => (COMMIT_WITH_JOBS, &self.jobs.values()),
         };
         (function, [&self.common_values(cluster, expires)[..], more].concat())
+    }
+
+    /// Returns true if it requires a key to be free that a transaction of an application may have.
+    pub(super) fn has_keys_of_starts(&self) -> bool {
+        let mut conditions = self.commits.iter().flat_map(|commit| &commit.conditions);
+        conditions.any(|it| matches!(it, Condition::KeyIsFree { name, .. } if name.starts_with(SQL_KEY)))
+    }
+
+    /// Same as [`call`](Self::call) with the locks of those keys.
+    pub(super) fn call_with_keys<'b>(
+        &'b self,
+        cluster: &'b &str,
+        expires: &'b i64,
+    ) -> (&'static str, Vec<&'b dyn Parameter>) {
+        (COMMIT_WITH_KEYS, [&self.common_values(cluster, expires)[..], &self.jobs.values()[..]].concat())
     }
 
     /// Returns the columns of `quark.turn` after the first.

@@ -87,7 +87,13 @@ impl Commits {
             }
             // The shorter way may decide nothing, so it is tried once.
             let (batch, cluster) = (Batch::new(&sent, std::mem::take(&mut is_first)), self.cluster.as_str());
-            let (function, values) = batch.call(&cluster, &expires);
+            let locks_keys =
+                batch.has_keys_of_starts() && self.links.has_functions_for_starts().await.unwrap_or(true);
+            let (function, values) = if locks_keys {
+                batch.call_with_keys(&cluster, &expires)
+            } else {
+                batch.call(&cluster, &expires)
+            };
             let error = match self.links.write(Access::DurableWrite, function, &values).await {
                 Ok(verdicts) => match batch.outcomes(&verdicts) {
                     Ok(outcomes) => {

@@ -2,7 +2,7 @@
 //! the other waits for the disk.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use quark_core::postgres::{
@@ -10,7 +10,7 @@ use quark_core::postgres::{
 };
 use quark_core::{Error, PostgresUrl, Result};
 
-use super::STORE_PART;
+use super::{STORE_PART, rows};
 use crate::storage::{KnownId, StoreOptions, unavailable};
 
 /// The time limit of a statement. Above the 4 s for which a commit waits for a lock, and so low that a commit can be sent twice.
@@ -25,6 +25,7 @@ pub(super) struct Links {
     writes: [(PostgresLink, AtomicUsize); WRITERS],
     /// Without the password, for errors.
     url: String,
+    has_functions_for_starts: AtomicBool,
 }
 
 impl Links {
@@ -38,7 +39,8 @@ impl Links {
         let database = PostgresDatabase::new("storage", url, options.postgres_credentials, installation)?;
         let writes =
             [(); WRITERS].map(|()| (PostgresLink::new(Arc::clone(&database), true), AtomicUsize::new(0)));
-        Ok(Self { reads: PostgresLink::new(database, false).into(), writes, url: url.to_string() })
+        let reads = PostgresLink::new(database, false).into();
+        Ok(Self { reads, writes, url: url.to_string(), has_functions_for_starts: AtomicBool::new(false) })
     }
 
     /// Adds the URL to an error.
@@ -54,6 +56,18 @@ impl Links {
 
     pub(super) fn reads(&self) -> &Arc<PostgresLink> {
         &self.reads
+    }
+
+    /// Returns false before format 13, which a program without a silo may meet, and for a role that may not call those functions.
+    pub(super) async fn has_functions_for_starts(&self) -> Result<bool> {
+        const ASK: &str =
+            "SELECT has_function_privilege(to_regproc('quark.store_starts_13')::oid, 'EXECUTE') IS TRUE";
+        if !self.has_functions_for_starts.load(Ordering::Relaxed) {
+            let has_them =
+                self.reads.read(ASK, &[]).await?.first().map_or(Ok(false), |row| rows::field(row, 0))?;
+            self.has_functions_for_starts.store(has_them, Ordering::Relaxed);
+        }
+        Ok(self.has_functions_for_starts.load(Ordering::Relaxed))
     }
 
     /// Creates the store if there is none, and returns its id.

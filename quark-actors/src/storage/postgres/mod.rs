@@ -7,7 +7,7 @@ mod job_batch;
 mod jobs;
 mod links;
 mod lookups;
-mod new_tasks;
+mod new_starts;
 mod ready_tasks;
 mod rows;
 mod transactions;
@@ -26,7 +26,7 @@ use self::lookups::{
     ActivationLookup, ActorLookup, DueLookup, EntryLookup, ItemLookup, JobLookup, KeyLookup, Lookups,
     NamesLookup, QueueLookup, ReminderLookup, StageLookup,
 };
-pub use self::new_tasks::postgres_tasks;
+pub use self::new_starts::postgres_starts;
 use self::ready_tasks::ReadyTasks;
 use self::upkeep::Upkeep;
 use super::by_commits::ByCommits;

@@ -19,8 +19,8 @@
 -- `steps`, and the functions `enqueue`, `start`, `start_job`, `start_task`, `start_task_with`, `signal`, `signal_task` and `state_index`.
 --
 -- The number in a name is the format that has brought it. Silos of two releases share a database, so a function or a type that was
--- released never changes; its successor gets a new name. The exception is `ready_tasks_11`, which has got the new condition of its
--- index, and still finds all tasks that silos of 0.4.0 can start.
+-- released never changes; its successor gets a new name. One exception is `ready_tasks_11`, which has got the new condition of its
+-- index, and still finds all tasks that silos of 0.4.0 can start. The other is `start_tasks_12`, which passes its starts on.
 
 ---------------------------------------------------------------- Tables
 
@@ -200,8 +200,14 @@ CREATE TYPE quark.job_change_10 AS (
 -- read. For an update, the job must have no entry with `its_key` and at least `its_number` or, without a key, that number of news.
 CREATE TYPE quark.job_hold_10 AS (nth int4, type text, id text, job bytea, its_version int8, its_number int8, its_key bytea);
 
--- One of many starts, at the position `nth` among those of its caller. `id` is null unless the caller has chosen one. `terms` is the field
--- of its body from which the other options come, and `delay_until` takes the place of `delay`.
+-- A start or a message. A task has no `method` and `encoding`, and an `id` only if its caller has chosen one. `job_of_key` is the job that
+-- a transaction on another database would have started for the `key`. `terms` is the field of the body that has the options; the fields
+-- from `priority` on repeat what the row of a task needs of them. `delay_until` takes the place of `delay`.
+CREATE TYPE quark.new_start_13 AS (
+    job bytea, type text, id text, is_task bool, method text, encoding text, is_tracked bool, key text, job_of_key bytea, priority int4,
+    delay int8, delay_until int8, needs_admission bool, queue text, fairness_key text, arguments bytea, terms bytea);
+
+-- The same as Quark 0.5.0 sends it, at the position `nth` among those of its caller.
 CREATE TYPE quark.new_task_12 AS (
     nth int8, job bytea, name text, id text, key text, priority int4, delay int8, delay_until int8, queue text, fairness_key text,
     arguments bytea, terms bytea);
@@ -1743,7 +1749,9 @@ END $$;
 
 -- Such a transaction may stay open for long, so it must lock no queue. It only adds a row to the *intake* of its cluster: the rows of
 -- `quark.message` under a negative number, which no queue has. There, `sender` is the receiver's type and `note` its id. A silo moves
--- them to the receivers' queues. Their keys are rows of `quark.answer` with names that no silo writes.
+-- them to the receivers' queues. Their keys are rows of `quark.answer` whose names begin with 'quark.sql '.
+--
+-- `store_starts_13` stores all starts and messages. The functions that applications call only check their arguments, and pass them on.
 
 CREATE OR REPLACE FUNCTION quark.intake_6(cl text) RETURNS int8 LANGUAGE sql IMMUTABLE AS $$
     SELECT -1 - ('x' || left(encode(sha256(convert_to(cl, 'UTF8')), 'hex'), 15))::bit(60)::int8
@@ -1798,6 +1806,7 @@ END $$;
 
 -- Checks a message and claims its key. Returns its id, its arguments, and the rest of its body but the method and the encoding. If the
 -- key has had a message, it returns only the id of that. The key ends at `key_ends`, by default in 72 hours.
+-- Since format 13 it only checks names. It stays whole for the calls that are under way during an update.
 CREATE OR REPLACE FUNCTION quark.seal_10(is_tracked bool, cl text, a_type text, a_id text, method text, arguments jsonb, its_key text,
     encoded bytea, its_encoding text, traceparent text, key_ends int8, OUT its_id bytea, OUT payload bytea, OUT rest bytea)
 LANGUAGE plpgsql AS $$
@@ -1843,33 +1852,195 @@ BEGIN
     rest := quark.field_6(6, convert_to(left(traceparent, 256), 'UTF8')) || CASE WHEN is_tracked THEN '\x5001'::bytea ELSE '' END || key_field;
 END $$;
 
--- Returns the id of the message, or that of the first one with its key.
-CREATE OR REPLACE FUNCTION quark.hand_in_10(is_tracked bool, cl text, a_type text, a_id text, method text, arguments jsonb, its_key text,
-    encoded bytea, its_encoding text, traceparent text, terms bytea DEFAULT '') RETURNS bytea LANGUAGE plpgsql AS $$
+-- Reads the row of a key that the core has written. Returns the id of its job, no bytes for a message without a handle, and null for a call.
+CREATE OR REPLACE FUNCTION quark.job_of_answer_13(body bytea) RETURNS bytea LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN substr(body, 19, 2) = '\x2001' THEN ''::bytea
+        WHEN substr(body, 19, 2) = '\x1220' AND substr(body, 53, 2) = '\x2001' THEN decode(encode(substr(body, 21, 32), 'escape'), 'hex') END
+$$;
+
+-- Claims the key of a start for the actor `a_id`, and returns the id of its job. If that is a new one, it also returns the `field` of the
+-- body by which the job holds its key. `start_key.rs` of the core explains the forms of a key. The row that is added here is the lock of
+-- them all: only a transaction or a commit with the same key waits for it. `label` names the key in errors.
+CREATE OR REPLACE FUNCTION quark.claim_key_13(cl text, s quark.new_start_13, a_id text, label text, OUT its_job text, OUT field bytea)
+LANGUAGE plpgsql AS $$
 DECLARE
-    sealed record := quark.seal_10(is_tracked, cl, a_type, a_id, method, arguments, its_key, encoded, its_encoding, traceparent, NULL);
+    kept CONSTANT int8 := 72 * 3600000; at int8 := quark.now_1();
+    direct bytea := convert_to(coalesce(s.method, 'run') || E'\n' || s.key, 'UTF8');
+    own bytea := 'quark.sql '::bytea || direct;
+    -- JSON is compared in one spelling.
+    digest bytea := sha256(s.is_tracked::text::bytea || coalesce(convert_to(quark.json_1(s.arguments)::text, 'UTF8'), s.arguments));
+    derived_id text := coalesce(s.id, '~' || left(encode(s.job_of_key, 'hex'), 16));
+    known bytea; first bytea; first_ends int8; is_other bool := false;
 BEGIN
-    IF sealed.rest IS NOT NULL THEN
-        INSERT INTO quark.message VALUES (quark.intake_6(cl), nextval('quark.numbers'), quark.now_1(), 0, 0, sealed.its_id,
-            convert_to(a_type, 'UTF8'), convert_to(a_id, 'UTF8'), quark.field_6(1, convert_to(method, 'UTF8'))
-            || quark.field_6(2, sealed.payload) || quark.field_6(3, convert_to(its_encoding, 'UTF8')) || sealed.rest || terms);
+    DELETE FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = quark.key_1(own) AND ends < at;
+    INSERT INTO quark.answer
+    VALUES (CASE WHEN s.is_task THEN 221845392000000 ELSE at + kept END, cl, s.type, a_id, quark.key_1(own), own, s.job || digest)
+    ON CONFLICT DO NOTHING;
+    IF NOT FOUND THEN
+        SELECT body INTO STRICT known FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = quark.key_1(own);
+        first := substr(known, 1, 16); is_other := substr(known, 17) <> digest;
+    ELSE
+        SELECT quark.job_of_answer_13(body), ends INTO first, first_ends FROM quark.answer
+        WHERE cluster = cl AND type = s.type AND id IN (a_id, derived_id) AND key = quark.key_1(direct) AND ends >= at;
+        IF first IS NULL AND s.job_of_key IS NOT NULL THEN
+            SELECT job, ended + kept INTO first, first_ends FROM quark.job
+            WHERE job = s.job_of_key AND cluster = cl AND type = s.type AND id = derived_id AND (ended + kept < at) IS NOT TRUE;
+        END IF;
+        IF first IS NULL THEN
+            -- A job keeps its key while it has not ended, and then for the 72 hours in the third field.
+            field := quark.field_6(13, quark.field_6(1, own) || quark.field_6(2, s.job || digest) || '\x1880a8cc7b'::bytea);
+            its_job := quark.job_id_6(s.type, a_id, s.job);
+            RETURN;
+        END IF;
+        is_other := first = '' AND s.is_tracked; first := coalesce(nullif(first, ''), s.job);
+        UPDATE quark.answer SET ends = least(first_ends, at + kept), body = first || digest
+        WHERE cluster = cl AND type = s.type AND id = a_id AND key = quark.key_1(own);
     END IF;
-    RETURN sealed.its_id;
+    IF is_other THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('%s: was used for %s with other arguments%s', label, coalesce(s.method, s.type),
+            CASE WHEN NOT s.is_task THEN ', or once for enqueue and once for start' END);
+    END IF;
+    IF derived_id <> a_id AND EXISTS (SELECT FROM quark.job WHERE job = first AND cluster = cl AND type = s.type AND id = derived_id) THEN
+        a_id := derived_id;
+    END IF;
+    its_job := quark.job_id_6(s.type, a_id, first);
+END $$;
+
+-- Stores starts and messages, and returns the ids of the jobs for those with keys, one on each line. A job that is there stays as it is.
+-- Errors count the starts from `first_place` if there is one, and call a key `key_argument`. A client that is in no transaction of the
+-- application gives `direct_at`, the time of the starts. The function builds each body itself, so that no caller can pose as an actor.
+--
+-- A task gets its row at once, so that no bulk holds it up. Only under the lock of its actor can a job join the order of others. So one
+-- with an id is delayed, and a worker lets it join. If it `wakes` at 0, that worker first applies its delay, its `if_exists` and its expiry.
+CREATE OR REPLACE FUNCTION quark.store_starts_13(cl text, starts quark.new_start_13[], correlation_id text, traceparent text, tracestate text,
+    max_payload int8, first_place int8, key_argument text, direct_at int8 DEFAULT NULL) RETURNS text
+LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+DECLARE
+    at int8 := coalesce(direct_at, quark.now_1());
+    trace bytea := quark.field_6(5, convert_to(nullif(left(correlation_id, 1024), ''), 'UTF8'))
+        || quark.field_6(6, convert_to(nullif(left(traceparent, 256), ''), 'UTF8'))
+        || quark.field_6(7, convert_to(nullif(left(tracestate, 1024), ''), 'UTF8'));
+    one record; s quark.new_start_13; claimed record; has_keys bool := false; has_tasks bool := false; has_others bool := false;
+    jobs text[]; key_fields bytea[];
+BEGIN
+    FOR one IN SELECT t.type, t.is_task, t.method, t.encoding, bool_or(t.key IS NOT NULL) AS has_keys, bool_and((
+            octet_length(t.job) = 16 AND t.priority BETWEEN -100 AND 100 AND octet_length(t.arguments) <= coalesce(max_payload, 1 << 30)
+            AND coalesce(octet_length(t.terms), 0) <= 65536 AND octet_length(t.queue) <= 255 AND octet_length(t.fairness_key) <= 255
+            AND (t.id IS NULL AND t.is_task OR octet_length(t.id) BETWEEN 1 AND 1024 AND t.id !~ '[\u0001-\u001f\u007f-\u009f]')
+            AND (t.key IS NULL OR octet_length(t.key) BETWEEN 1 AND 1024 AND t.key !~ '[\u0001-\u001f\u007f-\u009f]')
+            AND (NOT t.is_task OR t.is_tracked AND t.method IS NULL AND t.terms IS NOT NULL)) IS TRUE) AS is_valid
+        FROM unnest(starts) t GROUP BY 1, 2, 3, 4
+    LOOP
+        PERFORM quark.seal_10(true, cl, one.type, '-', CASE WHEN one.is_task THEN 'run' ELSE one.method END, '[]', NULL, NULL,
+            CASE WHEN one.is_task THEN 'json' ELSE one.encoding END, NULL, NULL);
+        IF NOT one.is_valid THEN
+            FOREACH s IN ARRAY starts LOOP
+                PERFORM quark.check_name_6('id', CASE WHEN s.is_task THEN coalesce(s.id, '-') ELSE s.id END),
+                    quark.check_name_6(coalesce(key_argument, 'key'), coalesce(s.key, '-'));
+                IF octet_length(s.arguments) > max_payload THEN
+                    RAISE program_limit_exceeded USING MESSAGE = format('the arguments of %s have %s bytes, the limit is %s',
+                        coalesce(s.method, s.type), octet_length(s.arguments), max_payload);
+                END IF;
+            END LOOP;
+            RAISE invalid_parameter_value USING MESSAGE = format('starts: a start of %L was not prepared by Quark', one.type);
+        END IF;
+        has_keys := has_keys OR one.has_keys; has_tasks := has_tasks OR one.is_task; has_others := has_others OR NOT one.is_task;
+    END LOOP;
+
+    IF has_keys THEN
+        jobs := array_fill(NULL::text, ARRAY[cardinality(starts)]); key_fields := array_fill(NULL::bytea, ARRAY[cardinality(starts)]);
+        -- All transactions take their keys in one order, so that two with the same keys do not deadlock.
+        FOR one IN SELECT coalesce(t.id, '~' || left(md5(t.key), 16)) COLLATE "C" AS a_id, t.ordinality::int4 AS nth
+            FROM unnest(starts) WITH ORDINALITY t WHERE t.key IS NOT NULL
+            ORDER BY t.type COLLATE "C", 1, t.method COLLATE "C", t.key COLLATE "C", 2
+        LOOP
+            s := starts[one.nth];
+            claimed := quark.claim_key_13(cl, s, one.a_id, concat('starts[' || (first_place + one.nth - 1) || ']: ', key_argument, '=',
+                CASE key_argument WHEN 'key' THEN quote_literal(s.key) ELSE to_json(s.key)::text END));
+            jobs[one.nth] := claimed.its_job; key_fields[one.nth] := claimed.field;
+        END LOOP;
+    END IF;
+
+    PERFORM quark.check_numbers_11();
+    IF has_tasks THEN
+        INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task, queue,
+            fairness_key, arguments, body, is_first, is_delayed, stage, wakes)
+        SELECT nextval('quark.numbers'), nextval('quark.numbers'), t.job, cl, t.type, a.id,
+            ('x' || substr(h.hash, 7, 2) || substr(h.hash, 5, 2))::bit(10)::int4, CASE WHEN direct_at IS NULL THEN 'transactions' ELSE 'outside' END,
+            at, 'run', 'json', t.priority, true, nullif(t.queue, ''), nullif(t.fairness_key, ''), t.arguments,
+            -- The number 14 of the field, and its length in three bytes.
+            trace || '\x5001'::bytea || coalesce(key_fields[t.ordinality], '') || int4send(
+                (114 << 24) | (((a.size & 127) | 128) << 16) | ((((a.size >> 7) & 127) | 128) << 8) | (a.size >> 14)) || t.terms,
+            h.is_alone, NOT h.is_alone, CASE WHEN h.is_alone THEN 'ordered' ELSE 'delayed' END,
+            CASE WHEN a.due > at AND NOT t.needs_admission THEN a.due ELSE 0 END
+        FROM unnest(starts) WITH ORDINALITY t,
+            LATERAL (SELECT coalesce(t.id, '~' || left(coalesce(md5(t.key), encode(t.job, 'hex')), 16)), octet_length(t.terms),
+                coalesce(t.delay_until, at + t.delay)) a (id, size, due),
+            LATERAL (SELECT md5(convert_to(t.type || ':' || a.id, 'UTF8')), t.id IS NULL AND a.due <= at OFFSET 0) h (hash, is_alone)
+        WHERE t.is_task AND (t.key IS NULL OR key_fields[t.ordinality] IS NOT NULL)
+        ON CONFLICT DO NOTHING;
+    END IF;
+    IF has_others THEN
+        INSERT INTO quark.message
+        SELECT quark.intake_6(cl), nextval('quark.numbers'), at, 0, 0, t.job, convert_to(t.type, 'UTF8'), convert_to(t.id, 'UTF8'),
+            quark.field_6(1, convert_to(t.method, 'UTF8')) || quark.field_6(2, t.arguments) || quark.field_6(3, convert_to(t.encoding, 'UTF8'))
+            || trace || CASE WHEN t.is_tracked THEN '\x5001'::bytea ELSE '' END || coalesce(key_fields[t.ordinality], '')
+            || quark.field_6(14, t.terms)
+        FROM unnest(starts) WITH ORDINALITY t WHERE NOT t.is_task AND (t.key IS NULL OR key_fields[t.ordinality] IS NOT NULL);
+    END IF;
+    RETURN array_to_string(jobs, E'\n');
+END $$;
+
+-- Takes the starts that a client of Quark has checked. All may call it, and it lets a role do what the released functions let it do.
+CREATE OR REPLACE FUNCTION quark.start_13(cl text, starts quark.new_start_13[], correlation_id text, traceparent text, tracestate text,
+    max_payload int8, first_place int8) RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE caller name := coalesce(nullif(current_setting('role'), 'none'), session_user); needed text[];
+BEGIN
+    FOR needed IN SELECT DISTINCT CASE WHEN t.is_task THEN '{start_task,start_task_with,start_tasks_12}'::text[]
+        WHEN t.terms IS NOT NULL THEN '{start_job}' WHEN t.is_tracked THEN '{start,start_job}' ELSE '{enqueue}' END FROM unnest(starts) t
+    LOOP
+        IF NOT EXISTS (SELECT FROM unnest(needed) f WHERE has_function_privilege(caller, ('quark.' || f)::regproc::oid, 'EXECUTE')) THEN
+            RAISE insufficient_privilege USING MESSAGE = format('permission denied for function %s', needed[1]);
+        END IF;
+    END LOOP;
+    RETURN quark.store_starts_13(cl, starts, correlation_id, traceparent, tracestate, max_payload, first_place, 'idempotency_key');
+END $$;
+
+-- Stores one start of a released function, and returns the id of its job. `terms` is from `terms_10`, and `more_terms` are the fields
+-- that this does not write. `has_times` says that they have one.
+CREATE OR REPLACE FUNCTION quark.start_one_13(cl text, is_task bool, is_tracked bool, a_type text, a_id text, method text, its_encoding text,
+    arguments jsonb, encoded bytea, its_key text, traceparent text, terms bytea DEFAULT NULL, delay interval DEFAULT NULL,
+    priority int4 DEFAULT NULL, if_exists text DEFAULT 'queue', queue text DEFAULT NULL, fairness_key text DEFAULT NULL,
+    more_terms bytea DEFAULT '', has_times bool DEFAULT false) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE job bytea := uuid_send(gen_random_uuid());
+BEGIN
+    PERFORM quark.check_name_6(CASE WHEN is_task THEN 'name' ELSE 'type' END, a_type);
+    IF is_task AND a_id IS NULL AND if_exists <> 'queue' THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('if_exists=%L: needs an id', if_exists);
+    ELSIF encoded IS NULL AND (jsonb_typeof(arguments) IN ('array', 'object')) IS NOT TRUE THEN
+        RAISE invalid_parameter_value USING MESSAGE = format(
+            'arguments: must be an array, as in ''[7, "tea"]'', or an object with names, not %s', coalesce(jsonb_typeof(arguments), 'NULL'));
+    END IF;
+    -- The field 20 says that the caller has chosen the id of a task.
+    terms := substr(terms, 3) || more_terms || CASE WHEN is_task AND a_id IS NOT NULL THEN '\xa00101'::bytea ELSE '' END;
+    RETURN coalesce(quark.store_starts_13(cl, ARRAY[(job, a_type, a_id, is_task, method, its_encoding, is_tracked, its_key, NULL,
+            coalesce(priority, 0), coalesce(ceil(date_part('epoch', delay) * 1000), 0), NULL, has_times OR if_exists <> 'queue',
+            coalesce(queue, ''), coalesce(fairness_key, ''), coalesce(encoded, convert_to(arguments::text, 'UTF8')), terms)::quark.new_start_13],
+            NULL, traceparent, NULL, 4194304, NULL, 'key'),
+        quark.job_id_6(a_type, coalesce(a_id, '~' || left(encode(job, 'hex'), 16)), job));
 END $$;
 
 -- These four are a released interface. They have their owner's rights, so that a role may be granted nothing else.
 CREATE OR REPLACE FUNCTION quark.enqueue(type text, id text, method text, arguments jsonb DEFAULT '[]', key text DEFAULT NULL,
     cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
-    PERFORM quark.check_numbers_11();
-    PERFORM quark.hand_in_10(false, cluster, type, id, method, arguments, key, encoded, encoding, traceparent);
+    PERFORM quark.start_one_13(cluster, false, false, type, id, method, encoding, arguments, encoded, key, traceparent);
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.start(type text, id text, method text, arguments jsonb DEFAULT '[]', key text DEFAULT NULL,
     cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL)
 RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
-    PERFORM quark.check_numbers_11();
-    RETURN quark.job_id_6(type, id, quark.hand_in_10(true, cluster, type, id, method, arguments, key, encoded, encoding, traceparent));
+    RETURN quark.start_one_13(cluster, false, true, type, id, method, encoding, arguments, encoded, key, traceparent);
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.start_job(type text, id text, method text, arguments jsonb DEFAULT '[]', delay interval DEFAULT NULL,
@@ -1877,50 +2048,16 @@ CREATE OR REPLACE FUNCTION quark.start_job(type text, id text, method text, argu
     encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    PERFORM quark.check_numbers_11();
-    RETURN quark.job_id_6(type, id, quark.hand_in_10(true, cluster, type, id, method, arguments, key, encoded, encoding, traceparent,
-        quark.terms_10(false, delay, priority, if_exists)));
-END $$;
-
--- A task gets its row at once, so that no bulk holds it up. Only under the lock of its actor can a job join the order of others. So one
--- with an id is delayed, and a worker lets it join. If it `wakes` at 0, that worker first applies its delay, its `if_exists` and its
--- expiry. `more_terms` are the fields of its terms that `terms_10` does not write, and `needs_admission` says that they have a time.
-CREATE OR REPLACE FUNCTION quark.insert_task_12(cl text, its_name text, its_arguments jsonb, given_id text, delay interval, its_priority int4,
-    if_exists text, its_key text, encoded bytea, traceparent text, its_queue text DEFAULT NULL, its_fairness_key text DEFAULT NULL,
-    more_terms bytea DEFAULT NULL, needs_admission bool DEFAULT false) RETURNS text LANGUAGE plpgsql AS $$
-DECLARE
-    a_id text := coalesce(given_id, '~' || left(md5(coalesce(its_key, gen_random_uuid()::text)), 16));
-    hash bytea := decode(md5(convert_to(its_name || ':' || a_id, 'UTF8')), 'hex');
-    terms bytea := quark.terms_10(true, delay, its_priority, if_exists);
-    is_alone bool := given_id IS NULL AND coalesce(delay, '0') = '0';
-    at int8 := quark.now_1();
-    sealed record;
-BEGIN
-    PERFORM quark.check_name_6('name', its_name);
-    IF given_id IS NULL AND if_exists <> 'queue' THEN
-        RAISE invalid_parameter_value USING MESSAGE = format('if_exists=%L: needs an id', if_exists);
-    END IF;
-    -- A message that is written twice is read as one.
-    IF more_terms <> '' THEN terms := terms || quark.field_6(14, more_terms); END IF;
-    sealed := quark.seal_10(true, cl, its_name, a_id, 'run', its_arguments, its_key, encoded, 'json', traceparent, 221845392000000);
-    IF sealed.rest IS NOT NULL THEN
-        PERFORM quark.check_numbers_11();
-        INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task, arguments,
-            body, is_first, is_delayed, stage, wakes, queue, fairness_key)
-        VALUES (nextval('quark.numbers'), nextval('quark.numbers'), sealed.its_id, cl, its_name, a_id,
-            get_byte(hash, 3) << 2 | (get_byte(hash, 2) >> 6), 'transactions', at, 'run', 'json', coalesce(its_priority, 0), true,
-            sealed.payload, sealed.rest || terms, is_alone, NOT is_alone, CASE WHEN is_alone THEN 'ordered' ELSE 'delayed' END,
-            CASE WHEN if_exists = 'queue' AND delay > '0' AND NOT needs_admission THEN at + ceil(date_part('epoch', delay) * 1000)::int8 ELSE 0 END,
-            its_queue, its_fairness_key);
-    END IF;
-    RETURN quark.job_id_6(its_name, a_id, sealed.its_id);
+    RETURN quark.start_one_13(cluster, false, true, type, id, method, encoding, arguments, encoded, key, traceparent,
+        quark.terms_10(false, delay, priority, if_exists));
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.start_task(name text, arguments jsonb DEFAULT '[]', id text DEFAULT NULL, delay interval DEFAULT NULL,
     priority int4 DEFAULT NULL, if_exists text DEFAULT 'queue', key text DEFAULT NULL, cluster text DEFAULT 'quark',
     encoded bytea DEFAULT NULL, traceparent text DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
-    RETURN quark.insert_task_12(cluster, name, arguments, id, delay, priority, if_exists, key, encoded, traceparent);
+    RETURN quark.start_one_13(cluster, true, true, name, id, NULL, NULL, arguments, encoded, key, traceparent,
+        quark.terms_10(true, delay, priority, if_exists), delay, priority, if_exists);
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.refuse_option_12(name text, value jsonb, problem text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
@@ -1965,7 +2102,7 @@ CREATE OR REPLACE FUNCTION quark.start_task_with(name text, arguments jsonb DEFA
     key text DEFAULT NULL, cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL, traceparent text DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
-    option text; given jsonb; terms bytea := ''; priority int4;
+    option text; given jsonb; terms bytea := ''; priority int4; delay interval; if_exists text := coalesce(options ->> 'if_exists', 'queue');
     delay_ms int8; delay_until int8; expires_ms int8; expires_at int8;
 BEGIN
     IF jsonb_typeof(options) <> 'object' THEN
@@ -2007,70 +2144,44 @@ BEGIN
     END IF;
     terms := terms || quark.number_field_10(9, expires_ms) || quark.number_field_10(10, expires_at) || quark.number_field_10(13, delay_until);
     delay_ms := coalesce(delay_ms, greatest(delay_until - quark.now_1(), 0));
-    RETURN quark.insert_task_12(cluster, name, arguments, id, make_interval(secs => least(delay_ms, 3110400000000) / 1000.0), priority,
-        coalesce(options ->> 'if_exists', 'queue'), key, encoded, traceparent, options ->> 'queue', options ->> 'fairness_key', terms,
+    delay := make_interval(secs => least(delay_ms, 3110400000000) / 1000.0);
+    RETURN quark.start_one_13(cluster, true, true, name, id, NULL, NULL, arguments, encoded, key, traceparent,
+        quark.terms_10(true, delay, priority, if_exists), delay, priority, if_exists, options ->> 'queue', options ->> 'fairness_key', terms,
         coalesce(expires_ms, expires_at, delay_until) IS NOT NULL);
 END $$;
 
--- Starts many tasks that a client of Quark has checked and encoded, as `start_task` would. A job that is there stays as it is. Returns the
--- ids of the jobs whose starts have keys, one on each line. A client that is in no transaction of the application gives `direct_at`, the
--- time of the starts. The function builds each body itself, so that its caller can do no more than with `start_task`.
+-- Takes many tasks from Quark 0.5.0.
 CREATE OR REPLACE FUNCTION quark.start_tasks_12(cl text, tasks quark.new_task_12[], correlation_id text, traceparent text, tracestate text,
     direct_at int8 DEFAULT NULL) RETURNS text
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
-DECLARE
-    at int8 := coalesce(direct_at, quark.now_1());
-    trace bytea := quark.field_6(5, convert_to(nullif(left(correlation_id, 1024), ''), 'UTF8'))
-        || quark.field_6(6, convert_to(nullif(left(traceparent, 256), ''), 'UTF8'))
-        || quark.field_6(7, convert_to(nullif(left(tracestate, 1024), ''), 'UTF8'));
-    one record; sealed record; made text; keyed text[]; keyed_jobs bytea[]; keyed_rests bytea[];
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$ BEGIN
+    RETURN quark.store_starts_13(cl, ARRAY(
+        SELECT (t.job, t.name, t.id, true, NULL, NULL, true, t.key, NULL, t.priority, t.delay, t.delay_until, t.id IS NOT NULL, t.queue,
+            t.fairness_key, t.arguments, t.terms)::quark.new_start_13 FROM unnest(tasks) t),
+        correlation_id, traceparent, tracestate, 4194304, (tasks[1]).nth, 'key', direct_at);
+END $$;
+
+-- Same as `commit_with_jobs_10` for commits that require the keys of starts to be free. It first takes the locks of `claim_key_13`, as rows
+-- that have ended. A key that an open transaction has is not free, because the other commits of the batch must not wait for it.
+CREATE OR REPLACE FUNCTION quark.commit_with_keys_13(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
+    conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
+    queues quark.queue_change_4[], job_conditions quark.job_condition_10[], job_changes quark.job_change_10[],
+    stepping quark.job_hold_10[], steps quark.job_entry_10[], updated quark.job_hold_10[], states quark.job_state_10[],
+    forgotten quark.job_hold_10[])
+RETURNS text[] LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off SET lock_timeout = '5ms' AS $$
+DECLARE c record; verdicts text[];
 BEGIN
-    FOR one IN SELECT t.name, bool_or(t.key IS NOT NULL) AS has_keys, bool_and((
-            octet_length(t.job) = 16 AND t.priority BETWEEN -100 AND 100 AND octet_length(t.arguments) <= 4194304
-            AND octet_length(t.terms) <= 65536 AND octet_length(t.queue) <= 255 AND octet_length(t.fairness_key) <= 255
-            AND (t.id IS NULL OR octet_length(t.id) BETWEEN 1 AND 1024 AND t.id !~ '[\u0001-\u001f\u007f-\u009f]')) IS TRUE) AS is_valid
-        FROM unnest(tasks) t GROUP BY t.name
+    FOR c IN SELECT * FROM unnest(conditions) WITH ORDINALITY t WHERE t.kind = 'key is free' AND substr(t.name, 1, 10) = 'quark.sql '
+        ORDER BY t.type COLLATE "C", t.id COLLATE "C", t.name
     LOOP
-        PERFORM quark.seal_10(true, cl, one.name, '-', 'run', '[]', NULL, NULL, 'json', NULL, NULL);
-        IF NOT one.is_valid THEN
-            RAISE invalid_parameter_value USING MESSAGE = format('tasks: a start of %L was not prepared by Quark', one.name);
-        ELSIF one.has_keys THEN
-            keyed_jobs := array_fill(NULL::bytea, ARRAY[cardinality(tasks)]); keyed_rests := keyed_jobs;
-        END IF;
-    END LOOP;
-
-    IF keyed_jobs IS NOT NULL THEN
         BEGIN
-            FOR one IN SELECT * FROM unnest(tasks) WITH ORDINALITY t WHERE t.key IS NOT NULL LOOP
-                made := coalesce(one.id, '~' || left(md5(one.key), 16));
-                sealed := quark.seal_10(true, cl, one.name, made, 'run', NULL, one.key, one.arguments, 'json', NULL, 221845392000000);
-                keyed_jobs[one.ordinality] := sealed.its_id; keyed_rests[one.ordinality] := sealed.rest;
-                keyed := keyed || quark.job_id_6(one.name, made, sealed.its_id);
-            END LOOP;
-        EXCEPTION WHEN invalid_parameter_value THEN
-            RAISE invalid_parameter_value USING MESSAGE = format('starts[%s]: %s', one.nth, SQLERRM);
+            DELETE FROM quark.answer WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.key_1(c.name) AND ends < c.at;
+            INSERT INTO quark.answer VALUES (0, cl, c.type, c.id, quark.key_1(c.name), c.name, '') ON CONFLICT DO NOTHING;
+        EXCEPTION WHEN lock_not_available THEN
+            verdicts := verdicts || concat('unmet,', c.ordinality);
         END;
-    END IF;
-
-    PERFORM quark.check_numbers_11();
-    INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task, queue,
-        fairness_key, arguments, body, is_first, is_delayed, stage, wakes)
-    SELECT nextval('quark.numbers'), nextval('quark.numbers'), coalesce(t.keyed_job, t.job), cl, t.name, a.id,
-        ('x' || substr(h.hash, 7, 2) || substr(h.hash, 5, 2))::bit(10)::int4, CASE WHEN direct_at IS NULL THEN 'transactions' ELSE 'outside' END,
-        at, 'run', 'json', t.priority, true, nullif(t.queue, ''), nullif(t.fairness_key, ''), t.arguments,
-        -- The number 14 of the field, and its length in three bytes.
-        trace || coalesce(t.keyed_rest, '\x5001') || int4send(
-            (114 << 24) | (((a.size & 127) | 128) << 16) | ((((a.size >> 7) & 127) | 128) << 8) | (a.size >> 14)) || t.terms,
-        h.is_alone, NOT h.is_alone, CASE WHEN h.is_alone THEN 'ordered' ELSE 'delayed' END,
-        CASE WHEN t.id IS NULL AND NOT h.is_alone THEN a.due ELSE 0 END
-    FROM unnest(tasks, keyed_jobs, keyed_rests)
-            t (nth, job, name, id, key, priority, delay, delay_until, queue, fairness_key, arguments, terms, keyed_job, keyed_rest),
-        LATERAL (SELECT coalesce(t.id, '~' || left(coalesce(md5(t.key), encode(t.job, 'hex')), 16)), octet_length(t.terms),
-            coalesce(t.delay_until, at + t.delay)) a (id, size, due),
-        LATERAL (SELECT md5(convert_to(t.name || ':' || a.id, 'UTF8')), t.id IS NULL AND a.due <= at OFFSET 0) h (hash, is_alone)
-    WHERE t.key IS NULL OR t.keyed_rest IS NOT NULL
-    ON CONFLICT DO NOTHING;
-    RETURN array_to_string(keyed, E'\n');
+    END LOOP;
+    RETURN coalesce(verdicts, quark.commit_with_jobs_10(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues,
+        job_conditions, job_changes, stepping, steps, updated, states, forgotten));
 END $$;
 
 -- Hands in a signal for an open job; without `its_id`, for the oldest one of the actor that is not about to end. Returns false if there is
@@ -2172,6 +2283,10 @@ BEGIN
         LOOP
             EXECUTE format('GRANT EXECUTE ON FUNCTION quark.start_task_with, quark.start_tasks_12 TO %s', role);
         END LOOP;
+    END IF;
+    -- A database may close new functions to PUBLIC. This one checks its caller itself.
+    IF NOT has_function_privilege('public', 'quark.start_13'::regproc::oid, 'EXECUTE') THEN
+        GRANT EXECUTE ON FUNCTION quark.start_13 TO PUBLIC;
     END IF;
 END;
 

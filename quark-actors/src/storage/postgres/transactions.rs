@@ -8,9 +8,9 @@ use quark_core::{BoxFuture, Delivered, Error, ErrorKind, Result};
 use tokio::time::Instant;
 
 use super::batch::Batch;
-use super::{PostgresStore, new_tasks, rows};
+use super::{PostgresStore, new_starts, rows};
 use crate::storage::commit::{Commit, TransactionStore};
-use crate::storage::new_tasks::NewTasks;
+use crate::storage::new_starts::NewStarts;
 use crate::storage::queues::{MessageId, Queue, StoredMessage};
 use crate::storage::transactions::{HandedSignal, SqlError, Transaction};
 use crate::storage::{ActorKey, to_millis};
@@ -26,9 +26,7 @@ const SIGNALS: &str =
         AND ($2::text IS NULL OR sender = convert_to($2, 'UTF8') AND note = convert_to($3, 'UTF8'))
     ORDER BY place LIMIT 32";
 const REMOVE_SIGNALS: &str = "quark.remove_signals_11($1, $2::text::int8[])";
-/// Programs without a silo also work with earlier formats, and a role need not have this privilege. Each read gets the cluster.
-const CAN_START_TASKS: &str = "SELECT has_function_privilege(to_regproc('quark.start_tasks_12')::oid, 'EXECUTE') IS TRUE AND $1::text <> ''";
-const START_TASKS: &str = "SELECT quark.start_tasks_12($1, $2, $3, $4, $5, $6)";
+const START_TASKS: &str = "quark.store_starts_13($1, $2, $3, $4, $5, NULL, NULL, NULL, $6)";
 /// The code with which the store refuses a commit that has joined a transaction.
 const REFUSED: &str = "QK002";
 
@@ -92,17 +90,15 @@ impl TransactionStore for PostgresStore {
         })
     }
 
-    fn start_tasks(&self, new: NewTasks, sent: SystemTime) -> BoxFuture<'static, Result<bool>> {
-        let is_possible: BoxFuture<'static, Result<bool>> = self.run(|store| async move {
-            store.read(CAN_START_TASKS, &[]).await?.first().map_or(Ok(false), |row| rows::field(row, 0))
-        });
+    fn start_tasks(&self, new: NewStarts, sent: SystemTime) -> BoxFuture<'static, Result<bool>> {
+        let is_possible = self.run(|store| async move { store.links.has_functions_for_starts().await });
         let store = self.0.clone();
         Box::pin(async move {
             if !is_possible.await? {
                 return Ok(false);
             }
             let (cluster, tasks, sent) =
-                (store.cluster.as_str(), new_tasks::records(&new.tasks), to_millis(sent));
+                (store.cluster.as_str(), new_starts::records(&new.starts), to_millis(sent));
             let [correlation_id, traceparent, tracestate] = new.trace.each_ref().map(String::as_str);
             let values: [&dyn Parameter; 6] =
                 [&cluster, &tasks, &correlation_id, &traceparent, &tracestate, &sent];

@@ -136,6 +136,11 @@ impl CommitStore for RedisStore {
         Some(if self.0.replicas > 0 { 1 } else { 4 })
     }
 
+    /// A commit is one script, during which Redis serves nobody else.
+    fn starts_at_once(&self) -> usize {
+        250
+    }
+
     fn lane(&self, partition: u16) -> u64 {
         self.0.reads.shard(&self.0.cluster, partition)
     }

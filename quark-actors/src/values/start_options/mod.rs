@@ -85,7 +85,7 @@ pub(crate) struct Terms {
     pub(crate) retry: Option<StoredRetry>,
     #[prost(uint64, optional, tag = "6")]
     timeout_ms: Option<u64>,
-    /// Its id follows from the key of its start, and its row stands for that key.
+    /// Its id follows from the key of its start, and its row stands for that key. Only releases up to 0.5.0 write it.
     #[prost(bool, tag = "7")]
     pub(crate) is_own_key: bool,
     /// Overrides the queue of the task.
@@ -106,6 +106,9 @@ pub(crate) struct Terms {
     delay_until: Option<i64>,
     #[prost(string, repeated, tag = "15")]
     later_options: Vec<String>,
+    /// The caller has chosen the id of this task. Releases up to 0.5.0 leave it out.
+    #[prost(bool, tag = "20")]
+    pub(crate) has_chosen_id: bool,
 }
 
 /// Rounds up, so that nothing happens early.
@@ -316,6 +319,8 @@ pub(crate) fn id_made_of(job: MessageId) -> Text {
     format!("{MADE}{:016x}", job.0 >> 64).into()
 }
 
-pub(crate) fn is_made_id(id: &str) -> bool {
-    id.starts_with(MADE)
+/// Returns true for an id that [`id_made_of`] could have returned.
+pub(crate) fn may_be_made(id: &str) -> bool {
+    id.strip_prefix(MADE)
+        .is_some_and(|digits| digits.len() == 16 && digits.bytes().all(|it| it.is_ascii_hexdigit()))
 }

@@ -2,9 +2,8 @@
 
 use futures_util::future::try_join_all;
 use quark_actors::ActorRef;
-use quark_actors::jobs::{IfExists, Request, Starts};
+use quark_actors::jobs::{IfExists, Starts};
 use quark_actors::messages::Letter;
-use quark_actors::storage::queues::MessageId;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -137,12 +136,15 @@ impl Starter<'_> {
 
     /// A repetition has the same ids.
     async fn in_transaction(&self, orders: &[Order]) {
-        let with_ids = &Vec::from_iter(orders.iter().map(|order| (order, MessageId::random())));
-        self.through_any_store(|jobs| async move {
-            let requests = with_ids.iter().map(|(order, id)| Request::new(order.letter(), *id, true, None));
-            jobs.store_all(requests.collect()).await
-        })
-        .await;
+        let mut starts = Starts::default();
+        for order in orders {
+            let single = Starts::single(order.letter(), None, true).expect("it is valid");
+            for id in single.ids_before_commit() {
+                starts.add_committed(order.letter(), None, id, true).expect("it is valid");
+            }
+        }
+        let starts = &starts;
+        self.through_any_store(|jobs| async move { jobs.start_many(starts).await }).await;
     }
 
     async fn in_bulk(&self, orders: &[Order]) {

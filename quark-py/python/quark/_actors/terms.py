@@ -1,7 +1,7 @@
 """The options of a start, which go to the core whole."""
 
 from collections.abc import Mapping
-from typing import Any, Literal, NamedTuple, Optional
+from typing import Any, Literal, NamedTuple
 
 from .. import _quark
 from .._runtime.logging import logger
@@ -16,8 +16,8 @@ class Terms(NamedTuple):
     #: Never changed in place.
     options: dict[str, Any] = {}
 
-    def using(self, **options: object) -> "Terms":
-        """Returns it with further options, checked one by one. None sets nothing, and a map adds to an earlier one."""
+    def using(self, task: str = "", /, **options: object) -> "Terms":
+        """Returns it with further options. None sets nothing, and a map adds to an earlier one. Errors name `task`."""
         changed = dict(self.options)
         for name, value in options.items():
             if isinstance(value, Mapping):
@@ -26,12 +26,13 @@ class Terms(NamedTuple):
             elif value is not None:
                 changed[name] = value
         terms = Terms(self.is_task, changed)
-        terms.check(has_id=True)  # A later call may give the id.
+        if changed:
+            _quark.check_terms(terms, task, has_id=True, warns=False)  # A later call may give the id.
         return terms
 
-    def check(self, *, has_id: bool, task: Optional[str] = None) -> None:
-        """With the `task` of a start, it also logs the warning of the core, in the caller's thread and context."""
-        if self.options and (warning := _quark.check_terms(self, has_id, task)) is not None:
+    def check(self, task: str, *, has_id: bool) -> None:
+        """Precedes a start. It also logs the warning of the core, in the thread and context of the caller."""
+        if self.options and (warning := _quark.check_terms(self, task, has_id=has_id, warns=True)) is not None:
             logger("quark.handler").warning("%s", warning)
 
     def __str__(self) -> str:

@@ -13,8 +13,7 @@ from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
 from .._runtime.requests import running_store
 from .._sql import eager_store, stand_in
-from .._sql.batches import Batch
-from .._sql.outbox import Message
+from .._sql.outbox import Batch, Message
 from .._sql.signals import Signal
 from . import environment, local_cluster
 

@@ -1,29 +1,27 @@
-"""Messages and jobs from a transaction of the application."""
+"""Messages and jobs from a transaction of the application, and lists of starts. The core checks them, and writes them for the store."""
 
+import contextlib
 import functools
 import json
-import uuid
-from typing import Any, Callable, Mapping, Optional, Sequence, Tuple
+from collections.abc import Generator, Iterator, Mapping, Sequence
+from typing import Any, Callable, Optional
 
 from .. import _quark
 from .._actors import messages
 from .._workflows.jobs import check_is_job
 from .._actors.proxies import Unconnected, target_of
 from .._workflows.step_levels import running_job, running_task
-from .._runtime import configuration
-from .._runtime.errors import InvalidArgumentError, PayloadTooLargeError
-from .._runtime.properties import cached_property
+from .._runtime import configuration, process
+from .._runtime.errors import InvalidArgumentError, StorageUnavailableError
 from .._runtime.requests import current, note_stored_key, running_cluster
-from . import eager_store, hints, stand_in
+from . import eager_store, earlier_schema, hints, stand_in, turns
 from .statements import Execute, Statement, explained
 
-_CALL = "SELECT quark.%s({}, {}, {}, key => {}, cluster => {}, encoded => {}, encoding => {}, traceparent => {})"
-_TERMS = "delay => make_interval(secs => {}), priority => {}, if_exists => {}, key => {}, cluster => {}, encoded => {}, traceparent => {}"
-_START_JOB = f"SELECT quark.start_job({{}}, {{}}, {{}}, encoding => {{}}, {_TERMS})"
-_START_TASK = f"SELECT quark.start_task({{}}, id => {{}}, {_TERMS})"
-_START_WITH = "SELECT quark.start_task_with({}, id => {}, options => CAST(CAST({} AS text) AS jsonb), key => {}, cluster => {}, encoded => {}, traceparent => {})"
-#: The default of ``max_payload``. The functions of PostgreSQL take no more, whatever the setting says.
-_DEFAULT_PAYLOAD = 4 << 20
+_START = "SELECT quark.start_13({}, CAST(CAST({} AS text) AS quark.new_start_13[]), {}, {}, {}, {}, {})"
+_HAS_START = Statement("SELECT to_regproc('quark.start_13') IS NOT NULL")
+
+#: Whether the last database that this process has asked has that function. One that lacks it is asked again each time.
+_has_start = False
 
 
 class Message:
@@ -31,6 +29,7 @@ class Message:
 
     def __init__(self, letter: messages.Letter, key: Optional[str], *, has_handle: bool, cluster: Optional[str] = None) -> None:
         self.letter, self._key, self._has_handle, self._cluster = letter, key, has_handle, cluster
+        self._job_id: Optional[str] = None
         if self._key is not None:
             note_stored_key(current.get())
         #: The steps of the running job, if that starts its own task and id.
@@ -41,7 +40,7 @@ class Message:
             if letter.terms is not None and (inherited := json.loads(self._predecessor.options_of_successor())):
                 self.letter = letter._replace(terms=letter.terms._replace(options=inherited).using(**letter.terms.options))
             # The job gets this id unless PostgreSQL or a direct start gives it another.
-            self._predecessor.note_successor(_quark.job_id(*self.letter[:2], self._number.hex))
+            self._predecessor.note_successor(self.job_id)
 
     @classmethod
     def of(cls, method: Any, values: Sequence[Any], names: Mapping[str, Any], *, has_handle: bool) -> "Message":
@@ -51,11 +50,7 @@ class Message:
             raise messages.not_a_method(method, 'a reference, as in quark.ref(Account, "ann").deposit, or a function with @quark.task')
         if has_handle:
             check_is_job(target)
-        letter = messages.letter_for(target, values, names)
-        # The core would refuse it only after the commit of a transaction.
-        if len(letter.payload) > (limit := letter.max_payload or _DEFAULT_PAYLOAD):
-            raise _too_large(letter, f"{limit}; pass less, or raise max_payload with quark.configure")
-        return cls(letter, target.key, has_handle=has_handle, cluster=target.caller.cluster)
+        return cls(messages.letter_for(target, values, names), target.key, has_handle=has_handle, cluster=target.caller.cluster)
 
     @property
     def key(self) -> Optional[str]:
@@ -65,16 +60,6 @@ class Message:
     def is_task(self) -> bool:
         return self.letter.terms is not None and self.letter.terms.is_task
 
-    @property
-    def fits_sql(self) -> bool:
-        """Whether a transaction of PostgreSQL can store it."""
-        return len(self.letter.payload) <= _DEFAULT_PAYLOAD
-
-    def check_fits_sql(self) -> None:
-        if not self.fits_sql:
-            advice = "max_payload cannot raise that, so pass less, or start it after the commit"
-            raise _too_large(self.letter, f"{_DEFAULT_PAYLOAD} within a transaction of PostgreSQL; {advice}")
-
     def send(self, execute: Execute, cluster: Optional[str] = None, after_commit: Optional[Callable[..., object]] = None) -> Any:
         """`cluster` counts if the reference names none. `after_commit` takes a function, and is used only in tests."""
         if (test := self._stand_in()) is None:
@@ -83,17 +68,13 @@ class Message:
         return self.id
 
     def send_in_sql(self, execute: Execute, cluster: Optional[str]) -> Any:
-        with messages.sending(self.letter) as letter, explained():
-            sent = execute(self._statement(letter, cluster))
-        return self.stored_as(sent)
+        return Batch.of_one(self).send_in_sql(execute, cluster)[0]
 
     async def send_async(self, execute: Execute) -> Any:
         if (test := self._stand_in()) is not None:
             stand_in.hold(test, self.held(test))
             return self.id
-        with messages.sending(self.letter) as letter, explained():
-            sent = await execute(self._statement(letter, None))
-        return self.stored_as(sent)
+        return (await Batch.of_one(self).send_in_sql_async(execute))[0]
 
     def _stand_in(self) -> Optional[str]:
         return stand_in.current() or (eager_store.for_driver() if self.is_task else None)
@@ -112,55 +93,168 @@ class Message:
         """`cluster` counts if neither the reference nor the running code names one."""
         return self._cluster or running_cluster() or cluster or configuration.cluster()
 
-    def _statement(self, letter: messages.Letter, cluster: Optional[str]) -> Statement:
-        self.check_fits_sql()
-        cluster = self.cluster_name(cluster)
-        if letter.terms is not None:
-            options = _quark.options_json(letter.terms) if letter.terms.options else "{}"
-            released, common = _released_values(json.loads(options)), (self._key, cluster, bytes(letter.payload), letter.traceparent)
-            if not letter.terms.is_task:
-                return Statement(_START_JOB, (*letter[:3], letter.encoding, *(released or ()), *common))
-            if released is None:
-                return Statement(_START_WITH, (letter.actor_type, letter.actor_id or None, options, *common))
-            return Statement(_START_TASK, (letter.actor_type, letter.actor_id or None, *released, *common))
-        values = (*letter[:3], self._key, cluster, bytes(letter.payload), letter.encoding, letter.traceparent)
-        return Statement(_CALL % ("start" if self._has_handle else "enqueue"), values)
+    def for_earlier_schema(self, cluster: str, traceparent: Optional[str]) -> Statement:
+        return earlier_schema.statement(self.letter._replace(traceparent=traceparent), self._key, cluster, has_handle=self._has_handle)
+
+    def fields(self, letter: Optional[messages.Letter] = None) -> tuple[messages.Letter, Optional[str], bool]:
+        """Returns it as the core takes it. `letter` is its own with a span."""
+        return letter or self.letter, self._key, self._has_handle
 
     def held(self, cluster: str, id: Optional[str] = None) -> stand_in.Held:
         """Returns it as a test cluster keeps it. `id` is one that PostgreSQL has given to its job."""
         if self._has_handle or self.is_task:
             return stand_in.Held(id or self.id, self.request(id))
+        Batch.of_one(self).check()
         return stand_in.Held(None, None, lambda: stand_in.any_of(cluster).jobs(None).enqueue(None, self.letter, None, self._key))
 
-    def request(self, id: Optional[str] = None) -> Tuple[messages.Letter, str, bool, Optional[str]]:
+    def request(self, id: Optional[str] = None) -> tuple[Any, str]:
         """Returns it for a store that no transaction of the application reaches."""
         with messages.sending(self.letter) as letter:
-            return letter, self._number.hex if id is None else id[-32:], self._has_handle, self._key
+            return self.fields(letter), id or self.job_id
 
     @property
     def id(self) -> Optional[str]:
-        """The id of its job before that is stored. As in PostgreSQL, a repeated key gets the same one."""
+        """The id of its job before that is stored, if its sender gets a handle."""
         return self.job_id if self._has_handle else None
 
     @property
     def job_id(self) -> str:
-        """The same for a task whose sender gets no handle."""
-        return _quark.job_id(*self.letter[:2], self._number.hex)
+        """The same whether or not its sender gets a handle."""
+        if self._job_id is None:
+            self._job_id = _quark.id_before_commit(self.fields())
+        return self._job_id
 
-    @cached_property
-    def _number(self) -> uuid.UUID:
-        return uuid.uuid4() if self._key is None else uuid.uuid5(uuid.NAMESPACE_OID, repr((self.letter.method, self._key)))
-
-
-def _too_large(letter: messages.Letter, limit: str) -> PayloadTooLargeError:
-    name = letter.actor_type if letter.terms is not None and letter.terms.is_task else letter.method
-    return PayloadTooLargeError(f"the arguments of {name} have {len(letter.payload)} bytes, the limit is {limit}")
+    def give_out(self, job: str) -> None:
+        """Sets that id."""
+        self._job_id = job
+        self.stored_as(job)
 
 
-def _released_values(options: "dict[str, Any]") -> Optional[Tuple[Optional[float], Optional[int], str]]:
-    """Returns the options for the functions of 0.4.0, which a schema has before its update too; None if those lack one."""
-    values = options.pop("delay", None), options.pop("priority", None), options.pop("if_exists", "queue")
-    return None if options or isinstance(values[0], str) else values
+class Batch:
+    """The starts of one call. It is sent like one :class:`Message`, and gives the ids of all jobs."""
+
+    def __init__(self, starts: list[Message], ids: Sequence[Optional[str]], *, is_list: bool = True) -> None:
+        """`ids` are those that the jobs have had in an attempt that has failed. The errors of a list name a position."""
+        self.messages, self._is_list = starts, is_list
+        #: The same, including this attempt.
+        self.ids = ids
+
+    @classmethod
+    def of_one(cls, message: Message) -> "Batch":
+        return cls([message], [None], is_list=False)
+
+    def check(self) -> None:
+        """Raises the error of the first bad start. It precedes the sending of the messages one by one."""
+        if self.messages:
+            self._native(self.messages[0].letter)
+
+    def has_keys(self) -> bool:
+        return any(message.key is not None for message in self.messages)
+
+    def look_up(self, jobs: Callable[[], _quark.Jobs]) -> None:
+        """Same as :meth:`check` before a commit on another database. For keys it asks the store, and blocks."""
+        if not self.has_keys():
+            return self.check()
+        native = self._native(self.messages[0].letter)
+        # The transaction must not depend on the store. If that is away, the ids become aliases.
+        with contextlib.suppress(StorageUnavailableError):
+            for message, job in zip(self.messages, native.look_up(jobs())):
+                message.give_out(job)
+
+    def one_of_each_task(self) -> list[Message]:
+        return list({message.letter.actor_type: message for message in self.messages}.values())
+
+    def store(self, bridge: Optional[_quark.Bridge], jobs: _quark.Jobs) -> Any:
+        """Needs no transaction, but at least one start. Its answer is for :meth:`stored_as`."""
+        with self._sending() as native:
+            return native.store(bridge, jobs, _scope())
+
+    def send(self, execute: Execute) -> list[str]:
+        if not _is_held():
+            return self.send_in_sql(execute, None)
+        self.check()
+        return [message.send(execute) for message in self.messages]
+
+    async def send_async(self, execute: Execute) -> list[str]:
+        if not _is_held():
+            return await self.send_in_sql_async(execute)
+        self.check()
+        return [await message.send_async(execute) for message in self.messages]
+
+    def send_in_sql(self, execute: Execute, cluster: Optional[str]) -> list[str]:
+        if not self.messages:
+            return []
+        with self._sending() as native, _explained():
+            dialog, answer = self._dialog(native, cluster), None
+            while isinstance(step := dialog.send(answer), Statement):
+                answer = execute(step)
+        return self.stored_as(step)
+
+    async def send_in_sql_async(self, execute: Execute) -> list[str]:
+        if not self.messages:
+            return []
+        with self._sending() as native, _explained():
+            dialog, answer = self._dialog(native, None), None
+            while isinstance(step := dialog.send(answer), Statement):
+                answer = await execute(step)
+        return self.stored_as(step)
+
+    def stored_as(self, jobs: Sequence[Any]) -> list[str]:
+        """Takes the ids that the store has given to the jobs."""
+        return [message.stored_as(job) for message, job in zip(self.messages, jobs)]
+
+    @contextlib.contextmanager
+    def _sending(self) -> Iterator[_quark.Starts]:
+        """All starts share the span of the first."""
+        with messages.sending(self.messages[0].letter) as first:
+            native = self._native(first)
+            self.ids = native.ids()
+            yield native
+
+    def _native(self, first: messages.Letter) -> _quark.Starts:
+        starts = [self.messages[0].fields(first), *(message.fields() for message in self.messages[1:])]
+        native: _quark.Starts = process.new_native(_quark.Starts, list(zip(starts, self.ids)), _scope(), self._is_list)
+        return native
+
+    def _dialog(self, native: _quark.Starts, cluster: Optional[str]) -> Generator[Any, Any, None]:
+        """Yields each statement and takes its answer. At last it yields the ids of the jobs."""
+        global _has_start
+        name, statements, jobs = self.messages[0].cluster_name(cluster), native.statements(), []
+        if not (_has_start := _has_start or bool((yield _HAS_START))):
+            for message in self.messages:
+                jobs.append((yield message.for_earlier_schema(name, statements[0][1][1] or None)) or "")
+            yield jobs
+        for starts, trace, position in statements:
+            # The answer has a line for each start with a key.
+            answer = yield Statement(_START, (name, starts, *trace, self._max_payload(), position))
+            jobs += answer.split("\n") if answer else []
+        keyed = iter(jobs)
+        yield [job if one.key is None else next(keyed) for one, job in zip(self.messages, self.ids)]
+
+    def _max_payload(self) -> Optional[int]:
+        """Returns the highest limit that a start was prepared with; None for the default, which the core has checked."""
+        return max(message.letter.max_payload or 0 for message in self.messages) or None
+
+
+def _scope() -> Any:
+    return None if turns.is_left_over() else current.get()
+
+
+def _is_held() -> bool:
+    """Returns whether a test cluster or the setting ``eager`` stands in for PostgreSQL."""
+    return stand_in.current() is not None or eager_store.current() is not None
+
+
+@contextlib.contextmanager
+def _explained() -> Iterator[None]:
+    """After an error, the next start asks again, in case the process has several databases."""
+    global _has_start
+    try:
+        with explained():
+            yield
+    except Exception:
+        _has_start = False
+        raise
 
 
 def without_transaction(how: str) -> InvalidArgumentError:

@@ -11,7 +11,7 @@ from .._runtime.errors import QuarkError
 from .._runtime.process import has_running_loop
 from .._silo import stores
 from .._sql import turns
-from .._sql.batches import Batch
+from .._sql.outbox import Batch
 from .._values.messages import shortened
 from .._workflows.jobs import JobHandle, asked
 from . import eager

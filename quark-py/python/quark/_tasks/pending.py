@@ -13,7 +13,7 @@ from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import logger
 from .._silo import stores
 from .._sql import stand_in
-from .._sql.outbox import Message
+from .._sql.outbox import Batch, Message
 from .._sql.signals import Signal
 from . import eager
 
@@ -30,23 +30,31 @@ class _Request:
 class Pending:
     """The requests of one transaction."""
 
-    def __init__(self) -> None:
+    def __init__(self, block: Callable[[Callable[[], None]], object] = lambda work: work()) -> None:
+        """`block` runs work that waits for the store."""
+        self._block = block
         self._requests: list[_Request] = []
         self._messages: list[tuple[_Request, stores.Location, Message]] = []
         self._signals: list[tuple[_Request, Signal]] = []
         #: For each open savepoint that began after the first request, the number of requests before it.
         self._savepoints: list[int] = []
 
-    def add_message(self, message: Message) -> Optional[str]:
-        """Returns the id of its job, if the sender gets a handle."""
+    def add(self, batch: Batch) -> list[Optional[str]]:
+        """Returns the id of each job whose sender gets a handle."""
+        if batch.has_keys() and stand_in.current() is None:
+            self._block(functools.partial(batch.look_up, _location(batch.messages[0]).jobs))
+        else:
+            batch.check()
+        return [self._add_message(message) for message in batch.messages]
+
+    def _add_message(self, message: Message) -> Optional[str]:
         request = _Request(message.id)
         if (test := stand_in.current()) is not None:
             stand_in.hold(test, message.held(test)._replace(holds=lambda: not request.is_rolled_back))
             if message.is_task and (runner := eager.runner()) is not None and runner.is_in_job():
                 runner.run([message.job_id])
         else:
-            location = stores.location(message.letter.actor_type, may_be_eager=message.is_task)
-            self._messages.append((request, location._replace(cluster=message.cluster_name(location.cluster)), message))
+            self._messages.append((request, _location(message), message))
         self._requests.append(request)
         return message.id
 
@@ -98,6 +106,11 @@ class Pending:
     def eager_jobs(self) -> list[str]:
         """Returns the ids of the jobs that ``eager`` has to run after `store`."""
         return [one.job_id for request, _, one in self._messages if one.is_task and not request.is_rolled_back]
+
+
+def _location(message: Message) -> stores.Location:
+    location = stores.location(message.letter.actor_type, may_be_eager=message.is_task)
+    return location._replace(cluster=message.cluster_name(location.cluster))
 
 
 def _store_all(location: stores.Location, messages: list[Message]) -> None:

@@ -118,11 +118,12 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
         if idempotency_key is not None and not isinstance(idempotency_key, str):
             raise TypeError(f"idempotency_key={shortened(idempotency_key)}: must be str")
         if id == "":
-            raise InvalidArgumentError("id='': must not be empty")
+            raise InvalidArgumentError(f"id='': must not be empty (in a start of {self.name})")
         changed = copy.copy(self)
         changed._id = self._id if id is None else id_text(id)
         changed._key = self._key if idempotency_key is None else idempotency_key
         changed._terms = self._terms.using(
+            self.name,
             delay=delay,
             priority=priority,
             if_exists=if_exists,
@@ -299,8 +300,8 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
     def _quark_target(self, *, inherits: bool = False) -> Target:
         name, method, id, terms = self._definition.name, self._definition.method, self._id or "", self._terms
         if added := context_for_start(name, id, inherits=inherits):
-            terms = terms.using(context={**added, **terms.options.get("context", {})})
-        terms.check(has_id=bool(id), task=name)
+            terms = terms.using(name, context={**added, **terms.options.get("context", {})})
+        terms.check(name, has_id=bool(id))
         if started.get(name) is not self._definition:
             started[name] = self._definition
         return Target(Unconnected(None), name, id, METHOD, "json", method.payload, method, None, self._key, terms)

@@ -10,14 +10,14 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, transaction
 from django.utils.functional import Promise
 
+from .. import _quark
 from .._workflows.step_levels import is_in_atomic_task
 from .._runtime.errors import InvalidArgumentError, QuarkError
 from .._runtime.logging import warn_once
 from .._silo import local_cluster, stores
 from .._silo.stores import Location
 from .._sql import joining, stand_in, turns
-from .._sql.batches import Batch
-from .._sql.outbox import Message
+from .._sql.outbox import Batch, Message
 from .._sql.signals import Signal
 from .._sql.statements import Statement
 from .._sql.turns import Function
@@ -216,6 +216,12 @@ def _connection_for_sending() -> Any:
 
 def _send(message: Message) -> Optional[str]:
     connection = _connection_for_sending()
+    if _is_stored_after_commit(connection, message):
+        Batch.of_one(message).look_up(functools.partial(_jobs_for, message))
+    return _send_checked(connection, message)
+
+
+def _send_checked(connection: Any, message: Message) -> Optional[str]:
     job = _send_on(connection, message)
     _pending.note_start(connection, job)
     if message.is_task:
@@ -226,12 +232,16 @@ def _send(message: Message) -> Optional[str]:
 def _send_many(batch: Batch) -> Optional[list[str]]:
     connection = _connection_for_sending()
     is_in_test = _is_held(connection) or stand_in.current() is not None
-    if is_in_test or eager.runner() is not None or not (_has_store(connection) and all(map(_fits_transaction, batch.messages))):
-        if not is_in_test and not _has_transaction(connection):
-            return None
-        batch.check()
+    is_after_commit = _is_stored_after_commit(connection, first := batch.messages[0])
+    if is_after_commit and not _has_transaction(connection):
+        return None
+    if is_in_test or is_after_commit:
+        if is_after_commit:
+            batch.look_up(functools.partial(_jobs_for, first))
+        else:
+            batch.check()
         with _eager.postponed(connection):
-            return [str(_send(message)) for message in batch.messages]
+            return [str(_send_checked(connection, message)) for message in batch.messages]
     with transaction.atomic(connection.alias):
         jobs = batch.send_in_sql(functools.partial(_execute, connection.alias), _settings.cluster())
     for job in jobs:
@@ -247,9 +257,10 @@ def _send_on(connection: Any, message: Message) -> Optional[str]:
         # A worker of the test's own may wait for what its actors are sent.
         is_for_others = not message.is_task and not _test_cases.is_in_test_case(connection) and _has_schema(connection)
         job: Optional[str] = message.send_in_sql(execute, _settings.cluster()) if is_for_others else None
+        Batch.of_one(message).check()
         _test_cases.hold(lambda cluster: message.held(cluster, job))
         return job or message.id
-    if stand_in.current() is not None or not _is_eager(message) and _has_store(connection) and _fits_transaction(message):
+    if not _is_stored_after_commit(connection, message):
         job = message.send(execute, _settings.cluster(), functools.partial(transaction.on_commit, using=connection.alias))
         if stand_in.current() is None and (connection.in_atomic_block or connection.get_autocommit()):
             transaction.on_commit(functools.partial(_send_hint, connection, message), connection.alias)
@@ -261,12 +272,14 @@ def _send_on(connection: Any, message: Message) -> Optional[str]:
     return message.id
 
 
-def _fits_transaction(message: Message) -> bool:
-    if not message.fits_sql:
-        name = message.letter.actor_type
-        text = "the arguments of %s are too large for a transaction of PostgreSQL, so its start is stored after the commit, "
-        warn_once(f"large start of {name}", text + "and a crash between the two loses it; pass an id or a path instead", name)
-    return message.fits_sql
+def _is_stored_after_commit(connection: Any, message: Message) -> bool:
+    is_in_test = _is_held(connection) or stand_in.current() is not None
+    return not is_in_test and (_is_eager(message) or not _has_store(connection))
+
+
+def _jobs_for(message: Message) -> _quark.Jobs:
+    """Returns the store that takes a message after the commit."""
+    return (stores.location("eager") if _is_eager(message) else Location(_settings.storage(), _settings.cluster())).jobs()
 
 
 def _is_eager(message: Message) -> bool:
@@ -291,11 +304,8 @@ def _has_schema(connection: Any) -> bool:
 
 def _store(messages: list[Message]) -> None:
     """Has a store of its own take what a transaction has sent. That tells workers of tasks, but not silos of other work."""
-    if of_eager := [one for one in messages if _is_eager(one)]:
-        stores.location("eager").jobs().store_all([one.request() for one in of_eager])
-        messages = [one for one in messages if not one.is_task]
-    if messages:
-        Location(_settings.storage(), _settings.cluster()).jobs().store_all([one.request() for one in messages])
+    for some in filter(None, ([one for one in messages if _is_eager(one) == is_eager] for is_eager in (True, False))):
+        _jobs_for(some[0]).store_all([one.request() for one in some])
     actors = {message.letter[:2] for message in messages if not message.is_task}
     for actor in actors if actors and (_settings.membership() or local_cluster.runs()) else ():
         with contextlib.suppress(QuarkError):

@@ -17,3 +17,10 @@ CREATE INDEX job_queued ON quark.job (cluster, type, priority, due, coalesce(fai
     WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NOT NULL;
 CREATE INDEX job_timed ON quark.job (cluster, type, priority, coalesce(fairness_key, ''), due, number, queue) WITH (deduplicate_items = off)
     WHERE due > 0 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
+
+CREATE TYPE quark.new_start_13 AS (
+    job bytea, type text, id text, is_task bool, method text, encoding text, is_tracked bool, key text, job_of_key bytea, priority int4,
+    delay int8, delay_until int8, needs_admission bool, queue text, fairness_key text, arguments bytea, terms bytea);
+
+-- No release calls these two itself.
+DROP FUNCTION IF EXISTS quark.hand_in_10, quark.insert_task_12;

@@ -1,4 +1,4 @@
-//! Many starts of tasks, as a store takes them that adds them in one statement and without a lock.
+//! Starts as a store takes them that adds them in one statement, and without the lock of any actor.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,39 +6,46 @@ use bytes::Bytes;
 use quark_core::Text;
 
 use super::jobs::JobId;
+use super::queues::MessageId;
 
 /// The starts of one statement.
 #[derive(Clone, Debug, Default)]
-pub struct NewTasks {
+pub struct NewStarts {
     /// The correlation id, `traceparent` and `tracestate` that all have.
     pub trace: [String; 3],
     /// The starts, in their order.
-    pub tasks: Vec<NewTask>,
+    pub starts: Vec<NewStart>,
 }
 
-/// One of [`NewTasks`].
+/// One of [`NewStarts`].
 #[derive(Clone, Debug)]
-pub struct NewTask {
-    /// Its position among all starts of the caller, for errors.
-    pub position: usize,
-    /// The id of its job, unless it has a key.
+pub struct NewStart {
+    /// The id of its job or message, unless its key has one already.
     pub id: JobId,
-    /// The caller has chosen the id of its actor. It is then added as an arrival, whatever its delay is.
+    /// False for a task whose id Quark has made.
     pub has_chosen_id: bool,
+    /// The method and the encoding; `None` for a task.
+    pub method: Option<(String, String)>,
+    /// It starts a job that is remembered.
+    pub is_tracked: bool,
     /// Its idempotency key. Only the transactions of applications give one.
     pub key: Option<Text>,
+    /// The job that a transaction on another database would have started for that key.
+    pub job_of_key: Option<MessageId>,
     /// Its priority.
     pub priority: i16,
     /// The time from its start until it is due.
     pub delay: Duration,
     /// Takes the place of that.
     pub delay_until: Option<SystemTime>,
+    /// It is added as an arrival, whatever its delay is.
+    pub needs_admission: bool,
     /// The queue that its start names, or an empty string.
     pub queue: Text,
     /// Its fairness key, or an empty string.
     pub fairness_key: Text,
-    /// Its arguments, in JSON.
+    /// Its encoded arguments.
     pub arguments: Bytes,
-    /// Its encoded terms. Opaque to the store.
-    pub terms: Bytes,
+    /// Its encoded options. Opaque to the store.
+    pub terms: Option<Vec<u8>>,
 }

@@ -1,0 +1,50 @@
+//! The argument `starts` of `quark.store_starts_13`. `schema.sql` declares the type whose fields are listed here. No I/O.
+
+use quark_core::postgres::{Parameter, Records, record_literal};
+
+use crate::storage::new_starts::NewStart;
+use crate::storage::to_millis;
+
+fn with_fields<T>(start: &NewStart, take: impl FnOnce(&[&dyn Parameter]) -> T) -> T {
+    let (actor, job_of_key) = (start.id.actor(), start.job_of_key.map(|job| job.0.to_be_bytes()));
+    take(&[
+        &&start.id.message().0.to_be_bytes()[..],
+        &actor.actor_type.as_str(),
+        &start.has_chosen_id.then_some(actor.actor_id.as_str()),
+        &start.method.is_none(),
+        &start.method.as_ref().map(|(method, _)| method.as_str()),
+        &start.method.as_ref().map(|(_, encoding)| encoding.as_str()),
+        &start.is_tracked,
+        &start.key.as_deref(),
+        &job_of_key.as_ref().map(|job| &job[..]),
+        &i32::from(start.priority),
+        &(start.delay.as_millis() as i64),
+        &start.delay_until.map(to_millis),
+        &start.needs_admission,
+        &start.queue.as_str(),
+        &start.fairness_key.as_str(),
+        &&start.arguments[..],
+        &start.terms.as_deref(),
+    ])
+}
+
+/// Returns it for the store's own connection.
+pub(super) fn records(starts: &[NewStart]) -> Records {
+    let mut all = Records::default();
+    starts.iter().for_each(|start| with_fields(start, |fields| all.push(fields)));
+    all
+}
+
+/// Returns it as a string, which any driver of an application can pass. Not a stable interface.
+#[must_use]
+pub fn postgres_starts(starts: &[NewStart]) -> String {
+    let mut array = String::from("{");
+    for start in starts {
+        array.push_str(if array.len() > 1 { ",\"" } else { "\"" });
+        for sign in with_fields(start, record_literal).chars() {
+            array.extend(matches!(sign, '\\' | '"').then_some('\\').into_iter().chain([sign]));
+        }
+        array.push('"');
+    }
+    array + "}"
+}
