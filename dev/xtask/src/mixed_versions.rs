@@ -59,6 +59,7 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     for (loads, usual) in [(in_postgres, "postgres"), (others, "both")] {
         if !loads.is_empty() {
             let mut mixed = process::command(target().join("debug/quark-chaos"));
+            mixed.env("QUARK_CHAOS_MIXED", "1");
             mixed.arg("mixed").arg(target().join("mixed")).arg(earlier.build.join("debug/quark-chaos"));
             let membership = membership.as_deref().unwrap_or(usual);
             mixed.arg(if needs_stop { "stop" } else { "roll" });
