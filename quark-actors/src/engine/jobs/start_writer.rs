@@ -149,7 +149,14 @@ impl<'a> StartWriter<'a> {
         key: &CallKey,
         time_left: Duration,
     ) -> Result<StartKeyForms<'b>> {
-        Ok(StartKeyForms::new(start, key, self.options(), time_left, self.link.now().await?))
+        Ok(StartKeyForms::new(
+            start,
+            key,
+            self.options(),
+            time_left,
+            self.store_kind(),
+            self.link.now().await?,
+        ))
     }
 
     /// Reads all forms of a key.
@@ -210,7 +217,7 @@ impl<'a> StartWriter<'a> {
 
     /// Commits a start with its key, and returns the job that runs for it; `None` if the commit is refused.
     async fn add(&self, start: &Start, forms: &StartKeyForms<'_>) -> Result<Option<JobId>> {
-        let (link, to, wake, kind) = (self.link, start.actor(), self.wake, self.store_kind());
+        let (link, to, wake) = (self.link, start.actor(), self.wake);
         let id = match start.committed().filter(|_| start.body().is_tracked) {
             // An earlier job with the same key may still have that id.
             Some(committed) if reads::load(link, &committed.id).await?.is_none() => committed.id.clone(),
@@ -228,7 +235,7 @@ impl<'a> StartWriter<'a> {
                 && job.body().terms.is_none()
                 && !options.job_timeouts.contains_key(job.method())
                 && let Some(decision) =
-                    NewJob::through(|job| offer(to, job), job.clone(), forms.taken_by(job.id(), kind)).await
+                    NewJob::through(|job| offer(to, job), job.clone(), forms.taken_by(job.id())).await
             {
                 let Decision { outcome, .. } = decision?;
                 if outcome.is_stored() && outcome != Outcome::StoredAtFront {
@@ -243,7 +250,7 @@ impl<'a> StartWriter<'a> {
             }
             (work, runs)
         };
-        let mut rows = forms.taken_by(&runs, kind);
+        let mut rows = forms.taken_by(&runs);
         rows.append(work);
         Ok(lines::commit(link, to, rows, None, wake).await?.then_some(runs))
     }

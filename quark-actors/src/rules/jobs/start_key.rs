@@ -47,6 +47,7 @@ pub(crate) struct StartKeyForms<'a> {
     direct: KeyedAttempt,
     derived: Option<JobId>,
     keep_keys: Duration,
+    store: StoreKind,
     now: SystemTime,
 }
 
@@ -86,6 +87,7 @@ impl<'a> StartKeyForms<'a> {
         key: &CallKey,
         options: &OperationOptions,
         time_left: Duration,
+        store: StoreKind,
         now: Moment,
     ) -> Self {
         let Body { method, arguments, encoding, .. } = start.body();
@@ -99,7 +101,14 @@ impl<'a> StartKeyForms<'a> {
             may_take: Duration::ZERO,
         };
         let direct = KeyedAttempt::new(key.clone(), &usage, now);
-        Self { start, direct, derived: start.id_of_key(), keep_keys: options.keep_keys, now: now.shown }
+        Self {
+            start,
+            direct,
+            derived: start.id_of_key(),
+            keep_keys: options.keep_keys,
+            store,
+            now: now.shown,
+        }
     }
 
     pub(crate) fn direct(&self) -> &KeyedAttempt {
@@ -174,11 +183,11 @@ impl<'a> StartKeyForms<'a> {
     }
 
     /// Returns the rows that take a free key for a job or a message. Only a store with transactions needs the SQL form.
-    pub(crate) fn taken_by(&self, job: &JobId, store: StoreKind) -> Rows {
+    pub(crate) fn taken_by(&self, job: &JobId) -> Rows {
         let mut rows = self.direct.remember(&Ok(self.reply(Some(job.message()))));
         if let Some(name) = self.sql_name() {
             rows.require(Condition::KeyIsFree { name: name.clone(), now: self.now });
-            if store == StoreKind::WithTransactions {
+            if self.store == StoreKind::WithTransactions {
                 let body = [&job.message().0.to_be_bytes()[..], &self.sql_digest()].concat().into();
                 rows.push(RowChange::Key(StoredKey { name, until: self.direct.until(), body }));
             }
@@ -251,10 +260,11 @@ impl<'a> StartKeyForms<'a> {
         }
     }
 
-    /// Returns the alias by which the rows of the receiver lead to a job of another actor.
+    /// Returns the alias by which the rows of the receiver lead to a job of another actor. Only functions of SQL need it, which cannot
+    /// derive an id.
     fn alias_at_receiver(&self, job: &JobId) -> Vec<RowChange> {
         let id = JobId::new(self.start.actor().clone(), job.message());
-        if id == *job { Vec::new() } else { self.alias(&id, job) }
+        if id == *job || self.store == StoreKind::Plain { Vec::new() } else { self.alias(&id, job) }
     }
 
     fn alias(&self, id: &JobId, job: &JobId) -> Vec<RowChange> {

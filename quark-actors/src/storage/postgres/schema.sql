@@ -1881,7 +1881,7 @@ BEGIN
         first := substr(known, 1, 16); is_other := substr(known, 17) <> digest;
     ELSE
         SELECT quark.job_of_answer_13(body), ends INTO first, first_ends FROM quark.answer
-        WHERE cluster = cl AND type = s.type AND id IN (a_id, derived_id) AND key = quark.key_1(direct) AND ends >= at;
+        WHERE cluster = cl AND type = s.type AND id IN (a_id, derived_id) AND key = quark.key_1(direct) AND ends >= at ORDER BY id <> a_id;
         IF first IS NULL AND s.job_of_key IS NOT NULL THEN
             SELECT job, ended + kept INTO first, first_ends FROM quark.job
             WHERE job = s.job_of_key AND cluster = cl AND type = s.type AND id = derived_id AND (ended + kept < at) IS NOT TRUE;
