@@ -4,12 +4,15 @@ import asyncio
 import contextlib
 import gc
 import math
+import sys
 import threading
 from datetime import timedelta
+from subprocess import PIPE
 
 import pytest
 
 import quark
+from quark._host import stacks
 from support import LIMIT, until
 
 TWICE = quark.Retry(attempts=2, pauses=(0.01, 0.01))
@@ -193,6 +196,76 @@ async def test_an_attempt_timeout_waits_for_a_step_with_a_compensation(silo):
     assert events == ["charged", "refunded"]
 
 
+async def test_an_attempt_timeout_tells_a_step_with_a_compensation_whose_early_result_does_not_count(silo, gate):
+    attempts = []
+
+    @quark.task
+    def refund() -> None: ...
+
+    def charge() -> int:
+        attempts.append(attempt := quark.current_step().attempt)
+        while attempt == 1 and not quark.current_request().is_abandoned:
+            gate.wait(0.01)
+        return attempt
+
+    @quark.task(attempt_timeout=1, retry=quark.Retry(attempts=5, pauses=(0.01, 0.01)))
+    async def buy() -> int:
+        return await quark.step("charge", charge).undo(refund)
+
+    async with silo(tasks=[buy, refund]):
+        assert (await (await buy.astart()).result(LIMIT), attempts) == (2, [1, 2])
+
+
+async def test_an_attempt_does_not_count_its_wait_for_the_store_but_adds_up_its_quick_steps(silo, tmp_path):
+    is_locked, has_begun = asyncio.Event(), asyncio.Event()
+
+    async def charge():
+        has_begun.set()
+        await is_locked.wait()
+
+    @quark.task(attempt_timeout=2, retry=quark.Retry(attempts=1))
+    async def order() -> None:
+        await quark.step("charge", charge)
+        await quark.step("ship", int)
+
+    @quark.task(attempt_timeout=0.3, if_interrupted="fail")
+    async def endless() -> None:
+        for number in range(100_000):
+            await quark.step(f"step {number}", asyncio.sleep, 0.005)
+
+    # Within one process, two copies of SQLite would not see each other's locks.
+    lock = f"import sqlite3, time; store = sqlite3.connect('{tmp_path}/jobs.db', {LIMIT}); input(); "
+    lock += "store.execute('BEGIN IMMEDIATE'); print(flush=True); time.sleep(2.5)"
+    other = await asyncio.create_subprocess_exec(sys.executable, "-c", lock, stdin=PIPE, stdout=PIPE)
+    async with silo(tasks=[order, endless]):
+        with pytest.raises(quark.JobFailed, match="attempt_timeout"):
+            await (await endless.astart()).result(LIMIT)
+        job = await order.astart()
+        await has_begun.wait()
+        other.stdin.write(b"\n")
+        await other.stdout.readline()
+        is_locked.set()
+        await other.communicate()
+        await job.result(LIMIT)
+
+
+async def test_timeouts_use_up_the_attempts_of_a_job_that_waits_for_a_limit_between_them(silo):
+    calls = []
+
+    async def ask():
+        calls.append(True)
+        await asyncio.Event().wait()
+
+    @quark.task(attempt_timeout=0.3, retry=TWICE)
+    def fetch() -> None:
+        quark.step("ask", ask).limit(quark.Limit("partner", rate=1, per=1.5)).blocking()
+
+    async with silo(tasks=[fetch]):
+        with pytest.raises(quark.JobFailed, match="TimeoutError"):
+            await (await fetch.astart()).result(LIMIT)
+    assert len(calls) <= 2
+
+
 @pytest.mark.parametrize("reason", ["timeout", "lost race"])
 async def test_a_job_resumes_without_a_step_that_is_given_up_and_repeats_no_step_beside_it(silo, gate, reason):
     events = []
@@ -217,6 +290,19 @@ async def test_a_job_resumes_without_a_step_that_is_given_up_and_repeats_no_step
         gate.set()
     assert ends == ["StepFailed" if reason == "timeout" else "TimeoutError", "NoneType"]
     assert sorted(events) == ["beside", "hangs"]
+
+
+async def test_a_blocking_branch_of_a_race_is_named_by_its_own_line(silo):
+    def look() -> list:
+        return stacks.of_actor("contest", "7")
+
+    @quark.task
+    def contest() -> list:
+        return quark.race("first", quark.step("look", look), quark.until("stop")).blocking().value
+
+    async with silo(tasks=[contest]):
+        (method, lines), *_ = await (await contest.using(id=7).astart()).result(LIMIT)
+    assert method == "the step first/look" and " in look" in lines[-1]
 
 
 async def test_a_cancelled_step_that_is_given_up_does_not_begin_in_the_replay_which_is_logged(silo, gate, caplog):

@@ -68,3 +68,38 @@ def connect() -> None:
         raise ConnectionError("the server is busy")
     finally:
         note("disconnected")
+
+
+def hold_lock(name: str) -> None:
+    """Never asks whether it should stop, and returns as if it had finished."""
+    if not quark.current_job().was_interrupted:
+        try:
+            note(f"locked {name}")
+            while True:
+                time.sleep(0.01)
+        except asyncio.CancelledError:
+            time.sleep(0.05)  # A second exception would end this.
+            note(f"unlocked {name}")
+
+
+rebuild = quark.task(name="rebuild", grace=0.2, retry=quark.Retry(attempts=1))(hold_lock)
+rebuild_without_grace = quark.task(name="rebuild_without_grace")(hold_lock)
+
+
+@quark.task(grace=0.2, retry=quark.Retry(attempts=1))
+def rebuild_in_race(name: str) -> None:
+    quark.race("first", quark.step("rebuild", hold_lock, name), quark.until("stop")).blocking()
+
+
+@quark.task(grace=0.2, retry=quark.Retry(attempts=1))
+async def rebuild_in_step(name: str) -> None:
+    await quark.step("rebuild", hold_lock, name)
+
+
+@quark.task(grace=0.2, retry=quark.Retry(attempts=1))
+def rebuild_after_asking(name: str) -> None:
+    if not quark.current_job().was_interrupted:
+        note(f"locked {name}")
+        while not quark.current_request().is_abandoned:
+            time.sleep(0.01)
+        hold_lock(name)

@@ -89,6 +89,30 @@ def test_a_grace_prolongs_a_stop_which_keeps_the_claim_and_uses_up_no_attempt(po
         assert first.process.wait(LIMIT) == 0
 
 
+@each_pool
+def test_the_end_of_a_grace_unwinds_each_thread_once_and_what_follows_is_an_interruption(pool):
+    tasks = [mailer.rebuild, mailer.rebuild_in_race, mailer.rebuild_in_step, mailer.rebuild_after_asking]
+    with worker("mailer", "--drain", "0.1", *pool) as one:
+        jobs = [task.start(task.name) for task in tasks]
+        wait_until(lambda: len(counted("locked")) == len(tasks), "the tasks")
+        one.end(signal.SIGTERM)
+    assert counted("unlocked") == {task.name: 1 for task in tasks}
+    assert {job.status() for job in jobs} <= {"queued", "waiting"}
+    with worker("mailer"):
+        for job in jobs:
+            job.result(LIMIT)
+
+
+def test_without_a_grace_a_thread_is_not_unwound_and_the_log_names_its_task():
+    with worker("mailer", "--drain", "0.1") as one:
+        job = mailer.rebuild_without_grace.start("input")
+        wait_until(noted, "the task")
+        one.process.send_signal(signal.SIGTERM)
+        one.wait_for(f"rebuild_without_grace is cut off .* --drain.* grace .*{job.id}")
+        assert one.process.wait(LIMIT) == 0
+    assert not counted("unlocked")
+
+
 def test_a_process_without_a_grace_is_told_before_the_end_of_the_drain_time_kills_it():
     with worker("mailer", "--drain", "0.1", *POOL) as one:
         mailer.connect.start()

@@ -83,6 +83,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(silos::constructor_options::environment, module)?)?;
     module.add_function(wrap_pyfunction!(silos::constructor_options::variable, module)?)?;
     module.add_function(wrap_pyfunction!(silos::constructor_options::new_silo_id, module)?)?;
+    module.add_function(wrap_pyfunction!(base::async_exception::raise_in_thread, module)?)?;
     module.add_function(wrap_pyfunction!(base::errors::error_kinds, module)?)?;
     module.add_function(wrap_pyfunction!(base::errors::holds_secret, module)?)?;
     module.add_function(wrap_pyfunction!(actors::actor_options_and_supervisor::actor_settings, module)?)?;

@@ -8,10 +8,12 @@ use quark_core::{Error, ErrorKind, Result};
 
 use super::collections::Collections;
 use super::save_target::SaveTarget;
+use super::step::Step;
 use crate::persist::turn_changes::{Then, TurnChanges};
 use crate::persist::type_context::silo_ended;
 use crate::rules::actors::{Answer, Success};
 use crate::rules::runs::Delivery;
+use crate::rules::runs::code::Fate;
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::transactions::Transaction;
 use crate::storage::{ActorKey, no_transactions};
@@ -34,10 +36,6 @@ impl AssignmentHandle {
         has_atomic_tasks: bool,
     ) -> Self {
         Self { target, number, job, has_atomic_tasks }
-    }
-
-    pub(super) fn job(&self) -> Option<&Arc<Delivery>> {
-        self.job.as_ref()
     }
 
     pub(super) fn save(
@@ -142,6 +140,22 @@ impl AssignmentHandle {
         Ok(())
     }
 
+    pub(super) fn store_step(&self, changes: &mut TurnChanges, step: &Step, result: Bytes) -> Result<()> {
+        step.store_with(self.job.as_ref(), self.number, changes, result)
+    }
+
+    pub(super) fn check_outcome(&self, step: Option<&Step>) -> Result<()> {
+        let undecided = self.job.as_ref().filter(|job| !job.code().commits(self.number));
+        undecided.map_or(Ok(()), |job| check_atomic_value(job, step))
+    }
+
+    /// The commit begins before the check, so that a stop is either seen here, or sees the commit.
+    pub(super) fn keep_outcome(&self, step: Option<&Step>) -> Result<()> {
+        let Some(job) = &self.job else { return Ok(()) };
+        job.code().begin_commit(self.number);
+        check_atomic_value(job, step).inspect_err(|_| job.code().end_commit(self.number))
+    }
+
     pub(super) fn join(&self, changes: &mut TurnChanges, transaction: Transaction) -> Result<()> {
         if !self.target.context().link().is_ok_and(|link| link.transactions().is_some()) {
             return Err(no_transactions());
@@ -164,6 +178,17 @@ impl AssignmentHandle {
             context.check_message(&letter.body)?;
         }
         Ok(letter)
+    }
+}
+
+fn check_atomic_value(job: &Delivery, step: Option<&Step>) -> Result<()> {
+    match step {
+        Some(step) => step.check_atomic_value(),
+        None if job.ended_code().fate() == Fate::Kept => Ok(()),
+        None => {
+            job.stop_without_outcome();
+            Err(job.cancelled_error())
+        }
     }
 }
 

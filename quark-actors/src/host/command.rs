@@ -39,6 +39,12 @@ pub enum Command<'a> {
     FinishJob,
     /// Makes this turn a step of its job, with this result. A host says so before the method runs, and again with the result.
     StoreStep(&'a Step, Bytes),
+    /// Fails unless the outcome of this turn's atomic code would be kept now. That code is this step's, if one is given.
+    #[doc(hidden)]
+    CheckOutcome(Option<&'a Step>),
+    /// The same just before the COMMIT of that code. After a success, nothing discards the outcome.
+    #[doc(hidden)]
+    KeepOutcome(Option<&'a Step>),
     /// Has the commit of this turn join a transaction of the application.
     #[doc(hidden)]
     Join(Transaction),

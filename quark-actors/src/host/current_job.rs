@@ -9,7 +9,7 @@ use quark_core::{Error, Result};
 
 use crate::rules::jobs::Reported;
 use crate::rules::runs::code::StopReason;
-use crate::rules::runs::{Delivery, Event, Interruption};
+use crate::rules::runs::{Delivery, Event, Interruption, State};
 
 /// One run of a job. Not a stable interface.
 pub struct CurrentJob(Arc<Delivery>);
@@ -86,6 +86,25 @@ impl CurrentJob {
     /// up, and ends the run after that.
     pub fn run_in_process(&self) {
         self.0.code().run_in_process();
+    }
+
+    /// Returns true while an outcome that is kept is being committed. The host must not interrupt the code then.
+    #[must_use]
+    pub fn is_committing(&self) -> bool {
+        self.0.code().is_committing()
+    }
+
+    /// Returns true if the host is to raise an exception in the code's threads, as it has [announced](super::TaskSlots::announce_unwinding).
+    /// The run keeps its claim for a moment, and whatever the code does is an interruption.
+    #[must_use]
+    pub fn must_unwind(&self) -> bool {
+        let job = &self.0;
+        job.is_unwound_at_end() && job.code().is_given_up() && job.read(|run| *run.state() == State::Stopping)
+    }
+
+    /// Follows that exception, and ends the calls in which those threads wait.
+    pub fn end_calls(&self) {
+        self.0.code().reason().inspect(|reason| self.0.cancel(*reason));
     }
 
     /// Takes the error with which that process has ended. It fails the attempt of the running step, or else that of the job.

@@ -82,7 +82,9 @@ impl Door {
             Command::CancelJobs => handle.cancel_jobs(&mut changes),
             Command::FinishJob if changes.has_saved() => return Err(save_in_last_turn()),
             Command::FinishJob => handle.finish_job(&mut changes)?,
-            Command::StoreStep(step, result) => step.store_with(handle.job(), &mut changes, result)?,
+            Command::StoreStep(step, result) => handle.store_step(&mut changes, step, result)?,
+            Command::CheckOutcome(step) => handle.check_outcome(step)?,
+            Command::KeepOutcome(step) => handle.keep_outcome(step)?,
             Command::Join(transaction) => handle.join(&mut changes, transaction)?,
             Command::Save(state) => return self.save(state, &mut changes),
             Command::Append(log, entry) => {

@@ -17,6 +17,7 @@ use crate::engine::actors::interleave::{InterleavedRuns, Interleaves, RemoteTurn
 use crate::engine::actors::key_reader::KeyReader;
 use crate::engine::dispatcher::Dispatcher;
 use crate::engine::inspect::Reports;
+use crate::engine::runs::task_log::TaskLog;
 use crate::persist::Draft;
 use crate::persist::turn_changes::TurnChanges;
 use crate::persist::type_context::TypeContext;
@@ -241,7 +242,17 @@ impl<H: Host> Runner for Hosted<H> {
         self.dispatcher.claimed_jobs().iter().for_each(|job| job.end_drain());
     }
 
+    fn has_last_word(&self) -> bool {
+        let jobs = self.dispatcher.claimed_jobs();
+        jobs.iter().any(|job| job.code().is_committing() || job.is_unwound_at_end() && !job.is_given_up())
+    }
+
     fn cut_off(&self) {
+        self.dispatcher
+            .claimed_jobs()
+            .iter()
+            .filter_map(|job| TaskLog::of(job))
+            .for_each(|log| log.cut_off());
         self.dispatcher.abandon_jobs();
     }
 }

@@ -3,7 +3,7 @@
 
 mod attempts;
 mod dry_run;
-mod lateness;
+mod fate;
 mod others;
 mod past;
 mod race;
@@ -20,7 +20,6 @@ use quark_core::{BoxFuture, Error, ErrorKind, Result, Span, StepKey};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use self::lateness::Lateness;
 use self::waits::Overtime;
 use super::step_plan::{StepKind, StepPlan};
 use super::steps::Steps;
@@ -28,7 +27,7 @@ use crate::base::clock::Clock;
 use crate::base::haste;
 use crate::persist::StoredState;
 use crate::persist::turn_changes::TurnChanges;
-use crate::rules::runs::code::{CodeKind, StepCode};
+use crate::rules::runs::code::{CodeKind, Lateness, StepCode};
 use crate::rules::runs::{Delivery, History, Operation, Run, digest};
 use crate::rules::workflows::{
     Activity, CATCHING_UP, Cancellation, Entries, Entry, EntryKind, InRace, Journal, LOOK, Mark, StepPath,
@@ -158,9 +157,11 @@ impl Step {
     pub fn next(&self, report: Report) -> BoxFuture<'static, Result<Next>> {
         let (this, mut is_over) = (self.0.clone(), self.0.is_over.subscribe());
         if this.job().code().end_step(&this.key()) {
-            this.lateness().reach(Lateness::ReportedLate);
+            this.note_late_end();
         }
         Box::pin(async move {
+            let is_timed = this.job().context().operations().attempt_policy.timeout().is_some();
+            let _host_waits = is_timed.then(|| this.journal().host_waits(this.number));
             let next = tokio::select! {
                 biased;
                 () = this.journal().closed() => Err(this.job().cancelled_error()),
@@ -321,49 +322,6 @@ impl Step {
         *self.0.round.lock().expect("no panic while locked") = Round::ConvertingMisfit;
     }
 
-    /// Says that the host interrupts the attempt at its timeout. It still reports how the attempt has ended.
-    pub fn interrupt(&self) {
-        self.0.lateness().reach(Lateness::Interrupted);
-    }
-
-    /// Says that the job's code no longer wants its result. The host cancels it as soon as no attempt runs.
-    pub fn abandon(&self) {
-        self.0.journal().abandon(self.0.number);
-        self.0.job().code().lose_race(&self.0.path);
-    }
-
-    /// Answers the function of the running attempt whether it should end: its timeout has passed, or nobody wants its result. What it
-    /// returns after that answer is not stored.
-    ///
-    /// A step with an undo is needed until it has an outcome. It is told of its job's cancellation, and its result is then undone.
-    #[must_use]
-    pub fn should_stop(&self) -> bool {
-        let is_late = self.is_late();
-        if is_late {
-            self.0.lateness().reach(Lateness::Told);
-        }
-        is_late || self.is_unwanted(Journal::tell_if_unwanted)
-    }
-
-    /// Answers as [`should_stop`](Self::should_stop) does, but does not count as telling the function.
-    #[must_use]
-    pub fn would_stop(&self) -> bool {
-        self.is_late() || self.is_unwanted(Journal::is_unwanted)
-    }
-
-    fn is_late(&self) -> bool {
-        *self.0.lateness() != Lateness::InTime || self.0.job().code().is_over_time(&self.0.key())
-    }
-
-    fn is_unwanted(&self, ask: fn(&Journal, u64) -> bool) -> bool {
-        let (this, journal) = (&self.0, self.0.journal());
-        match this.plan.has_undo {
-            true => journal.verdict().is_some_and(|verdict| verdict.kind() == ErrorKind::Cancelled),
-            // A turn stores its result itself, so it could not be kept from storing half of its work.
-            false => this.plan.kind != StepKind::Turn && ask(journal, this.number),
-        }
-    }
-
     /// Sets the message that undoes the attempt which has just succeeded. In a turn, it precedes the step's result.
     ///
     /// # Errors
@@ -404,10 +362,11 @@ impl Step {
         self.0.cancel();
     }
 
-    /// Adds the step's result to the changes of a turn of `job`.
+    /// Adds the step's result to the changes of a turn of `job`, if that result is kept.
     pub(super) fn store_with(
         &self,
         job: Option<&Arc<Delivery>>,
+        turn: u64,
         changes: &mut TurnChanges,
         result: Bytes,
     ) -> Result<()> {
@@ -423,7 +382,13 @@ impl Step {
         if !is_running || *this.is_over.borrow() || this.journal().has_ended(&this.path) {
             return Err(Error::invalid("step", self.name(), "no longer waits for this turn"));
         }
+        if !this.job().code().commits(turn) {
+            this.check_value(StepKind::Turn)?;
+        }
         this.check_size(&result)?;
+        if !changes.is_step() {
+            this.job().reports().begin_step(turn, &this.path, this.journal());
+        }
         changes.set_step((
             this.path.as_str().to_owned(),
             result,

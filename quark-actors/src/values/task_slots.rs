@@ -36,6 +36,7 @@ struct Shared {
     names: AtomicUsize,
     last_taken: Mutex<Option<Instant>>,
     is_closed: AtomicBool,
+    are_unwound: AtomicBool,
     /// The store has failed a claim since the worker has last asked.
     has_failure: AtomicBool,
 }
@@ -52,7 +53,7 @@ impl TaskSlots {
     pub fn new(count: usize, clock: &Clock) -> Result<Self> {
         Self::check(count)?;
         let (free, alarm) = (Arc::new(Semaphore::new(count)), Alarm::new(clock.clone()));
-        let (changed, news, names, last_taken, is_closed, has_failure) = Default::default();
+        let (changed, news, names, last_taken, is_closed, are_unwound, has_failure) = Default::default();
         Ok(Self(Arc::new(Shared {
             count,
             free,
@@ -63,6 +64,7 @@ impl TaskSlots {
             names,
             last_taken,
             is_closed,
+            are_unwound,
             has_failure,
         })))
     }
@@ -112,6 +114,17 @@ impl TaskSlots {
 
     pub(crate) fn is_closed(&self) -> bool {
         self.0.is_closed.load(Ordering::Acquire)
+    }
+
+    /// Says that the process exits after the stop, and that its host unwinds the threads of tasks whose grace is over. Not a stable
+    /// interface.
+    #[doc(hidden)]
+    pub fn announce_unwinding(&self) {
+        self.0.are_unwound.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn are_unwound(&self) -> bool {
+        self.0.are_unwound.load(Ordering::Acquire)
     }
 
     /// Says that the store has failed a claim, so that the worker does not try the next one at once.

@@ -224,6 +224,23 @@ impl Job {
         self.with(HostAssignment::is_given_up).unwrap_or(true)
     }
 
+    /// True while the `quark.job` commits an outcome that is kept.
+    #[getter]
+    fn is_committing(&self) -> bool {
+        self.with(HostAssignment::current_job).flatten().is_some_and(|job| job.is_committing())
+    }
+
+    /// True if the grace of the task is over, and its process about to exit.
+    #[getter]
+    fn must_unwind(&self) -> bool {
+        self.with(HostAssignment::current_job).flatten().is_some_and(|job| job.must_unwind())
+    }
+
+    /// Ends the calls in which the threads of such a task wait.
+    fn end_calls(&self) {
+        self.with(HostAssignment::current_job).flatten().inspect(CurrentJob::end_calls);
+    }
+
     /// Returns the fields of a `quark.CurrentJob`; `None` outside of a running job.
     fn facts(&self) -> Option<(String, f64, i16, u32, bool, bool)> {
         let (job, operation) = self.with(|job| job.current_job().zip(job.operation().cloned()))??;
@@ -548,6 +565,18 @@ impl Job {
     /// Makes this turn a step of the `quark.job` that takes it.
     fn store_step(&self, py: Python<'_>, step: &Bound<'_, OpenStep>, result: &[u8]) -> PyResult<Py<PyAny>> {
         self.now(py, Command::StoreStep(&step.get().0, result.to_vec().into()))
+    }
+
+    /// Returns whether the outcome of this turn's atomic code, which may be a step, would be kept now.
+    #[pyo3(signature = (step))]
+    fn would_keep_outcome(&self, step: Option<&Bound<'_, OpenStep>>) -> bool {
+        self.ask(Command::CheckOutcome(step.map(|step| &step.get().0))).is_ok_and(|reply| reply.now().is_ok())
+    }
+
+    /// The same just before the COMMIT of that code. After true, nothing discards the outcome.
+    #[pyo3(signature = (step))]
+    fn keep_outcome(&self, step: Option<&Bound<'_, OpenStep>>) -> bool {
+        self.ask(Command::KeepOutcome(step.map(|step| &step.get().0))).is_ok_and(|reply| reply.now().is_ok())
     }
 
     /// Has the commit of this turn join a transaction of the program.

@@ -1,6 +1,7 @@
 //! What all other modules need: arguments, errors, buffers, logging, threads and the state of the interpreter.
 
 pub(crate) mod args;
+pub(crate) mod async_exception;
 pub(crate) mod buffer;
 pub(crate) mod errors;
 pub(crate) mod helper_thread;

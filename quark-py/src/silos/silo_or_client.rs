@@ -348,6 +348,11 @@ impl SiloOrClient {
         self.tasks.get().inspect(|(slots, _)| slots.close());
     }
 
+    /// Says that the process exits after the stop, and unwinds the threads of tasks whose grace is over.
+    fn announce_unwinding(&self) {
+        self.tasks.get().inspect(|(slots, _)| slots.announce_unwinding());
+    }
+
     /// Returns the names of the tasks that run, each with their number.
     fn running_tasks(&self, py: Python<'_>) -> Vec<(String, usize)> {
         self.running(py).map(|running| running_tasks(running.caller())).unwrap_or_default()

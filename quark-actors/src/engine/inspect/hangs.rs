@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::insight::Insight;
 use crate::persist::type_context::TypeContext;
-use crate::rules::runs::code::JobCode;
+use crate::rules::runs::code::{Hang, JobCode};
 
 /// A host that takes longer to name a line is itself stuck.
 const LINE_LIMIT: Duration = Duration::from_secs(1);
@@ -37,7 +37,7 @@ impl HangWatch {
         };
         let place = match self.found.take().filter(|(known, _)| known == *id) {
             Some((_, place)) => place,
-            None => line_of(id, insight).await.map(|line| format!(", at {line}")).unwrap_or_default(),
+            None => line_of(id, hang, insight).await.map(|line| format!(", at {line}")).unwrap_or_default(),
         };
         let step = hang.step.as_ref().map(|step| format!("the step \"{step}\" of ")).unwrap_or_default();
         let (kind, name) = (if context.is_task() { "the task" } else { "a job of" }, context.name());
@@ -54,7 +54,8 @@ impl HangWatch {
     }
 }
 
-async fn line_of(id: &str, insight: Option<&dyn Insight>) -> Option<String> {
+async fn line_of(id: &str, hang: &Hang, insight: Option<&dyn Insight>) -> Option<String> {
     let stacks = timeout(LINE_LIMIT, insight?.stacks(id)).await.ok()?;
-    stacks.into_iter().next()?.frames.pop()
+    let step = hang.step.as_ref().map(|step| format!("the step {step}"));
+    stacks.into_iter().min_by_key(|stack| Some(&stack.method) != step.as_ref())?.frames.pop()
 }

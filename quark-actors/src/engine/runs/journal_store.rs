@@ -61,6 +61,7 @@ impl JournalStore {
         } else {
             self.journal.load_nothing();
         }
+        self.job.reports().settle(&self.journal);
         let used = |all: &Entries| -> Vec<_> {
             let granted = all.places().filter(|(_, is_granted)| *is_granted).map(|(asked, _)| asked.path());
             granted.filter(|path| unused.binary_search(path).is_err() && !all.has_open_child(path)).collect()

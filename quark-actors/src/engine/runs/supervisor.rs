@@ -8,12 +8,12 @@ use tokio::time::sleep;
 use super::journal_store::JournalStore;
 use super::task_log::TaskLog;
 use crate::rules::jobs::verdicts::stop_reason;
-use crate::rules::runs::code::{Hang, Notice, SLOW_END, StopReason};
+use crate::rules::runs::code::{Hang, LAST_WORD, Notice, SLOW_END, StopReason};
 use crate::rules::runs::{Delivery, Event, Interruption, Run, State};
 use crate::rules::workflows::Journal;
 use crate::storage::ActorKey;
 
-/// The real time between two looks at a task that has timed out before its code has begun.
+/// The real time between two looks at a task that has timed out before its code has begun, or during a commit.
 const LOOK: Duration = Duration::from_millis(20);
 
 pub(super) struct Supervisor<'a>(&'a JournalStore);
@@ -58,6 +58,11 @@ impl<'a> Supervisor<'a> {
                 }
             }
         }
+        if job.is_unwound_at_end() && !code.is_in_process() {
+            // The host cancels the run when it has raised its exception, so that a thread within a call does not get two.
+            code.reason().inspect(|reason| job.stop(*reason));
+            sleep(LAST_WORD).await;
+        }
         code.reason().inspect(|reason| job.cancel(*reason));
         if code.is_in_process() {
             // The host ends the run when it has killed the process, so that the next attempt cannot overlap this one.
@@ -80,25 +85,25 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Counts neither the time in which the run only waits, nor its wait for a slot after that.
+    /// Counts only the program's code: neither the time in which the run rests, nor its waits for the store or for a slot.
     async fn keep_attempt_timeout(&self, mut left: Duration) {
         let (job, journal, clock) = (self.job(), self.journal(), &self.job().context().options().clock);
         job.until(|run| *run.state() != State::Queued && !run.waits_for_host()).await;
         let _work = loop {
             let (since, timer) = (clock.instant(), clock.timer(left));
-            tokio::select! {
+            let rest = tokio::select! {
                 biased;
-                rest = journal.rest_begins() => {
-                    left = left.saturating_sub(clock.instant().saturating_duration_since(since));
-                    drop(timer);
-                    journal.rest_ends(rest).await;
-                }
-                () = timer.ring() => {
-                    left = journal.take_time_without_slot().await;
-                    if left.is_zero() {
-                        break journal.work();
-                    }
-                }
+                rest = journal.rest_begins() => Some(rest),
+                () = timer.ring() => None,
+            };
+            let without_code = self.take_time_without_code().await;
+            let passed = clock.instant().saturating_duration_since(since);
+            left = left.saturating_add(without_code).saturating_sub(passed);
+            if let Some(rest) = rest {
+                drop(timer);
+                journal.rest_ends(rest).await;
+            } else if left.is_zero() {
+                break journal.work();
             }
         };
         job.report(Event::Interrupted(Interruption::AttemptTimeout));
@@ -106,6 +111,15 @@ impl<'a> Supervisor<'a> {
         journal.leave();
         journal.undo_attempts_ended().await;
         job.cancel(StopReason::AttemptTimeout);
+    }
+
+    /// Waits while the run waits for the store or for a slot. Returns the time of all such waits since the last call.
+    async fn take_time_without_code(&self) -> Duration {
+        let code = self.job().code();
+        while code.is_committing() {
+            sleep(LOOK).await;
+        }
+        self.journal().take_time_without_code().await + code.take_time_in_commits()
     }
 
     /// Ends a job that has a verdict, once its steps with an undo have.

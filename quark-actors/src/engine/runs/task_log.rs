@@ -79,6 +79,16 @@ impl<'a> TaskLog<'a> {
         self.warn(&format!("{}; it is given up after its grace, and {effect}", self.stop(hang)));
     }
 
+    /// Names a task that a stop cuts off without a grace.
+    pub(crate) fn cut_off(&self) {
+        let has_grace = self.run.context().operations().attempt_policy.grace().is_some();
+        if !has_grace && self.run.has_begun() && !self.run.is_given_up() {
+            self.warn(
+                "is cut off at the end of the drain time; give it more time with --drain, or time to clean up with a grace",
+            );
+        }
+    }
+
     /// Says which code was told to stop, and why.
     fn stop(&self, Hang { step, reason }: &Hang) -> String {
         let after =

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use quark_core::host::{self, ActorWork, RetryAdvice};
 use quark_core::{BoxFuture, Caller, Delivered, Error, ErrorKind, Result};
 
-use super::{Lateness, Next, Report, Round, Shared};
+use super::{Next, Report, Round, Shared};
 use crate::engine::runs::task_log::TaskLog;
 use crate::host::step_plan::StepKind;
-use crate::rules::runs::code::{StepAttempt, StopReason};
+use crate::rules::runs::code::{Fate, Lateness, StepAttempt, StopReason};
 use crate::rules::runs::{Ending, Event, Interruption, Run, RunContext, run_context};
 use crate::rules::workflows::{Activity, Entry, EntryKind};
 use crate::storage::{ActorKey, to_millis};
@@ -37,6 +37,7 @@ impl Shared {
         self.check_may_run().await?;
         self.check_races().await?;
         if let Some(limit) = &self.plan.limit {
+            self.job().report(Event::WaitsForLimit);
             Box::pin(self.wait_for_slots(limit)).await?;
         }
         self.outwait_errors().await;
@@ -110,15 +111,21 @@ impl Shared {
         if let Some(reason) = self.misfit_of(&report) {
             return self.hold(reason).await;
         }
-        if self.journal().was_told(self.number) {
-            self.mark_if_lost().await?;
-            self.cancel();
-            return Err(Error::new(
-                ErrorKind::Cancelled,
-                format!("the result of \"{}\" is no longer needed", self.path),
-            ));
-        }
-        let report = self.lateness().judge(report, &self.plan);
+        // A turn that has stored the outcome was judged before.
+        let fate = if self.entry(EntryKind::Outcome).is_some() { Fate::Kept } else { self.fate_of(&report) };
+        let report = match fate {
+            Fate::Kept => report,
+            Fate::TimedOut => Report::TimedOut,
+            Fate::Unwanted => {
+                self.mark_if_lost().await?;
+                self.cancel();
+                return Err(self.unneeded_error());
+            }
+            Fate::Stopped => {
+                self.job().stop_without_outcome();
+                return Err(self.job().cancelled_error());
+            }
+        };
         self.close_attempt(&report);
         self.free_place();
         self.store_report(report, began).await
@@ -184,6 +191,9 @@ impl Shared {
             },
             Report::Refused(error) => return self.end_after(took, Err(error.uncaught())).await,
             Report::Failed(error) => self.rules().retry.judge(error),
+            Report::TimedOut if self.is_stopped_by_attempt_timeout(took) => {
+                Interruption::timeout_error(self.job().context().operations().attempt_policy)
+            }
             Report::TimedOut => {
                 TaskLog::of(self.job()).inspect(|log| log.step_timed_out(&self.path.to_string(), limit));
                 let message =
@@ -203,6 +213,12 @@ impl Shared {
             return self.go_on().await;
         }
         Box::pin(self.attempt_failed(error, began, is_logged)).await
+    }
+
+    /// Returns true if the attempt has ended after this time for the task's limit, and not for its own.
+    fn is_stopped_by_attempt_timeout(&self, took: Duration) -> bool {
+        self.job().code().winds_down() == Some(StopReason::AttemptTimeout)
+            && self.plan.timeout.is_none_or(|own| took < own)
     }
 
     async fn attempt_failed(&self, error: Error, began: SystemTime, is_logged: bool) -> Result<()> {

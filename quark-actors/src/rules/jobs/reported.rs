@@ -3,12 +3,13 @@
 //! 1. **The newest progress counts, unless a replay repeats an older one.** The number of steps that the run had begun tells.
 //! 2. **A traceback belongs to one error**, and is not shown beside a later failure that has none.
 //! 3. **A job that has reported nothing stores nothing.**
+//! 4. **What a step reports within its turn is rolled back with that turn.** So the progress from before it is stored too.
 
 use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, ErrorKind, Result};
 
-use crate::rules::workflows::ReplayPosition;
+use crate::rules::workflows::{ReplayPosition, StepPath};
 use crate::values::letter::{MAX_FAILURE, without_middle};
 
 /// The most bytes of a progress.
@@ -30,6 +31,20 @@ pub(crate) struct Reported {
     /// The beginning of the error to which the traceback belongs.
     #[prost(string, tag = "4")]
     error: String,
+    /// While the progress is that of a step whose turn is not stored.
+    #[prost(message, optional, tag = "10")]
+    before_step: Option<Checkpoint>,
+}
+
+/// The progress from before a step.
+#[derive(Clone, PartialEq, Message)]
+struct Checkpoint {
+    #[prost(string, tag = "1")]
+    step: String,
+    #[prost(bytes = "bytes", tag = "2")]
+    progress: Bytes,
+    #[prost(uint64, tag = "3")]
+    steps_before: u64,
 }
 
 impl Reported {
@@ -52,6 +67,25 @@ impl Reported {
             return false;
         }
         (self.progress, self.steps_before) = (json, position.steps_begun());
+        true
+    }
+
+    /// Precedes each progress that a step reports within its turn.
+    pub(crate) fn remember_before(&mut self, step: &StepPath) {
+        let (progress, steps_before) = (&self.progress, self.steps_before);
+        self.before_step.get_or_insert_with(|| Checkpoint {
+            step: step.as_str().to_owned(),
+            progress: progress.clone(),
+            steps_before,
+        });
+    }
+
+    /// Takes back the progress of such a step unless it has succeeded. Returns false if there is none.
+    pub(crate) fn settle(&mut self, has_succeeded: impl FnOnce(&StepPath) -> bool) -> bool {
+        let Some(Checkpoint { step, progress, steps_before }) = self.before_step.take() else { return false };
+        if !has_succeeded(&StepPath::stored(step)) {
+            (self.progress, self.steps_before) = (progress, steps_before);
+        }
         true
     }
 

@@ -10,7 +10,7 @@ use quark_core::host::{self, RetryAdvice};
 use quark_core::{Caller, Delivered, Error, ErrorKind, Request, Result, SiloId};
 use tokio::time::{Instant, timeout};
 
-use super::code::{Grace, JobCode, StopReason};
+use super::code::{EndedCode, Grace, JobCode, StopReason};
 use super::message::report_given_up;
 use super::reports::Reports;
 use super::run::{Context, Ending, Event, Run, State, is_crash};
@@ -242,7 +242,7 @@ impl Delivery {
         let cx = self.rules(self.has_used_key());
         // Nobody waits for a change of the history.
         let is_awaited = match event {
-            Event::StepsBegin | Event::Progressed | Event::HostWaits => false,
+            Event::StepsBegin | Event::Progressed | Event::HostWaits | Event::WaitsForLimit => false,
             Event::CodeBegins => self.context.operations().attempt_policy.timeout().is_some(),
             _ => true,
         };
@@ -920,6 +920,12 @@ impl Delivery {
 
     /// Ends a run that has not begun, or tells the code of a job to stop.
     pub(crate) fn cancel(&self, reason: StopReason) {
+        self.stop(reason);
+        self.tell_host();
+    }
+
+    /// Same as [`cancel`](Self::cancel), but interrupts neither the code nor its calls.
+    pub(crate) fn stop(&self, reason: StopReason) {
         if let Some((code, journal)) = self.code.as_ref().zip(self.journal.as_ref()) {
             if self.read(|run| *run.state() == State::Running) {
                 Interruption::of(reason, journal.is_used())
@@ -928,7 +934,35 @@ impl Delivery {
             code.tell(reason);
         }
         self.report(Event::Cancelled);
-        self.tell_host();
+    }
+
+    /// Returns what is known of the job's own code if it ends now.
+    pub(crate) fn ended_code(&self) -> EndedCode {
+        let is_stopped =
+            self.is_stopped() || self.code().is_given_up() || self.context.has_reached(Stage::CutOff);
+        EndedCode { is_stopped, ..EndedCode::default() }
+    }
+
+    /// Follows the refusal of an outcome, so that whatever the code does next counts as an interruption.
+    pub(crate) fn stop_without_outcome(&self) {
+        if !self.is_stopped() {
+            self.cancel(self.code().reason().unwrap_or(StopReason::EndOfDrain));
+        }
+    }
+
+    /// Follows the commit or the failure of each of the job's turns.
+    pub(crate) fn turn_ended(&self, turn: u64) {
+        // Code that was given up may go on reporting. The next run then takes its progress back.
+        if let Some(journal) = self.journal.as_ref().filter(|_| !self.is_stopped()) {
+            self.reports.end_step(turn, journal);
+        }
+        self.code.iter().for_each(|code| code.end_commit(turn));
+    }
+
+    /// Returns true if the host raises an exception in the code's threads once that is given up, because its process is about to exit.
+    pub(crate) fn is_unwound_at_end(&self) -> bool {
+        self.context.operations().attempt_policy.grace().is_some()
+            && self.context.task_slots().is_some_and(TaskSlots::are_unwound)
     }
 
     /// Begins the grace that follows the time for a stop. A thread learns of that only if it [asks](Self::should_stop), so its work

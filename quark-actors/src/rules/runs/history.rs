@@ -185,12 +185,17 @@ impl History {
         (self.crashes, self.crashes_before_wait) = (0, 0);
     }
 
-    /// Forgets the troubles of a job that has come to a wait. Crashes during waits must not add up. But a step may end its silo after
-    /// each wait for its slot, so the count is kept for that.
+    /// Forgets the troubles of a job that has come to a wait.
     pub(crate) fn rest(&mut self) {
-        let crashes = self.crashes.max(self.crashes_before_wait);
+        self.put_crashes_aside();
+        let crashes = self.crashes_before_wait;
         self.forget_troubles();
         self.crashes_before_wait = crashes;
+    }
+
+    /// Crashes during waits must not add up. But a step may end its silo after each wait for its slot, so the count is kept for that.
+    pub(crate) fn put_crashes_aside(&mut self) {
+        (self.crashes, self.crashes_before_wait) = (0, self.crashes.max(self.crashes_before_wait));
     }
 }
 

@@ -56,7 +56,7 @@ impl Interruption {
     }
 
     /// Returns the error of an attempt that has outlasted its time.
-    pub(super) fn timeout_error(policy: AttemptPolicy) -> Error {
+    pub(crate) fn timeout_error(policy: AttemptPolicy) -> Error {
         let error =
             Error::new(ErrorKind::Timeout, format!("TimeoutError: {}", Self::AttemptTimeout.cause(policy)));
         if policy.is_timeout_final() { error.with_retry_advice(RetryAdvice::Never) } else { error }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use crate::rules::jobs::{Reported, StoredJob};
-use crate::rules::workflows::ReplayPosition;
+use crate::rules::workflows::{Entries, EntryKind, Journal, ReplayPosition, StepPath};
 
 #[derive(Default)]
 pub(crate) struct Reports {
@@ -18,12 +18,14 @@ pub(crate) struct Reports {
 struct Inner {
     newest: Option<Box<Reported>>,
     is_row_outdated: bool,
+    /// The step that runs as a turn, with the number of that turn.
+    in_turn: Option<(u64, StepPath)>,
 }
 
 impl Reports {
     /// Begins with what earlier runs have stored.
     pub(super) fn of(job: &StoredJob) -> Self {
-        let inner = Inner { newest: job.reported().cloned().map(Box::new), is_row_outdated: false };
+        let inner = Inner { newest: job.reported().cloned().map(Box::new), ..Inner::default() };
         Self { inner: Mutex::new(inner), outdated: Notify::new() }
     }
 
@@ -32,7 +34,44 @@ impl Reports {
     }
 
     pub(crate) fn set_progress(&self, json: Bytes, position: ReplayPosition) {
-        let has_changed = self.lock().newest.get_or_insert_default().set_progress(json, position);
+        let has_changed = {
+            let Inner { newest, in_turn, .. } = &mut *self.lock();
+            let newest = newest.get_or_insert_default();
+            in_turn.iter().for_each(|(_, step)| newest.remember_before(step));
+            newest.set_progress(json, position)
+        };
+        if has_changed {
+            self.outdate_row();
+        }
+    }
+
+    /// Says that a step begins in a turn.
+    pub(crate) fn begin_step(&self, turn: u64, step: &StepPath, journal: &Journal) {
+        self.settle(journal);
+        self.lock().in_turn = Some((turn, step.clone()));
+    }
+
+    /// Says that a turn is stored, or has failed.
+    pub(super) fn end_step(&self, turn: u64, journal: &Journal) {
+        let mut inner = self.lock();
+        if inner.in_turn.take_if(|(own, _)| *own == turn).is_some() {
+            self.settle_locked(inner, journal);
+        }
+    }
+
+    /// Takes back the progress of a step whose turn was not stored.
+    pub(crate) fn settle(&self, journal: &Journal) {
+        self.settle_locked(self.lock(), journal);
+    }
+
+    fn settle_locked(&self, mut inner: MutexGuard<'_, Inner>, journal: &Journal) {
+        let has_succeeded = |all: &Entries, step: &StepPath| {
+            all.get(step, EntryKind::Outcome).is_some_and(|entry| entry.outcome().is_ok())
+        };
+        let settle =
+            |newest: &mut Reported| newest.settle(|step| journal.entries(|all| has_succeeded(all, step)));
+        let has_changed = inner.newest.as_deref_mut().is_some_and(settle);
+        drop(inner);
         if has_changed {
             self.outdate_row();
         }

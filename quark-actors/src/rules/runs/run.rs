@@ -120,6 +120,8 @@ pub(crate) enum Event {
     Progressed,
     /// It has come to a wait.
     Rested,
+    /// A step may have to wait for a limit. That is no progress, so it gives the job no new attempts.
+    WaitsForLimit,
     /// An attempt of a step is about to begin after a wait.
     AttemptBegins,
     /// One has failed, so it has not ended the silo.
@@ -214,6 +216,7 @@ pub(crate) struct Run {
     /// The turns of a job that wait for the store.
     undecided_turns: u32,
     has_stored_turn: bool,
+    waits_for_limit: bool,
     last_turn: LastTurn,
     /// The ending of a job, once its claim is stored or its method has ended.
     decided: Option<Ending>,
@@ -238,6 +241,7 @@ impl Run {
             interruption: None,
             undecided_turns: 0,
             has_stored_turn: false,
+            waits_for_limit: false,
             last_turn: LastTurn::Open,
             decided: None,
             hold: None,
@@ -336,8 +340,12 @@ impl Run {
                 self.history.forget_troubles();
                 Running
             }
+            (Running, Event::WaitsForLimit) => {
+                self.waits_for_limit = true;
+                Running
+            }
             (Running, Event::Rested) => {
-                self.history.rest();
+                self.rest();
                 Running
             }
             (Running, Event::AttemptBegins) => {
@@ -353,7 +361,7 @@ impl Run {
                     Some(began) => due = due.min(whole_millis(self.history.suspend_unsure(began, cx.now))),
                     None => self.history.forget_unsure_suspensions(),
                 }
-                self.history.rest();
+                self.rest();
                 (self.decided, self.history.watched) = (Some(Ending::Suspended(due)), watched);
                 Stopping
             }
@@ -489,6 +497,14 @@ impl Run {
             return None;
         };
         Some(Error::new(ErrorKind::HandlerFailed, reason))
+    }
+
+    fn rest(&mut self) {
+        if self.waits_for_limit && self.history.failures > 0 {
+            self.history.put_crashes_aside();
+        } else {
+            self.history.rest();
+        }
     }
 
     fn released(&mut self) -> State {

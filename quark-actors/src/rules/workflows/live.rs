@@ -8,6 +8,7 @@ mod ordering;
 mod racing;
 mod replay;
 mod signal_claims;
+mod time_without_code;
 mod verdict;
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -23,6 +24,7 @@ use self::news::{Inbox, NewsReads};
 pub(crate) use self::racing::InRace;
 use self::racing::Racing;
 use self::signal_claims::SignalClaims;
+use self::time_without_code::TimeWithoutCode;
 use self::verdict::Verdict;
 use super::departure::{Departure, Departures};
 use super::entries::{Entries, Entry, EntryKind};
@@ -90,6 +92,7 @@ struct Inner {
     verdict: Verdict,
     departures: Departures,
     holdings: Holdings,
+    time_without_code: TimeWithoutCode,
     /// The store may have entries that are not here.
     is_unsure: bool,
     is_used: bool,
@@ -185,6 +188,8 @@ impl Journal {
             let new = rests.then_some(inner.rests);
             self.rest.change(|rest| std::mem::replace(rest, new) != new);
         }
+        let is_without_code = !rests && !inner.open.may_run_code();
+        inner.time_without_code.set_passing(is_without_code);
         if rests {
             let Inner { holdings, open, .. } = &mut *inner;
             holdings.rest(open);

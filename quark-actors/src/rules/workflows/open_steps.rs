@@ -130,6 +130,8 @@ struct Step {
     /// Branches have begun beside its last inner step that seemed sequential. In a replay, further ones may seem so.
     has_late_branches: bool,
     need: Need,
+    /// Its host has asked what to do next, and has no answer yet.
+    host_waits: bool,
 }
 
 impl Step {
@@ -154,6 +156,7 @@ impl Step {
             is_at_front: false,
             has_late_branches: false,
             need: Need::Wanted,
+            host_waits: false,
         }
     }
 }
@@ -163,6 +166,8 @@ pub(super) struct OpenSteps {
     steps: BTreeMap<u64, Box<Step>>,
     /// The innermost steps that work.
     working: BTreeSet<u64>,
+    /// Those of them whose host waits.
+    without_code: BTreeSet<u64>,
     last_number: u64,
     numbers: HashMap<StepPath, u64>,
 }
@@ -170,7 +175,13 @@ pub(super) struct OpenSteps {
 impl Default for OpenSteps {
     fn default() -> Self {
         let steps = [(JOB, Step::new(JOB, StepPath::default(), None).into())].into();
-        Self { steps, working: BTreeSet::new(), last_number: JOB, numbers: HashMap::new() }
+        Self {
+            steps,
+            working: BTreeSet::new(),
+            without_code: BTreeSet::new(),
+            last_number: JOB,
+            numbers: HashMap::new(),
+        }
     }
 }
 
@@ -207,7 +218,7 @@ impl OpenSteps {
         outer.inner.insert(self.last_number);
         self.steps.insert(self.last_number, Step::new(level.step, path.clone(), takes_none).into());
         self.numbers.insert(path.clone(), self.last_number);
-        self.working.remove(&level.step);
+        self.update(level.step);
         self.working.insert(self.last_number);
         Ok((self.last_number, path))
     }
@@ -240,7 +251,7 @@ impl OpenSteps {
         let mut ended = self.end_attempt(number);
         let Some(step) = self.steps.remove(&number) else { return ended };
         self.numbers.remove(&step.path);
-        self.working.remove(&number);
+        self.update(number);
         if let Some(outer) = self.steps.get_mut(&step.outer) {
             outer.inner.remove(&number);
         }
@@ -254,6 +265,11 @@ impl OpenSteps {
             step.activity = activity;
             self.update(number);
         }
+    }
+
+    pub(super) fn set_host_waits(&mut self, number: u64, host_waits: bool) {
+        self.steps.entry(number).and_modify(|step| step.host_waits = host_waits);
+        self.update(number);
     }
 
     /// Has the waits for a condition work again.
@@ -283,10 +299,17 @@ impl OpenSteps {
 
     fn update(&mut self, number: u64) {
         let works = |step: &Step| step.inner.is_empty() && matches!(step.activity, Activity::Works);
-        if number != JOB && self.steps.get(&number).is_some_and(|step| works(step)) {
-            self.working.insert(number);
-        } else {
-            self.working.remove(&number);
+        let working = self.steps.get(&number).filter(|step| number != JOB && works(step));
+        let memberships = [
+            (&mut self.working, working.is_some()),
+            (&mut self.without_code, working.is_some_and(|step| step.host_waits)),
+        ];
+        for (set, is_member) in memberships {
+            if is_member {
+                set.insert(number);
+            } else {
+                set.remove(&number);
+            }
         }
     }
 
@@ -482,6 +505,11 @@ impl OpenSteps {
 
     pub(super) fn is_working(&self) -> bool {
         !self.working.is_empty()
+    }
+
+    /// Returns false if steps are open, and the host has nothing to do for any of them.
+    pub(super) fn may_run_code(&self) -> bool {
+        self.len() == 0 || self.working.len() > self.without_code.len()
     }
 
     /// Returns true if the own code of a step or, with `None`, of the job has made a call with a key.

@@ -2,11 +2,11 @@
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING, Any, Callable, Dict, Optional, Tuple, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Callable, Dict, NamedTuple, Optional, Tuple, TypeVar, overload
 
 from .. import _quark
 from .._runtime import configuration, requests
-from .._runtime.errors import ActivationFailedError, InvalidArgumentError, NotRunningError, QuarkError
+from .._runtime.errors import ActivationFailedError, CallCancelledError, InvalidArgumentError, NotRunningError, QuarkError
 from .._runtime.owner import running
 from .._runtime.process import has_running_loop
 from .._runtime.types import Seconds
@@ -173,10 +173,24 @@ def view_of(actor: Any) -> Optional[View]:
     return owner if isinstance(owner, View) and owner.actor is actor else None
 
 
+class Discarded(CallCancelledError):
+    """The outcome of a turn's code is not kept, so its work is rolled back. The native job knows what follows."""
+
+
+class Purpose(NamedTuple):
+    """The task or the step that a turn runs as a whole."""
+
+    function: Callable[..., Any]
+    #: None for a task.
+    step: Optional[_quark.OpenStep]
+    #: Gives the turn the function's result, or raises an error if that cannot be stored.
+    store: Callable[[Any], object]
+
+
 class Turn:
     """A turn that an interleaved method takes. Returned by :meth:`Actor.turn`."""
 
-    __slots__ = ("_actor", "_view", "_wake", "_job", "_proceed", "_is_abandoned", "_is_last", "task", "method", "is_atomic", "is_given_up")
+    __slots__ = ("_actor", "_view", "_wake", "_job", "_proceed", "_is_abandoned", "_is_last", "task", "method", "is_atomic", "is_given_up", "purpose")
 
     def __init__(self, actor: Any, is_last: bool = False, method: Optional[str] = None, is_atomic: bool = False) -> None:
         view = view_of(actor)
@@ -194,6 +208,8 @@ class Turn:
         self.is_atomic: bool = is_atomic
         #: It has ended, although its code still runs.
         self.is_given_up: bool = False
+        #: Set from the beginning of its code to its end.
+        self.purpose: Optional[Purpose] = None
         #: The task that waits for the turn; None if a thread does.
         self.task: "Optional[asyncio.Task[Any]]" = None
 
@@ -211,6 +227,9 @@ class Turn:
         self._job, self._proceed = job, proceed
         self._wake()
         return None
+
+    def set_purpose(self, purpose: Purpose) -> None:
+        self.purpose = purpose
 
     def cancel(self, reason: str) -> None:
         """Cancels the method while it has the turn."""
@@ -304,7 +323,7 @@ class Turn:
         continue; None if the turn failed, because there is nothing to store.
         """
         job, actor = self._job, self._actor
-        self._job = None
+        self._job = self.purpose = None
         running.set(self._view)
         requests.current.set(self._view.job.request)
         self._view.forget_stored()

@@ -25,6 +25,7 @@ from .._runtime.process import Done, has_running_loop
 from .._runtime.requests import current
 from .._runtime.signals import is_own_exit
 from .._runtime.tracebacks import traceback_text
+from .._runtime.unwinding import CodeOnThread
 
 if TYPE_CHECKING:
     import asyncio
@@ -51,6 +52,9 @@ class Job(Protocol):
     is_cancelled: bool
     #: True once nothing waits for that run any longer.
     is_given_up: bool
+    #: True while it commits an outcome that is kept, and once its threads are to be unwound.
+    is_committing: bool
+    must_unwind: bool
     #: The names of the exceptions that end a child at once, if its parent has given it a policy.
     given_never: Optional[List[str]]
     #: True in a message, a `quark.job` and a reminder, whose result nobody gets.
@@ -538,9 +542,10 @@ def call(job: Job, method: Union[Method, Hook], actor: Any, values: Sequence[Any
     name, runner = getattr(method.function, "__qualname__", "the method"), actor._quark_runner
     if job.is_job:
         running.get().note_context()
-    if runner.around is None:
+    elif runner.around is None:
         return requests.call_on_thread(work, name)
-    with runner.around.of(runner.described(job, actor, method)):
+    around = contextlib.nullcontext() if runner.around is None else runner.around.of(runner.described(job, actor, method))
+    with around, CodeOnThread(job if job.is_job else None):
         return requests.call_on_thread(work, name)
 
 

@@ -36,6 +36,7 @@ def of_actor(actor_type: str, actor_id: str) -> List[Tuple[str, List[str]]]:
     stacks = [*map(_of_thread, sys._current_frames().values()), *map(_of_task, _tasks())]
     steps = (step for stack in _with_atomic_methods(stacks) for step in _steps(stack) if step.actor[:2] == (actor_type, actor_id) and step.frames)
     own = list({step.caller: step for step in steps}.values())[:_MAX_STACKS]
+    own.sort(key=lambda step: any(_is_function(frame, "threading", "join") for frame in step.frames))  # It waits for a race.
     return [(step.actor[2], [_describe(frame) for frame in step.frames[-_MAX_FRAMES:]]) for step in own]
 
 
@@ -106,7 +107,7 @@ def _steps(stack: List[FrameType]) -> List[_Step]:
             if actor is not None and method is not None:
                 name = getattr(method, "name", None) or getattr(method.function, "__name__", "")
                 steps.append(_Step(frame, (actor._quark_runner.actor_type, str(actor.id), str(name)), []))
-        elif (level := _level_of_attempt(frame)) is not None:
+        elif (level := _level_of_attempt(frame) or (None if steps else _level_of_branch(frame))) is not None:
             actor = level.actor
             steps.append(_Step(frame, (actor._quark_runner.actor_type, str(actor.id), f"the step {level.step.name}"), []))
         elif steps and not frame.f_code.co_filename.startswith(_MACHINERY):
@@ -118,6 +119,11 @@ def _level_of_attempt(frame: FrameType) -> Any:
     """An attempt of a step runs in a task or on a thread of its own, so the frames of its job do not lead to it."""
     is_on_thread = _is_function(frame, "quark._workflows.step_work", "run") and "level" in frame.f_code.co_freevars
     return frame.f_locals.get("level") if is_on_thread or _is_function(frame, "quark._workflows.steps", "_attempt") else None
+
+
+def _level_of_branch(frame: FrameType) -> Any:
+    """A blocking step that is the branch of a race has a thread of its own, too."""
+    return frame.f_locals.get("level") if _is_function(frame, "quark._workflows.step_work", "run_blocking") else None
 
 
 def _is_function(frame: FrameType, module: str, *names: str) -> bool:

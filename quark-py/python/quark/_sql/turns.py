@@ -1,7 +1,8 @@
 """Atomic methods: the commit of their turn joins a transaction of the application.
 
 The method runs on a thread or in a task of its own, which keeps the transaction open after it has returned. The turn goes on as any
-other, and its commit comes back there, to be run in place of the store.
+other, and its commit comes back there, to be run in place of the store. Before each COMMIT, on any store, the native turn decides whether
+the outcome is kept.
 """
 
 import contextlib
@@ -11,17 +12,19 @@ import functools
 import inspect
 import weakref
 from concurrent.futures import Future, wait
-from typing import Any, AsyncContextManager, Callable, ContextManager, Hashable, Iterator, NamedTuple, NoReturn, Optional, Set, TypeVar, Union, cast
+from typing import Any, AsyncContextManager, Callable, ContextManager, Hashable, Iterator, NamedTuple, Optional, Set, TypeVar, Union, cast
 
 from .. import _quark
 from .._actors.base import Actor
 from .._actors.functions import member_of
+from .._actors.interleaving import Discarded
 from .._actors.refusals import own
 from .._actors.retries import final
 from .._workflows.step_levels import is_in_atomic_task, running_job, running_task
 from .._runtime import logging, requests
 from .._runtime.errors import CallCancelledError, ConflictError, InvalidArgumentError
 from .._runtime.owner import running
+from .._runtime.unwinding import CodeOnThread
 from .._values.messages import shortened
 from . import stand_in
 from .after_commit import AfterCommit
@@ -264,10 +267,16 @@ class _Call:
         self._origin = origin
         self._turn, self._key, outer = running.get(), (source.begin, self._origin), _running.get()
         self._outer = outer if outer is not None and outer.turn is self._turn and outer.source == self._key else None
+        self._is_inner = outer is not None and outer.turn is self._turn
+        purpose = self._turn.ticket and self._turn.ticket.purpose
+        self._step = purpose and purpose.step
+        # A decorator above `atomic` may still change the result.
+        is_whole = purpose and getattr(purpose.function, "__wrapped__", None) is method and not self._is_inner
+        self._store_result = purpose.store if is_whole else None
         self._joined: Optional[_quark.Transaction] = None
         self._outcome: "Future[Any]" = Future()
         self._breaker = Breaker()
-        self._has_joined = self._may_commit = self._is_committed = False
+        self._is_kept = self._has_joined = self._may_commit = self._is_committed = False
         self._after_commit = AfterCommit(self._name)
         self._entered: Optional[Running] = None
 
@@ -281,23 +290,46 @@ class _Call:
         threads.run(functools.partial(contextvars.copy_context().run, self._hold))
         # In a test cluster, the connection may be the test's own.
         job = running_job() if running_task() is not None and not stand_in.current() else None
-        while job is not None and not wait([self._outcome], _CANCELLATION_POLL).done:
-            if job.is_given_up:
-                self._give_up()
-            # A step may still commit after its job is cancelled.
-            if is_in_atomic_task() and not self._breaker.is_tripped and job.is_cancelled:
-                self._breaker.trip()
+        if job is not None and not self._watch(job):
+            error = CallCancelledError(f"{self._name} was given up, so its transaction is rolled back")
+            self._give_up(error)
+            wait([self._outcome])  # This thread stays, so that the worker still counts the hung one.
+            raise error
         return self._result()
 
-    def _give_up(self) -> NoReturn:
-        """Frees the locks and the turn for the next attempt. This thread stays, so that the worker still counts the hung one."""
-        error = CallCancelledError(f"{self._name} was given up, so its transaction is rolled back")
+    def _watch(self, job: Any) -> bool:
+        """Rolls the transaction back as soon as its outcome is lost. Returns False if the job is given up."""
+        try:
+            while not wait([self._outcome], _CANCELLATION_POLL).done:
+                if job.is_given_up:
+                    return False
+                if not self._breaker.is_tripped and not self._turn.would_keep_outcome(self._step):
+                    self._breaker.trip()
+        except BaseException as error:  # The pool or the end of a stop has interrupted this thread.
+            self._give_up(error)
+            raise
+        return True
+
+    def _give_up(self, error: BaseException) -> None:
+        """Frees the locks and the turn for the next attempt."""
         self._breaker.trip()
         if self._joined:
-            self._joined.end((None, error.message))
+            self._joined.end((None, f"{self._name} was given up, so its transaction is rolled back"))
         self._turn.ticket.give_up(error)
-        wait([self._outcome])
-        raise error
+
+    def _decide(self, result: Any) -> None:
+        """Precedes each COMMIT, and raises an error unless the outcome is kept."""
+        # Without a joined commit, nothing could roll the rows back if the result cannot be stored.
+        if not self._joined and self._store_result is not None:
+            self._store_result(result)
+        # The code around an atomic function of another database goes on, and may still be stopped.
+        decide = self._turn.would_keep_outcome if self._is_inner else self._turn.keep_outcome
+        if not decide(self._step):
+            raise self._discarded()
+        self._is_kept = True
+
+    def _discarded(self) -> Discarded:
+        return Discarded(f"{self._name} was told to stop, so its transaction is rolled back")
 
     def _result(self) -> Any:
         if (error := self._outcome.exception()) is None:  # `result` alone overlooks an exception that is falsy.
@@ -310,7 +342,7 @@ class _Call:
     def _hold(self) -> None:
         result = None
         try:
-            with self._source.begin(self._origin) as transaction:
+            with CodeOnThread(running_job()), self._source.begin(self._origin) as transaction:
                 joined = self._join(transaction)
                 self._enter(transaction)
                 with self._breaker.armed(transaction.raw):
@@ -326,6 +358,7 @@ class _Call:
                             transaction.execute(_END)
                     else:
                         transaction.check()
+                self._decide(result)
                 if joined:
                     self._outcome.set_result(result)
                     transaction.execute(_joining(joined.wait(None)))
@@ -354,10 +387,16 @@ class _Call:
         try:
             await asyncio.wait([outcome, task], return_when=asyncio.FIRST_COMPLETED)
         except asyncio.CancelledError:
-            # The turn must not end while its method can still change the state.
-            task.cancel()
-            await asyncio.wait([task])
-            raise
+            job = running_job() if self._is_kept else None
+            while job is not None and job.is_committing and not (outcome.done() or task.done()):
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.wait([outcome, task], timeout=_CANCELLATION_POLL, return_when=asyncio.FIRST_COMPLETED)
+            if job is None or not self._outcome.done() or self._outcome.exception() is not None:
+                # The turn must not end while its method can still change the state.
+                self._breaker.trip()
+                task.cancel()
+                await asyncio.wait([task])
+                raise
         finally:
             outcome.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
         if not self._outcome.done():
@@ -372,22 +411,25 @@ class _Call:
             async with cast(Any, self._source.begin_async)(self._origin) as transaction:
                 joined = self._join(transaction)
                 self._enter(transaction)
+                with self._breaker.armed(None):
+                    if joined:
+                        with explained():
+                            await transaction.execute(_BEGIN)
+                    with self._in_method():
+                        result = await self._work()
+                    await self._after_commit.confirm_async(transaction.check)
+                    if (meeting := _meet_arrivals(bridge())) is not None:
+                        await wait_for(meeting)
+                    if joined:
+                        with explained():
+                            await transaction.execute(_END)
+                    else:
+                        await transaction.check()
+                self._decide(result)
                 if joined:
-                    with explained():
-                        await transaction.execute(_BEGIN)
-                with self._in_method():
-                    result = await self._work()
-                await self._after_commit.confirm_async(transaction.check)
-                if (meeting := _meet_arrivals(bridge())) is not None:
-                    await wait_for(meeting)
-                if joined:
-                    with explained():
-                        await transaction.execute(_END)
                     self._outcome.set_result(result)
                     await transaction.execute(_joining(await wait_for(joined.wait(bridge()))))
                     self._has_joined = True
-                else:
-                    await transaction.check()
                 self._may_commit = True
         except BaseException as error:
             self._leave()
@@ -446,7 +488,9 @@ class _Call:
             if self._joined:
                 self._joined.end(None if self._has_joined and self._is_committed else (code, text))
             if not self._outcome.done():
-                self._outcome.set_exception(error)
+                # The error of a broken connection is not the method's.
+                is_broken = self._breaker.is_tripped and isinstance(error, Exception)
+                self._outcome.set_exception(self._discarded() if is_broken else error)
 
 
 def _meet_arrivals(bridge: Any) -> Any:

@@ -11,10 +11,10 @@ from typing import Any, Callable, Optional
 from .. import _quark
 from .._actors.base import Actor
 from .._actors.encoding import Method, own_method
-from .._actors.interleaving import Turn, job
+from .._actors.interleaving import Discarded, Purpose, Turn, job
 from .._actors.retries import Retry, final, is_final
 from .._runtime import configuration
-from .._runtime.errors import CallCancelledError, InvalidArgumentError
+from .._runtime.errors import InvalidArgumentError
 from .._runtime.owner import running
 from .._runtime.properties import cached_property
 from .._runtime.types import Seconds
@@ -139,22 +139,24 @@ class Definition:
                 view.job.report(b"null")
             return view
 
-        def kept(view: Any, result: object) -> object:
-            if view.job.is_cancelled:
-                raise CallCancelledError(f"{self.name} was cancelled, so its transaction is rolled back")
+        def store(view: Any, result: object) -> object:
+            if not running.get().would_keep_outcome(None):
+                raise Discarded(f"{self.name} was told to stop, so its transaction is rolled back")
             if problem := view.job.keep_result(functools.partial(self.method.reply, result)):
                 raise final(TypeError(problem.removeprefix("TypeError: ")))
             return result
 
         def blocking(*values: Any, **names: Any) -> object:
             view = begin()
-            with Turn(view.actor, is_last=True, is_atomic=True):
-                return kept(view, self.function(*values, **names))
+            with (turn := Turn(view.actor, is_last=True, is_atomic=True)):
+                turn.set_purpose(Purpose(self.function, None, functools.partial(store, view)))
+                return store(view, self.function(*values, **names))
 
         async def awaited(*values: Any, **names: Any) -> object:
             view = begin()
-            async with Turn(view.actor, is_last=True, is_atomic=True):
-                return kept(view, await self.function(*values, **names))
+            async with (turn := Turn(view.actor, is_last=True, is_atomic=True)):
+                turn.set_purpose(Purpose(self.function, None, functools.partial(store, view)))
+                return store(view, await self.function(*values, **names))
 
         return functools.wraps(self.function)(awaited if inspect.iscoroutinefunction(self.function) else blocking)
 

@@ -14,24 +14,25 @@ import types
 import typing
 import weakref
 from collections.abc import Awaitable, Mapping, Sequence
-from typing import Any, Callable, Optional
+from typing import TYPE_CHECKING, Any, Callable, Optional
 
 import msgspec
 
 from .. import _quark
 from .._actors.encoding import EMPTY, checked, is_hashable, own_method, result_converter
 from .._actors.functions import functions_of
-from .._actors.interleaving import Turn
+from .._actors.interleaving import Discarded, Purpose, Turn
 from .._actors.messages import Letter, letter_for
 from .._actors.proxies import Startable, Target, target_of
 from .._runtime import blocked_loop, requests
 from .._runtime.annotations import written_annotations
 from .._runtime.around import Run, Surroundings
-from .._runtime.errors import InvalidArgumentError, ReentrantError
+from .._runtime.errors import CallCancelledError, InvalidArgumentError, ReentrantError
 from .._runtime.logging import warn_once
-from .._runtime.owner import running_step
+from .._runtime.owner import running, running_step
 from .._runtime.process import is_async
 from .._runtime.signals import is_own_exit
+from .._runtime.unwinding import CodeOnThread
 from .._values import secrets
 from .._values.annotations import resolved, substituted
 from .._values.codecs import CODECS
@@ -40,6 +41,9 @@ from .._values.messages import name_of, problem, shortened
 from .called_jobs import after_check
 from .step_levels import Level
 from .step_options import Undo
+
+if TYPE_CHECKING:
+    import asyncio
 
 _YIELDS = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 #: The functions of asyncio that begin tasks, and so need the event loop as soon as they are called.
@@ -214,9 +218,10 @@ class Work:
             return self._call_on_thread(step)
 
     def run_blocking(self, step: _quark.OpenStep, results: Results, timeout: Optional[float]) -> bytes:
-        with self._around(step):
+        level = running_step.get()
+        with CodeOnThread(level.job), self._around(step):
             called = self._call_on_loop(step) if _begins_tasks(self._function) else self._call_on_thread(step)
-            result = self._awaited(step, called, timeout)
+            result = self._awaited(level, step, called, timeout)
         return self.encoded(step, result, results)
 
     def _around(self, step: _quark.OpenStep) -> contextlib.AbstractContextManager[None]:
@@ -240,7 +245,7 @@ class Work:
                 raise Unstorable(f"the undo cannot be stored: {problem(error)}") from error
         return data
 
-    def _awaited(self, step: _quark.OpenStep, result: Any, timeout: Optional[float]) -> Any:
+    def _awaited(self, level: Level, step: _quark.OpenStep, result: Any, timeout: Optional[float]) -> Any:
         """Has the silo's event loop await what a `def` job has got."""
         if not inspect.isawaitable(result):
             return result
@@ -253,8 +258,6 @@ class Work:
         import asyncio
 
         from .loop_call import LoopCall
-
-        level = running_step.get()
 
         async def awaited() -> Any:
             level.task, level.thread = id(asyncio.current_task()), None
@@ -295,21 +298,33 @@ class TurnWork(Work):
         level = running_step.get()
         if self._method is None:
             level.began = None  # The timeout of an atomic function does not count the wait for the others.
-        async with Turn(self._level.actor, method=self._method, is_atomic=self._method is None):
+        async with (turn := self._new_turn()):
             level.began = level.began or time.monotonic()
-            turn = self._level.actor._quark_turn
-            turn.store_step(step, b"")
-            result = await super().run(step, results)
-            turn.store_step(step, result)
-        return result
+            self._begin_turn(turn, step, results)
+            return _store_in_turn(step, await super().run(step, results))
 
     def run_blocking(self, step: _quark.OpenStep, results: Results, timeout: Optional[float]) -> bytes:
-        with Turn(self._level.actor, method=self._method, is_atomic=self._method is None):
-            turn = self._level.actor._quark_turn
-            turn.store_step(step, b"")
-            result = super().run_blocking(step, results, timeout)
-            turn.store_step(step, result)
-        return result
+        with (turn := self._new_turn()):
+            self._begin_turn(turn, step, results)
+            return _store_in_turn(step, super().run_blocking(step, results, timeout))
+
+    def _new_turn(self) -> Turn:
+        return Turn(self._level.actor, method=self._method, is_atomic=self._method is None)
+
+    def _begin_turn(self, turn: Turn, step: _quark.OpenStep, results: Results) -> None:
+        def store(result: Any) -> None:
+            _store_in_turn(step, self.encoded(step, result, results))
+
+        turn.set_purpose(Purpose(self._function, step, store))
+        _store_in_turn(step, b"")
+
+
+def _store_in_turn(step: _quark.OpenStep, result: bytes) -> bytes:
+    try:
+        running.get().store_step(step, result)
+    except CallCancelledError as error:
+        raise Discarded(error.message) from None
+    return result
 
 
 class CallWork(Work):
@@ -470,6 +485,25 @@ def _begins_tasks(function: Any) -> bool:
     return any(value is known for value in [*found.nonlocals.values(), *found.globals.values()] for known in of_asyncio)
 
 
+def end_of(future: "asyncio.Future[Any]") -> "asyncio.Future[None]":
+    """Does what ``asyncio.wait`` does for one future, at a fraction of its cost."""
+    ended = future.get_loop().create_future()
+    future.add_done_callback(lambda _: None if ended.done() else ended.set_result(None))
+    return ended
+
+
+async def _outwait(thread: "asyncio.Future[Any]", level: Level) -> None:
+    """A further cancellation ends this wait, unless it would lose an outcome that is being committed."""
+    import asyncio
+
+    while not thread.done():
+        try:
+            await end_of(thread)
+        except asyncio.CancelledError:
+            if not level.job.is_committing:
+                raise
+
+
 async def _on_thread(outer: Level, call: Callable[[], Any]) -> Any:
     """Runs a function on a thread of the job's class. It cannot be interrupted, so once it has begun, a cancellation
     only waits for it.
@@ -485,7 +519,8 @@ async def _on_thread(outer: Level, call: Callable[[], Any]) -> Any:
         level.began, level.thread = time.monotonic(), threading.get_ident()
         if result.set_running_or_notify_cancel():
             try:
-                returned = context.run(requests.call_on_thread, call)
+                with CodeOnThread(outer.job):
+                    returned = context.run(requests.call_on_thread, call)
                 level.thread = None
                 outer.job.leave_thread()
                 result.set_result(returned)
@@ -500,16 +535,20 @@ async def _on_thread(outer: Level, call: Callable[[], Any]) -> Any:
         del result
 
     outer.job.on_thread(functools.partial(run, result))
-    waited: Awaitable[Any] = asyncio.wrap_future(result)
+    waited = asyncio.wrap_future(result)
+    waited.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
     try:
-        return await asyncio.shield(waited)
-    except asyncio.CancelledError:
-        if not result.cancel():
-            with contextlib.suppress(Exception):
-                returned = await asyncio.shield(waited)
-                if not inspect.isawaitable(returned):
-                    return returned
-                getattr(returned, "close", lambda: None)()
-        raise
+        try:
+            await end_of(waited)
+        except asyncio.CancelledError:
+            if result.cancel():
+                raise
+            await _outwait(waited, outer)
+            if waited.exception() is not None:
+                raise
+            if inspect.isawaitable(waited.result()):
+                getattr(waited.result(), "close", lambda: None)()
+                raise
+        return waited.result()
     finally:
         del result, waited  # It has this frame, too.

@@ -26,7 +26,7 @@ from typing import (
 
 from .. import _quark
 from .._actors.encoding import EMPTY, checked, result_converter
-from .._actors.interleaving import View
+from .._actors.interleaving import Discarded, View
 from .._actors.refusals import failure, first_verdict, is_own
 from .._actors.retries import Retry, RetryLater, final, is_final, sole_member
 from .._runtime import around, contexts, logging, requests
@@ -48,7 +48,7 @@ from .step_levels import (
     running_task,
 )
 from .step_options import Limit, Undo
-from .step_work import Misfit, Unstorable, Withdrawn, Work, results_of, returned_by, work_of
+from .step_work import Misfit, Unstorable, Withdrawn, Work, end_of, results_of, returned_by, work_of
 
 if TYPE_CHECKING:
     import asyncio
@@ -113,13 +113,6 @@ async def hold(level: Level, reason: str) -> NoReturn:
     except CallCancelledError as error:
         raise _cancellation(error) from None
     raise AssertionError("a hold ends with the run")
-
-
-def _end_of(task: "asyncio.Task[Any]") -> "asyncio.Future[None]":
-    """Does what ``asyncio.wait`` does for one task, at a fraction of its cost."""
-    ended = task.get_loop().create_future()
-    task.add_done_callback(lambda _: None if ended.done() else ended.set_result(None))
-    return ended
 
 
 def _new_races(level: Level) -> "Races":
@@ -425,6 +418,8 @@ class Step(_Entry[_Result]):
             result = self._work.run_blocking(step, self._results, self._plan.timeout)
             level.check_awaited(is_over=True)
             return result
+        except Discarded:
+            return False
         except Exception as error:
             if self._work.child and isinstance(error, Misfit):
                 raise
@@ -448,7 +443,7 @@ class Step(_Entry[_Result]):
         attempt = contexts.separate().run(loop.create_task, self._attempt(step, level, loop))
         try:
             if self._plan.timeout is None:
-                await _end_of(attempt)
+                await end_of(attempt)
             elif not await self._ends_in_time(attempt, level):
                 step.interrupt()
                 attempt.cancel()
@@ -466,7 +461,7 @@ class Step(_Entry[_Result]):
             # What runs to its end nevertheless must not do so again, however often the job's own code cancels it.
             while not attempt.done():
                 try:
-                    await _end_of(attempt)
+                    await end_of(attempt)
                 except asyncio.CancelledError:
                     if level.job.is_given_up and not attempt.done():
                         raise
@@ -511,7 +506,7 @@ class Step(_Entry[_Result]):
                 await level.finish(has_succeeded)
             level.check_awaited(is_over=True)
             return result
-        except Withdrawn:
+        except (Withdrawn, Discarded):
             return False
         except _asynchronous()[0].CancelledError as error:
             from . import stray_threads

@@ -25,6 +25,7 @@ use crate::persist::StoredState;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::{Stage, TypeContext};
 use crate::rules::actors::{Answer, EndReason, Entry, Luggage, Right};
+use crate::rules::runs::code::LAST_WORD;
 use crate::rules::runs::{Delivery, Purpose};
 
 /// Grace period after the stop deadline, for cancelled turns to end and their actors to be handed over.
@@ -171,6 +172,7 @@ impl<R: Runner> Directory<R> {
         }
         if !until(deadline, is_done).await {
             self.context.reach(Stage::CutOff);
+            until(Instant::now() + LAST_WORD, || !self.runner.has_last_word()).await;
             self.runner.cut_off();
             self.table.all(|_| true).iter().for_each(|slot| slot.tell(ActorOf::<R>::cut_off));
             until(Instant::now() + SHUTDOWN_GRACE, has_left).await;

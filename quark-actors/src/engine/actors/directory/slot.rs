@@ -53,6 +53,8 @@ pub(crate) trait Runner: Sized + Send + Sync + 'static {
     fn ping(&self, ping: oneshot::Sender<()>);
     /// Tells the jobs to stop, because the time for the stop is over.
     fn end_drain(&self);
+    /// Returns true while a job commits an outcome that is kept, or its host unwinds it.
+    fn has_last_word(&self) -> bool;
     /// Stops waiting for jobs, because their grace is over too.
     fn cut_off(&self);
 }

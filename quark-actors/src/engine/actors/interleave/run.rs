@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use quark_core::host::RequestScope;
@@ -172,7 +172,8 @@ impl<R: Interleaves> InterleavedRun<R> {
         self.has_asked.store(true, Ordering::Relaxed);
         let claim = Claim { origin: self.origin, has_state: self.state().is_some() };
         let chain = self.chain.as_ref().map(|(chain, _)| chain.clone()).unwrap_or_default();
-        let method = TurnRequest { ticket, object, hold: TurnHold(self.clone()) };
+        let hold = TurnHold { run: self.clone(), turn: OnceLock::new() };
+        let method = TurnRequest { ticket, object, hold };
         let ticket = Box::new(Ticket { claim, chain, is_of_job: self.job().is_some(), method });
         directory.tell(self.slot.id(), |actor, cx| match context.has_reached(Stage::Leaving) {
             false => actor.ask_turn(cx, ticket),
@@ -220,11 +221,11 @@ pub(crate) struct TurnRequest<R: Interleaves> {
 
 impl<R: Interleaves> TurnRequest<R> {
     pub(crate) fn run(&self) -> &Arc<InterleavedRun<R>> {
-        &self.hold.0
+        &self.hold.run
     }
 
     pub(crate) fn refuse(self, error: Error) {
-        self.hold.0.slot.runner().refuse(self.ticket, error);
+        self.hold.run.slot.runner().refuse(self.ticket, error);
     }
 
     pub(crate) fn into_parts(self) -> (R::HostTicket, Object<R>, TurnHold<R>) {
@@ -233,23 +234,31 @@ impl<R: Interleaves> TurnRequest<R> {
 }
 
 /// Exists from a method's request for a turn until that turn is stored.
-pub(crate) struct TurnHold<R: Interleaves>(Arc<InterleavedRun<R>>);
+pub(crate) struct TurnHold<R: Interleaves> {
+    run: Arc<InterleavedRun<R>>,
+    /// The number of the turn, once that is given.
+    turn: OnceLock<u64>,
+}
 
 impl<R: Interleaves> TurnHold<R> {
     /// Records the number of the turn that was given.
     pub(crate) fn hold(&self, number: u64) {
-        self.0.held.store(number, Ordering::Release);
+        let _ = self.turn.set(number);
+        self.run.held.store(number, Ordering::Release);
     }
 
     pub(crate) fn run(&self) -> &Arc<InterleavedRun<R>> {
-        &self.0
+        &self.run
     }
 }
 
 impl<R: Interleaves> Drop for TurnHold<R> {
     fn drop(&mut self) {
-        if self.0.turns.fetch_sub(1, Ordering::Relaxed) == 1 {
-            self.hold(0);
+        if let Some((job, turn)) = self.run.job().zip(self.turn.get()) {
+            job.turn_ended(*turn);
+        }
+        if self.run.turns.fetch_sub(1, Ordering::Relaxed) == 1 {
+            self.run.held.store(0, Ordering::Release);
         }
     }
 }

@@ -6,6 +6,7 @@
 //! 2. **The job's code then shares the fate of that step.**
 //! 3. **Once the job's own code is told to stop, it answers for its steps.**
 //! 4. **A step that has lost its race is told only when no step with an undo runs within it.**
+//! 5. **Nothing is due while an outcome that is kept is being committed**, unless that commit hangs.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -17,6 +18,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::running_code::{Change, CodeKind, Grace, RunningCode, StopReason};
 use crate::rules::workflows::StepPath;
+
+/// A commit that takes longer than this hangs, as in a hook of the application, and no longer protects its code.
+const LONGEST_COMMIT: Duration = Duration::from_secs(300);
 
 /// Ends the attempt of a step whose host cannot, and has its run leave.
 pub(crate) trait StepAttempt: Send + Sync {
@@ -77,9 +81,24 @@ struct Inner {
     winds_down: Option<StopReason>,
     /// Nothing is due before this time.
     due: Option<Instant>,
+    /// The turns whose outcomes are kept and not stored yet, each with the time of that decision.
+    commits: BTreeMap<u64, Instant>,
+    time_in_commits: Duration,
 }
 
 impl Inner {
+    fn end_of_commits(&self) -> Option<Instant> {
+        self.commits.values().max().map(|since| *since + LONGEST_COMMIT)
+    }
+
+    fn is_committing(&self) -> bool {
+        self.end_of_commits().is_some_and(|end| Instant::now() < end)
+    }
+
+    fn next_look(&self) -> Option<Instant> {
+        self.due.map(|due| self.end_of_commits().map_or(due, |end| end.max(due)))
+    }
+
     fn expect(&mut self, due: Option<Instant>) {
         self.due = self.due.into_iter().chain(due).min();
     }
@@ -149,7 +168,8 @@ impl Inner {
 impl JobCode {
     pub(crate) fn new(grace: Grace) -> Self {
         let (job, steps) = (RunningCode::new(CodeKind::Job, None), BTreeMap::new());
-        let inner = Inner { grace, job, steps, cut_off: None, winds_down: None, due: None };
+        let (cut_off, winds_down, due, commits, time_in_commits) = Default::default();
+        let inner = Inner { grace, job, steps, cut_off, winds_down, due, commits, time_in_commits };
         Self { inner: Mutex::new(inner), due_earlier: Notify::new() }
     }
 
@@ -160,8 +180,8 @@ impl JobCode {
     /// Wakes the supervisor only if something is due earlier, so that an ordinary step costs no change of threads.
     fn change<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> T {
         let mut inner = self.lock();
-        let (before, result) = (inner.due, change(&mut inner));
-        if inner.due != before {
+        let (before, result) = (inner.next_look(), change(&mut inner));
+        if inner.next_look() != before {
             self.due_earlier.notify_one();
         }
         result
@@ -236,10 +256,28 @@ impl JobCode {
         });
     }
 
+    /// Protects the code while the outcome of this turn is committed.
+    pub(crate) fn begin_commit(&self, turn: u64) {
+        self.change(|inner| inner.commits.insert(turn, Instant::now()));
+    }
+
+    pub(crate) fn end_commit(&self, turn: u64) {
+        self.change(|inner| {
+            if let Some(since) = inner.commits.remove(&turn) {
+                inner.time_in_commits += since.elapsed();
+            }
+        });
+    }
+
+    /// Returns the time that commits have taken since the last call.
+    pub(crate) fn take_time_in_commits(&self) -> Duration {
+        std::mem::take(&mut self.lock().time_in_commits)
+    }
+
     /// Waits until something may be due, and returns what is.
     pub(crate) async fn notices(&self) -> Vec<Notice> {
         loop {
-            let due = self.lock().due;
+            let due = self.lock().next_look();
             match due {
                 None => self.due_earlier.notified().await,
                 Some(due) if timeout_at(due, self.due_earlier.notified()).await.is_err() => break,
@@ -247,7 +285,11 @@ impl JobCode {
             }
         }
         let (mut inner, now) = (self.lock(), Instant::now());
-        if inner.job.reason().is_some() { inner.advance_job(now) } else { inner.advance_steps(now) }
+        match inner.job.reason() {
+            _ if inner.is_committing() => Vec::new(),
+            Some(_) => inner.advance_job(now),
+            None => inner.advance_steps(now),
+        }
     }
 
     // ---- Queries -------------------------------------------------------------------------------------------------
@@ -268,6 +310,24 @@ impl JobCode {
 
     pub(crate) fn is_given_up(&self) -> bool {
         self.lock().job.is_given_up()
+    }
+
+    pub(crate) fn is_step_given_up(&self, key: &StepKey) -> bool {
+        self.lock().steps.get(key).is_some_and(|step| step.code.is_given_up())
+    }
+
+    /// Returns why the job only waits for its steps with an undo, if it does.
+    pub(crate) fn winds_down(&self) -> Option<StopReason> {
+        self.lock().winds_down
+    }
+
+    pub(crate) fn is_committing(&self) -> bool {
+        self.lock().is_committing()
+    }
+
+    /// Returns true if the outcome of this turn is kept, and not stored yet.
+    pub(crate) fn commits(&self, turn: u64) -> bool {
+        self.lock().commits.contains_key(&turn)
     }
 
     pub(crate) fn has_cut_off_step(&self) -> bool {
@@ -348,6 +408,20 @@ mod tests {
             let code = with_steps(&[("decode", kind, Some(10))]);
             code.run_in_process();
             assert_eq!(time_to_cut_off(&code).await, Some(seconds));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_commit_puts_off_what_is_due_until_it_ends_or_hangs() {
+        for (takes, cut_off_after) in [(60, 60), (3600, 300)] {
+            let code = with_steps(&[("copy", CodeKind::Step, Some(10))]);
+            code.run_in_process();
+            code.begin_commit(7);
+            let commit = async {
+                tokio::time::sleep(Duration::from_secs(takes)).await;
+                code.end_commit(7);
+            };
+            assert_eq!(tokio::join!(time_to_cut_off(&code), commit).0, Some(cut_off_after));
         }
     }
 

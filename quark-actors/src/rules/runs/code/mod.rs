@@ -1,7 +1,9 @@
-//! The program's code while it runs for a job: when it is told to stop, reported and given up.
+//! The program's code while it runs for a job: when it is told to stop, reported and given up, and whether its outcome is kept.
 
 mod job_code;
+mod outcome;
 mod running_code;
 
 pub(crate) use self::job_code::{Hang, JobCode, Notice, StepAttempt, StepCode};
-pub(crate) use self::running_code::{CodeKind, Grace, SLOW_END, StopReason};
+pub(crate) use self::outcome::{EndedCode, Fate, Lateness};
+pub(crate) use self::running_code::{CodeKind, Grace, LAST_WORD, SLOW_END, StopReason};

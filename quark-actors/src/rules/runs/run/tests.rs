@@ -235,6 +235,23 @@ fn only_code_that_has_begun_and_was_cut_off_counts_as_interrupted() {
 }
 
 #[test]
+fn a_timeout_uses_up_an_attempt_also_across_a_wait_for_a_limit_but_not_across_progress() {
+    use Event::*;
+    let between = [(vec![WaitsForLimit], true), (vec![WaitsForLimit, Progressed], false), (vec![], false)];
+    for (events, is_used_up) in between {
+        let mut trial = task(IfInterrupted::Repeat);
+        let time_out = || [Interrupted(Interruption::AttemptTimeout), Cancelled, Abandoned];
+        time_out().into_iter().for_each(|event| _ = trial.on(event));
+        trial.begin(false);
+        let suspended = Suspended { due: SystemTime::UNIX_EPOCH, watched: None, unsure_since: None };
+        events.into_iter().chain([suspended, Abandoned]).for_each(|event| _ = trial.on(event));
+        trial.begin(false);
+        time_out().into_iter().for_each(|event| _ = trial.on(event));
+        assert_eq!(matches!(trial.run.ending(), Some(Ending::GivenUp(_))), is_used_up);
+    }
+}
+
+#[test]
 fn any_claim_that_is_found_is_an_interruption_and_no_run_settles_the_steps_of_a_job_that_fails_for_it() {
     for has_crashed in [false, true] {
         let mut repeated = task(IfInterrupted::Repeat);

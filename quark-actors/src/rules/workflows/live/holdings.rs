@@ -1,9 +1,6 @@
 //! What a run holds while it works: a slot of its silo, and the test clock.
 
-use std::time::Duration;
-
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::Instant;
 
 use super::{Inner, Journal, Stage};
 use crate::base::clock::WorkGuard;
@@ -17,8 +14,6 @@ pub(super) struct Holdings {
     work: Option<WorkGuard>,
     /// A test clock also stands still until the run has looked for news.
     look: Option<WorkGuard>,
-    /// How long the run has waited to get a slot again.
-    time_without_slot: Duration,
     is_over: bool,
 }
 
@@ -44,16 +39,9 @@ impl Journal {
     pub(crate) async fn take_place(&self) {
         let _one_at_a_time = self.taking_place.lock().await;
         if self.lock().holdings.place.is_none() {
-            let (since, place) = (Instant::now(), self.places.take().await);
-            self.lock().holdings.time_without_slot += since.elapsed();
+            let place = self.places.take().await;
             self.change(|inner| inner.holdings.place = place.filter(|_| !inner.holdings.is_over));
         }
-    }
-
-    /// Waits while the run waits for a slot. Returns the time of all such waits since the last call.
-    pub(crate) async fn take_time_without_slot(&self) -> Duration {
-        let _has_slot = self.taking_place.lock().await;
-        std::mem::take(&mut self.lock().holdings.time_without_slot)
     }
 
     /// Waits until another run finds no place.

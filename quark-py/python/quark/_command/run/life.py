@@ -13,6 +13,7 @@ import time
 from types import FrameType
 from typing import Any, Callable, NamedTuple, NoReturn, Optional
 
+from ..._runtime import unwinding
 from ..._runtime.errors import NotRunningError
 from ..._silo import local_cluster, stores
 from ..._silo.asyncio_api import Silo
@@ -130,7 +131,8 @@ class Life:
             leaving.cancel()
             finding.cancel()
             self._drained_at = time.monotonic() + self.silo._drain
-            await self.silo.stop()
+            with unwinding.before_exit(self.silo._native):
+                await self.silo.stop()
 
     async def _replace_for_new_tasks(self, starting: "asyncio.Future[None]") -> None:
         """A silo's tasks are fixed at its start. No running job is cut off for this."""

@@ -13,6 +13,8 @@ from .messages import Ending
 
 #: The seconds in which code without a grace, as at the end of a drain, can still run its `finally` blocks.
 LAST_WORD = 0.5
+#: The same for code that is unwound after its grace. The native job waits a little longer.
+_UNWINDING = 0.8
 
 
 class _Ticket:
@@ -65,10 +67,17 @@ class Attempt:
         if not self._job.is_cancelled:
             self._knows_of_stop = False  # Only a step was cancelled, such as the loser of a race.
             return False
-        return not self._knows_of_stop and self._ending is None
+        return not self._knows_of_stop and self._ending is None and not self._job.is_committing
+
+    def begins_unwinding(self) -> bool:
+        """Returns True once, if the grace is over and the worker is about to exit."""
+        if self._kill_at is not None or not self._job.must_unwind:
+            return False
+        self._kill_at = time.monotonic() + _UNWINDING
+        return True
 
     def must_be_killed(self, *, was_interrupted: bool) -> bool:
-        if self._kill_at is None and self._job.is_given_up:
+        if self._kill_at is None and self._job.is_given_up and not self._job.must_unwind:
             self._kill_at = time.monotonic() + (0 if was_interrupted else LAST_WORD)
         return self._kill_at is not None and time.monotonic() >= self._kill_at
 

@@ -215,6 +215,9 @@ class Child:
     def _look(self, told: Optional[Attempt]) -> Optional[Attempt]:
         """Returns the attempt if it is told to stop. Until the next look, it may learn that from a step."""
         attempt = self._attempt if self._is_running else None
+        if attempt and attempt.begins_unwinding():
+            self._is_interrupted = True
+            self._leash.interrupt()
         if time.monotonic() > self._kill_at or (
             attempt and attempt.must_be_killed(was_interrupted=self._is_interrupted)
         ):

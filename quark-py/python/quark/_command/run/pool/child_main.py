@@ -11,12 +11,14 @@ import signal
 import socket
 import sys
 import threading
+import time
 from typing import IO, Any, Callable, NamedTuple, NoReturn, Optional
 
 from ...._host.lifecycle import Runner
 from ...._host.registration import runners_of_tasks
 from ...._runtime import configuration, process, requests
 from ...._runtime.around import Surroundings
+from ...._runtime.unwinding import other_threads_of
 from ...._silo import environment, stores
 from .. import discovery, logs, processes
 from . import endings, keeper
@@ -26,6 +28,8 @@ from .messages import Create, Ending, Ready, RunTask, Welcome
 
 #: The exit code of `try_import`.
 PORT_IS_TAKEN = errno.EADDRINUSE
+#: The seconds between two looks at the other threads of a task that was interrupted.
+_POLL = 0.02
 
 
 class Recipe(NamedTuple):
@@ -110,6 +114,7 @@ class _Silo:
         self._native, self._loop = welcome.silo, asyncio.new_event_loop()
         self._runners: asyncio.Future[dict[str, Runner]] = self._loop.create_future()
         self._leave = self._loop.create_future()
+        self._with_grace: set[str] = set()
         self._life = self._loop.create_task(self._live(welcome, program))
         self._thread = threading.Thread(target=self._loop.run_until_complete, args=[self._life], daemon=True)
 
@@ -119,6 +124,7 @@ class _Silo:
             context.store, context.cluster = welcome.store, welcome.store and welcome.store[1]
             self._context = context
             context.around = Surroundings.of_silo(options.get("around"))
+            self._with_grace = {task.name for task in options["tasks"] if task._definition.grace is not None}
             self._runners.set_result(runners_of_tasks(options["tasks"], context, self))
             await self._leave
 
@@ -138,6 +144,12 @@ class _Silo:
         """Returns None if an interruption has come while the task was ending."""
         with contextlib.suppress(asyncio.CancelledError):
             self._runners.result()[task.name].run_here(task.job)
+        # The threads of atomic code and of races have the rest of the grace, and are then unwound.
+        while task.name in self._with_grace and other_threads_of(task.job):
+            with contextlib.suppress(asyncio.CancelledError):
+                if not task.job.is_cancelled:
+                    break
+                time.sleep(_POLL)
         ending: Optional[Ending] = task.job.ending
         return ending
 

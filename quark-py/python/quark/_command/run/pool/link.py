@@ -11,6 +11,7 @@ import threading
 from typing import Any, Union
 
 from ...._runtime.errors import NotRunningError
+from ...._runtime.unwinding import unwind
 from . import stand_ins
 from .channel import Broken, Channel
 from .messages import Answer, FromChild, Question, Ready, RunTask, Welcome
@@ -25,7 +26,8 @@ class Link:
         #: The references whose stand-ins are gone.
         self._dropped = collections.deque[int]()
         self._is_in_call = self._is_in_task = self._owes_interruption = self.is_interrupted = False
-        self._knows_of_stop = False
+        self._knows_of_stop = self._has_raised = False
+        self._job: Any = None
         self._pid = os.getpid()
         os.register_at_fork(after_in_child=self._close)
 
@@ -45,11 +47,11 @@ class Link:
 
     def next_task(self, ready: Ready) -> RunTask:
         """Reports the end of a task, or of the start. Raises `Broken` if the child is to end."""
-        self._is_in_task = False
+        self._is_in_task, self._job = False, None
         self._send(self._main, ready)
         task = self._main.receive(RunTask)
         stand_ins.remember_constants(task)
-        self._knows_of_stop, self._is_in_task = False, True
+        self._job, self._knows_of_stop, self._is_in_task = task.job, False, True
         return task
 
     def note_known_stop(self) -> None:
@@ -60,14 +62,19 @@ class Link:
     def interrupt(self, number: int, frame: object) -> None:
         """Handles the signal. An exception within a call would leave its answer in the channel."""
         if self._is_in_task:
-            is_cleaning_up = self._knows_of_stop or isinstance(sys.exc_info()[1], asyncio.CancelledError)
-            self.is_interrupted, self._owes_interruption = True, not is_cleaning_up
+            self.is_interrupted, must_unwind = True, False
+            has_exception = self._has_raised or isinstance(sys.exc_info()[1], asyncio.CancelledError)
+            with contextlib.suppress(NotRunningError):
+                must_unwind = self._job.must_unwind
+            if must_unwind:
+                unwind(self._job)
+            self._owes_interruption = not has_exception and (must_unwind or not self._knows_of_stop)
             if not self._is_in_call:
                 self._raise_interruption()
 
     def _raise_interruption(self) -> None:
         if self._owes_interruption:
-            self._owes_interruption = False
+            self._owes_interruption, self._has_raised = False, True
             raise asyncio.CancelledError("the task was cancelled, or has timed out")
 
     def ask(self, question: Question) -> Any:
@@ -76,9 +83,12 @@ class Link:
         if threading.current_thread() is not threading.main_thread() or self._is_in_call:
             channel = self._spare_channel()
             try:
-                return self._exchange(channel, question)
-            finally:
+                answer = self._exchange(channel, question)
+            except Exception:  # After an unwinding, the answer may still come, so that channel is not used again.
                 self._spare.append(channel)
+                raise
+            self._spare.append(channel)
+            return answer
         self._is_in_call = True
         try:
             return self._exchange(self._main, question)
