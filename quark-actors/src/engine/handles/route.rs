@@ -107,7 +107,7 @@ async fn until_no_silo_runs(caller: &Caller, actor: &ActorKey) {
             changed = views.changed() => if changed.is_err() { break },
         }
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 /// The others are dialled only once the owner has failed.
