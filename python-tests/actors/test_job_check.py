@@ -1,4 +1,4 @@
-"""`Admin.check_jobs` says what suspended jobs would do after a deploy, and does none of it."""
+"""`Admin.check_jobs` says what stored jobs would do after a deploy, and does none of it."""
 
 import asyncio
 import contextlib
@@ -198,8 +198,8 @@ async def test_unchanged_code_is_not_reported_also_if_its_jobs_are_overdue_signa
     def on_thread() -> None:
         quark.until("go").blocking()
 
-    tasks = [waiter, on_thread]
-    async with quark_cluster.silo("old", tasks=tasks):
+    tasks = [waiter, on_thread, checked_errand]
+    async with quark_cluster.silo("old", tasks=tasks[:2]):
         jobs = [await on_thread.astart(), *[await waiter.astart(kind) for kind in (*WAITS, "child")]]
         await quark_cluster.advance(minutes=1)
     assert await check(tasks=tasks) == (len(jobs), [], [])
@@ -210,7 +210,7 @@ async def test_unchanged_code_is_not_reported_also_if_its_jobs_are_overdue_signa
     assert await check(tasks=tasks) == (len(jobs), [], [])
 
 
-async def test_a_job_of_a_killed_worker_is_checked_unless_a_step_may_have_been_running(quark_cluster):
+async def test_a_job_of_a_killed_worker_is_replayed_up_to_its_stored_steps(quark_cluster):
     name = "charge"
 
     async def slow() -> None:
@@ -237,10 +237,50 @@ async def test_a_job_of_a_killed_worker_is_checked_unless_a_step_may_have_been_r
         for job in jobs:
             await eventually(functools.partial(has_stored_its_wait, job))
         quark_cluster.kill("old")
-    report = await check(tasks=[killed])
-    assert (report[:2], [(one.outcome, one.jobs) for one in report.unchecked]) == ((1, []), [("not suspended", 2)])
+    assert await check(tasks=[killed]) == (3, [], [])
     name = "debit"
-    assert [(one.example, one.detail) for one in (await check(tasks=[killed])).findings] == [(jobs[-1].id, "debit")]
+    assert found(await check(tasks=[killed])) == [("new step", 3, "debit")]
+
+
+async def test_a_job_before_its_next_attempt_is_replayed_up_to_its_stored_steps_and_no_further(quark_cluster):
+    edit, hourly = None, quark.Retry(pauses=(3600, 3600))
+
+    def step(name):
+        return quark.step("other" if edit == name else name, effect, name)
+
+    async def inner_then_failure() -> None:
+        await step("inner")
+        await broken()
+
+    @quark.task(retry=hourly)
+    async def pausing(shape: str) -> None:
+        if edit != "remove":
+            await step("first")
+        if shape == "sequence":
+            await step("last")
+        elif shape == "branches":
+            await asyncio.gather(step("left"), step("right"))
+        else:
+            await quark.step("outer", inner_then_failure).retry(hourly)
+        effects.append("outside of steps")
+        raise quark.RetryLater(3600) if shape == "sequence" else OSError("away")
+
+    async with quark_cluster.silo("old", tasks=[pausing]):
+        for shape in ("sequence", "branches", "outer step"):
+            await pausing.astart(shape)
+        await quark_cluster.advance(minutes=1)
+    assert await check(tasks=[pausing]) == (3, [], [])
+    for edit, name in {"last": "other", "right": "other", "inner": "outer/other"}.items():
+        assert found(await check(tasks=[pausing])) == [("new step", 1, name)], edit
+
+
+async def test_a_hold_names_the_stored_step_that_the_code_has_not_come_to(quark_cluster):
+    old = subscription(strict=True)
+    async with quark_cluster.silo("old", tasks=[old, checked_errand]):
+        await old.astart("ann")
+        await quark_cluster.advance(minutes=1)
+    [(_, _, reason)] = found(await check(tasks=[subscription("rename charge", strict=True), checked_errand]))
+    assert '"other 0" is new' in reason and 'has not come to its stored step "charge 0"' in reason
 
 
 async def test_a_held_job_shows_whether_a_fix_would_release_it(quark_cluster):
@@ -305,7 +345,7 @@ async def test_the_job_of_an_actor_reads_the_store_and_changes_nothing(
 
     admin, before = Admin(url, cluster_name), export()
     assert await check(admin, actors=[old], tasks=[checked_errand]) == (1, [], [])
-    [(outcome, _, step)] = found(await check(admin, actors=[order("debit")]))
+    [(outcome, _, step)] = found(await check(admin, actors=[order("debit")], tasks=[checked_errand]))
     assert outcome == "new step" and step.startswith("debit 1") and "tea" in step
     assert export() == before and "Order" in before
 
@@ -340,29 +380,37 @@ async def test_what_cannot_be_checked_is_named_and_jobs_without_steps_do_not_run
 
     other = subscription()
     async with quark_cluster.silo("old", tasks=[troubled, other]):
-        _, failing, hanging = [await troubled.astart(kind) for kind in ("no steps", "fails", "hangs")]
+        _, pausing, hanging = [await troubled.astart(kind) for kind in ("no steps", "fails", "hangs")]
         unknown = await other.astart("ann")
         await quark_cluster.advance(minutes=1)
+    never_begun = await checked_errand.astart()
     is_deployed = True
     monkeypatch.setattr(_check, "_PATIENCE", 1)
     report = await check(tasks=[troubled])
-    expected = {("not suspended", 1, failing.id), ("undecided", 1, hanging.id), ("unknown type", 1, unknown.id)}
-    assert {(group.outcome, group.jobs, group.example) for group in report.unchecked} == expected
+    undecided, *others = report.unchecked
+    assert (undecided.outcome, undecided.jobs) == ("undecided", 2) and undecided.example in (pausing.id, hanging.id)
+    assert {group[2:5] for group in others} == {("unknown type", 1, job.id) for job in (unknown, never_begun)}
     assert report[:2] == (0, [])
 
 
-async def test_a_failed_job_with_steps_is_named_because_a_retry_would_replay_it(quark_cluster):
+async def test_a_failed_job_is_named_if_its_retry_would_repeat_a_step_until_it_is_dismissed(quark_cluster):
+    name = "charge"
+
     @quark.task(retry=quark.Retry(attempts=1))
     async def shipping(has_steps: bool) -> None:
         if has_steps:
-            await quark.step("charge", effect, "charge")
+            await quark.step(name, effect, "charge")
         await broken()
 
     async with quark_cluster.silo("old", tasks=[shipping]):
         jobs = [await shipping.astart(has_steps) for has_steps in (True, False)]
         await quark_cluster.advance(minutes=1)
+    assert await check(tasks=[shipping]) == (1, [], [])
+    name = "debit"
     report = await check(tasks=[shipping])
-    assert [(group.outcome, group.jobs, group.example) for group in report.unchecked] == [("failed", 1, jobs[0].id)]
+    assert (report.findings, [group[2:] for group in report.unchecked]) == ([], [("failed", 1, jobs[0].id, "debit")])
+    await asyncio.to_thread(lambda: Admin().jobs(shipping).dismiss())
+    assert await check(tasks=[shipping]) == (0, [], [])
 
 
 async def test_bad_input_is_named(quark_cluster):

@@ -345,3 +345,9 @@ def resumes() -> None:
 async def is_refunded() -> None:
     await quark.step("charge", lambda: None).undo(pid)
     await quark.until("approved")
+
+
+@quark.task
+def waits_for_file(name: str) -> None:
+    while not os.path.exists(name):
+        time.sleep(0.05)

@@ -55,6 +55,12 @@ async def test_it_finds_the_store_of_the_program_and_exits_with_1_for_a_finding(
         assert b"] 1 of 1 job" in screen.read(4096)
     assert [one.id for one in Admin(url).jobs()] == [job.id]
 
+    (tmp_path / "lacking.py").write_text(PROGRAM.format(step="charge").replace('name="subscription"', 'name="plan"'))
+    lenient, strict = check(tmp_path, "lacking"), check(tmp_path, "lacking", "--strict")
+    assert (lenient.returncode, strict.returncode, check(tmp_path, "same", "--strict").returncode) == (0, 1, 0)
+    assert "1 job left out, for which --strict would fail" in lenient.stdout
+    assert all(f"1 job of subscription not checked, such as {job.id}" in one.stderr for one in (lenient, strict))
+
 
 @pytest.mark.parametrize("words, error", [((), "check takes the modules"), (("shpo",), "there is no module shpo")])
 def test_bad_input_is_named(tmp_path, words, error):

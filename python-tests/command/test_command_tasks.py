@@ -222,7 +222,7 @@ def test_the_status_has_the_tasks_also_while_no_worker_runs():
         printed("call", "approve", "5", "--enqueue")
         end = time.monotonic() + 2 * LIMIT
         while not re.search(
-            r"\ntask +workers +running +unfinished +failed\napprove +1 +\d +1 +0\n", run("status").stdout
+            r"\ntask +workers +running +unfinished +problems\napprove +1 +\d +1 +0\n", run("status").stdout
         ):
             keep_waiting(end, "the job is counted")
     status = run("status")

@@ -137,7 +137,7 @@ def test_a_worker_is_found_through_its_store_and_its_queues_outlast_it(tmp_path,
         with quark.blocking.Silo(
             membership="memory://once", storage=os.environ["QUARK_STORAGE"], cluster=CLUSTER, tasks=[extract]
         ):
-            until(lambda: Admin()._native.task_queues() == {"extract": "big"})
+            until(lambda: Admin()._native.task_queues().get("extract") == "big")
         extract.start("a"), chores.pid.start()
         assert Admin().workers() == []
         assert [(queue.name, queue.ready, queue.workers) for queue in Admin().queues()] == [

@@ -123,6 +123,8 @@ async def test_each_attempt_of_a_step_is_a_span_and_a_wait_is_no_error(spans: In
         assert [attempt[1:] for attempt in attempts if attempt[0] == step] == [(1, "ConnectionError"), (2, None)]
     assert (f"{job} > step outer/add > Cart/add", None, None) in attempts
     assert attempts.count((job, 1, None)) == 2, "it was suspended once"
+    of_job = {span.name: span.attributes["quark.job.id"] for span in by_id.values() if "quark.job.id" in span.attributes}
+    assert of_job["step pay"] == of_job["Order/on_thread"] != of_job["Order/fulfil"] == of_job["step outer/add"]
     assert sum(not span.status.is_ok for span in by_id.values()) == 2
 
 

@@ -30,6 +30,7 @@ fn _quark(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<silos::membership::Membership>()?;
     module.add_class::<commands::admin::Admin>()?;
     module.add_class::<commands::admin::Selection>()?;
+    module.add_function(wrap_pyfunction!(commands::admin::exception_first, module)?)?;
     module.add_class::<commands::check::Check>()?;
     module.add_class::<commands::messages_command::Messages>()?;
     module.add_class::<silos::silo_or_client::SiloOrClient>()?;

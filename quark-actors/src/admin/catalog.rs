@@ -5,6 +5,7 @@
 
 mod actions;
 mod admin;
+mod backlog;
 mod check;
 mod job_search;
 mod least;
@@ -24,7 +25,8 @@ use quark_core::{Caller, Error, Result};
 use tokio::time::Instant;
 
 pub use self::actions::Action;
-pub use self::admin::{Admin, ReadyJobs};
+pub use self::admin::{Admin, Claim};
+pub use self::backlog::Backlog;
 pub use self::check::{Check, CheckBatch, CheckedJob};
 pub use self::job_search::{FoundJobs, JobSearch};
 use self::least::Least;
@@ -48,6 +50,7 @@ use crate::rules::runs::QueuedMessage;
 use crate::storage::jobs::{JobClass, JobCount};
 use crate::storage::queues::{Queue, QueueSummary};
 use crate::storage::{ActorKey, PARTITIONS, Store, to_millis};
+pub use crate::values::step_failed::exception_first;
 
 /// A partition with more queues takes too long to be read for one actor.
 const LARGE: usize = 10_000;

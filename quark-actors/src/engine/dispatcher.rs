@@ -533,6 +533,7 @@ impl Dispatcher {
             slots: slots.count(),
             busy: slots.count().saturating_sub(slots.free()),
             jobs: jobs.collect(),
+            crashes: self.active.crashes().recent(),
         })
     }
 

@@ -826,7 +826,7 @@ impl<H: Host> HostAssignment<H> {
             ));
         }
         // Each host has its own error for a cancelled method, which metrics would show as the method's fault.
-        cancelled.map_or(failure.error, |job| job.cancelled_error())
+        cancelled.map_or(failure.error, |job| job.error_of_stopped_run())
     }
 
     fn end_interleaved(&self, run: &Arc<InterleavedRun<Hosted<H>>>) -> Option<Self> {

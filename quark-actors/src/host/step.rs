@@ -481,6 +481,9 @@ impl Shared {
             return self.outcome_after_last_turn(report).map(Next::Done);
         }
         let follow = async {
+            if let (Round::New, Some(dry_run)) = (&round, self.clock().dry_run()) {
+                Box::pin(self.stop_dry_run_if_last(dry_run)).await?;
+            }
             match &self.in_race {
                 Some(in_race) => Box::pin(self.follow_in_race(in_race, round, report)).await,
                 None => self.follow(round, report).await,

@@ -17,7 +17,7 @@ use crate::storage::commit::{
 };
 use crate::storage::jobs::{
     ExpiringJob, FoundTask, JobChange, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore,
-    MinuteCounts, ReadyCount, ReadyQuery, StoredEntry, WholeJob,
+    KeyCount, MinuteCounts, ReadyCount, ReadyQuery, StoredEntry, WholeJob,
 };
 use crate::storage::new_starts::NewStarts;
 use crate::storage::queues::{
@@ -386,6 +386,20 @@ impl StoreLink {
 
     pub(crate) async fn count_ready(&self, now: SystemTime) -> Result<Vec<ReadyCount>> {
         self.committer.read_jobs("list_jobs", |store| store.count_ready(now)).await
+    }
+
+    pub(crate) async fn count_keys(&self, now: SystemTime, most: usize) -> Result<Vec<KeyCount>> {
+        self.committer.read_jobs("list_jobs", |store| store.count_keys(now, most)).await
+    }
+
+    /// Returns the next states of a type.
+    pub(crate) async fn states(
+        &self,
+        actor_type: &str,
+        after: Option<ActorKey>,
+        most: usize,
+    ) -> Result<Vec<(ActorKey, crate::storage::Record)>> {
+        self.store.list(Some(actor_type.into()), after, most).await
     }
 
     /// Returns a listener for the store's [hints](crate::storage::hints).

@@ -1,5 +1,6 @@
 //! The errors of a step that was given up, and of a job that has not succeeded, in the form that all languages share.
 
+use quark_core::host::cut;
 use quark_core::{Error, ErrorKind};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -79,8 +80,34 @@ impl JobError {
     }
 }
 
+/// Returns the message of an error as operators read it: the program's exception, and then the steps and children that it has come
+/// through, the innermost first. Programs get the message as it is stored, with those in front.
+#[must_use]
+pub fn exception_first(message: &str) -> String {
+    let (mut rest, mut places) = (message, Vec::new());
+    loop {
+        let step = rest.strip_prefix("StepFailed: ").unwrap_or(rest).strip_prefix("the step \"");
+        let child = rest.strip_prefix("JobFailed: the job ");
+        if let Some((step, inner)) = step.and_then(|step| step.split_once("\" has failed: ")) {
+            places.push(format!("in the step \"{step}\""));
+            rest = inner;
+        } else if let Some((job, inner)) = child.and_then(|child| child.split_once(" has failed: ")) {
+            places.push(format!("in the job {job}"));
+            rest = inner;
+        } else {
+            break;
+        }
+    }
+    if places.is_empty() {
+        return message.to_owned();
+    }
+    places.reverse();
+    let (line, others) = rest.split_at(rest.find('\n').unwrap_or(rest.len()));
+    format!("{line} ({}){others}", places.join(", "))
+}
+
 fn shortened(error: &Error) -> String {
-    error.message().chars().take(MAX_TEXT).collect()
+    cut(error.message(), MAX_TEXT)
 }
 
 /// It has the form of a refusal. Its class tells it from one that a program has given the same name.

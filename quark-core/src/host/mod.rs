@@ -59,7 +59,7 @@ pub use crate::telemetry::LogThrottle;
 pub use crate::telemetry::failures::{Activity, ActorWork};
 pub use crate::types::call_key::CallKey;
 #[doc(hidden)]
-pub use crate::types::error::{Reason, RetryAdvice, one_line};
+pub use crate::types::error::{Reason, RetryAdvice, cut, one_line};
 pub use crate::types::names::{check_cluster, name_from_utf8};
 #[doc(hidden)]
 pub use crate::types::secrets::holds_secret;

@@ -69,6 +69,9 @@ pub(super) struct ClusterProblem {
     /// The silo does not answer, is not healthy, or has a view that differs from the majority's.
     pub(super) is_unhealthy: bool,
     pub(super) text: String,
+    /// The type and the number of the jobs that have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) jobs: Option<(String, u64)>,
     /// The error that causes it, which may quote the program's values.
     #[serde(skip)]
     pub(super) error: Option<String>,
@@ -77,7 +80,7 @@ pub(super) struct ClusterProblem {
 impl ClusterProblem {
     /// Creates a problem that belongs to no silo.
     pub(super) fn new(kind: &'static str, text: String) -> Self {
-        Self { kind, silo: None, actor: None, is_unhealthy: false, text, error: None }
+        Self { kind, silo: None, actor: None, is_unhealthy: false, text, jobs: None, error: None }
     }
 }
 

@@ -97,7 +97,7 @@ fn problem(trouble: JobTrouble) -> Option<ClusterProblem> {
         JobCause::NoWorker | JobCause::Unknown => return None,
     };
     let actor = (!job.is_empty()).then(|| format!("{actor_type}/{actor_id}"));
-    Some(ClusterProblem { actor, error, ..ClusterProblem::new(kind, text) })
+    Some(ClusterProblem { actor, error, jobs: Some((actor_type, count)), ..ClusterProblem::new(kind, text) })
 }
 
 fn time(seconds: f64) -> String {

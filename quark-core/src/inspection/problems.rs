@@ -148,14 +148,23 @@ fn health_problem(silo: &SiloSummary) -> Option<String> {
                 "does not answer: {error}; its process is stopped or overloaded, or the network drops its packets"
             )
         }
+        (Some(error), _) if error.starts_with("UNREACHABLE") && is_loopback(&silo.endpoint) => {
+            format!("does not answer: {error}; its process has crashed or was killed")
+        }
         (Some(error), _) if error.starts_with("UNREACHABLE") => {
-            format!("does not answer: {error}; if it runs, its advertise is wrong, or the port is blocked")
+            format!(
+                "does not answer: {error}; it has crashed or, if it runs, its advertise is wrong, or the port is blocked"
+            )
         }
         (Some(error), _) => format!("does not answer: {error}"),
         (None, "healthy" | "unknown") => return None,
         (None, health) if silo.problem.is_empty() => format!("is {health}"),
         (None, health) => format!("is {health}: {}", silo.problem),
     })
+}
+
+fn is_loopback(endpoint: &str) -> bool {
+    endpoint.parse::<std::net::SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
 }
 
 fn many_behind_database(silos: &[SiloSummary]) -> Option<ClusterProblem> {

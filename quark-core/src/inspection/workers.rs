@@ -34,6 +34,7 @@ impl WorkerReport {
         let mut load =
             named.filter_map(|(_, entry)| entry.handler.worker_load()).reduce(|mut all, mut one| {
                 all.jobs.append(&mut one.jobs);
+                all.crashes.append(&mut one.crashes);
                 all
             })?;
         let (tasks, mut running) = (host::own_tasks(caller), BTreeMap::new());
@@ -56,6 +57,8 @@ pub(super) struct Workers {
     workers: Vec<WorkerSummary>,
     /// The queue of each task that a worker has.
     task_queues: BTreeMap<String, String>,
+    /// By the id of a worker that has crashed lately, the jobs that were running in it.
+    crashes: BTreeMap<String, BTreeSet<String>>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -89,6 +92,9 @@ impl Workers {
         };
         let pool = || info.labels.get(POOL).map_or("thread", String::as_str).to_owned();
         let (load, running) = report.map(|report| (report.load, report.running)).unzip();
+        for (worker, job) in load.iter().flat_map(|load| load.crashes.clone()) {
+            self.crashes.entry(worker).or_default().insert(job);
+        }
         self.workers.push(WorkerSummary {
             id: info.silo_id.to_string(),
             queues,

@@ -13,6 +13,8 @@ pub struct WorkerLoad {
     pub busy: usize,
     /// The tasks whose code runs.
     pub jobs: Vec<RunningTask>,
+    /// The ids of the workers that have crashed lately, each with the id of a job that this one has freed from its claim.
+    pub crashes: Vec<(String, String)>,
 }
 
 /// The job of a task whose code runs. Not a stable interface.

@@ -12,7 +12,7 @@ use crate::telemetry::SiloMetrics;
 use crate::telemetry::hot_actors::ActorName;
 use crate::telemetry::spans::{self, Span, SpanKind};
 use crate::types::envelope::Envelope;
-use crate::types::error::Error;
+use crate::types::error::{Error, Reason};
 use crate::types::names::INTERNAL_PREFIX;
 
 /// The requests of one handler. Admitting and running them write to different cache lines, to avoid false sharing.
@@ -139,6 +139,7 @@ impl Admission {
     /// Records that the request was answered.
     #[inline]
     pub(crate) fn end(mut self, error: Option<&Error>) {
+        let error = error.filter(|error| error.reason() != Some(Reason::Suspended));
         if let Some(span) = self.details.as_mut().and_then(|details| details.span.take()) {
             span.end(error);
         }

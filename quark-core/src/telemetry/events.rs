@@ -103,7 +103,7 @@ impl EventLog {
 
 /// Truncates a text to [`MAX_TEXT`] characters, because it may contain names chosen by callers.
 fn shortened(text: &str) -> String {
-    text.chars().take(MAX_TEXT).collect()
+    crate::types::error::cut(text, MAX_TEXT)
 }
 
 #[cfg(test)]

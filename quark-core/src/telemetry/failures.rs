@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::metrics::{Durations, HistogramSlot};
 use crate::types::envelope::Text;
-use crate::types::error::{Error, ErrorKind};
+use crate::types::error::{Error, ErrorKind, cut};
 
 /// The time for which a failure counts at least.
 const WINDOW: Duration = Duration::from_secs(30);
@@ -147,10 +147,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Describes an error. The code of a handler's own failure says nothing.
 fn text_of(error: &Error) -> String {
-    let message = error.message().chars().take(MAX_TEXT);
+    let message = cut(error.message(), MAX_TEXT);
     match error.kind() {
-        ErrorKind::HandlerFailed => message.collect(),
-        kind => format!("{kind}: {}", message.collect::<String>()),
+        ErrorKind::HandlerFailed => message,
+        kind => format!("{kind}: {message}"),
     }
 }
 

@@ -75,7 +75,7 @@ impl UnawaitedFailures {
 
 /// Shortens a text and escapes its control characters: the names of a refused request may be unchecked.
 fn one_line(text: &str) -> Text {
-    error::one_line(&text.chars().take(MAX_TEXT).collect::<String>()).into()
+    error::one_line(&error::cut(text, MAX_TEXT)).into()
 }
 
 #[cfg(test)]

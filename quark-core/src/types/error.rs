@@ -11,7 +11,7 @@ use std::num::NonZero;
 use bytes::Bytes;
 
 pub use self::reason::Reason;
-pub use self::truncation::one_line;
+pub use self::truncation::{cut, one_line};
 pub(crate) use self::truncation::{shortened, truncated};
 
 /// `Result` with Quark's [`Error`].

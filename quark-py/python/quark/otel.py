@@ -23,7 +23,7 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 
 from . import blocking
 from ._host import handlers
-from ._quark import HelperThread, Request, __version__
+from ._quark import HelperThread, Request, __version__, job_id
 from ._runtime import requests
 from ._runtime.errors import CallCancelledError, QuarkError
 from ._runtime.parts import sending_parts
@@ -78,7 +78,9 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
     def begin_traced(self: Any, job: Any) -> Any:
         request = job.request
         if request is not None:
-            _begin_request(tracer, request, request.method_name in self._methods or request._is_own or request.reminder is not None)
+            is_known = request.method_name in self._methods or request._is_own or request.reminder is not None
+            of_job = {"quark.job.id": job_id(request.actor_type, request.actor_id, request._operation_id)} if job.is_job else {}
+            _begin_request(tracer, request, is_known, of_job)
         return begin(self, job)
 
     def end_traced(self: Any, job: Any, *arguments: Any) -> Any:
@@ -230,7 +232,7 @@ def _trace_steps(tracer: Tracer) -> None:
     @contextlib.contextmanager
     def span_of(step: Any, of_core: Any) -> Iterator[None]:
         (name, _, number), job = of_core.attempt, step._level.job
-        attributes = {"quark.step.name": name, "quark.step.attempt": number}
+        attributes = {"quark.step.name": name, "quark.step.attempt": number, "quark.job.id": step._level.steps.job_id}
         # The steps of a loop share a name.
         title = f"step {re.sub('[0-9]+', '#', name)}"
         with tracer.start_as_current_span(title, attributes=attributes, record_exception=False, set_status_on_exception=False) as span:
@@ -264,11 +266,11 @@ def _trace_steps(tracer: Tracer) -> None:
         _replace(Step, name, function)
 
 
-def _begin_request(tracer: Tracer, request: Request, is_known: bool = True) -> None:
+def _begin_request(tracer: Tracer, request: Request, is_known: bool = True, further: Optional[Mapping[str, str]] = None) -> None:
     """Starts the span of a request and makes it current for the rest of the running context. Callers can invent any number of
     methods that are not known, so those share a name.
     """
-    attributes = _attributes(request.actor_type, request.method_name)
+    attributes = {**_attributes(request.actor_type, request.method_name), **(further or {})}
     if not is_known:
         attributes.update({"rpc.method": "_OTHER", "rpc.method_original": attributes["rpc.method"]})
     caller = _PROPAGATOR.extract({"traceparent": request.traceparent, "tracestate": request.tracestate})

@@ -29,6 +29,7 @@ struct Conditions {
     method: String,
     queue: String,
     task_queues: BTreeMap<String, String>,
+    fairness_key: String,
     statuses: Vec<String>,
     only_problems: bool,
     times: (i64, i64),
@@ -40,6 +41,12 @@ struct Conditions {
 
 fn json(value: &impl serde::Serialize) -> String {
     serde_json::to_string(value).unwrap_or_default()
+}
+
+/// See [`catalog::exception_first`].
+#[pyfunction]
+pub(crate) fn exception_first(message: &str) -> String {
+    catalog::exception_first(message)
 }
 
 #[pyclass(frozen)]
@@ -86,6 +93,7 @@ impl Admin {
             method: conditions.method,
             queue: conditions.queue,
             task_queues: conditions.task_queues,
+            fairness_key: conditions.fairness_key,
             only_problems: conditions.only_problems,
             error: conditions.error,
             cause: conditions.cause,
@@ -96,8 +104,13 @@ impl Admin {
     }
 
     /// Returns JSON.
-    fn ready(&self, py: Python<'_>) -> PyResult<String> {
-        self.run(py, |admin| async move { Ok(json(&admin.ready().await?)) })
+    fn backlog(&self, py: Python<'_>) -> PyResult<String> {
+        self.run(py, |admin| async move { Ok(json(&admin.backlog().await?)) })
+    }
+
+    /// Returns JSON.
+    fn claims(&self, py: Python<'_>) -> PyResult<String> {
+        self.run(py, |admin| async move { Ok(json(&admin.claims().await?)) })
     }
 
     fn task_queues(&self, py: Python<'_>) -> PyResult<BTreeMap<String, String>> {

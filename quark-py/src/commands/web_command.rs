@@ -49,6 +49,7 @@ fn step_fields(py: Python<'_>, step: StepInfo) -> PyResult<Bound<'_, PyDict>> {
     fields.set_item("error", step.error)?;
     fields.set_item("child", step.child)?;
     fields.set_item("is_wait", step.is_wait)?;
+    fields.set_item("has_timed_out", step.has_timed_out)?;
     fields.set_item("limit", step.limit)?;
     let undo = step.undo.map(|(to, method)| (to.actor_type.to_string(), to.actor_id.to_string(), method));
     fields.set_item("undo", undo)?;
@@ -131,6 +132,7 @@ impl Catalog {
         fields.set_item("arguments", (&story.encoding, PyBytes::new(py, &story.arguments)))?;
         fields.set_item("result", (&story.encoding, PyBytes::new(py, &story.result)))?;
         fields.set_item("traceback", story.traceback)?;
+        fields.set_item("earlier_failures", story.earlier_failures)?;
         fields.set_item("obstacle", story.obstacle)?;
         fields.set_item("is_too_old", story.is_too_old)?;
         fields.set_item("is_problem", story.is_problem)?;

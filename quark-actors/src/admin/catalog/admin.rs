@@ -10,6 +10,7 @@ use quark_core::{Result, Text, host};
 use serde::Serialize;
 
 use super::actions::{Action, Batch};
+use super::backlog::Backlog;
 use super::check::Check;
 use super::schedules::{self, Schedule};
 use super::selection::{Filter, Selection};
@@ -21,22 +22,27 @@ use crate::engine::jobs::{conversion, pauses, reads};
 use crate::engine::limits::usage::LimitUsage;
 use crate::engine::tasks::task_queues::TaskQueues;
 use crate::persist::StoreLink;
+use crate::rules::jobs::StoredJob;
+use crate::storage::jobs::{JobClass, JobQuery, JobStatus};
 use crate::storage::{ActorKey, Store, to_millis};
 
 /// The time that a silo's read of the orders may take.
 const READING: Duration = Duration::from_millis(250);
 /// The number of jobs whose arguments are read at a time.
 const ARGUMENTS_AT_ONCE: usize = 64;
+/// The most running jobs whose claims are read.
+const MAX_CLAIMS: usize = 2_000;
 
-/// Some jobs of one task that only wait for a worker.
+/// A job that the store has as running.
 #[derive(Serialize)]
-pub struct ReadyJobs {
-    task: String,
-    /// The queue that their starts have named; empty for that of their task.
-    queue: String,
-    count: u64,
-    /// The seconds for which the oldest has waited, if that is known.
-    waited: Option<f64>,
+pub struct Claim {
+    job: String,
+    /// The silo that has claimed it.
+    holder: String,
+    /// The silos that have crashed while they ran it before.
+    crashed: Vec<String>,
+    /// The number of those crashes. A silo that is started again may keep its id.
+    crashes: u32,
 }
 
 /// The jobs, schedules and limits of a store.
@@ -69,22 +75,26 @@ impl Admin {
             .collect())
     }
 
-    /// Begins to check the suspended jobs against a program that has these types and tasks.
+    /// Begins to check the unfinished and failed jobs against a program that has these types and tasks.
     pub async fn check(&self, types: BTreeSet<String>) -> Result<Check> {
         Ok(Check::new(self.store.clone(), self.link().await?.clone(), types))
     }
 
-    /// Counts the jobs that only wait for a worker. Those of a task that is paused wait for more.
-    pub async fn ready(&self) -> Result<Vec<ReadyJobs>> {
-        let link = self.link().await?;
-        let (now, paused) = (link.now().await?.shown, controls::read::<Orders>(link).await?.paused);
-        let counts =
-            link.count_ready(now).await?.into_iter().filter(|ready| !paused.contains_key(&*ready.name));
-        Ok(Vec::from_iter(counts.map(|ready| ReadyJobs {
-            task: ready.name.to_string(),
-            queue: ready.queue.to_string(),
-            count: ready.count,
-            waited: ready.since.map(|since| now.duration_since(since).unwrap_or_default().as_secs_f64()),
+    /// Counts the jobs that wait for a worker or at a limit.
+    pub async fn backlog(&self) -> Result<Backlog> {
+        Backlog::read(self.link().await?).await
+    }
+
+    /// Returns the newest running jobs. Those of a silo that has crashed stay so until another silo takes them.
+    pub async fn claims(&self) -> Result<Vec<Claim>> {
+        let query = JobQuery::Newest { class: JobClass::Status(JobStatus::Running), actor_type: None };
+        let jobs =
+            self.link().await?.find_jobs(query, None, MAX_CLAIMS).await?.into_iter().map(StoredJob::listed);
+        Ok(Vec::from_iter(jobs.map(|job| Claim {
+            job: job.id().to_string(),
+            holder: job.row().state.holder.to_string(),
+            crashed: job.history().crashed_silos().map(str::to_owned).collect(),
+            crashes: job.history().crashes,
         })))
     }
 

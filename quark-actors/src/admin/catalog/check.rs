@@ -1,7 +1,8 @@
-//! Replays the suspended jobs of a store against new code, a batch at a time.
+//! Replays the unfinished and failed jobs of a store against new code, a batch at a time.
 //!
 //! 1. **The store is only read.** Each batch is copied into a sandbox, in which the host starts a silo with the new code.
-//! 2. **A job is replayed as of its suspension.** So unchanged code comes to the same waits, also if they are over by now.
+//! 2. **A job is replayed as of its suspension.** So unchanged code comes to the same waits, also if they are over by now. A job that
+//!    runs, waits for its next attempt or has failed is replayed up to its last stored step.
 //! 3. **No step runs.** The silo's clock tells it that this is a dry run.
 
 mod sandbox;
@@ -24,8 +25,9 @@ use crate::persist::StoreLink;
 use crate::rules::jobs::{StoredJob, cause_of};
 use crate::storage::jobs::{JobClass, JobCursor, JobQuery, JobRow, JobStatus};
 use crate::storage::{Mount, Store};
+use crate::values::step_failed::exception_first;
 
-/// In the order in which a job passes them on its way to a wait. A failed job is only counted, because a retry would replay it.
+/// In the order in which a job passes them on its way to a wait. A retry would replay a failed job.
 const CLASSES: &[JobClass] = &[
     JobClass::Status(JobStatus::Queued),
     JobClass::Status(JobStatus::Running),
@@ -43,7 +45,8 @@ pub struct CheckedJob {
     id: String,
     actor_type: String,
     method: String,
-    /// `waits`, `new step`, `held`, `fails` or `ends`; without a forecast `undecided`, `not suspended`, `failed` or `unknown type`.
+    /// `waits`, `new step`, `held`, `fails` or `ends`; for a failed job `waits` or `failed`; without a forecast `undecided`,
+    /// `not suspended` or `unknown type`.
     outcome: &'static str,
     /// The step or the error.
     detail: String,
@@ -125,15 +128,27 @@ impl Check {
     }
 
     async fn copy(&self, row: &JobRow, sandbox: &Sandbox) -> Result<Copied> {
-        Ok(if !reads::has_steps(&self.link, &StoredJob::listed(row.clone())).await? {
-            Copied::NoSteps
+        let (job, has_failed) = (StoredJob::listed(row.clone()), row.state.status == JobStatus::Failed);
+        let has_steps = reads::has_steps(&self.link, &job).await?;
+        Ok(if has_failed && !(has_steps && self.awaits_retry(job).await?) {
+            Copied::NothingToReplay
         } else if !self.types.contains(&*row.id.actor().actor_type) {
             Copied::UnknownType
-        } else if row.state.status == JobStatus::Failed {
-            Copied::Failed
+        } else if has_steps {
+            snapshot::copy(&self.link, row, sandbox).await?
         } else {
-            snapshot::copy(&self.link, row, sandbox).await?.map_or(Copied::NotSuspended, Copied::Bytes)
+            Copied::NothingToReplay
         })
+    }
+
+    /// Returns true for a failed job that is not dismissed, and that an operator can retry, by itself or through its parent.
+    async fn awaits_retry(&self, mut job: StoredJob) -> Result<bool> {
+        while job.record().obstacle_to_retry(true).is_none() {
+            let Ok(parent) = job.row().start.parent.parse() else { return Ok(job.row().state.is_problem) };
+            let Some(parent) = reads::load(&self.link, &parent).await? else { break };
+            job = parent;
+        }
+        Ok(false)
     }
 }
 
@@ -141,10 +156,9 @@ impl Check {
 #[derive(Clone, Copy)]
 enum Copied {
     Bytes(usize),
-    NoSteps,
+    NothingToReplay,
     UnknownType,
     NotSuspended,
-    Failed,
 }
 
 /// Jobs in a sandbox, which lasts until this is dropped.
@@ -175,17 +189,20 @@ impl CheckBatch {
 
     fn result(&self, row: &JobRow, copy: Copied) -> Option<CheckedJob> {
         let (outcome, detail) = match (copy, self.dry_run.forecast(&row.id.to_string())) {
-            (Copied::NoSteps, _) => return None,
+            (Copied::NothingToReplay, _) => return None,
             (Copied::UnknownType, _) => ("unknown type", String::new()),
             (Copied::NotSuspended, _) => ("not suspended", String::new()),
-            (Copied::Failed, _) => ("failed", String::new()),
             (_, None) => ("undecided", String::new()),
             (_, Some(Forecast::Waits)) => ("waits", String::new()),
             (_, Some(Forecast::NewStep(step))) => ("new step", step),
             (_, Some(Forecast::Held(reason))) => ("held", reason),
-            (_, Some(Forecast::Fails(error))) => ("fails", error),
-            (_, Some(Forecast::Ends(error))) => ("ends", error),
+            (_, Some(Forecast::Fails(error))) => ("fails", exception_first(&error)),
+            (_, Some(Forecast::Ends(error))) => ("ends", exception_first(&error)),
         };
+        // A deploy does nothing to a failed job. Only a retry would.
+        let is_failed_misfit =
+            row.state.status == JobStatus::Failed && !matches!(outcome, "waits" | "unknown type");
+        let outcome = if is_failed_misfit { "failed" } else { outcome };
         Some(CheckedJob::new(row, outcome, detail))
     }
 }

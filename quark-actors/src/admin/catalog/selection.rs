@@ -15,6 +15,7 @@ use crate::rules::jobs::StoredJob;
 use crate::storage::jobs::{JobClass, JobCursor, JobQuery, JobRow, Stage};
 use crate::storage::queues::MessageId;
 use crate::storage::{ActorKey, NEVER, from_millis, to_millis};
+use crate::values::step_failed::exception_first;
 
 /// The number of rows that are read at a time, and that of jobs with their arguments.
 const PAGE: (usize, usize) = (1_000, 64);
@@ -34,6 +35,8 @@ pub struct Filter {
     pub queue: String,
     /// For that: the queues of the tasks that are not in the default one.
     pub task_queues: BTreeMap<String, String>,
+    /// The fairness key that its start has named.
+    pub fairness_key: String,
     /// Any of these; none for all.
     pub statuses: Vec<JobStatus>,
     /// It has failed or left an undo in doubt, and is not dismissed.
@@ -56,10 +59,17 @@ impl Filter {
         (if self.is_whole_id { *id == self.id_prefix } else { id.starts_with(&self.id_prefix) })
             && (self.method.is_empty() || row.start.method == self.method)
             && (self.queue.is_empty() || row.start.is_task && self.queue_of(row) == self.queue)
+            && (self.fairness_key.is_empty() || row.start.fairness_key == self.fairness_key)
             && (self.statuses.is_empty() || self.statuses.contains(&state.status))
             && (!self.only_problems || state.is_problem)
             && self.times.contains(&to_millis(row.since()))
-            && (self.error.is_empty() || state.error.to_lowercase().contains(&self.error.to_lowercase()))
+            && (self.error.is_empty() || self.is_part_of(&state.error))
+    }
+
+    /// The part may come from the error as programs get it, or as lists show it.
+    fn is_part_of(&self, error: &str) -> bool {
+        let part = self.error.to_lowercase();
+        error.to_lowercase().contains(&part) || exception_first(error).to_lowercase().contains(&part)
     }
 
     fn queue_of<'a>(&'a self, row: &'a JobRow) -> &'a str {
@@ -160,8 +170,8 @@ impl Selection {
         }
         let now = link.now().await?.shown;
         let jobs = page.into_iter().filter(|row| filter.has(row)).map(StoredJob::listed);
-        let fits =
-            |job: &StoredJob| job.is_known(now) && (filter.cause.is_empty() || job.cause() == filter.cause);
+        let cause = exception_first(&filter.cause);
+        let fits = |job: &StoredJob| job.is_known(now) && (cause.is_empty() || job.cause() == cause);
         let jobs: Vec<_> = jobs.filter(fits).collect();
         if !filter.needs_arguments {
             return Ok(Some(jobs.iter().map(Selected::from).collect()));

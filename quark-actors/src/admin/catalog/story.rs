@@ -10,6 +10,8 @@ use crate::engine::jobs::lines;
 use crate::engine::jobs::retries;
 use crate::persist::StoreLink;
 use crate::rules::jobs::Phase;
+use crate::rules::runs::History;
+use crate::values::step_failed::exception_first;
 
 /// A job with its values and steps.
 #[derive(Clone, Debug)]
@@ -26,6 +28,8 @@ pub struct Story {
     pub result: Bytes,
     /// The place of its last failure, if its host has told that.
     pub traceback: Option<String>,
+    /// The failures before its last one, each with the number of its attempt: the first, and the latest ones.
+    pub earlier_failures: Vec<(u32, String)>,
     /// The reason why it cannot be retried.
     pub obstacle: Option<String>,
     /// A retry needs force: it is older than its keys, or has a child that cannot be retried.
@@ -62,6 +66,7 @@ impl Story {
         let traceback = errors.into_iter().find_map(|error| job.reported()?.traceback_of(error));
         Ok(Self {
             traceback: traceback.map(str::to_owned),
+            earlier_failures: earlier_failures(&record.history, info.error.as_deref()),
             is_problem: job.row().state.is_problem,
             is_undo: job.row().start.sender.has_undos(),
             priority: job.row().start.priority,
@@ -75,4 +80,13 @@ impl Story {
             is_too_old: needs_force,
         })
     }
+}
+
+/// Includes the last failure of a job that shows another error or none, as after a success or a timeout.
+fn earlier_failures(history: &History, shown: Option<&str>) -> Vec<(u32, String)> {
+    let earlier = history.earlier_failures.iter().map(|failure| (failure.attempt, failure.error.clone()));
+    let last = Some(history.last_failure()).filter(|last| {
+        !last.is_empty() && !shown.is_some_and(|shown| shown.starts_with(last.trim_end_matches('…')))
+    });
+    earlier.chain(last.map(|last| (history.attempts, exception_first(last)))).collect()
 }

@@ -57,6 +57,8 @@ pub struct JobInfo {
     pub progress: Option<String>,
     /// The queue that its start has named in place of that of its task.
     pub queue: Option<String>,
+    /// The fairness key that its start has named.
+    pub fairness_key: Option<String>,
     /// The context of its start, with what it has inherited. Lists leave it out.
     pub context: BTreeMap<String, String>,
 }
@@ -97,6 +99,7 @@ impl JobInfo {
             has_timed_out: job.has_timed_out(),
             unread_signals: job.unread_signals.clone(),
             queue: Some(job.queue.clone()).filter(|queue| !queue.is_empty()),
+            fairness_key: Some(job.fairness_key.clone()).filter(|key| !key.is_empty()),
             context: job.body.context().clone(),
             progress: job.progress.as_ref().map(|json| String::from_utf8_lossy(json).into_owned()),
         }
@@ -132,6 +135,9 @@ pub struct StepInfo {
     /// It is a sleep, or has waited for a condition.
     #[serde(skip)]
     pub is_wait: bool,
+    /// It is a wait that has ended by its timeout.
+    #[serde(skip)]
+    pub has_timed_out: bool,
     /// The time of its first failure.
     #[serde(skip)]
     pub first_failure: Option<f64>,
@@ -209,6 +215,9 @@ impl StepInfo {
             error: error.or(last_failure.filter(|last| !last.is_empty())),
             child,
             is_wait: wait.is_some(),
+            has_timed_out: status == "done"
+                && wait.is_some_and(|wait| !wait.is_sleep())
+                && matches!(&result, Some(Ok(value)) if value.is_empty()),
             first_failure: attempt.and_then(|attempt| attempt.failures().first_failure).map(seconds),
             limit: asked.map(|(asked, _)| asked.limits().collect::<Vec<_>>().join(", ")),
             undo: outcome.and_then(Entry::undo).map(|undo| (undo.to(), undo.body.method.clone())),

@@ -37,7 +37,7 @@ impl LastErrors {
     }
 
     pub(super) fn add(&self, id: &Text, method: Text, error: &Error) {
-        let error = error.to_string().chars().take(MAX_TEXT).collect();
+        let error = quark_core::host::cut(&error.to_string(), MAX_TEXT);
         let [newer, older] = &mut *self.lock();
         if newer.len() == MIN_KEPT {
             *older = std::mem::take(newer);

@@ -2,6 +2,7 @@
 
 mod problems;
 mod ready_tasks;
+pub(crate) mod waiting;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,6 +17,7 @@ use tokio::time::Instant;
 
 use self::problems::Problems;
 use self::ready_tasks::ReadyTasks;
+use self::waiting::Waiting;
 use super::controls::{self, Orders};
 use super::jobs::pauses;
 use super::messages::intake::{MESSAGES, partition_id};
@@ -125,12 +127,14 @@ impl JobCensus {
         let began = Instant::now();
         let mut findings = count(link, &mut last.problems).await?;
         let has_jobs = findings.backlogs.values().any(|backlog| backlog.waiting_jobs > 0);
-        let mut ready = if has_jobs { link.count_ready(link.now().await?.shown).await? } else { Vec::new() };
-        // More workers would not run them.
-        ready.retain(|tasks| !findings.is_paused(&tasks.name));
+        let waiting = if has_jobs {
+            Waiting::count(link, |name| findings.is_paused(name)).await?
+        } else {
+            Waiting::default()
+        };
         findings.add_types_without_silos(&caller.view());
         last.next = Some(Instant::now() + (PAUSE_FACTOR * began.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE));
-        self.ready_tasks().update(ready, &caller.view(), link.estimated_time());
+        self.ready_tasks().update(waiting, &caller.view());
         findings.troubles.extend(self.ready_tasks().without_workers(&caller.view()));
         *self.findings() = findings;
         if !is_in_charge() {

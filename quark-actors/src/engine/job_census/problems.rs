@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use quark_core::host::cut;
 use quark_core::metrics::{JobCause, JobTrouble};
 use quark_core::{Result, Text};
 
@@ -10,6 +11,7 @@ use super::trouble;
 use crate::persist::{JobPages, StoreLink};
 use crate::rules::jobs::{JobId, StoredJob};
 use crate::storage::jobs::{JobClass, JobQuery, JobRow};
+use crate::values::step_failed::exception_first;
 
 /// The most that are read.
 const MAX_KNOWN: usize = 1_000;
@@ -48,7 +50,9 @@ impl Problem {
             version: state.version,
             has_ended: job.status().has_ended(),
             known_until: job.known_until(),
-            failure: record.has_failed().then(|| (job.cause(), state.error.chars().take(MAX_TEXT).collect())),
+            failure: record
+                .has_failed()
+                .then(|| (job.cause(), cut(&exception_first(&state.error), MAX_TEXT))),
             hold: job.is_held().then(|| job.history().problem.clone()),
             doubts: record.doubts,
         }

@@ -1,12 +1,11 @@
-//! The tasks that only wait for a worker: the metrics by which workers are scaled, and the queues that have none.
+//! The metrics of the [waiting work](super::waiting), and the queues that have no worker.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
 
 use quark_core::metrics::{Instrument, InstrumentKind, JobCause, JobTrouble, MetricSet};
 use quark_core::{SiloInfo, Text, View};
 
-use crate::storage::jobs::ReadyCount;
+use super::waiting::{ForWorker, Waiting};
 
 const READY: Instrument = Instrument {
     name: "quark.tasks.ready",
@@ -20,6 +19,18 @@ const AGE: Instrument = Instrument {
     kind: InstrumentKind::Gauge,
     description: "The time for which the oldest of those has waited.",
 };
+const BACKLOG: Instrument = Instrument {
+    name: "quark.jobs.backlog",
+    unit: "{job}",
+    kind: InstrumentKind::UpDownCounter,
+    description: "Jobs that wait for a free worker or at a limit. One silo counts them for all.",
+};
+const BACKLOG_AGE: Instrument = Instrument {
+    name: "quark.jobs.backlog.age",
+    unit: "s",
+    kind: InstrumentKind::Gauge,
+    description: "The time for which the oldest job of the backlog has waited.",
+};
 
 #[derive(Default)]
 pub(super) struct ReadyTasks {
@@ -27,6 +38,8 @@ pub(super) struct ReadyTasks {
     own_queues: BTreeMap<Text, Text>,
     /// By name and queue, if that is known.
     ready: BTreeMap<(Text, Option<Text>), Ready>,
+    /// By the name of the limit.
+    at_limits: BTreeMap<String, Ready>,
 }
 
 #[derive(Default)]
@@ -35,19 +48,26 @@ struct Ready {
     age: f64,
 }
 
+impl Ready {
+    fn add(&mut self, count: u64, age: f64) {
+        (self.count, self.age) = (self.count + count, self.age.max(age));
+    }
+}
+
 impl ReadyTasks {
-    pub(super) fn update(&mut self, counts: Vec<ReadyCount>, view: &View, now: Option<SystemTime>) {
+    pub(super) fn update(&mut self, waiting: Waiting, view: &View) {
         for (name, definition) in view.silos().flat_map(|silo| silo.tasks.iter()) {
             self.own_queues.insert(name.into(), definition.queue().into());
         }
         let idle = |(name, queue): (&Text, &Text)| ((name.clone(), Some(queue.clone())), Ready::default());
         self.ready = self.own_queues.iter().map(idle).collect();
-        for ReadyCount { name, queue, count, since } in counts {
-            let age =
-                now.zip(since).and_then(|(now, since)| now.duration_since(since).ok()).unwrap_or_default();
-            let queue = if queue.is_empty() { self.own_queue(&name, view) } else { Some(queue) };
-            let ready = self.ready.entry((name, queue)).or_default();
-            (ready.count, ready.age) = (ready.count + count, ready.age.max(age.as_secs_f64()));
+        for ForWorker { task, queue, count, waited } in waiting.ready {
+            let queue = if queue.is_empty() { self.own_queue(&task, view) } else { Some(queue.into()) };
+            self.ready.entry((task.into(), queue)).or_default().add(count, waited.unwrap_or_default());
+        }
+        self.at_limits.clear();
+        for line in waiting.limits {
+            self.at_limits.entry(line.name_without_key()).or_default().add(line.count, line.waited);
         }
     }
 
@@ -81,7 +101,15 @@ impl ReadyTasks {
             let mut attributes = vec![("quark.actor.type", name.to_string())];
             attributes.extend(queue.as_ref().map(|queue| ("quark.queue", queue.to_string())));
             metrics.number(READY, attributes.clone(), *count as f64);
-            metrics.number(AGE, attributes, *age);
+            metrics.number(AGE, attributes.clone(), *age);
+            attributes.push(("quark.reason", "worker".to_owned()));
+            metrics.number(BACKLOG, attributes.clone(), *count as f64);
+            metrics.number(BACKLOG_AGE, attributes, *age);
+        }
+        for (name, Ready { count, age }) in &self.at_limits {
+            let attributes = vec![("quark.limit", name.clone()), ("quark.reason", "limit".to_owned())];
+            metrics.number(BACKLOG, attributes.clone(), *count as f64);
+            metrics.number(BACKLOG_AGE, attributes, *age);
         }
     }
 }

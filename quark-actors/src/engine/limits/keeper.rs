@@ -260,6 +260,7 @@ impl Keeper {
         }
         let has_room = turns.is_empty() && places.has_room(None, to_millis(now));
         let is_awaited = !line.is_empty() || !is_line_read;
+        places.set_awaited(is_awaited);
         self.take_back_offers(caller, &mut places, is_awaited, now).await?;
         let next_jobs = line.iter().take(to_wake).filter_map(|asked| asked.job.parse::<JobId>().ok());
         changes.extend(next_jobs.map(|job| RowChange::job(&job, JobChange::Wake)));

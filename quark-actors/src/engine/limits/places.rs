@@ -72,6 +72,9 @@ pub(crate) struct Places {
     /// Where the round of the keys stands, while a request with a fairness key may wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     round: Option<KeyCursor>,
+    /// Requests wait. Quark 0.5.0 does not store that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_awaited: bool,
 }
 
 impl Places {
@@ -284,6 +287,15 @@ impl Places {
     fn has_rate_for(&mut self, cost: Option<u32>, now: i64) -> bool {
         let used = self.used(now);
         self.numbers.rate.is_none_or(|most| used <= u64::from(most.saturating_sub(cost.unwrap_or(1))))
+    }
+
+    pub(crate) fn set_awaited(&mut self, is_awaited: bool) {
+        self.is_awaited = is_awaited;
+    }
+
+    /// Returns false if a count of the waiting requests need not read its queue.
+    pub(crate) fn may_be_awaited(&mut self, now: i64) -> bool {
+        self.is_awaited || !self.has_room(None, now)
     }
 
     pub(crate) fn is_unused(&self) -> bool {

@@ -8,6 +8,7 @@ use foldhash::HashSet;
 use quark_core::Text;
 use tokio::sync::watch;
 
+use super::crashes::Crashes;
 use super::rounds::Kind;
 use crate::rules::runs::code::StopReason;
 use crate::rules::runs::{Delivery, Event, Reading};
@@ -22,6 +23,7 @@ pub(crate) struct ActiveRounds {
     are_jobs_closed: AtomicBool,
     /// When work has last had to wait for other suspects of a crash.
     suspect_waited: Mutex<Option<Instant>>,
+    crashes: Crashes,
 }
 
 #[derive(Default)]
@@ -113,6 +115,10 @@ impl ActiveRounds {
 
     pub(crate) fn suspect_waited(&self) -> Option<Instant> {
         *self.suspect_waited.lock().expect("no panic while locked")
+    }
+
+    pub(crate) fn crashes(&self) -> &Crashes {
+        &self.crashes
     }
 
     pub(crate) fn are_jobs_closed(&self) -> bool {

@@ -123,6 +123,7 @@ impl Courier<'_> {
         if fate == Fate::Holds {
             return Ok(None);
         }
+        work.job().filter(|_| fate == Fate::Died).inspect(|job| self.active.crashes().add(job));
         if let Some(job) = work.job().filter(|job| !job.history().has_steps)
             && Box::pin(reads::has_steps(self.link, job)).await?
         {
@@ -188,6 +189,9 @@ impl Courier<'_> {
         let fate = self.fate_of_holder(task.history(), true).await;
         if task.history().claim.is_none() || fate == Fate::Holds {
             return Ok(());
+        }
+        if fate == Fate::Died {
+            self.active.crashes().add(&task);
         }
         if reads::has_steps(self.link, &task).await? {
             task = task.with_steps();

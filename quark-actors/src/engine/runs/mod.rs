@@ -4,6 +4,7 @@ pub(crate) mod active_rounds;
 pub(crate) mod attendant;
 pub(crate) mod cancelled_jobs;
 pub(crate) mod courier;
+mod crashes;
 pub(crate) mod holders;
 pub(crate) mod journal_store;
 pub(crate) mod old_workers;

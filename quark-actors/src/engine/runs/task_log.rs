@@ -9,7 +9,8 @@ use quark_core::{Error, ErrorKind};
 use crate::rules::jobs::{JobStatus, verdicts};
 use crate::rules::runs::code::{Hang, StopReason};
 use crate::rules::runs::{Delivery, Ending, MAX_CRASHES, Run};
-use crate::values::letter::StoredError;
+use crate::values::letter::without_middle;
+use crate::values::step_failed::exception_first;
 
 const TASK: &str = "quark::task";
 /// The most bytes of an error in a line.
@@ -196,7 +197,7 @@ impl<'a> TaskLog<'a> {
 }
 
 fn text_of(error: &Error) -> String {
-    one_line(Error::from(StoredError::from(error).within(MAX_ERROR)).message())
+    one_line(&without_middle(exception_first(error.message()), MAX_ERROR))
 }
 
 fn time(time: Duration) -> String {

@@ -1,5 +1,9 @@
 //! What the errors of many jobs have in common.
 
+use quark_core::host::cut;
+
+use crate::values::step_failed::exception_first;
+
 /// The longest cause, in characters.
 const LONGEST: usize = 200;
 /// A number after one of these words tells what has gone wrong, and not to whom.
@@ -8,7 +12,8 @@ const BEFORE_CODES: [&str; 7] = ["status", "status_code", "code", "http", "error
 /// Returns the first line of an error, with `#` for each word that differs from job to job: the id of its actor, addresses, and most
 /// words with a digit.
 pub(crate) fn cause_of(error: &str, actor_id: &str) -> String {
-    let line = error.strip_prefix("StepFailed: ").unwrap_or(error).lines().next().unwrap_or_default();
+    let error = exception_first(error);
+    let line = error.lines().next().unwrap_or_default();
     let (mut words, mut before) = (Vec::new(), String::new());
     for whole in line.split(' ') {
         let word = whole.trim_matches(|c: char| !c.is_alphanumeric());
@@ -20,7 +25,7 @@ pub(crate) fn cause_of(error: &str, actor_id: &str) -> String {
         words.push(if is_masked { whole.replacen(word, "#", 1) } else { whole.to_owned() });
         before = word.to_lowercase();
     }
-    words.join(" ").chars().take(LONGEST).collect()
+    cut(&words.join(" "), LONGEST)
 }
 
 #[cfg(test)]
@@ -30,10 +35,7 @@ mod tests {
     #[test]
     fn ids_numbers_and_addresses_make_no_other_cause_but_codes_do() {
         let error = "StepFailed: the step \"item 17\" has failed: S3Error: status 503 for ann (ann@example.org), 1.5 s\nmore";
-        assert_eq!(
-            cause_of(error, "ann"),
-            "the step \"item #\" has failed: S3Error: status 503 for # (#), # s"
-        );
+        assert_eq!(cause_of(error, "ann"), "S3Error: status 503 for # (#), # s (in the step \"item #\")");
         assert_ne!(cause_of("KeyError: 'price'", "7"), cause_of("KeyError: 'name'", "7"));
     }
 }

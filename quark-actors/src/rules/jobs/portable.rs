@@ -62,13 +62,14 @@ impl PortableJob {
         }
     }
 
-    /// Frees a job with steps of its claim, its pause and its failures.
+    /// Frees a job with steps of its claim, its pause, its failures and its end.
     pub(crate) fn make_due(&mut self) {
         let mut history = self.progress.history.clone();
         history.forget_troubles();
         history.interruption = None;
         (history.claim, history.has_steps, history.keys_until) = (None, true, None);
-        self.progress = JobProgress { is_paused: false, ..self.progress.due(JobStatus::Waiting, &history) };
+        let due = self.progress.due(JobStatus::Waiting, &history);
+        self.progress = JobProgress { is_paused: false, ended: None, error: None, kept_until: None, ..due };
     }
 
     /// Lets the job's timeout count from its next run.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use prost::Message;
+use quark_core::host::cut;
 
 use super::gathering::Gathering;
 use super::reported::Reported;
@@ -184,7 +185,7 @@ impl JobProgress {
             attempts: history.attempts,
             retries: self.retries,
             waits_for: (&self.waits_for).into(),
-            error: error.chars().take(MAX_ERROR).collect(),
+            error: cut(error, MAX_ERROR).into(),
             replaced_by: (&self.replaced_by).into(),
             note: self.encode_to_vec().into(),
         }

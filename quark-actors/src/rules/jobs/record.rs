@@ -70,6 +70,9 @@ pub(crate) struct JobRecord {
     /// The one that its start has named, or empty. The body of a listed job lacks it.
     #[prost(string, tag = "42")]
     pub(crate) queue: String,
+    /// The same for its fairness key.
+    #[prost(string, tag = "70")]
+    pub(crate) fairness_key: String,
 }
 
 impl JobRecord {
@@ -97,6 +100,7 @@ impl JobRecord {
             progress: progress.reported.as_ref().and_then(|reported| reported.progress().cloned()),
             has_arguments: false,
             queue: row.start.queue.to_string(),
+            fairness_key: row.start.fairness_key.to_string(),
             pause: progress
                 .retry_at
                 .map(|until| Pause { until, failure: progress.history.last_failure().to_owned() })

@@ -1044,6 +1044,11 @@ impl Delivery {
     pub(crate) fn cancelled_error(&self) -> Error {
         cancelled_error(self.work.method())
     }
+
+    /// Returns the error that ends its request. Metrics and spans count a suspension as a success.
+    pub(crate) fn error_of_stopped_run(&self) -> Error {
+        self.cancelled_error().with_reason(self.rest.get().map(|_| host::Reason::Suspended))
+    }
 }
 
 fn cancelled_error(method: &str) -> Error {

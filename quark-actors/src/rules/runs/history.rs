@@ -3,14 +3,20 @@
 use std::time::{Duration, SystemTime};
 
 use prost::Message;
-use quark_core::host::RetryAdvice;
+use quark_core::host::{RetryAdvice, cut};
 use quark_core::{Delivered, Error, ErrorKind};
 
 use super::interruption::Interruption;
 use crate::storage::{from_millis, to_millis};
+use crate::values::step_failed::exception_first;
 
 /// The longest text of an error that is kept, in characters.
 const MAX_PROBLEM: usize = 2_000;
+/// The number of earlier failures that are kept, and the characters of each.
+const MAX_EARLIER: usize = 5;
+const MAX_EARLIER_TEXT: usize = 300;
+/// The error of a crash has the id of the silo between these.
+const CRASH: [&str; 2] = ["silo ", " ended while it ran"];
 /// The first rest of a run that is not known to be idle. Each replay may rest twice as long, so that any live code comes to its end.
 const UNSURE_REST: Duration = Duration::from_secs(300);
 
@@ -84,13 +90,33 @@ pub(crate) struct History {
     /// Its last attempt has asked to run later, so `problem` is no failure.
     #[prost(bool, tag = "40")]
     pub(crate) is_postponed: bool,
+    /// The first failure and the latest ones before `problem`. Of a row of equal errors, only the last counts.
+    #[prost(message, repeated, tag = "70")]
+    pub(crate) earlier_failures: Vec<EarlierFailure>,
+}
+
+/// A failure that another has followed. It is stored, so its form is frozen.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct EarlierFailure {
+    /// Counted from 1.
+    #[prost(uint32, tag = "1")]
+    pub(crate) attempt: u32,
+    #[prost(string, tag = "2")]
+    pub(crate) error: String,
 }
 
 impl History {
     /// Counts an attempt that has ended with this error.
     pub(crate) fn add_attempt(&mut self, error: &Error) {
-        self.attempts = self.attempts.saturating_add(1);
-        self.problem = error.message().chars().take(MAX_PROBLEM).collect();
+        let problem = cut(error.message(), MAX_PROBLEM);
+        if !self.last_failure().is_empty() && !self.is_held && self.problem != problem {
+            if self.earlier_failures.len() >= MAX_EARLIER {
+                self.earlier_failures.remove(1);
+            }
+            let error = cut(&exception_first(&self.problem), MAX_EARLIER_TEXT);
+            self.earlier_failures.push(EarlierFailure { attempt: self.attempts, error });
+        }
+        (self.attempts, self.problem) = (self.attempts.saturating_add(1), problem);
         self.is_misfit = error.kind() == ErrorKind::InvalidArgument && error.delivered() == Delivered::No;
         self.is_postponed = matches!(error.retry_advice(), Some(RetryAdvice::After(_)));
         (self.claim, self.is_held) = (None, false);
@@ -105,7 +131,7 @@ impl History {
     pub(crate) fn hold(&mut self, reason: &str, now: SystemTime) {
         let pauses = self.pauses.saturating_add(1);
         self.forget_troubles();
-        (self.problem, self.is_postponed) = (reason.chars().take(MAX_PROBLEM).collect(), false);
+        (self.problem, self.is_postponed) = (cut(reason, MAX_PROBLEM), false);
         (self.is_held, self.pauses, self.paused_at, self.claim) = (true, pauses, Some(to_millis(now)), None);
     }
 
@@ -130,10 +156,17 @@ impl History {
     pub(crate) fn drop_claim(&mut self, has_crashed: bool) -> Option<Holder> {
         let claim = self.claim.take();
         if let Some(dead) = claim.as_ref().filter(|_| has_crashed) {
-            self.add_attempt(&format!("silo {} ended while it ran", dead.silo).into());
+            self.add_attempt(&CRASH.join(&dead.silo).into());
             self.crashes += 1;
         }
         claim
+    }
+
+    /// Iterates over the silos that have crashed while they ran it, since its last progress.
+    pub(crate) fn crashed_silos(&self) -> impl Iterator<Item = &str> {
+        let errors = self.earlier_failures.iter().map(|failure| &failure.error).chain([&self.problem]);
+        let silos = errors.rev().filter_map(|error| error.strip_prefix(CRASH[0])?.strip_suffix(CRASH[1]));
+        silos.take(self.crashes as usize)
     }
 
     /// The same for a job, whose code may have run under that claim.

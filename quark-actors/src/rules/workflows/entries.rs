@@ -505,15 +505,6 @@ impl Entry {
         self.kind() == EntryKind::Wait && self.count == 1
     }
 
-    /// Returns true for a wait of the job itself that has begun in the present, and beside no other branch. An inner wait does not show
-    /// whether it is in a race.
-    pub(crate) fn is_sequential_wait(&self) -> bool {
-        self.kind() == EntryKind::Wait
-            && self.path().depth() == 1
-            && self.aside == 0
-            && !self.is_renewed_wait()
-    }
-
     /// Returns true if the job may have something to undo from now on.
     pub(crate) fn promises_undo(&self) -> bool {
         self.has_undo || self.undo.is_some()
@@ -789,6 +780,15 @@ impl Entries {
             |outer: StepPath| self.has_ended(&outer) || self.get(&outer, EntryKind::Attempt).is_some();
         let steps = self.order[self.before_cancellation..].iter();
         steps.filter(move |path| self.mark(path).is_none() && !path.outer_paths().any(is_passed))
+    }
+
+    /// Iterates over the steps that unchanged code comes to, the oldest first. That includes those within a step that is to be repeated.
+    pub(crate) fn replayed(&self) -> impl Iterator<Item = &StepPath> {
+        let is_left_out = |path: &StepPath| self.mark(path).is_some() || self.has_lost(path);
+        self.order.iter().filter(move |path| {
+            !is_left_out(path)
+                && !path.outer_paths().any(|outer| self.has_ended(&outer) || is_left_out(&outer))
+        })
     }
 
     /// Iterates over the step of each first entry and of each outcome, the newest first.

@@ -199,6 +199,10 @@ impl Way {
         self.ahead.iter()
     }
 
+    pub(super) fn is_ahead(&self, step: &StepPath) -> bool {
+        self.ahead.contains(step)
+    }
+
     pub(super) fn skipped(&self) -> impl Iterator<Item = &StepPath> {
         self.ahead.iter().take_while(|_| self.is_over)
     }

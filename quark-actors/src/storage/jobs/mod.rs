@@ -44,7 +44,7 @@ pub(super) use self::query::end_of_prefix;
 pub use self::query::{JobClass, JobCount, JobCursor, JobQuery};
 pub(crate) use self::ready::order_of_tasks;
 pub(super) use self::ready::ready_tasks;
-pub use self::ready::{Demand, Occasion, ReadyCount, ReadyQuery};
+pub use self::ready::{Demand, KeyCount, Occasion, ReadyCount, ReadyQuery};
 pub(super) use self::routed::{Due, Lane, RoutedIndex};
 pub use self::row::{FoundTask, JobRow, JobStart, JobState, Stage, WholeJob};
 pub use self::status::JobStatus;
@@ -113,6 +113,12 @@ pub trait JobStore: Send + Sync {
         until: SystemTime,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<ExpiringJob>>>;
+
+    /// Counts those of the same tasks that have a fairness key. Returns the `most` highest counts. Only operators ask for them, so a
+    /// store that no operator sees may have none.
+    fn count_keys(&self, _now: SystemTime, _most: usize) -> BoxFuture<'static, Result<Vec<KeyCount>>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
 
     /// Counts the jobs with a status whose [times](JobRow::since) are within these Unix milliseconds. Returns `None` if the store could
     /// do no better than to [list](JobQuery::Newest) them.

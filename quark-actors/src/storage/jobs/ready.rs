@@ -1,6 +1,7 @@
 //! The questions about the tasks that [wait for a worker](JobRow::waits_for_worker).
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use quark_core::Text;
@@ -101,6 +102,37 @@ pub struct ReadyCount {
     pub count: u64,
     /// The earliest time from which one could have run, as far as that is known.
     pub since: Option<SystemTime>,
+}
+
+/// The tasks of one name and fairness key that are due.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyCount {
+    /// The type.
+    pub name: Text,
+    /// Never empty.
+    pub fairness_key: Text,
+    /// Their number.
+    pub count: u64,
+    /// See [`ReadyCount::since`].
+    pub since: Option<SystemTime>,
+}
+
+impl KeyCount {
+    /// Adds up the counts of each name and key, and returns the `most` highest sums.
+    pub(in crate::storage) fn highest(counts: impl IntoIterator<Item = Self>, most: usize) -> Vec<Self> {
+        let mut sums = BTreeMap::<_, Self>::new();
+        for one in counts.into_iter().filter(|one| !one.fairness_key.is_empty()) {
+            let add = |sum: &mut Self| {
+                (sum.count, sum.since) =
+                    (sum.count + one.count, sum.since.into_iter().chain(one.since).min());
+            };
+            sums.entry((one.name.clone(), one.fairness_key.clone())).and_modify(add).or_insert(one);
+        }
+        let mut sums = Vec::from_iter(sums.into_values());
+        sums.sort_by_key(|sum| Reverse(sum.count));
+        sums.truncate(most);
+        sums
+    }
 }
 
 /// Sorts the tasks of one name that are due: by priority; then those that were due at a time, since new ones could keep them waiting

@@ -10,7 +10,7 @@ use quark_core::Text;
 
 use crate::storage::jobs::{
     Demand, Due, EntryKey, ExpiringJob, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobTables,
-    Lane, NewJob, ReadyCount, RoutedIndex, Stage, StoredEntry, WholeJob, ready_tasks,
+    KeyCount, Lane, NewJob, ReadyCount, RoutedIndex, Stage, StoredEntry, WholeJob, ready_tasks,
 };
 use crate::storage::queues::MessageId;
 use crate::storage::{ActorKey, to_millis};
@@ -167,6 +167,19 @@ impl Jobs {
     pub(super) fn expiring(&self, partitions: &[u16], until: SystemTime, most: usize) -> Vec<ExpiringJob> {
         let due = self.expiring.iter().take_while(|job| job.time <= until);
         due.filter(|job| partitions.contains(&job.id.actor().partition())).take(most).cloned().collect()
+    }
+
+    pub(super) fn count_keys(&self, now: SystemTime, most: usize) -> Vec<KeyCount> {
+        let routed = self.routed.iter().filter(|((_, queue, ..), _)| queue.is_some());
+        let waiting = routed.map(|(_, id)| &self.jobs[id].whole.row);
+        let due = waiting.filter(|row| row.due().is_some_and(|due| to_millis(due) <= to_millis(now)));
+        let count = |row: &JobRow| KeyCount {
+            name: row.id.actor().actor_type.clone(),
+            fairness_key: row.start.fairness_key.clone(),
+            count: 1,
+            since: row.ready_since(),
+        };
+        KeyCount::highest(due.map(count), most)
     }
 
     fn ready(&self, demand: &Demand, now: SystemTime, most: usize) -> Vec<JobRow> {

@@ -21,8 +21,8 @@ use super::commit::{
 };
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, JobTables as _, ReadyCount,
-    StoredEntry, WholeJob,
+    ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, JobTables as _, KeyCount,
+    ReadyCount, StoredEntry, WholeJob,
 };
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -353,6 +353,10 @@ impl JobStore for MemoryStore {
 
     fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {
         self.run(move |tables| tables.jobs.count_ready(now))
+    }
+
+    fn count_keys(&self, now: SystemTime, most: usize) -> BoxFuture<'static, Result<Vec<KeyCount>>> {
+        self.run(move |tables| tables.jobs.count_keys(now, most))
     }
 }
 

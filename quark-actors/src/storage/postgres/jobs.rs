@@ -14,8 +14,8 @@ use super::rows::select;
 use super::{Inner, PostgresStore, rows, signed};
 use crate::storage::jobs::{
     Conversion, EntryKey, ExpiringJob, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow,
-    JobStart, JobState, JobStatus, JobStore, MinuteCounts, ReadyCount, ReadyQuery, StoredEntry, WholeJob,
-    end_of_prefix,
+    JobStart, JobState, JobStatus, JobStore, KeyCount, MinuteCounts, ReadyCount, ReadyQuery, StoredEntry,
+    WholeJob, end_of_prefix,
 };
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{ActorKey, from_millis, to_millis};
@@ -37,6 +37,11 @@ const COUNT_READY: &str = in_any_format!(
         UNION ALL SELECT type, queue, due, sent, was_claimed FROM quark.job
         WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL)
     ) ready GROUP BY type, queue"
+);
+const COUNT_KEYS: &str = in_any_format!(
+    "SELECT type, fairness_key, count(*), min(greatest(due, sent)) FILTER (WHERE due > 0 OR NOT was_claimed) AS since FROM quark.job
+    WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') AND fairness_key IS NOT NULL
+    GROUP BY 1, 2 ORDER BY 3 DESC LIMIT $3"
 );
 /// The index has the time behind the type, so this goes from type to type.
 const COUNT_BY_MINUTE: &str = "WITH RECURSIVE types (name) AS (
@@ -136,6 +141,14 @@ impl JobStore for PostgresStore {
         self.run(move |store| async move {
             let rows = store.read(COUNT_READY, &[&to_millis(now)]).await?;
             rows.iter().map(|row| Columns::of(row).ready_count()).collect()
+        })
+    }
+
+    fn count_keys(&self, now: SystemTime, most: usize) -> BoxFuture<'static, Result<Vec<KeyCount>>> {
+        self.run(move |store| async move {
+            let most = i64::try_from(most).unwrap_or(i64::MAX);
+            let rows = store.read(COUNT_KEYS, &[&to_millis(now), &most]).await?;
+            rows.iter().map(|row| Columns::of(row).key_count()).collect()
         })
     }
 
@@ -313,6 +326,15 @@ impl<'a> Columns<'a> {
         Ok(ReadyCount {
             name: self.text("type")?,
             queue: self.text("queue")?,
+            count: self.number("count")?,
+            since: self.time("since")?,
+        })
+    }
+
+    fn key_count(&self) -> Result<KeyCount> {
+        Ok(KeyCount {
+            name: self.text("type")?,
+            fairness_key: self.text("fairness_key")?,
             count: self.number("count")?,
             since: self.time("since")?,
         })

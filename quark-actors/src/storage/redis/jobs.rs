@@ -14,8 +14,8 @@ use super::ready_tasks::ReadyTasks;
 use super::script::{Part, Script, Table, text};
 use super::{MAX_READS, format, mail_format};
 use crate::storage::jobs::{
-    ExpiringJob, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, Occasion, ReadyCount, ReadyQuery,
-    Stage, StoredEntry, WholeJob, end_of_prefix,
+    ExpiringJob, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, KeyCount, Occasion, ReadyCount,
+    ReadyQuery, Stage, StoredEntry, WholeJob, end_of_prefix,
 };
 use crate::storage::names::{escape, unescape};
 use crate::storage::queues::MessageId;
@@ -136,15 +136,27 @@ impl<'a> Jobs<'a> {
     }
 
     pub(super) async fn count_ready(&self, now: SystemTime) -> Result<Vec<ReadyCount>> {
+        let count =
+            |(Rank { name, queue, .. }, count, since)| ReadyCount { name: name.into(), queue, count, since };
+        Ok(self.count_ranks(now).await?.into_iter().map(count).collect())
+    }
+
+    pub(super) async fn count_keys(&self, now: SystemTime, most: usize) -> Result<Vec<KeyCount>> {
+        let count = |(Rank { name, fairness_key, .. }, count, since)| KeyCount {
+            name: name.into(),
+            fairness_key,
+            count,
+            since,
+        };
+        Ok(KeyCount::highest(self.count_ranks(now).await?.into_iter().map(count), most))
+    }
+
+    /// Returns the number of the due tasks of each partition and rank, and since when the oldest is ready.
+    async fn count_ranks(&self, now: SystemTime) -> Result<Vec<(Rank, u64, Option<SystemTime>)>> {
         let parse = |values: &[&Bytes]| {
             let [rank, count, since] = values else { return None };
-            let Rank { name, queue, .. } = Rank::parse(std::str::from_utf8(rank).ok()?)?;
-            Some(ReadyCount {
-                name: name.into(),
-                queue,
-                count: mail_format::parse(count)?,
-                since: mail_format::parse(since).map(from_millis),
-            })
+            let rank = Rank::parse(std::str::from_utf8(rank).ok()?)?;
+            Some((rank, mail_format::parse(count)?, mail_format::parse(since).map(from_millis)))
         };
         let mut counts = Vec::new();
         for partitions in Vec::from_iter(0..PARTITIONS).chunks(MAX_READS) {

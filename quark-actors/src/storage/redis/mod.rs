@@ -44,8 +44,8 @@ use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    Conversion, ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, ReadyCount, StoredEntry,
-    WholeJob,
+    Conversion, ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, KeyCount, ReadyCount,
+    StoredEntry, WholeJob,
 };
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -235,6 +235,10 @@ impl JobStore for RedisStore {
 
     fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {
         self.run(move |store| async move { store.job_reads().count_ready(now).await })
+    }
+
+    fn count_keys(&self, now: SystemTime, most: usize) -> BoxFuture<'static, Result<Vec<KeyCount>>> {
+        self.run(move |store| async move { store.job_reads().count_keys(now, most).await })
     }
 
     fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {

@@ -12,8 +12,8 @@ use rusqlite::{CachedStatement, Connection, OptionalExtension as _, Params, Resu
 
 use crate::storage::jobs::{
     Demand, EntryKey, ExpiringJob, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStart,
-    JobState, JobStatus, JobTables, MinuteCounts, NewJob, ReadyCount, ReadyQuery, RoutedIndex as _, Stage,
-    StoredEntry, WholeJob, end_of_prefix, ready_tasks,
+    JobState, JobStatus, JobTables, KeyCount, MinuteCounts, NewJob, ReadyCount, ReadyQuery, RoutedIndex as _,
+    Stage, StoredEntry, WholeJob, end_of_prefix, ready_tasks,
 };
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{ActorKey, MAX_LIST_BYTES, from_millis, to_millis};
@@ -84,6 +84,10 @@ const COUNT_READY: &str =
 const COUNT_ROUTED: &str =
     "SELECT type, queue, count(*), min(max(routed_ms, since_ms)) FILTER (WHERE routed_ms > 0 OR NOT was_claimed)
     FROM job INDEXED BY job_routed WHERE cluster = ?1 AND routed_ms <= ?2 GROUP BY type, queue";
+const COUNT_KEYS: &str =
+    "SELECT type, fairness_key, count(*), min(max(routed_ms, since_ms)) FILTER (WHERE routed_ms > 0 OR NOT was_claimed)
+    FROM job INDEXED BY job_routed WHERE cluster = ?1 AND routed_ms <= ?2 AND fairness_key <> ''
+    GROUP BY type, fairness_key ORDER BY 3 DESC LIMIT ?3";
 const COUNT_PROBLEMS: &str =
     "SELECT count(*) FROM job INDEXED BY job_problem WHERE cluster = ?1 AND type = ?2 AND is_problem";
 const COUNT_BY_MINUTE: &str = "SELECT since_ms / 60000 * 60000, count(*) FROM job INDEXED BY job_status
@@ -288,6 +292,22 @@ impl<'a> Jobs<'a> {
             }
         }
         Ok(found)
+    }
+
+    pub(super) fn count_keys(&self, now: SystemTime, most: usize) -> Result<Vec<KeyCount>> {
+        if !self.has_routed()? {
+            return Ok(Vec::new());
+        }
+        let count = |row: &Row<'_>| {
+            Ok(KeyCount {
+                name: text(row, 0)?,
+                fairness_key: text(row, 1)?,
+                count: unsigned(row, 2)?,
+                since: time(row, 3)?,
+            })
+        };
+        let values = (self.cluster, to_millis(now), i64::try_from(most).unwrap_or(i64::MAX));
+        self.connection.prepare_cached(COUNT_KEYS)?.query_map(values, count)?.collect()
     }
 
     /// Returns true for a file that only Quark 0.4.0 or an earlier release has written.

@@ -33,8 +33,8 @@ use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    Conversion, ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, MinuteCounts,
-    ReadyCount, StoredEntry, WholeJob,
+    Conversion, ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, KeyCount,
+    MinuteCounts, ReadyCount, StoredEntry, WholeJob,
 };
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
@@ -204,6 +204,12 @@ impl JobStore for SqliteStore {
 
     fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {
         self.query_table("job", move |connection, cluster| Jobs::new(connection, cluster).count_ready(now))
+    }
+
+    fn count_keys(&self, now: SystemTime, most: usize) -> BoxFuture<'static, Result<Vec<KeyCount>>> {
+        self.query_table("job", move |connection, cluster| {
+            Jobs::new(connection, cluster).count_keys(now, most)
+        })
     }
 
     fn count_by_minute(

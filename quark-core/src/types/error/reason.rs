@@ -19,6 +19,8 @@ pub enum Reason {
     KeysUnsupported,
     /// A task has not begun by the time of its `expires`.
     Expired,
+    /// The run of a job has ended because the job only waits. This one is never stored.
+    Suspended = 100,
 }
 
 impl Reason {

@@ -30,6 +30,16 @@ pub(crate) fn truncated(message: &str) -> Text {
     message[..message.floor_char_boundary(LIMIT)].into()
 }
 
+/// Returns at most so many characters of a string. The last is an ellipsis if the string has more.
+#[doc(hidden)]
+#[must_use]
+pub fn cut(text: &str, most: usize) -> String {
+    match text.chars().nth(most) {
+        Some(_) => text.chars().take(most.saturating_sub(1)).chain(['…']).collect(),
+        None => text.to_owned(),
+    }
+}
+
 /// Returns a text with escapes for the characters that would end its line, or steer a terminal.
 #[doc(hidden)]
 #[must_use]

@@ -7,7 +7,7 @@ from typing import Any, Dict, List, NamedTuple, Optional, Tuple
 from .._runtime.errors import QuarkError
 from .._runtime.types import SiloInfo, SiloStatus
 from ..blocking import Client
-from . import output
+from . import output, stores
 from .options import Options, add_cluster, seconds
 
 #: The text output lists methods only if there are at most this many types.
@@ -31,6 +31,7 @@ class ActorType(NamedTuple):
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
     sub.add_argument("only_type", metavar="TYPE", nargs="?", help="show this type only")
+    stores.add_option(sub)
     add_cluster(sub)
     sub.add_argument("--timeout", metavar="S", type=seconds, help="the timeout of a call, in seconds (default: 30)")
     sub.add_argument("--json", action="store_true", help="print JSON, with the methods of all types")

@@ -8,7 +8,6 @@ import time
 from typing import List, Optional
 
 from .._quark import Jobs, Parts, variable
-from .._runtime import configuration
 from .._runtime.errors import MembershipUnavailableError
 from .._silo import local_cluster
 from .._silo.stores import jobs_if_usable
@@ -45,6 +44,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
         default=[],
         help="the arguments; for a handler a string, @FILE for the content of a file, or - for standard input",
     )
+    stores.add_option(sub)
     add_cluster(sub)
     sub.add_argument("--timeout", metavar="S", type=seconds, help="how long to wait for the result, in seconds (default: 30)")
     sub.add_argument("--key", metavar="KEY", dest="idempotency_key", help="an idempotency key, as in order-17")
@@ -66,7 +66,6 @@ def run(options: Options) -> int:
     is_once = options.enqueue or options.idempotency_key is not None
     if options.repeat and is_once:
         raise options.refused(f"--repeat does not go with {'--enqueue' if options.enqueue else '--key'}")
-    options.storage = configuration.value("storage")
     try:
         options.url()
     except UsageError as error:

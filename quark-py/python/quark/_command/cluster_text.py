@@ -7,6 +7,7 @@ from . import output
 
 if TYPE_CHECKING:
     from ..admin import Queue, Worker
+    from ..admin._workers import Backlog, LimitLine
 
 #: The core's cluster report; ``quark-core/src/inspection/cluster_report.rs`` describes it.
 Report = Dict[str, Any]
@@ -26,7 +27,7 @@ def tasks(report: Report, names: Sequence[str], most: int) -> List[str]:
         rows.append((name, kind.get("silos", 0), kind.get("running", 0), stored.get("waiting_jobs", 0), stored.get("failed_jobs", 0)))
     rows.sort(key=lambda row: -sum(row[2:]))
     cells = [[output.printable(name), *(f"{count:,}" for count in counts)] for name, *counts in rows[:most]]
-    lines = output.table([["task", "workers", "running", "unfinished", "failed"], *cells], names=(0,)) if rows else []
+    lines = output.table([["task", "workers", "running", "unfinished", "problems"], *cells], names=(0,)) if rows else []
     return lines + [f"and {len(rows) - most} other tasks"] * (len(rows) > most)
 
 
@@ -37,6 +38,22 @@ def queues(found: "Sequence[Queue]", most: int) -> List[str]:
         oldest = "-" if waited is None else duration(waited)
         rows.append([output.printable(name), f"{ready:,}", oldest, *(f"{count:,}" for count in (busy, free, len(own)))])
     return (output.table(rows, names=(0,)) if found else []) + [f"and {len(found) - most} other queues"] * (len(found) > most)
+
+
+def limits(found: "Sequence[LimitLine]", most: int) -> List[str]:
+    """Returns a table of the first ``most`` limits at which jobs wait."""
+    rows = [[output.printable(name), f"{waiting:,}", duration(waited)] for name, waiting, waited in found[:most]]
+    others = [f"and {sum(one.waiting for one in found[most:]):,} at {output.some(len(found) - most, 'other limit')}"]
+    return (output.table([["limit", "waiting", "oldest"], *rows], names=(0,)) if rows else []) + others * (len(found) > most)
+
+
+def keys(backlog: "Backlog", most: int) -> List[str]:
+    """Returns a table of the ``most`` fairness keys with the most waiting jobs."""
+    rows = [["fairness key", "task", "ready", "at limits", "oldest"]]
+    for key, task, ready, at_limits, waited in backlog.keys[:most]:
+        counts = f"{ready:,}", f"{at_limits:,}" + " or more" * backlog.is_partial
+        rows.append([output.printable(key), output.printable(task), *counts, "-" if waited is None else duration(waited)])
+    return output.table(rows, names=(0, 1)) if backlog.keys else []
 
 
 def workers(found: "Sequence[Worker]", most: int) -> List[str]:

@@ -4,7 +4,7 @@ import argparse
 import sys
 
 from ..blocking import Client
-from . import output
+from . import output, stores
 from .export_format import with_data
 from .options import Options, add_cluster, seconds
 
@@ -25,6 +25,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("actor_type", metavar="TYPE", help="the actor's type, as in Room")
     sub.add_argument("actor_id", metavar="ID", help="the actor's id, as in 7")
     sub.add_argument("log", metavar="LOG", help="the name of the log, as in lines")
+    stores.add_option(sub)
     add_cluster(sub)
     where = sub.add_mutually_exclusive_group()
     where.add_argument("--start", metavar="POSITION", type=_position, help="begin at this position")

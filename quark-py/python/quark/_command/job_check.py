@@ -24,15 +24,15 @@ _FINDINGS = {
     "ends": "would end",
 }
 _UNCHECKED = {
-    "unknown type": "these modules have no such task or actor",
-    "not suspended": "not suspended at the moment",
-    "failed": "it has failed, and `quark jobs retry` would run a renamed step of it again",
+    "unknown type": "these modules have no such task or actor, so no worker with this code would run it",
+    "not suspended": "it is being cancelled or retried at the moment",
+    "failed": "it has failed, and a retry with this code would not follow its stored steps; retry or dismiss it first",
     "undecided": "the replay neither ends nor becomes idle",
 }
 
 
 def run(options: Options, modules: list[str]) -> int:
-    """Returns 1 if a job would do anything but wait as before."""
+    """Returns 1 if a job would do anything but wait as before or, with ``--strict``, if one was left out."""
     defaults = {"storage": configuration.value("storage"), "cluster": configuration.cluster()}
     left_to_program = [name for name, default in defaults.items() if getattr(options, name) == default]
     try:
@@ -42,7 +42,10 @@ def run(options: Options, modules: list[str]) -> int:
         print_program_error(error)
         return 1
     _print(report)
-    return int(bool(report.findings))
+    if report.unchecked:
+        left_out = output.some(sum(group.jobs for group in report.unchecked), "job")
+        print(f"{left_out} left out, " + ("so --strict fails" if options.strict else "for which --strict would fail"))
+    return int(bool(report.findings or options.strict and report.unchecked))
 
 
 async def _check(options: Options, program: discovery.Program, left_to_program: list[str]) -> CheckReport:
@@ -92,7 +95,8 @@ def _print(report: CheckReport) -> None:
         print(output.printable(f"    such as {group.example}" + (group.detail and f": {group.detail}")))
     print(f"{output.some(report.unchanged, 'job')} would wait as before")
     for group in report.unchecked:
-        output.warn(f"{_subject(group)} not checked, such as {group.example}: {_UNCHECKED[group.outcome]}")
+        reason = _UNCHECKED[group.outcome] + (group.detail and f" ({group.detail})")
+        output.warn(f"{_subject(group)} not checked, such as {group.example}: {reason}")
 
 
 def _subject(group: JobGroup) -> str:

@@ -16,7 +16,7 @@ from ..admin._selection import carry_out
 from . import output
 from .options import Options, duration
 
-FILTERS = ("id", "method", "queue", "status", "since", "until", "error", "cause", "argument")
+FILTERS = ("id", "method", "queue", "fairness_key", "status", "since", "until", "error", "cause", "argument")
 DONE = {"retry": "retried", "run-again": "run again", "cancel": "cancelled", "dismiss": "dismissed"}
 #: The seconds between two reports of progress.
 _REPORTS = 2.0
@@ -44,6 +44,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     add_filter("--id", metavar="ID", help="the id of an actor or a task")
     add_filter("--method", metavar="NAME", type=trimmed, help="the job's method")
     add_filter("--queue", metavar="NAME", type=trimmed, help="the queue of a task's job")
+    add_filter("--fairness-key", metavar="KEY", help="the fairness key of a task's job, such as its tenant")
     # Released programs may rely on its last value.
     group.add_argument("--status", metavar="STATUS", type=trimmed, choices=STATUSES, help=", ".join(STATUSES))
     add_filter(
@@ -109,9 +110,9 @@ def why_none(options: Options, admin: Admin) -> Optional[str]:
         admin.check_type(options.subject or "")
     except InvalidArgumentError as error:
         return error.message
-    for name in ("id", "error", "cause", "argument"):  # Their spaces may be meant.
+    for name in ("id", "fairness_key", "error", "cause", "argument"):  # Their spaces may be meant.
         if (text := getattr(options, name)) and text != text.strip():
-            return f"--{name} {text!r} begins or ends with a space, and no job fits"
+            return f"--{name.replace('_', '-')} {text!r} begins or ends with a space, and no job fits"
     return None
 
 

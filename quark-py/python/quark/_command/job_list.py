@@ -9,7 +9,7 @@ from .. import _quark
 from .._workflows.jobs import JobInfo, job_info
 from ..admin import Admin
 from . import job_filters, output
-from .job_rows import JobRow, rows_of, time_taken
+from .job_rows import JobRow, error_text, rows_of, time_taken
 from .options import Options
 from .output import time_text
 
@@ -78,15 +78,16 @@ def _cells(row: JobRow) -> tuple[str, ...]:
 def _remarks(row: JobRow) -> list[str]:
     job = row.job
     remarks: list[Optional[object]] = [
+        _cut(error_text(job.error), _LONGEST_ERROR),
         job.is_paused and "paused",
         job.queue and f"queue {job.queue}",
+        job.fairness_key and f"fairness key {job.fairness_key}",
         row.progress and f"progress {_cut(row.progress, _LONGEST_VALUE)}",
         job.waits_for
         and f"waits for {job.waits_for}" + (f", due at {time_text(job.retry_at)}" if job.retry_at else ""),
         job.run_again_as and "was run again",
         job.doubts and f"unknown outcome: {', '.join(job.doubts)}",
         job.unread_signals and f"unread signals: {', '.join(job.unread_signals)}",
-        job.error and _cut(job.error, _LONGEST_ERROR),
     ]
     return [str(one) for one in remarks if one]
 

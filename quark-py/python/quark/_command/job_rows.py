@@ -42,8 +42,12 @@ class JobRow(NamedTuple):
 
     def fields(self) -> dict[str, Any]:
         """Returns those of the info, and the further ones."""
-        further = {"attempt": self.attempt, "duration": self.duration, "queue": self.job.queue}
+        further: dict[str, Any] = {"attempt": self.attempt, "duration": self.duration, "queue": self.job.queue}
+        further["fairness_key"] = self.job.fairness_key
         return {**self.job._asdict(), **further, "arguments": self.arguments, "progress": self.progress}
+
+    def fields_for_page(self) -> dict[str, Any]:
+        return {**self.fields(), "shown_error": error_text(self.job.error)}
 
 
 def rows_of(store: _quark.Admin, jobs: Iterable[JobInfo]) -> Iterator[JobRow]:
@@ -52,6 +56,11 @@ def rows_of(store: _quark.Admin, jobs: Iterable[JobInfo]) -> Iterator[JobRow]:
     while block := list(itertools.islice(remaining, _BLOCK)):
         for job, (encoding, data) in zip(block, store.arguments([job.id for job in block])):
             yield JobRow.of(job, Masks(secrets.get(type_of(job.id), ())), encoding, data)
+
+
+def error_text(error: Optional[str]) -> str:
+    """Returns the error of a job or a step for people, beginning with the program's exception."""
+    return _quark.exception_first(error or "")
 
 
 def time_taken(seconds: Optional[float]) -> str:

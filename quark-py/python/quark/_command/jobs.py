@@ -11,8 +11,8 @@ from .._workflows.jobs import JobInfo, StepInfo, job_info, step_infos
 from ..admin import Admin, _is_job
 from ..admin._selection import ACTIONS as BULK
 from ..admin._selection import announce
-from . import arguments, job_filters, job_list, output, stores
-from .job_rows import time_taken
+from . import arguments, job_filters, job_list, job_names, output, stores
+from .job_rows import error_text, time_taken
 from .options import Options, add_cluster
 from .output import time_text
 
@@ -26,7 +26,7 @@ Reads and changes the jobs that silos with storage= keep, also while they run.
   quark jobs list [TYPE]      those that have not ended, and those that are retained
   quark jobs causes [TYPE]    the failures by their causes, with counts
   quark jobs show JOB         one job, with its traceback, steps and waits
-  quark jobs check MODULES    before a deploy: what the suspended jobs would do with this code; changes nothing
+  quark jobs check MODULES    before a deploy: what the stored jobs would do with this code; changes nothing
 
   quark jobs retry JOBS       resumes them at the steps that have failed; one JOB that waits looks again
   quark jobs run-again JOBS   starts a new job with the arguments of each that has sent its compensations
@@ -40,8 +40,8 @@ Reads and changes the jobs that silos with storage= keep, also while they run.
   quark jobs signal JOB NAME [VALUE]
                               stores a value for its quark.until(NAME): JSON or a string, by default true
 
-JOB is an id from the list. TYPE is a task or an actor type. JOBS are ids, or a TYPE and filters; the command then
-counts them, and asks first."""
+JOB is an id from the list, or a name from the page, such as process/3. TYPE is a task or an actor type. JOBS are
+several of those, or a TYPE and filters; the command then counts them, and asks first."""
 
 ACTIONS = ("list", "causes", "show", *BULK, "pause", "resume", "paused", "wake", "signal", "check")
 #: The actions that each flag is for.
@@ -50,6 +50,7 @@ _FLAGS = {
     **dict.fromkeys(("rate", "yes"), tuple(BULK)),
     "all": ("list", *BULK),
     "json": ("list", "causes", "show"),
+    "strict": ("check",),
     "force": ("retry", "run-again", "cancel", "pause"),
 }
 #: The least and the most words after an action that needs a subject, and their names.
@@ -67,13 +68,15 @@ _WORDS = {
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
     sub.add_argument("action", metavar="ACTION", choices=ACTIONS, help=", ".join(ACTIONS))
-    subject = "a task, an actor type, or the id of a job"
+    subject = "a task, an actor type, the id of a job, or its name on the page, as in process/3"
     sub.add_argument("subject", metavar="TYPE | JOB", nargs="?", type=job_filters.trimmed, help=subject)
     sub.add_argument("words", metavar="WORD", nargs="*", default=[], help="further ids or modules, a step, or a signal")
     stores.add_option(sub)
     job_filters.add_options(sub)
     sub.add_argument("--json", action="store_true", help="print lines of JSON; show has the results of steps too")
     sub.add_argument("--force", action="store_true", help="also where calls may take effect again; pause any type")
+    strict = "let check also fail if the code lacks the task of an unfinished job, or a job with steps is left out"
+    sub.add_argument("--strict", action="store_true", help=strict)
     add_cluster(sub)
 
 
@@ -81,6 +84,8 @@ def run(options: Options) -> int:
     """Carries out the action."""
     words = [word for word in (options.subject, *options.words) if word is not None]
     words = list(map(job_filters.trimmed, words)) if options.action in BULK else words
+    if options.action != "check" and any("/" in word for word in words):
+        words = _with_whole_ids(options, words)
     _check(options, words)
     if options.action == "check":
         from . import job_check  # The other actions need no silo.
@@ -119,10 +124,21 @@ def run(options: Options) -> int:
     return 0
 
 
+def _with_whole_ids(options: Options, words: list[str]) -> list[str]:
+    """Replaces the short names of jobs by their ids. In a search, one stands for a type and ``--id``."""
+    admin = stores.admin(options)
+    if options.action not in ("list", "causes") and not job_filters.has_filters(options):
+        names = len(words) if options.action in BULK else 1
+        return [*(job_names.job_id(options, admin, word) for word in words[:names]), *words[names:]]
+    if options.id is None and (name := job_names.type_and_id(admin, words[0])):
+        options.subject, options.id = name
+    return [str(options.subject), *words[1:]]
+
+
 def _check(options: Options, words: list[str]) -> None:
     for flag, actions in _FLAGS.items():
         if getattr(options, flag) not in (None, False) and options.action not in actions:
-            raise options.refused(f"--{flag} is not for {options.action}")
+            raise options.refused(f"--{flag.replace('_', '-')} is not for {options.action}")
     takes_many = options.action in BULK and all(map(_is_job, words))
     least, most, wanted = _WORDS.get(options.action, (0, len(words) if takes_many else 1, ""))
     if len(words) < least or len(words) > most and options.action in ("signal", "wake", "paused"):
@@ -182,7 +198,8 @@ def _causes(options: Options, admin: Admin) -> None:
     for cause in () if options.json else causes:
         undone = f", {cause.undone:,} of them undone" if cause.undone else ""
         print(output.printable(f"{output.some(cause.jobs, 'job')}{undone}: {cause.text}"))
-        print(output.fitting(output.printable(f"    such as {cause.example.id}: {cause.example.error}")))
+        print(output.fitting(output.printable(f"    such as {cause.example.id}")))
+        print(output.fitting(output.printable(f"    {error_text(cause.example.error)}")))
     if not causes and not options.json:
         print("no failures")
     _warn_if_none(options, admin, len(causes))
@@ -199,13 +216,16 @@ def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: dict[
     due = story["delayed_until"] and datetime.fromtimestamp(story["delayed_until"], timezone.utc)
     terms = {name: value for name, value in (("priority", story["priority"]), ("due", due)) if value}
     values["progress"] = output.value_text("json", (job._progress or "").encode(), longest)
+    earlier = [{"attempt": attempt, "error": error} for attempt, error in story["earlier_failures"]]
     further = {"queue": job.queue, "context": job.context, "traceback": story["traceback"]}
+    further.update(fairness_key=job.fairness_key, earlier_failures=earlier)
     if options.json:
         output.print_json(
             [{**job._asdict(), **terms, **values, **further, "steps": [step._asdict() for step in steps]}]
         )
         return
     facts = {**job._asdict(), **terms, "doubts": ", ".join(job.doubts), **values}
+    facts.update(error=error_text(job.error), fairness_key=job.fairness_key)
     facts.update(queue=job.queue, context=json.dumps(job.context, ensure_ascii=False) if job.context else "")
     if story["is_problem"] and story["obstacle"]:
         facts["no retry"] = "the job " + story["obstacle"].rpartition('": ')[2]
@@ -214,15 +234,20 @@ def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: dict[
     for name, value in facts.items():
         if value:
             print(f"{name:<9} {output.printable(time_text(value) if isinstance(value, datetime) else str(value))}")
+    if earlier:
+        print()
+        output.print_table(("ATTEMPT", "EARLIER FAILURE"), ((str(one["attempt"]), one["error"]) for one in earlier), ())
     if story["traceback"]:
         print(f"\n{output.printable_lines(story['traceback'].rstrip())}")
     if steps:
         print()
         headings = ("STEP", "STATUS", "BEGAN", "ENDED", "DUE", "TOOK", "FAILURES", "CHILD OR ERROR")
-        output.print_table(headings, map(_step_row, steps), (0, 7))
+        timed_out = {step["name"] for step in story["steps"] if step["has_timed_out"]}
+        shown = (step._replace(status="timed out") if step.name in timed_out else step for step in steps)
+        output.print_table(headings, map(_step_row, shown), (0, 7))
 
 
 def _step_row(step: StepInfo) -> tuple[str, ...]:
     times = map(time_text, (step.began, step.ended, step.due))
     took = time_taken(None if step.ended is None else (step.ended - step.began).total_seconds())
-    return step.name, step.status, *times, took, str(step.attempts), step.error or step.child or ""
+    return step.name, step.status, *times, took, str(step.attempts), error_text(step.error) or step.child or ""

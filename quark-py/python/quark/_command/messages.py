@@ -56,7 +56,7 @@ class Message(NamedTuple):
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
     sub.add_argument("action", metavar="ACTION", choices=ACTIONS, help=", ".join(ACTIONS))
-    sub.add_argument("words", metavar="TYPE ID MESSAGE", nargs="*", default=[], help="a receiver, as in Account ann")
+    sub.add_argument("words", metavar="TYPE ID MESSAGE", nargs="*", default=[], help="a receiver, as in Account ann or Account/ann")
     stores.add_option(sub)
     sub.add_argument("--aside", action="store_true", help="only dead letters")
     sub.add_argument("--all", action="store_true", help=f"list more than {MOST} of each sender; drop waiting messages too")
@@ -69,6 +69,8 @@ def add_options(sub: argparse.ArgumentParser) -> None:
 
 def run(options: Options) -> int:
     """Carries out the action."""
+    if 0 < len(options.words) < 3 and "/" in options.words[0].strip("/") and not _has_messages(options):
+        options.words[:1] = options.words[0].split("/", 1)
     if len(options.words) > 3:
         raise options.refused(f"{options.action} takes at most TYPE ID MESSAGE after it")
     for flag, actions in _FLAGS.items():
@@ -86,6 +88,12 @@ def run(options: Options) -> int:
     stores.warn_of_intake(store)
     messages = _quark.Messages(store, options.words, options.aside, first)
     return _list(options, messages) if options.action == "list" else _change(options, messages)
+
+
+def _has_messages(options: Options) -> bool:
+    """The name of a type may have a slash too."""
+    messages = _quark.Messages(stores.opened(options), options.words[:1], False, (1, 1))
+    return any(iter(messages.next_page, None))
 
 
 def _list(options: Options, messages: _quark.Messages) -> int:

@@ -6,7 +6,7 @@ import json
 from typing import Any, Callable, Dict, Iterator, List, Optional, Tuple
 
 from ..blocking import Client
-from . import output, tasks
+from . import output, stores, tasks
 from .options import Options, add_cluster
 
 #: Returns the report on an actor, or on the cluster.
@@ -17,6 +17,7 @@ _PATIENCE = 2.0
 
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the options that say where the cluster is."""
+    stores.add_option(sub)
     add_cluster(sub)
     sub.add_argument("--via", metavar="HOST:PORT", help="ask the HTTP server of a silo, which works while Redis is away")
 

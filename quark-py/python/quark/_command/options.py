@@ -6,7 +6,7 @@ import math
 import re
 from typing import TYPE_CHECKING, Any, Callable, List, NoReturn, Optional, Sequence, Tuple, Type
 
-from .._quark import variable
+from .._quark import storage_text, variable
 from .._runtime import configuration
 from .._runtime.types import Tls
 from . import output
@@ -102,12 +102,14 @@ class Options(argparse.Namespace):
             from .._silo import environment, local_cluster
 
             runs, storage = local_cluster.runs(), getattr(self, "storage", None) or configuration.value("storage")
+            if not runs and isinstance(storage, str):
+                storage_text(storage)  # Refuses a wrong URL as that of the store.
             if not runs and storage is not None and environment.is_server(storage):
                 self.membership = storage
                 return storage
             if storage is not None and local_cluster.file_url(storage):
                 runs = runs or local_cluster.runs_of_file(storage)
-            advice = "name the store with --app MODULE or QUARK_STORAGE, or give --membership URL if the workers have one"
+            advice = "name the store with --storage URL, --app MODULE or QUARK_STORAGE, or give --membership URL if the workers have one"
             if not runs and local_cluster.all_runs():
                 raise self.refused(f"the `quark run` in this folder has its settings from its program; {advice}")
             if not runs:

@@ -123,9 +123,9 @@ def width(text: str) -> int:
 
 
 def padded(text: str, columns: int) -> str:
-    """Pads a text to a width, or truncates it."""
+    """Pads a text to a width, or truncates it with an ellipsis."""
     while width(text) > columns:
-        text = f"{text[:-2]}~" if len(text) > 1 else ""
+        text = text[:-2] + printable("…", lambda _: "~") if len(text) > 1 else ""
     return text + " " * (columns - width(text))
 
 

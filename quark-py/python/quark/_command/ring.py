@@ -6,7 +6,7 @@ from typing import Callable, List, NamedTuple, Optional, Tuple
 from .._quark import HashRing, variable
 from .._runtime.types import SiloInfo
 from ..blocking import Client
-from . import ring_json, ring_svg, ring_text
+from . import ring_json, ring_svg, ring_text, stores
 from .options import Options, actor_key, add_cluster
 from .ring_changes import Changes, Rings, check_changes, parse_silos
 
@@ -39,6 +39,7 @@ class RingQuery(NamedTuple):
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
     sub.add_argument("keys", metavar="KEY", nargs="*", help="an actor, as in Counter/42 or Counter:42")
+    stores.add_option(sub)
     add_cluster(sub)
     sub.add_argument("--type", metavar="TYPE", dest="only_type", help="show the ring of this actor type only")
     sub.add_argument(

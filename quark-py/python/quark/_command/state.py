@@ -54,7 +54,7 @@ _PROGRESS_INTERVAL = 5.0
 def add_options(sub: argparse.ArgumentParser) -> None:
     """Adds the arguments of the command."""
     sub.add_argument("action", metavar="ACTION", choices=ACTIONS, help=", ".join(ACTIONS))
-    sub.add_argument("words", metavar="TYPE ID", nargs="*", default=[], help="an actor, as in Cart ann")
+    sub.add_argument("words", metavar="TYPE ID", nargs="*", default=[], help="an actor, as in Cart ann or Cart/ann")
     stores.add_option(sub)
     sub.add_argument(
         "--cluster",
@@ -68,6 +68,8 @@ def add_options(sub: argparse.ArgumentParser) -> None:
 def run(options: Options) -> int:
     """Carries out the action."""
     least, most = _WORDS[options.action]
+    if len(options.words) == least - 1 > 0 and "/" in options.words[0].strip("/"):
+        options.words[:1] = options.words[0].split("/", 1)
     if not least <= len(options.words) <= most:
         wanted = "TYPE ID" + {2: " [NAME]" * (most == 3), 3: " NAME"}[least] if least else "at most TYPE" if most else "nothing"
         raise options.refused(f"{options.action} takes {wanted} after it")

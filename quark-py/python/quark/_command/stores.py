@@ -1,4 +1,4 @@
-"""The option ``--storage`` of the commands that work on a store."""
+"""The option ``--storage`` of all commands that look at a cluster or at its store."""
 
 import argparse
 import os
@@ -20,7 +20,8 @@ def add_option(sub: argparse.ArgumentParser) -> None:
         "--storage",
         metavar="URL",
         default=configuration.value("storage"),
-        help="postgresql://USER@HOST/DATABASE, sqlite:PATH or redis://HOST, as the silos have it (default: QUARK_STORAGE)",
+        help="the store of the workers: postgresql://USER@HOST/DATABASE, sqlite:PATH or redis://HOST (default: that of --app,"
+        " QUARK_STORAGE, or that of `quark run` in this folder)",
     )
 
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Optional
 
 from .._actors.refusals import JobFailed
-from .._quark import JobHandle
+from .._quark import JobHandle, exception_first
 from .._runtime.errors import InvalidArgumentError, QuarkTimeoutError
 from .._workflows.jobs import JobInfo, job_info
 from ..blocking import Client
@@ -54,7 +54,7 @@ def result(options: Options, job: JobHandle) -> bytes:
             raise Unfinished(_why_unfinished(task, info, timeout))
         if info.error and info.retry_at not in (None, told):
             told = info.retry_at
-            output.warn(f"{task} has failed, and will be retried: {info.error}")
+            output.warn(f"{task} has failed, and will be retried: {exception_first(info.error)}")
 
 
 def _check_arguments(options: Options, job: JobHandle, info: JobInfo) -> None:
@@ -67,7 +67,7 @@ def _check_arguments(options: Options, job: JobHandle, info: JobInfo) -> None:
 
 def _why_unfinished(task: str, info: JobInfo, timeout: float) -> str:
     if info.error:
-        state = f"its last error: {info.error}"
+        state = f"its last error: {exception_first(info.error)}"
     elif info.began is None:
         state = "no worker has begun it yet"
     else:

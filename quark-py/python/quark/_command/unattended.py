@@ -3,7 +3,6 @@
 from typing import Any, Optional
 
 from .. import _quark
-from .._runtime import configuration
 from .._runtime.errors import QuarkError
 from .._silo import environment, local_cluster
 from . import output, stores
@@ -16,7 +15,7 @@ def adopt_local_store(options: Options) -> bool:
     """Makes `options` name the SQLite file of the settings or of this folder, and a cluster without silos. Returns
     whether there is such a file.
     """
-    options.storage = local_cluster.file_url(configuration.value("storage") or local_cluster.storage())
+    options.storage = local_cluster.file_url(options.storage or local_cluster.storage())
     options.membership = "memory://nobody"
     return options.storage is not None
 
@@ -41,10 +40,9 @@ def problems(options: Options) -> list[dict[str, Any]]:
 def storage(options: Options) -> Optional[str]:
     """A database that is the membership is usually the store too."""
     is_database = environment.is_server(options.membership) and not str(options.membership).startswith("gossip:")
-    given = getattr(options, "storage", None) or configuration.value("storage")
     runs = local_cluster.runs()
     of_folder = runs[0].storage if runs and options.membership == local_cluster.membership(runs) else None
-    return given or (options.membership if is_database else of_folder or None)
+    return options.storage or (options.membership if is_database else of_folder or None)
 
 
 def _text(name: str, count: int) -> str:

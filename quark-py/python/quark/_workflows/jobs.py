@@ -100,6 +100,7 @@ class JobInfo(_JobFields):
 
     _progress: Optional[str] = None
     _queue: Optional[str] = None
+    _fairness_key: Optional[str] = None
     _context: Optional[dict[str, str]] = None
     #: The encoding, and the bytes.
     _arguments: Optional[tuple[str, bytes]] = None
@@ -113,6 +114,11 @@ class JobInfo(_JobFields):
     def queue(self) -> Optional[str]:
         """The queue that its start has named; None if it is in that of its task."""
         return self._queue
+
+    @property
+    def fairness_key(self) -> Optional[str]:
+        """The fairness key that its start has named, if any."""
+        return self._fairness_key
 
     @property
     def context(self) -> dict[str, str]:
@@ -164,7 +170,7 @@ def _times(seconds: Any) -> Any:
 def job_info(row: Any) -> JobInfo:
     waits_for, retry_at, *of_operators = row[10]
     info = JobInfo._make([*row[:3], *_times(row[3:6]), *row[6:10], waits_for, *_times([retry_at]), *of_operators])
-    info._progress, info._queue, info._context = row[11]
+    info._progress, info._queue, info._fairness_key, info._context = row[11]
     return info
 
 

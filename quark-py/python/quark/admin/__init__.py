@@ -23,7 +23,7 @@ from ._cluster import report_of
 from ._filter import Filter, Time, times_of
 from ._records import Cause, CheckReport, Forgotten, JobGroup, LimitUsage, Paused, Progress, Schedule, Skipped, time_of
 from ._selection import JobSelection
-from ._workers import Queue, RunningJob, Worker, queues_of, workers_of
+from ._workers import Queue, RunningJob, Worker, backlog_of, workers_of
 
 __all__ = [
     "Admin",
@@ -79,6 +79,7 @@ class Admin:
         cause: Optional[str] = None,
         argument: Union[str, int, None] = None,
         queue: Optional[str] = None,
+        fairness_key: Optional[str] = None,
         everything: bool = False,
     ) -> JobSelection:
         """Selects the jobs that fit all conditions.
@@ -87,9 +88,11 @@ class Admin:
         or left an undo in doubt, or a task that has timed out, unless it is dismissed. The times are those of a job's
         end, or else of its start; a ``timedelta`` counts back from now. ``error`` is a part of the error, ``cause`` the
         text of a :class:`Cause`, and ``argument`` a string or a number anywhere among the arguments. ``queue`` is the
-        one that a start has named, or else that of its task. An action without any condition needs ``everything``.
+        one that a start has named, or else that of its task, and ``fairness_key`` the key of its start. An action
+        without any condition needs ``everything``.
         """
-        texts = {"method": method, "status": status, "error": error, "cause": cause, "queue": queue}
+        texts = {"method": method, "status": status, "error": error, "cause": cause}
+        texts.update(queue=queue, fairness_key=fairness_key)
         for name, value in {**texts, "id": id, "argument": argument}.items():
             if value == "":
                 raise InvalidArgumentError(f"{name}='': must not be empty")
@@ -107,12 +110,13 @@ class Admin:
             argument="" if argument is None else str(argument),
             queue=queue or "",
             task_queues=self._native.task_queues() if queue else {},
+            fairness_key=fairness_key or "",
         )
         return JobSelection(self._native, conditions, everything or conditions != Filter())
 
     def queues(self) -> list[Queue]:
         """Returns the queues that have ready jobs or a worker, with their busy and free slots. See :meth:`workers`."""
-        return queues_of(self._native, report_of(self._storage, self._cluster))
+        return backlog_of(self._native, report_of(self._storage, self._cluster)).queues
 
     def workers(self) -> list[Worker]:
         """Asks the workers for their queues, slots and running jobs.
@@ -123,8 +127,8 @@ class Admin:
         return workers_of(report_of(self._storage, self._cluster))
 
     def check_jobs(self, *, tasks: Iterable[Any] = (), actors: Iterable[Any] = ()) -> CheckReport:
-        """Replays the suspended jobs against these tasks and actor classes, as ``quark jobs check`` does:
-        ``assert not admin.check_jobs(tasks=[subscription]).findings``.
+        """Replays the unfinished and failed jobs against these tasks and actor classes, as ``quark jobs check`` does.
+        Its ``--strict`` passes if the report has neither ``findings`` nor ``unchecked`` jobs.
 
         It runs no step, and writes nothing to the store. Code outside of steps runs as in any replay. Meanwhile, the
         starts and signals of this whole process are dropped, so it is for tests and scripts.

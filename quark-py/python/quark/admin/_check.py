@@ -1,4 +1,4 @@
-"""Replays the suspended jobs of a store against the code of this process. The native module has the rules."""
+"""Replays the jobs of a store against the code of this process. The native module has the rules."""
 
 import contextlib
 import functools

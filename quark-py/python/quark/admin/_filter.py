@@ -49,6 +49,7 @@ class Filter:
     queue: str = ""
     #: For that: the queues of the tasks.
     task_queues: dict[str, str] = dataclasses.field(default_factory=dict[str, str])
+    fairness_key: str = ""
     #: No job may be missed whose status changes meanwhile. That takes longer.
     must_be_complete: bool = False
     #: Returns the encoding and the arguments of a job as far as they may be searched.

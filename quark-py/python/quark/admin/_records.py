@@ -113,8 +113,9 @@ class JobGroup(NamedTuple):
     #: The task or the actor type.
     actor_type: str
     method: str
-    #: In a finding: ``new step``, ``held``, ``fails`` or ``ends``. Otherwise ``unknown type``, ``not suspended``,
-    #: ``failed``, or ``undecided`` for a replay that has neither ended nor become idle.
+    #: In a finding: ``new step``, ``held``, ``fails`` or ``ends``. Otherwise ``unknown type``; ``not suspended`` for
+    #: a job that is just being cancelled or retried; ``failed`` for a failed job whose retry would not follow its
+    #: stored steps; or ``undecided`` for a replay that has neither ended nor become idle.
     outcome: str
     jobs: int
     #: The id of one of these jobs.
@@ -130,5 +131,5 @@ class CheckReport(NamedTuple):
     unchanged: int
     #: The jobs that would do something else.
     findings: list[JobGroup]
-    #: The unfinished and failed jobs with steps about which the check can say nothing.
+    #: The jobs whose task is missing, and the others with steps for which the check cannot vouch.
     unchecked: list[JobGroup]

@@ -1,4 +1,4 @@
-"""Queues and workers, as :class:`Admin`, ``quark status`` and the page all get them."""
+"""Queues, workers and waiting jobs, as :class:`Admin`, ``quark status`` and the page all get them."""
 
 import json
 from collections.abc import Iterable
@@ -24,6 +24,34 @@ class Queue(NamedTuple):
     free: int
     #: The ids of those workers.
     workers: tuple[str, ...]
+
+
+class LimitLine(NamedTuple):
+    """The steps and jobs that wait at one key of a limit."""
+
+    name: str
+    waiting: int
+    waited: float
+
+
+class KeyBacklog(NamedTuple):
+    """The jobs of one fairness key and task that wait for a worker, and those that wait at limits."""
+
+    key: str
+    task: str
+    ready: int
+    at_limits: int
+    waited: Optional[float]
+
+
+class Backlog(NamedTuple):
+    """All work that could run now. Limits and keys with the most jobs come first."""
+
+    queues: list[Queue]
+    limits: list[LimitLine]
+    keys: list[KeyBacklog]
+    #: The keys were counted only among the first jobs that wait at limits.
+    is_partial: bool
 
 
 class RunningJob(NamedTuple):
@@ -84,11 +112,17 @@ def task_queues(store: _quark.Admin, report: Report) -> dict[str, str]:
     return {**store.task_queues(), **report.get("task_queues", {})}
 
 
-def queues_of(store: _quark.Admin, report: Report) -> list[Queue]:
+def backlog_of(store: _quark.Admin, report: Report) -> Backlog:
+    counted = json.loads(store.backlog())
+    limits, keys = [LimitLine(**one) for one in counted["limits"]], [KeyBacklog(**one) for one in counted["keys"]]
+    return Backlog(_queues(counted["ready"], task_queues(store, report), report), limits, keys, counted["is_partial"])
+
+
+def _queues(counts: list[dict[str, Any]], of_task: dict[str, str], report: Report) -> list[Queue]:
     """Returns those that have ready jobs or a worker, by their names."""
-    of_task, workers = task_queues(store, report), report.get("workers", ())
+    workers = report.get("workers", ())
     ready: dict[str, list[dict[str, Any]]] = {}
-    for jobs in json.loads(store.ready()):
+    for jobs in counts:
         ready.setdefault(jobs["queue"] or of_task.get(jobs["task"], DEFAULT_QUEUE), []).append(jobs)
     names = {*ready, *(name for one in workers for name in (*one["queues"], *(one["running"] or ())))}
     announced = report.get("task_queues", {})

@@ -10,7 +10,7 @@ use std::time::{Instant, SystemTime};
 
 use quark_core::{BoxFuture, Result, Text};
 
-use crate::base::dry_run::{DryRun, Forecast};
+use crate::base::dry_run::{DryRun, Forecast, StoredSteps};
 use crate::persist::type_context::SYSTEM;
 use crate::rules::jobs::{JobProgress, PortableJob};
 use crate::rules::workflows::{Entry, EntryKind};
@@ -45,12 +45,12 @@ impl Sandbox {
     }
 
     /// Adds a job that is to be replayed.
-    pub(super) async fn add(&self, id: &JobId, job: &PortableJob) -> Result<()> {
+    pub(super) async fn add(&self, id: &JobId, job: &PortableJob, steps: Option<StoredSteps>) -> Result<()> {
         for rows in job.commits(id) {
             let (conditions, rows) = rows.into_commit(SystemTime::UNIX_EPOCH);
             self.write(Commit { actor: id.actor().clone(), record: None, conditions, rows }).await?;
         }
-        self.dry_run.add(id.to_string());
+        self.dry_run.add(id.to_string(), steps);
         Ok(())
     }
 

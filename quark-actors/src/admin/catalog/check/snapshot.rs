@@ -1,16 +1,21 @@
-//! Copies a job as it was when it came to rest: without the news that has come since, and with deadlines that do not pass.
+//! Copies a job for its replay.
+//!
+//! 1. **A suspended job is copied as it was when it came to rest:** without the news that has come since, and with deadlines that do not pass.
+//! 2. **Any other job is copied as it is, with the [steps](StoredSteps) that its replay has to reach.**
 
 use std::time::{Duration, SystemTime};
 
 use prost::Message as _;
 use quark_core::Result;
 
+use super::Copied;
 use super::sandbox::Sandbox;
 use crate::base::clock::Clock;
+use crate::base::dry_run::StoredSteps;
 use crate::engine::jobs::reads;
 use crate::persist::StoreLink;
 use crate::rules::jobs::{PortableJob, StoredJob};
-use crate::rules::workflows::{Entry, EntryKind};
+use crate::rules::workflows::{Entries, Entry, EntryKind, StepPath};
 use crate::storage::NEVER;
 use crate::storage::commit::CommitStore as _;
 use crate::storage::jobs::{JobRow, JobStatus};
@@ -21,38 +26,45 @@ const SOON: Duration = Duration::from_secs(600);
 /// The entries of a journal, each with its position and its time.
 type Journal = Vec<(u64, SystemTime, Entry)>;
 
-/// Returns the size of the copy; `None` if unchanged code might also come to a new step.
-pub(super) async fn copy(link: &StoreLink, listed: &JobRow, sandbox: &Sandbox) -> Result<Option<usize>> {
+pub(super) async fn copy(link: &StoreLink, listed: &JobRow, sandbox: &Sandbox) -> Result<Copied> {
     let (id, mut journal) = (&listed.id, Journal::new());
     reads::each_entry(link, id, 0, |position, sent, entry| journal.push((position, sent, entry))).await?;
-    journal.retain(|(.., entry)| entry.kind() != EntryKind::Pause);
+    journal.retain(|(.., entry)| {
+        !matches!(entry.kind(), EntryKind::Pause | EntryKind::Verdict | EntryKind::Dismissed)
+    });
     let state =
         if listed.start.is_task { None } else { sandbox.read(id.actor().clone()).await?.into_record() };
     // The row is read last, because it shows whether the journal and the state still belong to its suspension.
-    let Some(job) = reads::load(link, id).await?.filter(may_resume) else { return Ok(None) };
-    let now = link.now().await?.shown;
-    let is_suspended = job.row().state.version == listed.state.version && is_suspended(&job);
-    let journal = match is_suspended {
-        true => Some(at_suspension(journal, &job, now)),
-        false => at_last_wait(journal, state.is_some()),
+    let job = match reads::load(link, id).await? {
+        Some(job) if may_resume(&job) => job,
+        Some(job) if !job.status().has_ended() => return Ok(Copied::NotSuspended),
+        _ => return Ok(Copied::NothingToReplay),
     };
-    let Some(journal) = journal else { return Ok(None) };
+    let (now, mut entries) = (link.now().await?.shown, Entries::default());
+    journal.iter().for_each(|(.., entry)| entries.add(entry.clone()));
+    let is_suspended = job.row().state.version == listed.state.version
+        && is_suspended(&job)
+        && !journal.iter().any(|(.., entry)| is_pause_around_steps(entry, &entries));
+    let steps = (!is_suspended).then(|| stored_steps(&entries));
+    let journal = match &steps {
+        None => at_suspension(journal, &job, now),
+        Some(steps) if steps.is_empty() => return Ok(Copied::NothingToReplay),
+        Some(_) => without_pauses_around_steps(journal, &entries),
+    };
     let mut copy =
         PortableJob::new(&job, journal.into_iter().map(|(_, sent, entry)| (sent, entry)).collect());
     copy.make_due();
     if !is_suspended || job.wakes().is_some_and(|wakes| wakes < now + SOON) {
         copy.restart_timeout();
     }
-    sandbox.add(id, &copy).await?;
-    Ok(Some(copy.encoded_len() + state.map_or(0, |state| state.data.len())))
+    sandbox.add(id, &copy, steps).await?;
+    Ok(Copied::Bytes(copy.encoded_len() + state.map_or(0, |state| state.data.len())))
 }
 
 /// Returns false for a job that ends whatever its code is, and for one whose journal is yet to change before its next run.
 fn may_resume(job: &StoredJob) -> bool {
-    !(job.status().has_ended()
-        || job.row().verdict.is_some()
-        || job.retried_after().is_some()
-        || job.is_incomplete())
+    let is_ending = job.status().has_ended() || job.row().verdict.is_some();
+    job.status() == JobStatus::Failed || !(is_ending || job.retried_after().is_some() || job.is_incomplete())
 }
 
 /// Also returns false for a job whose condition would see another state by now.
@@ -79,13 +91,31 @@ fn at_suspension(mut journal: Journal, job: &StoredJob, now: SystemTime) -> Jour
     journal
 }
 
-/// A job that runs, is queued or is held has also been at rest, if the last thing that it has stored is a wait without branches.
-fn at_last_wait(mut journal: Journal, has_state: bool) -> Option<Journal> {
-    journal.retain(|(.., entry)| entry.kind() != EntryKind::Signal);
-    let (.., wait) = journal.last_mut().filter(|(.., entry)| entry.is_sequential_wait())?;
-    let may_be_condition = has_state && !wait.is_sleep() && wait.other().is_empty();
-    postpone(wait);
-    (!may_be_condition).then_some(journal)
+/// Returns true for the pause of a step whose next attempt replays inner steps.
+fn is_pause_around_steps(entry: &Entry, entries: &Entries) -> bool {
+    entry.kind() == EntryKind::Attempt
+        && !entries.has_ended(&entry.path())
+        && entries.has_inner_steps(&entry.path())
+}
+
+fn without_pauses_around_steps(mut journal: Journal, entries: &Entries) -> Journal {
+    for (_, sent, entry) in journal.iter_mut().filter(|(.., entry)| is_pause_around_steps(entry, entries)) {
+        *entry = entry.due_at(*sent);
+    }
+    journal
+}
+
+fn stored_steps(entries: &Entries) -> StoredSteps {
+    let mut steps = StoredSteps::default();
+    let is_sequential = |step: &StepPath| step.depth() == 1 && entries.was_present(step);
+    for step in entries.replayed() {
+        if is_sequential(step) && (entries.has_ended(step) || !entries.has_inner_steps(step)) {
+            steps.add_sequential(step.to_string());
+        } else {
+            steps.add_in_branch(step.to_string());
+        }
+    }
+    steps
 }
 
 /// Moves a deadline into the far future. Deadlines keep their order.

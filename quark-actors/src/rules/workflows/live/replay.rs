@@ -204,6 +204,12 @@ impl Journal {
         inner.way.ahead().find(|path| inner.may_run(path) && matches(path)).cloned()
     }
 
+    /// Returns the oldest stored step within a step, or within the job, that the run has not come to.
+    pub(crate) fn oldest_unreached(&self, outer: &StepPath) -> Option<StepPath> {
+        let Inner { way, entries, .. } = &*self.lock();
+        entries.on_the_way().find(|path| outer.contains(path) && way.is_ahead(path)).cloned()
+    }
+
     /// Returns true if the run has come to a step.
     pub(crate) fn has_begun(&self) -> bool {
         self.lock().way.has_begun()

@@ -1,6 +1,7 @@
 """What the page does to many jobs at once, and its views of failures, pauses, schedules and limits."""
 
 import itertools
+import math
 import threading
 import time
 from datetime import datetime
@@ -20,6 +21,8 @@ from .queries import LAST_TIME, Answer, Query, log
 _MOST_PAGES = 100
 #: The most rows of a view.
 _ROWS = 50
+#: The seconds for which the page shows the report of an action that has ended: if it has taken all its jobs, and else.
+_SHOWN_IF_WHOLE, _SHOWN_OTHERWISE = 10.0, 120.0
 
 
 class _Stopped(Exception):
@@ -38,9 +41,10 @@ def plain(value: Any) -> Any:
 
 
 def _described(query: Query) -> str:
-    """Returns the filters for the log, without the value of an argument, which may be personal."""
+    """Returns the filters for the log, without an argument or a fairness key, which may be personal."""
     names = ("type", "id", "method", "queue", "status", "error", "cause", "from", "to")
     filters = [f"{name}={query[name]!r}" for name in names if query[name]] + ["an argument"] * bool(query["argument"])
+    filters += ["a fairness key"] * bool(query["fairness_key"])
     return f"with {', '.join(filters) or 'no filter'}"
 
 
@@ -51,6 +55,7 @@ class _Run:
         self._action, self._progress, self._is_stopped = action, Progress(0, 0, ()), False
         self._filters = filters
         self._error: Optional[str] = None
+        self._shown_until = math.inf
         self._thread = threading.Thread(target=self._run, args=(jobs, rate, force), name="quark-action", daemon=True)
         self._thread.start()
 
@@ -76,8 +81,17 @@ class _Run:
     def is_running(self) -> bool:
         return self._thread.is_alive()
 
+    @property
+    def is_outdated(self) -> bool:
+        return time.monotonic() > self._shown_until
+
     def shown(self) -> Answer:
+        """The first call after its end begins the time until it is outdated."""
         is_running, progress = self.is_running, self._progress
+        if not is_running:
+            is_whole = progress.done == progress.total and self._error is None
+            end = time.monotonic() + (_SHOWN_IF_WHOLE if is_whole else _SHOWN_OTHERWISE)
+            self._shown_until = min(self._shown_until, end)
         facts = {"action": self._action, "is_running": is_running, "left": progress.left, "error": self._error}
         return {**plain(progress), **facts}
 
@@ -93,7 +107,7 @@ class Operations:
             "found": self._found,
             "causes": self._causes,
             "count": self._count,
-            "runs": lambda _: {"runs": {number: run.shown() for number, run in list(self._runs.items())}},
+            "runs": self._shown_runs,
             "paused": lambda _: plain(admin.paused()),
             "schedules": lambda _: {
                 "schedules": plain(admin.schedules()[:1000]),
@@ -125,6 +139,11 @@ class Operations:
 
         return answer
 
+    def _shown_runs(self, query: Query) -> Answer:
+        for number in [number for number, run in list(self._runs.items()) if run.is_outdated]:
+            self._runs.pop(number, None)
+        return {"runs": {number: run.shown() for number, run in list(self._runs.items())}}
+
     def _filter(self, query: Query, status: str = "") -> Filter:
         secrets = self._native.secrets() if query["argument"] else {}
 
@@ -135,9 +154,8 @@ class Operations:
         times = (query.number("from") or 0, query.number("to") or LAST_TIME)
         texts = query["error"], query["cause"], query["argument"]
         queue = query["queue"], self._native.task_queues() if query["queue"] else {}
-        return Filter(
-            *query.actors(), query["method"], query["status"] or status, times, *texts, *queue, visible=visible
-        )
+        status, key = query["status"] or status, query["fairness_key"]
+        return Filter(*query.actors(), query["method"], status, times, *texts, *queue, key, visible=visible)
 
     def _read(self, conditions: Filter) -> tuple[list[Found], bool]:
         pages = conditions.pages(self._native)
@@ -149,7 +167,7 @@ class Operations:
         jobs = sorted((one.job for one in found), key=lambda job: job.ended or job.sent, reverse=True)
         first = query.number("skip") or 0
         following = first + _ROWS if first + _ROWS < len(jobs) else None
-        rows = [plain(row.fields()) for row in rows_of(self._native, jobs[first:][:_ROWS])]
+        rows = [plain(row.fields_for_page()) for row in rows_of(self._native, jobs[first:][:_ROWS])]
         return {"jobs": rows, "count": len(jobs), "is_partial": is_partial, "next": following}
 
     def _causes(self, query: Query) -> Answer:

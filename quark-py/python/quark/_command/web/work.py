@@ -7,10 +7,10 @@ from typing import Any, Callable, Dict, List, Optional, Tuple
 from ... import _quark
 from ..._values import secrets
 from ..._workflows.jobs import job_info
-from ...admin._workers import queues_of
+from ...admin._workers import backlog_of
 from ...blocking import Client
-from .. import jobs, stores
-from ..job_rows import JobRow, rows_of
+from .. import crashes, jobs, stores
+from ..job_rows import JobRow, error_text, rows_of
 from ..masks import Masks, type_of
 from ..messages import MOST, Message, why_unchanged
 from ..options import Options
@@ -77,7 +77,8 @@ class Work:
         return {"survey": self._survey.look(), "types": self._catalog.totals(), "course": self._survey.course(query["type"])}
 
     def _queues(self, query: Query) -> Answer:
-        return {"queues": plain(queues_of(self._admin._native, json.loads(self._client._native.look(None))))}
+        store, report = self._admin._native, json.loads(self._client._native.look(None))
+        return {"crashes": crashes.problems(store, report), **plain(backlog_of(store, report))}
 
     def _chart(self, query: Query) -> Answer:
         if query["span"] not in _SPANS:
@@ -88,7 +89,7 @@ class Work:
         times = (query.number("from") or 0, query.number("to") or LAST_TIME)
         before = query.key("before", Tuple[int, str])
         found, counts, is_partial, last = self._catalog.jobs(query.actors(), query["status"], times, before, min(query.number("most") or PAGE, PAGE))
-        rows = [plain(row.fields()) for row in rows_of(self._admin._native, map(job_info, found))]
+        rows = [plain(row.fields_for_page()) for row in rows_of(self._admin._native, map(job_info, found))]
         return {"jobs": rows, "counts": counts, "is_partial": is_partial, "next": last and json.dumps(last)}
 
     def _look(self, query: Query) -> Answer:
@@ -102,11 +103,13 @@ class Work:
         (job, story), first = self._catalog.story(query["id"]), query.number("step") or 0
         info = job_info(job)
         masks, method = self._masks(type_of(info.id)), info.method
-        steps = [{**step, "result": masks.text(step["result"][0], step["result"][1], secrets.step(step["name"]))} for step in story["steps"][first : first + STEPS]]
+        steps = story["steps"][first : first + STEPS]
+        for step in steps:
+            step.update(result=masks.text(step["result"][0], step["result"][1], secrets.step(step["name"])), shown_error=error_text(step["error"]))
         (encoding, arguments), (_, result) = story["arguments"], story["result"]
         row = JobRow.of(info, masks, encoding, arguments)
         values = {"result": masks.text(encoding, result, secrets.result(method)), "context": info.context}
-        return {**story, **plain(row.fields()), **values, "steps": steps, "step_count": len(story["steps"]), "now": time.time()}
+        return {**story, **plain(row.fields_for_page()), **values, "steps": steps, "step_count": len(story["steps"]), "now": time.time()}
 
     def _messages(self, query: Query) -> Answer:
         """Returns the fronts of the queues that have waited longest."""
