@@ -99,6 +99,9 @@ class Job(Protocol):
     def set_running(self) -> None: ...
     def begin_code(self) -> bool:
         """Precedes the code of a task. Returns False if that must not run."""
+    @property
+    def start_context(self) -> Mapping[str, str]:
+        """The context with which a job was started."""
     def facts(self) -> Optional[Tuple[str, float, int, int, bool, bool]]:
         """Returns the fields of a `quark.CurrentJob`; None outside of a running job."""
     def note_traceback(self, error: str, traceback: str) -> None:
