@@ -83,9 +83,10 @@ def flood(admin):
     return jobs
 
 
-def test_an_error_begins_with_the_exception_of_a_child_and_a_cut_shows(office, storage):
+def test_an_error_begins_with_the_exception_of_a_child_and_a_cut_shows(office, storage, caplog):
     job = failed(translate.using(id=3).start())
     assert job.info().error.startswith('StepFailed: the step "page 0" has failed: JobFailed: '), "as programs know it"
+    until(lambda: re.search(f"id={job.id} .*error=\"KeyError: 'text", caplog.text))
     listed = on_a_terminal("jobs", "list", "--status", "problem", "--storage", storage)
     assert re.search(r"^    KeyError: 'textx+…$", listed, re.M)
     shown = printed("jobs", "show", "translate/3", "--storage", storage)

@@ -1,6 +1,6 @@
 //! The errors of a step that was given up, and of a job that has not succeeded, in the form that all languages share.
 
-use quark_core::host::cut;
+use quark_core::host::{cut, one_line};
 use quark_core::{Error, ErrorKind};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -104,6 +104,14 @@ pub fn exception_first(message: &str) -> String {
     places.reverse();
     let (line, others) = rest.split_at(rest.find('\n').unwrap_or(rest.len()));
     format!("{line} ({}){others}", places.join(", "))
+}
+
+/// Returns the same as one line for the log. The code of the program's own failure says nothing, so only other errors begin with theirs.
+pub(crate) fn logged_text(error: &Error) -> String {
+    match error.kind() {
+        ErrorKind::HandlerFailed => one_line(&exception_first(error.message())),
+        _ => one_line(error),
+    }
 }
 
 fn shortened(error: &Error) -> String {

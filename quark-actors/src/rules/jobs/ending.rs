@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use quark_core::{Error, ErrorKind, Result, Text, host};
+use quark_core::{Error, ErrorKind, Result, Text};
 
 use super::progress::{JobProgress, new_version};
 use super::record::JobRecord;
@@ -28,7 +28,7 @@ use crate::values::job_policy::Retention;
 use crate::values::letter::{Body, MAX_FAILURE, StartKey, StoredError};
 use crate::values::refusal::is_refusal;
 use crate::values::start_options::{AFTER_FAILURE, TASK_METHOD, Terms, id_made_of};
-use crate::values::step_failed::{JobError, StepFailed};
+use crate::values::step_failed::{JobError, StepFailed, logged_text};
 use crate::values::typed_calls::JSON;
 
 /// The method that is told of the end, if the actor has it.
@@ -203,7 +203,7 @@ impl JobEnd<'_> {
             }
             return false;
         };
-        let (id, error) = (&record.id, record.cause().map(|error| host::one_line(&error)));
+        let (id, error) = (&record.id, record.cause().map(|error| logged_text(&error)));
         if !record.doubts.is_empty() {
             tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, steps = ?record.doubts, "a job has ended, and nobody knows whether these steps with an undo have taken effect; see `quark jobs show`");
         } else if record.is_problem && !has_task_log && record.has_timed_out() {
