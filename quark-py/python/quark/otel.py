@@ -23,7 +23,7 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 
 from . import blocking
 from ._host import handlers
-from ._quark import HelperThread, Request, __version__, job_id
+from ._quark import HelperThread, Request, __version__
 from ._runtime import requests
 from ._runtime.errors import CallCancelledError, QuarkError
 from ._runtime.parts import sending_parts
@@ -79,7 +79,7 @@ def instrument(tracer_provider: Optional[TracerProvider] = None) -> None:
         request = job.request
         if request is not None:
             is_known = request.method_name in self._methods or request._is_own or request.reminder is not None
-            of_job = {"quark.job.id": job_id(request.actor_type, request.actor_id, request._operation_id)} if job.is_job else {}
+            of_job = {"quark.job.id": facts[0]} if job.is_job and (facts := job.facts()) else {}
             _begin_request(tracer, request, is_known, of_job)
         return begin(self, job)
 
