@@ -218,11 +218,17 @@ impl<'a> StartWriter<'a> {
     /// Commits a start with its key, and returns the job that runs for it; `None` if the commit is refused.
     async fn add(&self, start: &Start, forms: &StartKeyForms<'_>) -> Result<Option<JobId>> {
         let (link, to, wake) = (self.link, start.actor(), self.wake);
-        let id = match start.committed().filter(|_| start.body().is_tracked) {
-            // An earlier job with the same key may still have that id.
-            Some(committed) if reads::load(link, &committed.id).await?.is_none() => committed.id.clone(),
-            _ => JobId::new(to.clone(), MessageId::random()),
-        };
+        let mut id = JobId::new(to.clone(), MessageId::random());
+        if let Some(given) = start.committed().filter(|_| start.body().is_tracked).map(|it| &it.id) {
+            // A job with that id may have outlived its key, or a process of an earlier release may just have stored it.
+            let stored =
+                StoredForms { derived_job: reads::load(link, given).await?, ..StoredForms::default() };
+            if stored.is_empty() {
+                id = given.clone();
+            } else if forms.derived() == Some(given) && forms.first(&stored)?.is_some() {
+                return Ok(None);
+            }
+        }
         let body = Body { key: forms.held_by(id.message()), ..start.body().clone() };
         let (work, runs): (Rows, _) = if start.is_job() != Some(true) {
             let message = StoredMessage::with_id(id.message(), Queue::OUTSIDE, body.encode_to_vec().into());
