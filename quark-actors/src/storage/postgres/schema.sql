@@ -1872,7 +1872,7 @@ DECLARE
     derived_id text := coalesce(s.id, '~' || left(encode(s.job_of_key, 'hex'), 16));
     known bytea; first bytea; first_ends int8; is_other bool := false;
 BEGIN
-    DELETE FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = quark.key_1(own) AND ends < at;
+    DELETE FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = quark.key_1(own) AND ends + 0 < at;
     INSERT INTO quark.answer
     VALUES (CASE WHEN s.is_task THEN 221845392000000 ELSE at + kept END, cl, s.type, a_id, quark.key_1(own), own, s.job || digest)
     ON CONFLICT DO NOTHING;
@@ -1880,12 +1880,15 @@ BEGIN
         SELECT body INTO STRICT known FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = quark.key_1(own);
         first := substr(known, 1, 16); is_other := substr(known, 17) <> digest;
     ELSE
-        SELECT quark.job_of_answer_13(body), ends INTO first, first_ends FROM quark.answer
-        WHERE cluster = cl AND type = s.type AND id IN (a_id, derived_id) AND key = quark.key_1(direct) AND ends >= at ORDER BY id <> a_id;
-        IF first IS NULL AND s.job_of_key IS NOT NULL THEN
-            SELECT job, ended + kept INTO first, first_ends FROM quark.job
-            WHERE job = s.job_of_key AND cluster = cl AND type = s.type AND id = derived_id AND (ended + kept < at) IS NOT TRUE;
-        END IF;
+        -- One statement, which stops at the first form that it finds. `+ 0` hides the index of `ends`.
+        SELECT * INTO first, first_ends FROM (
+            SELECT quark.job_of_answer_13(body), ends FROM quark.answer
+            WHERE cluster = cl AND type = s.type AND id = a_id AND key = quark.key_1(direct) AND ends + 0 >= at
+            UNION ALL SELECT quark.job_of_answer_13(body), ends FROM quark.answer
+            WHERE derived_id <> a_id AND cluster = cl AND type = s.type AND id = derived_id AND key = quark.key_1(direct) AND ends + 0 >= at
+            UNION ALL SELECT job, ended + kept FROM quark.job
+            WHERE job = s.job_of_key AND cluster = cl AND type = s.type AND id = derived_id AND (ended + kept < at) IS NOT TRUE
+            LIMIT 1) forms;
         IF first IS NULL THEN
             -- A job keeps its key while it has not ended, and then for the 72 hours in the third field.
             field := quark.field_6(13, quark.field_6(1, own) || quark.field_6(2, s.job || digest) || '\x1880a8cc7b'::bytea);
@@ -2174,7 +2177,7 @@ BEGIN
         ORDER BY t.type COLLATE "C", t.id COLLATE "C", t.name
     LOOP
         BEGIN
-            DELETE FROM quark.answer WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.key_1(c.name) AND ends < c.at;
+            DELETE FROM quark.answer WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.key_1(c.name) AND ends + 0 < c.at;
             INSERT INTO quark.answer VALUES (0, cl, c.type, c.id, quark.key_1(c.name), c.name, '') ON CONFLICT DO NOTHING;
         EXCEPTION WHEN lock_not_available THEN
             verdicts := verdicts || concat('unmet,', c.ordinality);
