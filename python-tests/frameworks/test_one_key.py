@@ -300,10 +300,10 @@ def test_the_messages_and_jobs_of_actors_share_their_keys_with_transactions(ways
 
 @on_each_store
 def test_an_id_that_begins_like_one_of_quark_is_chosen_all_the_same(ways):
-    """Each start of a line must come after the earlier ones, also after those that no worker has admitted yet."""
     for id in ("~ann", "~0123456789abcdef"):
         line = one_key.using(id=id)
-        quark.start_many([line.using(if_exists="skip").prepare("first")])
+        line.start("first")
+        quark.start_many([line.using(if_exists="skip").prepare("skipped")])
         line.start("second")
         with ways.worker():
             ways.settle()
