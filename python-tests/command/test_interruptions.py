@@ -1,8 +1,10 @@
 """What becomes of a task whose worker is killed, stopped or evicted."""
 
 import collections
+import contextlib
 import os
 import signal
+import sqlite3
 
 import pytest
 
@@ -101,6 +103,35 @@ def test_the_end_of_a_grace_unwinds_each_thread_once_and_what_follows_is_an_inte
     with worker("mailer"):
         for job in jobs:
             job.result(LIMIT)
+
+
+@pytest.mark.one_python
+@each_pool
+def test_the_ledger_of_atomic_code_has_all_rows_of_an_attempt_or_none(pool):
+    import importer  # The other tests do without SQLAlchemy.
+
+    def query(task, statement):
+        with contextlib.closing(sqlite3.connect(f"{task.name}.db")) as ledger:
+            return [number for (number,) in ledger.execute(statement)]
+
+    tasks = [importer.timed_task, importer.timed_step, importer.stopped_step, importer.killed_step]
+    for task in tasks:
+        query(task, "CREATE TABLE line (number int)")
+    with worker("importer", "--drain", "0.1", "--max-tasks", "3", *pool) as one:
+        jobs = [task.start() for task in tasks[:3]]
+        for job in jobs[:2]:
+            job.result(2 * LIMIT)
+        wait_until(lambda: counted("stalls")["stopped_step"], "the step")
+        one.end(signal.SIGTERM)
+    with worker("importer", "--max-tasks", "2", *pool) as one:
+        jobs[2].result(LIMIT)
+        killed = importer.killed_step.start()
+        wait_until(lambda: killed.info().progress == 3, "the stored progress")
+        one.end(signal.SIGKILL)
+    with worker("importer"):
+        killed.result(2 * LIMIT)
+    for task in tasks:
+        assert query(task, "SELECT number FROM line") == list(range(importer.ROWS)), task.name
 
 
 def test_without_a_grace_a_thread_is_not_unwound_and_the_log_names_its_task():
