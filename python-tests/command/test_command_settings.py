@@ -229,7 +229,7 @@ def test_commands_do_not_take_an_old_default_store_for_that_of_the_worker(folder
     with workers([write_app(folder, postgres_url, cluster_name, OVERWRITE)], "app"):
         assert "--storage URL is missing" in run("jobs", "list").stderr
         assert (
-            "the `quark run` in this folder has its settings from its program; name the store with --app"
+            "the `quark run` in this folder has its settings from its program; name the store with --storage URL"
             in run("status").stderr
         )
 

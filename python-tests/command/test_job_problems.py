@@ -146,7 +146,7 @@ async def test_a_failed_job_and_an_undo_in_doubt_are_named_also_by_the_next_silo
     async with quark.Silo("a", http="127.0.0.1:0", **options) as silo:
         failed, doubtful = await quark.start(silo.actor(Order, "7").pay, 2), await quark.start(silo.actor(Order, "8").pay_or_refund)
         doubt = f'the job {doubtful.id} has left an undo in doubt: nobody knows whether "charge" has taken effect'
-        failure = f"the job {failed.id} has failed: .*ConnectionError: no bank"
+        failure = rf'the job {failed.id} has failed: ConnectionError: no bank \(in the step "charge"\)'
         await named(silo, doubt, failure)
         assert troubled(silo) == {"Order doubt": 1, "Order failed": 1}
         for command in (["status"], ["top", "--once"]):
@@ -163,7 +163,7 @@ async def test_a_failed_job_and_an_undo_in_doubt_are_named_also_by_the_next_silo
 async def test_more_failed_jobs_than_a_silo_knows_by_name_are_all_counted(silo: quark.Silo) -> None:
     for number in range(30):
         await quark.start(silo.actor(Order, str(number)).pay, 1)
-    await named(silo, r"the job Order:\S+ has failed \(one of 30 such jobs of Order\): .*no bank")
+    await named(silo, r"the job Order:\S+ has failed \(one of 30 such jobs of Order\): ConnectionError: no bank .*")
 
 
 @pytest.mark.parametrize("has_waited", [False, pytest.param(True, marks=only_deep)])
