@@ -260,6 +260,26 @@ async def test_a_person_reads_a_job_in_the_views_of_postgres(quark_cluster, post
     assert sorted(steps) == [("look up", "done", "an address"), ("release day", "waiting", None)]
 
 
+async def test_the_view_of_jobs_counts_attempts_as_a_job_does(quark_cluster, postgres_url, cluster_name):
+    seen = {}
+
+    @quark.task(retry=quark.Retry(attempts=2, pauses=(600, 600), never=KeyError))
+    async def counted(way: str) -> None:
+        seen[way] = quark.current_job().attempt
+        if way != "done":
+            raise KeyError(way) if way == "final" else OSError(way)
+
+    async with quark_cluster.silo("a", tasks=[counted], storage=postgres_url, cluster=cluster_name):
+        jobs = {way: await counted.using(id=way).astart(way) for way in ("done", "final", "twice", "cancelled")}
+        await quark_cluster.advance(60)
+        await jobs["cancelled"].cancel()
+        await quark_cluster.advance(700)
+        of_handles = {way: (await job.info()).attempt for way, job in jobs.items()}
+    with psycopg.connect(postgres_url) as connection:
+        rows = connection.execute("SELECT id, attempts FROM quark.jobs WHERE cluster = %s", [cluster_name]).fetchall()
+    assert dict(rows) == of_handles == seen == {"done": 1, "final": 1, "twice": 2, "cancelled": 1}
+
+
 async def test_the_view_of_steps_tells_what_has_become_of_each(quark_cluster, postgres_url, cluster_name):
     async def saga(self):
         await quark.step("take", self.stock.take, "tea").undo(self.stock.give_back, "tea")

@@ -22,8 +22,7 @@ async def signals_side_by_side() -> list:
 
 @quark.task
 async def signals_gate(takes_one: bool) -> None:
-    if takes_one:
-        await quark.until("one", signal="event")
+    await (quark.until("one", signal="event") if takes_one else quark.until("event"))
     await quark.until("end")
 
 

@@ -1,4 +1,4 @@
-"""A signal that its job has not read goes to the job's own successor, or is reported."""
+"""A signal that its job has not read goes to the next job of a loop, or is reported."""
 
 import asyncio
 
@@ -57,7 +57,7 @@ async def test_a_successor_gets_the_signals_for_its_id_before_its_own_and_with_t
 
 
 @pytest.mark.parametrize("cancelled", [None, "predecessor", "successor"])
-async def test_no_other_job_of_the_id_gets_them(quark_cluster, cancelled):
+async def test_the_next_job_of_the_id_gets_them_only_while_the_loop_goes_on(quark_cluster, cancelled):
     async with quark_cluster.silo("a", tasks=[relay]):
         first, stranger = await LINE.astart([1, 1]), await LINE.astart([1])
         for event in "ab":
@@ -66,9 +66,27 @@ async def test_no_other_job_of_the_id_gets_them(quark_cluster, cancelled):
         if cancelled:
             await (first if cancelled == "predecessor" else successors[0]).cancel()
         await quark_cluster.advance(hours=2)
-        assert (await stranger.result(LIMIT), await unread(first)) == ([None], ("event",) if cancelled else ())
-        if cancelled != "successor":
-            assert await successors[0].result(LIMIT) == [None if cancelled else "b"]
+        assert (await stranger.result(LIMIT), await unread(first)) == (
+            ([None], ("event",)) if cancelled else (["b"], ())
+        )
+        assert await successors[0].status() == ("cancelled" if cancelled else "done")
+
+
+async def test_what_another_callers_job_leaves_unread_reaches_the_successor_behind_it(quark_cluster):
+    async with quark_cluster.silo("a", tasks=[relay]):
+        first, stranger = await LINE.astart([1, 1]), await LINE.astart([0])
+        for event in "ab":
+            await LINE.asignal("event", event)
+        await first.signal("end")
+        assert (await stranger.result(LIMIT), await successors[0].result(LIMIT)) == ([], ["b"])
+
+
+async def test_a_signal_beyond_the_limit_is_refused_before_its_job_has_begun(quark_cluster):
+    await LINE.astart([1])
+    for _ in range(1000):
+        await LINE.asignal("event")
+    with pytest.raises(quark.OverloadedError, match='1000 unread signals "event"'):
+        await LINE.asignal("event")
 
 
 async def test_signals_that_fill_several_commits_keep_their_order(quark_cluster):

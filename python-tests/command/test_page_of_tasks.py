@@ -58,6 +58,13 @@ def onboard(user: str) -> None:
     quark.step("send", address_of, user).blocking()
 
 
+@quark.task(retry=ONCE)
+def hire(user: str) -> None:
+    quark.step("offer", str).undo(extract, "withdrawn").blocking()
+    quark.until("approved").blocking()
+    address_of(user)
+
+
 TASKS = [extract, invite, sync, onboard]
 
 
@@ -343,6 +350,32 @@ async def test_in_a_browser_a_growing_queue_leads_to_the_line_of_a_failure_which
         await click(tab, "main td button", "Run now")
         await click(tab, "#confirm")
         await backoff.result(LIMIT)
+
+
+def failed_after_approval():
+    gate.set()
+    job = hire.start("ann")
+    job.signal("approved")
+    failed(job)
+    until(lambda: not Admin(os.environ["QUARK_STORAGE"], CLUSTER).jobs(status="open").count())
+    return job
+
+
+@in_browser
+async def test_in_a_browser_running_again_names_the_signals_and_may_leave_them_out(storage, tmp_path, monkeypatch):
+    monkeypatch.setenv("QUARK_STORAGE", storage)
+    with office_on(storage, [hire, extract]) as office:
+        job = await asyncio.to_thread(failed_after_approval)
+        async with Browser(tmp_path / "browser") as browser:
+            tab = await browser.open(office.link)
+            await click(tab, "main td a", "hire/")
+            await click(tab, "main button", "Run again")
+            await tab.until("document.querySelector('dialog code')?.innerText == 'approved'")
+            await click(tab, "dialog input[name=without_signals]")
+            await click(tab, "#confirm")
+            await sees(tab, "run again as")
+        again = hire.job((await asyncio.to_thread(job.info)).run_again_as)
+        await asyncio.to_thread(until, lambda: again.info().waits_for == "approved")
 
 
 @contextlib.contextmanager

@@ -5,39 +5,47 @@ import re
 from support import ROOT, ends_well
 
 [RECIPE] = re.findall(
-    r"```python\n(@contextlib.contextmanager\ndef traced.*?)```",
-    (ROOT / "docs/operating/monitoring.md").read_text(),
-    re.DOTALL,
+    r"```python\n(from sentry_sdk.*?)```", (ROOT / "docs/operating/monitoring.md").read_text(), re.DOTALL
 )
 
 PROGRAM = f"""
-import asyncio, contextlib, logging, quark, sentry_sdk
+import asyncio, functools, logging, quark, sentry_sdk
 
-events = []
+events, DSN = [], None
 
 class Kept(sentry_sdk.Transport):
     def capture_envelope(self, envelope):
         events.extend(filter(None, [envelope.get_event()]))
 
+sentry_sdk.init = functools.partial(sentry_sdk.init, transport=Kept(), auto_enabling_integrations=False)
 {RECIPE}
 class Mailer(quark.Actor):
     def send(self, how: str) -> None:
         if how != "well":
             raise LookupError("no such user") if how == "badly" else quark.ActorError()
 
+@quark.task(retry=quark.Retry(attempts=2, pauses=(0.01, 0.01)))
+def export() -> None:
+    raise OSError("the disk is full")
+
 async def main():
-    async with quark.Silo(membership="memory://sentry", actors=[Mailer], around=traced) as silo:
+    async with quark.Silo(membership="memory://one", storage="memory://one", actors=[Mailer], tasks=[export]) as silo:
         calls = (silo.actor(Mailer, 1).send(how) for how in ("well", "refused", "badly"))
-        return await asyncio.gather(*calls, return_exceptions=True)
+        await asyncio.gather(*calls, return_exceptions=True)
+        job = await export.astart()
+        while len(events) < 2:
+            await asyncio.sleep(0.01)
+        return job.id
 
 logging.getLogger().addHandler(logging.NullHandler())
-sentry_sdk.init(transport=Kept(), default_integrations=False)
-assert [type(end).__name__ for end in asyncio.run(main())] == ["NoneType", "ActorError", "HandlerFailedError"]
-assert [event["exception"]["values"][0]["type"] for event in events] == ["LookupError"], events
+job = asyncio.run(main())
+of_call, of_job = events
+assert of_call["exception"]["values"][0]["type"] == "LookupError"
+assert of_job["tags"]["job_id"] == job and "in export" in of_job["extra"]["traceback"], of_job
 """
 
 
-def test_methods_run_and_only_failures_reach_sentry():
+def test_a_failed_call_and_a_failed_job_are_one_event_each():
     ends_well(PROGRAM)
 
 

@@ -275,6 +275,31 @@ async def test_a_successor_from_a_transaction_gets_the_unread_signals_of_transac
         assert await renewing.ajob(await first.result(LIMIT)).result(LIMIT) == "b"
 
 
+@pytest.mark.parametrize("if_exists", ["queue", "replace"])
+async def test_a_successor_from_a_transaction_is_cancelled_with_its_predecessor_and_spares_others(db, if_exists):
+    successors = []
+
+    def restart() -> None:
+        with psycopg.connect(db.url) as connection:
+            started = quark.sql.start(connection, polled.using(id=1, if_exists=if_exists), "again")
+        successors.append(started)
+
+    @quark.task
+    async def polled(name: str) -> str:
+        if name == "first":
+            await quark.step("restart", restart)
+            await quark.until("end")
+        return name
+
+    first, other = [await polled.using(id=1).astart(name) for name in ("first", "other")]
+    async with db.silo(tasks=[polled]):
+        await until("the successor", lambda: successors)
+        await first.cancel()
+        assert await other.result(LIMIT) == "other"
+        with pytest.raises(quark.JobCancelled, match="with its predecessor"):
+            await polled.ajob(successors[0]).result(LIMIT)
+
+
 async def test_a_successor_from_a_transaction_inherits_the_options_that_it_does_not_set(db):
     @quark.task
     def moving(more: list) -> None:

@@ -593,6 +593,7 @@ static void relay(void *nothing, quark_turn_t *job) {
     quark_step_set_signal(next, "number");
     if (quark_turn_step(job, next, &number, &error) == QUARK_OK) copy(text, quark_bytes_view(number));
     if (atol(text) != 0) quark_silo_jobs(quark_turn_silo(job), &jobs), quark_jobs_start(jobs, &letter, NULL, 0, &id, &error);
+    if (error == NULL && atol(text) == 7) quark_turn_step(job, quark_step_new_sleep("rest", 3600000), NULL, &error);
     if (error != NULL) {
         quark_turn_pass_on(job, error);
     } else if (is_number(NULL, view_of(text))) {

@@ -316,6 +316,7 @@ static void add_tasks(quark::Config &config) {
     quark::add_task(config, "relay", [](const quark::TaskContext &job) {
         const long number = *quark::steps::signal<long>(job, Step("next").signal("number"));
         if (number != 0) step(job, "restart", [&] { quark::jobs::Jobs(job.own_silo()).start(quark::jobs::task("relay").id("line")); });
+        if (number == 7) sleep(job, "rest", 1h);
         return number;
     }, of_relay);
     of_hurried.timeout = 100ms;

@@ -541,11 +541,15 @@ def tasks(kind: str) -> List[Any]:
     async def relay() -> int:
         if number := await quark.until("next", signal="number").returns(int):
             await relay_task.using(id="line").astart()
+        if number == 7:
+            await quark.sleep("rest", 3600)
         return number
 
     def def_relay() -> int:
         if number := quark.until("next", signal="number").returns(int).blocking():
             relay_task.using(id="line").start()
+        if number == 7:
+            quark.sleep("rest", 3600).blocking()
         return number
 
     relay_task = quark.task(name="relay", retry=quark.Retry(attempts=1))(relay if kind == "async" else def_relay)

@@ -124,6 +124,17 @@ async def a_retry_skips_a_signal_that_does_not_fit_and_successors_get_the_unread
 
 
 @scenario(max_tasks=1)
+async def a_cancellation_holds_for_the_successor(stage):
+    job = await start(stage, relay.using(id="line"))
+    await job.signal("number", 7)
+    await info_when(job, lambda info: info.waits_for == "rest")
+    await job.cancel()
+    while len(cancelled := [one async for one in stage.client.jobs("relay", status="cancelled")]) < 2:
+        await asyncio.sleep(0.02)
+    assert {one.error for one in cancelled} == {"was cancelled", "was cancelled with its predecessor"}
+
+
+@scenario(max_tasks=1)
 async def a_task_waits_for_a_free_slot_of_any_worker(stage):
     first = await start(stage, errand, str(stage.gate))
     await stage.gate.reached()

@@ -24,7 +24,7 @@ use std::time::Duration;
 use quark_core::{Caller, Error, Result};
 use tokio::time::Instant;
 
-pub use self::actions::Action;
+pub use self::actions::{Action, ActionOptions};
 pub use self::admin::{Admin, Claim};
 pub use self::backlog::Backlog;
 pub use self::check::{Check, CheckBatch, CheckedJob};

@@ -420,7 +420,7 @@ impl Dispatcher {
     /// Takes the news that a job was cancelled. It begins no step from now on.
     pub(super) fn has_cancelled(self: &Arc<Self>, id: &Text, job: MessageId) {
         if let Some(running) = self.active.job(id).filter(|running| running.work().id() == job) {
-            running.tell(vec![Entry::of_verdict(cancellation("was cancelled"))]);
+            running.tell(vec![Entry::of_verdict(cancellation(verdicts::BY_CALLER))]);
         }
         self.wake(id.clone(), Wakeup::Verdicts);
     }

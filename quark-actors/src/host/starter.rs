@@ -36,10 +36,11 @@ impl Starter {
         self.terms().map(StartOptions::of_successor).unwrap_or_default()
     }
 
-    /// Adds [those options](Self::options_of_successor) to a letter, if that starts the job's successor.
+    /// Adds [those options](Self::options_of_successor) and the job's id to a letter, if that starts the job's successor.
     pub(crate) fn passing_on_options(&self, letter: Letter) -> Letter {
-        match self.terms().filter(|_| letter.starts_task_of(self.0.stored_job().id().actor())) {
-            Some(own) => letter.with_terms(|terms| terms.succeed(own)),
+        let job = self.0.stored_job().id();
+        match self.terms().filter(|_| letter.starts_task_of(job.actor())) {
+            Some(own) => letter.successor_of(job).with_terms(|terms| terms.succeed(own)),
             None => letter,
         }
     }

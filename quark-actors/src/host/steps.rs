@@ -56,7 +56,7 @@ impl Steps {
 
     /// Enters a step in the journal. Returns its number, its path, and the message that starts its child.
     pub(super) fn enter(&self, plan: &mut StepPlan) -> Result<(u64, StepPath, Option<OutgoingMessage>)> {
-        self.job().check_may_take_turn()?;
+        self.job().check_may_take_turn().inspect_err(|_| self.warn_if_cancelled(plan))?;
         if RequestScope::current().is_some_and(|scope| scope.is_in_turn()) {
             let message = format!(
                 "the step {:?} begins within a turn; steps and waits work only between turns",
@@ -77,6 +77,21 @@ impl Steps {
             self.journal().block_thread();
         }
         Ok((number, path, child))
+    }
+
+    /// Takes a step that the run has refused. After a cancellation, no later run begins it either.
+    fn warn_if_cancelled(&self, plan: &StepPlan) {
+        let job = self.job().stored_job();
+        let does_work =
+            matches!(plan.kind, StepKind::Function | StepKind::Turn | StepKind::Call | StepKind::Child);
+        let kind = || format!("too late {} {}", job.method(), plan.name.replace(char::is_numeric, ""));
+        if does_work
+            && self.journal().verdict().is_some_and(|verdict| verdict.kind() == ErrorKind::Cancelled)
+            && self.job().context().is_first_warning(&kind())
+        {
+            tracing::warn!(target: quark_core::HANDLER, id = %job.id(), step = &*plan.name,
+                "a step does not run, because its job is cancelled or has timed out; to clean up after that, give an earlier step a compensation with .undo");
+        }
     }
 
     /// Returns true in a test that restarts jobs, and compares the [arguments](StepPlan::arguments) of their steps.

@@ -143,6 +143,12 @@ impl Letter {
         Self { max_payload: bytes, ..self }
     }
 
+    /// Says that this job starts its own task and id with the letter. Not a stable interface.
+    #[doc(hidden)]
+    pub fn successor_of(self, job: &JobId) -> Self {
+        self.with_terms(|terms| terms.predecessor = job.message().to_string())
+    }
+
     /// Gives the letter of a child or a compensation the context of its job.
     pub(crate) fn inheriting(self, job: &Body) -> Self {
         if job.context().is_empty() {

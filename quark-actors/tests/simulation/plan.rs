@@ -245,6 +245,8 @@ listed! {
         SkipBehindChildOrUndo,
         RepeatedSignal,
         PassedOnSignal,
+        /// A job that starts its own id is cancelled after it has begun.
+        CancelledLoop,
         /// Descendants run in the slot that is held for a child.
         LentSlot,
         /// A job gets the slot that was offered to a task which cannot run.

@@ -3,6 +3,7 @@
 
 mod attempts;
 mod lines;
+mod loops;
 mod options;
 mod races;
 mod routes;
@@ -109,6 +110,8 @@ pub(crate) struct Book {
     /// The pieces of `on_failure`, by the ids of the job that has failed and of their own.
     alarms: Mutex<BTreeMap<(String, String), usize>>,
     may_clerks_rest: AtomicBool,
+    /// The operation ids of the jobs whose successors have begun.
+    succeeded: Mutex<Vec<String>>,
     verdicts: races::Verdicts,
     /// The silos that take only some queues.
     with_queues: Mutex<Vec<SiloId>>,
@@ -134,6 +137,7 @@ impl Book {
             run,
             verdicts: races::Verdicts::default(),
             with_queues: Mutex::default(),
+            succeeded: Mutex::default(),
             pieces,
             slots,
             stores,
@@ -346,6 +350,7 @@ pub(crate) async fn follow(book: Arc<Book>, memory: MemoryStore) {
         starter.pause_job().boxed(),
         starter.signal_in_turn().boxed(),
         starter.relay_signals().boxed(),
+        starter.loop_beside_others().boxed(),
         starter.race_signals().boxed(),
         starter.merge_signals().boxed(),
         starter.race_payments().boxed(),

@@ -51,6 +51,8 @@ pub type LogSink = Box<dyn FnMut(i32, &str, &str) + Send>;
 /// Maximum number of queued messages.
 const CAPACITY: usize = 4096;
 const WARN: i32 = 2;
+/// The fields that a message leaves out: it has the id in its own words, and a traceback is no part of one line.
+const ONLY_FIELDS: [&str; 2] = ["job_id", "traceback"];
 /// The longest wait for a receiver that is to get the queued messages.
 const FLUSH_LIMIT: Duration = Duration::from_secs(1);
 
@@ -277,7 +279,7 @@ impl Subscriber for QueueSubscriber {
         let mut text = EventText::default();
         event.record(&mut text);
         let EventText { mut message, fields } = text;
-        for (name, value) in &fields {
+        for (name, value) in fields.iter().filter(|(name, _)| !ONLY_FIELDS.contains(name)) {
             // Writing to a String cannot fail.
             let _ = write!(message, " {name}={value}");
         }

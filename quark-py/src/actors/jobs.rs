@@ -45,7 +45,7 @@ pub(crate) fn job_row(py: Python<'_>, job: JobInfo) -> PyResult<Py<PyAny>> {
         PyTuple::new(py, job.unread_signals)?,
     );
     let doubts = PyTuple::new(py, doubts)?;
-    let outside_of_tuple = (job.progress, job.queue, job.fairness_key, job.context);
+    let outside_of_tuple = (job.progress, job.queue, job.fairness_key, job.context, job.attempt);
     (
         id,
         method,

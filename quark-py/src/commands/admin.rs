@@ -131,17 +131,26 @@ impl Admin {
             .collect())
     }
 
+    /// Counts by name the signals that the jobs get if they are run again.
+    fn signals(&self, py: Python<'_>, jobs: Vec<String>) -> PyResult<BTreeMap<String, usize>> {
+        let jobs = jobs.into_iter().map(|id| id.parse()).collect::<Result<Vec<JobId>>>().or_raise(py)?;
+        self.run(py, |admin| async move { admin.signals(&jobs).await })
+    }
+
     /// Returns for each job why it was skipped, or None.
+    #[pyo3(signature = (action, jobs, *, force, without_signals))]
     fn apply(
         &self,
         py: Python<'_>,
         action: &str,
         jobs: Vec<(String, Option<u32>)>,
         force: bool,
+        without_signals: bool,
     ) -> PyResult<Vec<Option<String>>> {
+        let options = catalog::ActionOptions { is_forced: force, without_signals };
         let jobs = jobs.into_iter().map(|(id, retries)| Ok((id.parse()?, retries)));
         let (action, jobs) = (action.parse().or_raise(py)?, jobs.collect::<Result<Vec<_>>>().or_raise(py)?);
-        self.run(py, |admin| async move { admin.apply(action, &jobs, force).await })
+        self.run(py, |admin| async move { admin.apply(action, &jobs, options).await })
     }
 
     fn announce(&self, py: Python<'_>) -> PyResult<()> {

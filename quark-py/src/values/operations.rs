@@ -66,6 +66,8 @@ pub(crate) fn letter(
         false => Letter::encoded((actor_type, actor_id), method_name, payload, encoding),
     };
     let letter = letter.in_scope(scope).max_payload(max_payload);
+    let letter =
+        terms.iter().filter_map(Terms::predecessor).fold(letter, |letter, job| letter.successor_of(&job));
     terms.iter().try_fold(letter, |letter, terms| Ok(letter.options(&terms.options()?)))
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use pyo3::prelude::*;
 use pyo3::types::{PyDateTime, PyDict};
-use quark_actors::jobs::{OptionKind, OptionValue, StartOptions, in_start_of};
+use quark_actors::jobs::{JobId, OptionKind, OptionValue, StartOptions, in_start_of};
 use quark_actors::messages::Letter;
 use quark_core::Error;
 
@@ -17,11 +17,17 @@ use crate::base::interpreter_state::call_python;
 pub(crate) struct Terms<'py> {
     is_task: bool,
     options: Bound<'py, PyDict>,
+    predecessor: Option<String>,
 }
 
 impl Terms<'_> {
     pub(crate) fn is_task(&self) -> bool {
         self.is_task
+    }
+
+    /// Returns the job that starts its own task and id with them.
+    pub(crate) fn predecessor(&self) -> Option<JobId> {
+        self.predecessor.as_ref()?.parse().ok()
     }
 
     pub(crate) fn options(&self) -> PyResult<StartOptions> {

@@ -52,6 +52,15 @@ impl FromStr for Action {
     }
 }
 
+/// How an action is carried out.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ActionOptions {
+    /// It also takes the jobs for which it could do harm.
+    pub is_forced: bool,
+    /// A job that is run again gets no signal of the old one.
+    pub without_signals: bool,
+}
+
 /// The reason why a job is skipped. It goes on from "the job", and is the same for all jobs with this reason.
 type Skipped = String;
 /// A job, with its retries as the operator has seen them.
@@ -61,12 +70,14 @@ pub(super) struct Batch<'a> {
     link: &'a StoreLink,
     action: Action,
     is_forced: bool,
+    without_signals: bool,
     undos: UndoChecks<'a>,
 }
 
 impl<'a> Batch<'a> {
-    pub(super) fn new(link: &'a StoreLink, action: Action, is_forced: bool) -> Self {
-        Self { link, action, is_forced, undos: UndoChecks::new(link) }
+    pub(super) fn new(link: &'a StoreLink, action: Action, options: ActionOptions) -> Self {
+        let ActionOptions { is_forced, without_signals } = options;
+        Self { link, action, is_forced, without_signals, undos: UndoChecks::new(link) }
     }
 
     pub(super) async fn apply(&self, jobs: &[Target]) -> Result<Vec<Option<Skipped>>> {
@@ -180,9 +191,10 @@ impl<'a> Batch<'a> {
                 Change::Resume { entries: &entries, is_forced }
             }
             Action::Retry => Change::Retry { is_forced },
+            Action::RunAgain if self.without_signals => Change::RunAgain { entries: None, is_forced },
             Action::RunAgain => {
                 entries = reads::entries(self.link, job.id()).await?;
-                Change::RunAgain { entries: &entries, is_forced }
+                Change::RunAgain { entries: Some(&entries), is_forced }
             }
         };
         let rows = match lines::plan(self.link, job, &Command::Change(change)).await? {

@@ -9,7 +9,7 @@ use futures_util::future::try_join_all;
 use quark_core::{Result, Text, host};
 use serde::Serialize;
 
-use super::actions::{Action, Batch};
+use super::actions::{Action, ActionOptions, Batch};
 use super::backlog::Backlog;
 use super::check::Check;
 use super::schedules::{self, Schedule};
@@ -115,6 +115,21 @@ impl Admin {
         Ok(all)
     }
 
+    /// Counts by name the signals of these jobs that [`Action::RunAgain`] sends again.
+    pub async fn signals(&self, jobs: &[JobId]) -> Result<BTreeMap<String, usize>> {
+        let mut counts = BTreeMap::new();
+        for some in jobs.chunks(ARGUMENTS_AT_ONCE) {
+            let each = some.iter().map(|id| reads::entries(&self.link, id));
+            for entries in try_join_all(each.collect::<Vec<_>>()).await? {
+                entries
+                    .signals()
+                    .all()
+                    .for_each(|signal| *counts.entry(signal.name().to_owned()).or_default() += 1);
+            }
+        }
+        Ok(counts)
+    }
+
     /// Finds jobs.
     #[must_use]
     pub fn select(&self, filter: Filter) -> Selection {
@@ -127,9 +142,9 @@ impl Admin {
         &self,
         action: Action,
         jobs: &[(JobId, Option<u32>)],
-        is_forced: bool,
+        options: ActionOptions,
     ) -> Result<Vec<Option<String>>> {
-        Batch::new(self.link().await?, action, is_forced).apply(jobs).await
+        Batch::new(self.link().await?, action, options).apply(jobs).await
     }
 
     /// Has the silos with jobs look for changes within a second.

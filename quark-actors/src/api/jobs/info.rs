@@ -30,8 +30,10 @@ pub struct JobInfo {
     pub began: Option<f64>,
     /// When it has ended.
     pub ended: Option<f64>,
-    /// The number of its runs that have failed or crashed.
+    /// The number of its attempts that have failed or crashed, without one that has ended the job.
     pub attempts: u32,
+    /// The number of the attempt that runs, or has run last.
+    pub attempt: Option<u32>,
     /// The error with which it has ended, or else that of its last failure, or that of a step which pauses.
     pub error: Option<String>,
     /// The id of its parent.
@@ -88,6 +90,10 @@ impl JobInfo {
             began: job.history.began.map(seconds),
             ended: job.ended.map(seconds),
             attempts: job.history.attempts,
+            attempt: job.history.began.map(|_| match job.attempt {
+                0 => job.history.attempts.saturating_add(1),
+                known => known,
+            }),
             error: job.cause().map(|cause| cause.message().to_owned()).or(last),
             parent: job.body.parent.as_ref().map(|parent| parent.job.clone()),
             doubts: job.doubts.clone(),

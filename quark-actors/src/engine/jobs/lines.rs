@@ -146,6 +146,7 @@ async fn admit(
         while let Some(id) = line.next_arrival()
             && let Some(arrival) = reads::load(link, &id).await?
         {
+            read_predecessor(link, &mut line, &arrival).await?;
             drop(line.apply(&arrival, &Command::Admit(keep_jobs)));
         }
         let (next, (rows, joined)) = (line.next_due(), line.into_rows());
@@ -157,6 +158,19 @@ async fn admit(
     }
 }
 
+/// Tells a line what has become of the predecessor of a job that it is to start or admit.
+async fn read_predecessor(link: &StoreLink, line: &mut Line, job: &StoredJob) -> Result<()> {
+    let Some(id) = line.unread_predecessor(job) else { return Ok(()) };
+    let verdict = match reads::load(link, &id).await? {
+        Some(predecessor) if predecessor.row().verdict.is_some() => {
+            Box::pin(reads::entries(link, &id)).await?.verdict()
+        }
+        _ => None,
+    };
+    line.set_verdict_of(id, verdict.as_ref());
+    Ok(())
+}
+
 /// Returns the rows of a command and the job that it has come to, or why it does nothing. If the rows are refused, ask again.
 pub(crate) async fn plan(
     link: &StoreLink,
@@ -165,6 +179,9 @@ pub(crate) async fn plan(
 ) -> Result<std::result::Result<(Rows, JobId), Skipped>> {
     let rows = reads::rows_at(link, job.actor(), command.stages(job)).await?;
     let mut line = Line::new(rows, link.now().await?.shown);
+    if matches!(command, Command::Start { .. }) {
+        read_predecessor(link, &mut line, job).await?;
+    }
     Ok(line.apply(job, command).map(|id| (line.into_rows().0, id)))
 }
 
@@ -177,6 +194,9 @@ pub(crate) async fn plan_start(
 ) -> Result<(Rows, JobId)> {
     if job.body().if_exists() != IfExists::Queue {
         take_in(link, job.actor(), wake).await?;
+    } else if job.predecessor().is_some() {
+        // The verdict of its predecessor could have the start refused, and only a start that may meet other jobs is planned again.
+        return Ok((job.started_as_arrival(), job.id().clone()));
     } else if job.may_meet_arrivals() {
         let delayed = JobQuery::OfActor(job.actor().clone(), Stage::Delayed);
         match link.find_jobs(delayed, None, MANY_DELAYED).await?.len() {

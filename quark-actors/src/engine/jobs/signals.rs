@@ -67,12 +67,12 @@ async fn store(
             Applied::Outdated => continue,
             Applied::Stored | Applied::Skipped(Skipped::HasSignal { is_same: true }) => true,
             Applied::Skipped(Skipped::HasSignal { is_same: false }) => return Err(other_value(name, id)),
-            Applied::Skipped(Skipped::IsFull { is_queue: true }) => {
+            Applied::Skipped(Skipped::IsFull) => {
                 let message =
                     format!("the job {id} has {MAX_UNREAD} unread signals {name:?}, which is the limit");
                 return Err(Error::new(ErrorKind::Overloaded, message).with_retryable(false));
             }
-            Applied::Skipped(Skipped::IsFull { is_queue: false }) => {
+            Applied::Skipped(Skipped::NeedsNoMore) => {
                 tracing::warn!(target: quark_core::HANDLER, %id, signal = name, limit = MAX_UNREAD,
                     "a signal is dropped, because its job has too many of this name, and has no wait that takes one after another");
                 true

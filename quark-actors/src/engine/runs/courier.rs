@@ -289,6 +289,9 @@ impl Courier<'_> {
             }
         }
         let ending = delivery.read(|run| run.ending().cloned()).unwrap_or(Ending::Superseded);
+        if let (Some(log), Ending::GivenUp(error)) = (&task_log, &ending) {
+            log.given_up(error);
+        }
         if delivery.report_ending(&ending, task_log.is_some()) {
             job_census::announce(self.caller);
         }
@@ -347,8 +350,11 @@ impl Courier<'_> {
                         let (job, rows) = (delivery.stored_job().id(), delivery.rows_for(&ending));
                         Box::pin(cron_jobs::end_with_catch_up(self.context, job, rows, store)).await
                     }
-                    _ if ending == Ending::Done && !successors::candidates(delivery).is_empty() => {
-                        Box::pin(successors::end(delivery, store, wake)).await
+                    _ if ends_job && successors::are_cancelled(delivery) => {
+                        Box::pin(successors::end_and_cancel(delivery, &ending, store)).await
+                    }
+                    _ if ending == Ending::Done && successors::may_get_signals(delivery) => {
+                        Box::pin(successors::end_and_pass_on(delivery, store, wake)).await
                     }
                     _ => store(delivery.rows_for(&ending)).await,
                 }

@@ -128,6 +128,7 @@ impl JournalStore {
         // A retry must find a cancellation before the steps that have followed it, however soon the job fails.
         let is_progress = matches!(entry.kind(), EntryKind::Outcome | EntryKind::Wait);
         let marks = if is_progress { self.journal.offer_cancellations() } else { Vec::new() };
+        self.warn_of_running_children(&marks);
         rows.extend(marks.iter().map(|mark| self.row().journal().added(mark)));
         rows.append(self.job.rows_with(&entry));
         rows.extend(changes);
@@ -222,10 +223,32 @@ impl JournalStore {
     pub(crate) async fn mark_cancelled(&self) -> Result<()> {
         self.open().await?;
         let marks = self.journal.take_cancellations();
+        self.warn_of_running_children(&marks);
         if !marks.is_empty() {
             self.add_all(marks, self.row().held(None)).await?;
         }
         Ok(())
+    }
+
+    /// Takes the marks of steps that the job's code has cancelled, and has gone on from. Their children go on too.
+    fn warn_of_running_children(&self, marks: &[Entry]) {
+        for step in marks.iter().map(Entry::path) {
+            let is_starting = |entry: &Entry| entry.path() == step && entry.child().is_some();
+            let kind = || {
+                format!(
+                    "running child {} {}",
+                    self.row().method(),
+                    step.as_str().replace(char::is_numeric, "")
+                )
+            };
+            if (self.journal.entries(|all| all.has_open_child(&step))
+                || self.journal.undecided().iter().any(is_starting))
+                && self.job.context().is_first_warning(&kind())
+            {
+                tracing::warn!(target: quark_core::HANDLER, id = %self.row().id(), %step,
+                    "the code of a job has cancelled a step, but its child goes on until the job ends; to stop the child, make the step a branch of quark.race");
+            }
+        }
     }
 
     /// Stores entries with these rows. The run is not suspended meanwhile. Returns false, and stores nothing, if it is already.

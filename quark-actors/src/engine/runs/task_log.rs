@@ -65,6 +65,11 @@ impl<'a> TaskLog<'a> {
     }
 
     pub(crate) fn begins(&self) {
+        let history = self.run.stored_job().history();
+        if history.crashes > 0 && history.is_between_attempts {
+            let (attempt, cause) = (self.run.operation().attempt, one_line(&history.problem));
+            return self.warn(&format!("begins attempt {attempt} after a crash: {cause}"));
+        }
         self.inform(|| if self.has_steps() { "resumed" } else { "started" }.to_owned());
     }
 
@@ -123,6 +128,7 @@ impl<'a> TaskLog<'a> {
         self.warn(&format!("has a step {step:?} that timed out after {}", time(limit)));
     }
 
+    /// Takes the ending of a run before it is stored.
     pub(crate) fn ended(&self, ending: &Ending) {
         let (failure, pause) =
             self.run.read(|run| (run.failure().map(text_of), run.pause().unwrap_or_default()));
@@ -131,19 +137,18 @@ impl<'a> TaskLog<'a> {
             (Ending::Suspended(_), _) => self.inform(|| "waits".to_owned()),
             (Ending::Repeat(_), None) => self.inform(|| format!("runs again in {}", time(pause))),
             (Ending::Repeat(_), Some(error)) => {
-                let (attempt, most) =
-                    match self.run.read(|run| (run.history().failures, run.history().crashes)) {
-                        (failures, 0) => (failures.max(1), self.run.max_attempts()),
-                        (_, crashes) => (crashes, Some(MAX_CRASHES)),
-                    };
-                let most = most.map(|most| format!(" of {most}")).unwrap_or_default();
+                let attempt = self.run.operation().attempt;
+                let left = match self.run.read(|run| (run.history().failures, run.history().crashes)) {
+                    (failures, 0) => self.run.max_attempts().map(|most| most.saturating_sub(failures)),
+                    (_, crashes) => Some(MAX_CRASHES.saturating_sub(crashes)),
+                };
+                let most = left.map(|left| format!(" of {}", attempt.saturating_add(left))).unwrap_or_default();
                 self.warn(&format!("failed, attempt {attempt}{most}, again in {}: {error}", time(pause)));
             }
             (Ending::Held(_), _) if self.run.stored_job().is_held() => {}
             (Ending::Held(_), _) => {
                 self.warn(&format!("is held: {}", self.run.read(|run| run.history().problem.clone())));
             }
-            (Ending::GivenUp(error), _) => self.given_up(error),
             (Ending::Released, _) if self.run.read(Run::was_withdrawn) => {
                 self.warn("could not begin here, and is left to the next free worker");
             }
@@ -164,34 +169,47 @@ impl<'a> TaskLog<'a> {
                 "was interrupted, and starts over on the next worker, because a stop uses up no attempt; to prevent that, set if_interrupted to \"fail\"",
             ),
             (Ending::Released, _) => self.warn("was interrupted, and starts over on the next worker"),
-            (Ending::Superseded, _) => {}
+            (Ending::GivenUp(_) | Ending::Superseded, _) => {}
         }
     }
 
-    fn given_up(&self, error: &Error) {
+    /// Takes the end of a job without success once that is stored, because another run ends the job otherwise.
+    pub(crate) fn given_up(&self, error: &Error) {
         let verdict = self.run.journal().and_then(|journal| journal.verdict());
         let error = verdict.as_ref().unwrap_or(error);
         let (name, id) = (self.run.context().name(), self.run.stored_job().id());
-        let record = self.run.record(&Ending::GivenUp(error.clone())).unwrap_or_default();
+        let ending = Ending::GivenUp(error.clone());
+        let (record, traceback) = (self.run.record(&ending).unwrap_or_default(), self.run.traceback(&ending));
+        let attempt =
+            if record.attempt > 1 { format!(" (attempt {})", record.attempt) } else { String::new() };
         let what = match error.kind() {
             ErrorKind::Cancelled => self.stop(&Hang { step: None, reason: verdicts::stop_reason(error) }),
             _ if record.status() == JobStatus::Failed || record.is_problem => {
-                format!("failed for good: {}", text_of(error))
+                format!("failed for good: {}{attempt}", text_of(error))
             }
             _ => format!("ended with {}", text_of(error)),
         };
-        if record.is_problem && record.has_failed() && self.run.read(Run::has_returned_late) {
-            tracing::error!(target: TASK, "{name} {what}, and then returned; if it has done its work, use quark jobs dismiss {id}");
-        } else if record.is_problem && record.has_failed() && record.obstacle_to_retry(false).is_none() {
-            tracing::error!(target: TASK, "{name} {what}; retry it with quark jobs retry {id}");
-        } else if record.is_problem && record.has_failed() {
-            tracing::error!(target: TASK, "{name} {what}, and cannot be retried; quark jobs show {id} says what to do");
-        } else if record.is_problem {
-            tracing::error!(target: TASK, "{}", self.line(&what));
+        let line = match (record.is_problem, record.has_failed()) {
+            (true, true) if self.run.read(Run::has_returned_late) => {
+                format!(
+                    "{name} {what}, and then returned; if it has done its work, use quark jobs dismiss {id}"
+                )
+            }
+            (true, true) if record.obstacle_to_retry(false).is_none() => {
+                format!("{name} {what}; retry it with quark jobs retry {id}")
+            }
+            (true, true) => {
+                format!("{name} {what}, and cannot be retried; quark jobs show {id} says what to do")
+            }
+            (false, true) => self.line(&format!("{what}; its parent gets that error")),
+            (_, false) => self.line(&what),
+        };
+        if record.is_problem {
+            tracing::error!(target: TASK, job_id = %id, traceback, "{line}");
         } else if record.has_failed() {
-            self.warn(&format!("{what}; its parent gets that error"));
+            tracing::warn!(target: TASK, job_id = %id, traceback, "{line}");
         } else {
-            tracing::info!(target: TASK, "{}", self.line(&what));
+            tracing::info!(target: TASK, "{line}");
         }
     }
 }

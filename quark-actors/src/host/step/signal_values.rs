@@ -19,7 +19,7 @@ impl Shared {
         self.store_misfit(&signal, Misfit::SetAside).await?;
         journal.pass_over_signal(self.number);
         tracing::warn!(target: quark_core::HANDLER, id = %self.job().stored_job().id(), wait = %self.path, signal = signal.name(),
-            "a signal still does not fit after the retry of its job, so it is skipped, and the wait takes the next one");
+            "a signal still does not fit after its job was retried or run again, so it is skipped, and the wait takes the next one");
         Ok(true)
     }
 

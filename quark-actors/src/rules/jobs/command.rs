@@ -4,6 +4,7 @@
 //! 2. **An erasure also removes what leads to the job**: its aliases and its keys.
 //! 3. **An alias lives as long as its target, and a child that may be retried as long as its parent may ask for that.**
 //! 4. **A job keeps up to 1,000 unread signals of a name.** It takes a repeated one once, and so does its line.
+//! 5. **A job that is run again gets the signals of the old one.** One that has not fitted counts as after a retry.
 
 use std::time::{Duration, SystemTime};
 
@@ -13,7 +14,9 @@ use super::progress::JobProgress;
 use super::stored::{Phase, StoredJob};
 use super::verdicts;
 use crate::persist::rows::Rows;
-use crate::rules::workflows::{Dismissal, Entries, MAX_UNREAD, Signal, SignalTally, StepPath};
+use crate::rules::workflows::{
+    Dismissal, Entries, Entry, MAX_UNREAD, Misfit, Retrial, Signal, SignalTally, StepPath,
+};
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{JobChange, JobId, JobRow, JobStatus, Stage};
 use crate::storage::queues::{Queue, StoredKey};
@@ -54,8 +57,9 @@ pub(crate) enum Change<'a> {
         entries: &'a Entries,
         is_forced: bool,
     },
+    /// The new job gets the signals among the entries, if those are given.
     RunAgain {
-        entries: &'a Entries,
+        entries: Option<&'a Entries>,
         is_forced: bool,
     },
     /// Ends the alarm about it.
@@ -85,10 +89,10 @@ pub(crate) enum Skipped {
     HasSignal {
         is_same: bool,
     },
-    /// It has too many unread signals of this name. `is_queue` if its waits take them one after another.
-    IsFull {
-        is_queue: bool,
-    },
+    /// It has too many unread signals of this name.
+    IsFull,
+    /// The same, but its wait has read the first, and needs no other.
+    NeedsNoMore,
     Because(&'static str),
 }
 
@@ -98,7 +102,7 @@ impl Skipped {
         match self {
             Self::HasEnded => "has ended already",
             Self::HasSignal { .. } => "has this signal already",
-            Self::IsFull { .. } => "has too many unread signals",
+            Self::IsFull | Self::NeedsNoMore => "has too many unread signals",
             Self::Because(reason) => reason,
         }
     }
@@ -134,7 +138,7 @@ impl Change<'_> {
             Self::Cancel { is_forced: false } if job.row().start.sender.has_undos() => {
                 "is the undo of another job; --force cancels it anyway"
             }
-            Self::Cancel { .. } => return Ok(job.rows(vec![job.cancelled("was cancelled")])),
+            Self::Cancel { .. } => return Ok(job.rows(vec![job.cancelled(verdicts::BY_CALLER)])),
             Self::Resume { .. } if !job.is_held() => "is not held",
             Self::Resume { is_forced: false, .. } if job.history().has_outlived_keys(now) => {
                 "is older than its keys; --force retries it anyway"
@@ -165,7 +169,7 @@ impl Change<'_> {
             Self::Retry { .. } => {
                 return Ok(job.rows(vec![verdicts::retried(job.id(), job.row().state.retries)]));
             }
-            Self::RunAgain { entries, .. } => return Ok(run_again(job, entries, now)),
+            Self::RunAgain { entries, .. } => return Ok(run_again(job, *entries, now)),
         };
         Err(Skipped::Because(reason))
     }
@@ -206,10 +210,10 @@ fn signalled(
         return Err(Skipped::HasEnded);
     }
     match signals.filter(|all| all.untaken(signal.name()).count() >= MAX_UNREAD) {
-        // Its sender cannot be told any more.
-        Some(all) if all.is_queue(signal.name()) && signal.job().is_some() => {}
-        Some(all) => return Err(Skipped::IsFull { is_queue: all.is_queue(signal.name()) }),
-        None => {}
+        Some(all) if all.needs_only_first(signal.name()) => return Err(Skipped::NeedsNoMore),
+        // The sender of a transaction's signal cannot be told any more.
+        Some(_) if signal.job().is_none() => return Err(Skipped::IsFull),
+        _ => {}
     }
     let mut rows = job.rows(job.journal().signalled(signal).into());
     let until = whole_millis(now + KEY_LIFETIME);
@@ -226,7 +230,7 @@ fn signalled(
 }
 
 /// The new id follows from the old one, so that the steps have the same ids if this is repeated in a store that was restored.
-fn run_again(job: &StoredJob, entries: &Entries, now: SystemTime) -> Rows {
+fn run_again(job: &StoredJob, entries: Option<&Entries>, now: SystemTime) -> Rows {
     let mut body =
         Body { key: None, is_tracked: true, run_again_of: job.id().to_string(), ..job.body().clone() };
     // It meets no other job, but its own retry must spare a newer one.
@@ -237,6 +241,7 @@ fn run_again(job: &StoredJob, entries: &Entries, now: SystemTime) -> Rows {
         let due = job.progress().was_delayed_until.map_or(now, from_millis);
         terms.set_delay(due.duration_since(now).unwrap_or_default());
         terms.clear_expiry();
+        terms.predecessor.clear();
     }
     let id = job.journal().id_of("again", &StepPath::default());
     let sender = Some(job.row().start.sender.clone()).filter(Queue::has_undos).unwrap_or(Queue::OUTSIDE);
@@ -244,7 +249,12 @@ fn run_again(job: &StoredJob, entries: &Entries, now: SystemTime) -> Rows {
     let mut rows =
         job.replaced(&JobProgress { run_again_as: new.id().to_string(), ..job.progress().dismissed(now) });
     rows.extend(new.started());
-    rows.extend(entries.signals().all().flat_map(|signal| new.journal().signalled(signal)));
+    if let Some((entries, cause)) = entries.zip(job.record().cause()) {
+        rows.extend(entries.signals().all().flat_map(|signal| new.journal().signalled(signal)));
+        let retrial = Retrial::new(entries, &cause);
+        let remarks = retrial.misfits().map(|(_, signal)| Entry::of_misfit(signal, Misfit::Retried));
+        rows.extend(remarks.map(|remark| new.journal().news(&remark)));
+    }
     rows
 }
 

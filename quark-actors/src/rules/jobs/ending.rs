@@ -3,6 +3,8 @@
 //! 1. **A job that has failed is a *problem*, and so is a task that has timed out**, unless it is a child: then its parent reports it.
 //!    A step with an undo whose outcome is unknown always is. So is a task that has expired before the time for which it was started.
 //! 2. **A run ends its job only if it has seen all news**, so that no signal is dropped in silence.
+//! 3. **A problem has one error in the log for each end**, once that is stored. It has the job's id and the traceback. The failures of
+//!    attempts, steps and children are warnings, because the job may yet succeed.
 
 use std::time::Duration;
 
@@ -25,7 +27,7 @@ use crate::storage::jobs::{JobChange, JobCondition, JobStatus};
 use crate::storage::queues::{MessageId, Queue, StoredMessage};
 use crate::storage::{ActorKey, NEVER, to_millis};
 use crate::values::job_policy::Retention;
-use crate::values::letter::{Body, MAX_FAILURE, StartKey, StoredError};
+use crate::values::letter::{Body, MAX_FAILURE, StartKey, StoredError, without_middle};
 use crate::values::refusal::is_refusal;
 use crate::values::start_options::{AFTER_FAILURE, TASK_METHOD, Terms, id_made_of};
 use crate::values::step_failed::{JobError, StepFailed, logged_text};
@@ -36,6 +38,7 @@ pub(crate) const ON_JOB_END: &str = "on_job_end";
 /// The most undos in one commit, and the size after which it takes no further one.
 const UNDOS: (usize, usize) = (1_000, 2 << 20);
 const PARENT_HAS_ENDED: &str = "was cancelled, because its parent has ended";
+const HAS_DOUBTS: &str = "a job has ended, and nobody knows whether these steps with an undo have taken effect; see `quark jobs show`";
 
 fn has_hook(context: &TypeContext) -> bool {
     context.options().methods.iter().any(|(name, _)| name == ON_JOB_END)
@@ -197,25 +200,48 @@ impl JobEnd<'_> {
         {
             return false;
         }
+        let traceback = self.traceback();
         let Some(record) = self.record() else {
             if let (Err(error), None) = (self.outcome, self.dismissal) {
-                message::report_given_up(self.job.id(), self.job.body(), error);
+                message::report_given_up(self.job.id(), self.job.body(), error, traceback.as_deref());
             }
             return false;
         };
-        let (id, error) = (&record.id, record.cause().map(|error| logged_text(&error)));
-        if !record.doubts.is_empty() {
-            tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, steps = ?record.doubts, "a job has ended, and nobody knows whether these steps with an undo have taken effect; see `quark jobs show`");
-        } else if record.is_problem && !has_task_log && record.has_timed_out() {
+        let error = record.cause().map(|error| without_middle(logged_text(&error), MAX_FAILURE));
+        let (id, job_id) = (&record.id, &record.id);
+        let is_logged = has_task_log && self.outcome.is_err();
+        if !record.doubts.is_empty() && is_logged {
+            tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, steps = ?record.doubts, "{HAS_DOUBTS}");
+        } else if !record.doubts.is_empty() {
+            tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, steps = ?record.doubts, job_id, traceback, "{HAS_DOUBTS}");
+        } else if record.is_problem && !is_logged && record.has_timed_out() {
             let last_failure = Some(record.history.problem.as_str()).filter(|last| !last.is_empty());
-            tracing::error!(target: quark_core::HANDLER, %id, error, last_failure, "a task has timed out; see `quark jobs show`");
-        } else if record.is_problem && !has_task_log {
-            tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, "a job has failed; see `quark jobs show`");
+            tracing::error!(target: quark_core::HANDLER, %id, error, last_failure, job_id, traceback, "a task has timed out; see `quark jobs show`");
+        } else if record.is_problem && !is_logged {
+            tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, attempt = record.attempt, job_id, traceback, "a job has failed; see `quark jobs show`");
+        } else if record.has_failed() && record.body.parent.is_some() && !is_logged {
+            tracing::warn!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, job_id, traceback, "a child has failed, and its parent gets that error");
         } else if self.outcome.is_err() {
             tracing::debug!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error, "a job has ended without success");
         }
         record.warn_of_unread_signals();
         record.is_problem
+    }
+
+    /// Returns where the code has failed that has ended the job: its own, a step's, or that of a descendant.
+    pub(crate) fn traceback(&self) -> Option<String> {
+        self.failure_report().map(Reported::into_traceback)
+    }
+
+    fn failure_report(&self) -> Option<Reported> {
+        let error = self.outcome.as_ref().err()?;
+        // A job that has timed out may have failed before.
+        let errors =
+            [error.message(), if verdicts::is_timed_out(error) { &self.history.problem } else { "" }];
+        self.job.reported().and_then(|own| own.of_failure(&errors)).or_else(|| {
+            let mut children = self.entries.of_kind(EntryKind::Delivered);
+            children.find_map(|child| Reported::decode(child.report()).ok()?.of_failure(&errors))
+        })
     }
 
     /// Returns the job as its ending leaves it.
@@ -297,7 +323,8 @@ impl JobEnd<'_> {
             record.outcome(),
             &body.encoding,
             retries,
-        );
+        )
+        .with_report(self.failure_report().map(|report| report.encode_to_vec().into()).unwrap_or_default());
         // Without undos of its own it has not undone itself, so it counts as the same function would as a step.
         let is_in_doubt = matches!(ended.status(), JobStatus::Failed | JobStatus::Cancelled)
             && self.history.began.is_some()

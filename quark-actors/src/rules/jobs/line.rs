@@ -9,14 +9,20 @@
 //! 6. **A start whose id somebody knows leaves an *alias***: a row without arguments that leads to the job which runs.
 //! 7. **No start leads to a job that has expired.** It cancels that. `replace` gives a job its own expiry and context.
 //! 8. **A plain start does not read a line with many delayed jobs.** It adds an arrival, or a delayed job that earlier arrivals do not meet.
+//! 9. **A job that starts its own task and id has a *successor***, whose row names it. Such a start replaces only a successor. Another
+//!    caller's start that leads to a successor makes that an ordinary job.
+//! 10. **The successor of a job that a caller has cancelled is cancelled too**: as it comes, or else by the end of that job. The start
+//!     of a successor requires that its predecessor has got no verdict since it was read, so that none passes between the two.
 
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use quark_core::Error;
 
 use super::command::{Command, Skipped};
 use super::progress::{JobProgress, new_version};
 use super::stored::{Phase, StoredJob};
+use super::verdicts;
 use crate::persist::rows::Rows;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{EntryKey, JobChange, JobCondition, JobId, JobRow, JobStart, JobStatus, NewJob};
@@ -71,6 +77,8 @@ pub(crate) struct Line {
     bytes: usize,
     /// The first job that has joined the order.
     joined: Option<JobStart>,
+    /// The predecessors that were read, each with true if a caller has cancelled it.
+    predecessors: Vec<(JobId, bool)>,
 }
 
 impl Line {
@@ -79,13 +87,26 @@ impl Line {
         rows.sort_by_key(|row| row.number);
         let last_number = rows.last().map_or(0, |row| row.number);
         let jobs = rows.into_iter().map(StoredJob::listed).filter(|job| !job.is_incomplete()).collect();
-        Self { jobs, last_number, now, rows: Rows::default(), changed: Vec::new(), bytes: 0, joined: None }
+        let (rows, changed, predecessors) = Default::default();
+        Self { jobs, last_number, now, rows, changed, bytes: 0, joined: None, predecessors }
     }
 
     /// Leaves out a job that is about to end.
     pub(crate) fn without(mut self, ending: Option<&JobId>) -> Self {
         self.jobs.retain(|job| Some(job.id()) != ending);
         self
+    }
+
+    /// Returns the predecessor whose [verdict](Self::set_verdict_of) it must know before it starts or admits this job.
+    pub(crate) fn unread_predecessor(&self, job: &StoredJob) -> Option<JobId> {
+        job.predecessor().filter(|id| self.predecessors.iter().all(|(known, _)| known != id))
+    }
+
+    pub(crate) fn set_verdict_of(&mut self, predecessor: JobId, verdict: Option<&Error>) {
+        if verdict.is_none() {
+            self.require_no_verdict(&predecessor);
+        }
+        self.predecessors.push((predecessor, verdict.is_some_and(verdicts::is_by_caller)));
     }
 
     /// Adds the rows of a command for a job, which is given whole. Returns the job that it has come to: for a start, the one that runs.
@@ -133,6 +154,7 @@ impl Line {
     fn start(&mut self, job: &StoredJob, is_known: bool) -> JobId {
         let Some(other) = self.meet(job) else {
             self.rows.append(job.started_in_line());
+            self.cancel_with_predecessor(job);
             return job.id().clone();
         };
         if is_known {
@@ -157,7 +179,9 @@ impl Line {
             self.change(id, |progress| {
                 (progress.is_delayed, progress.wakes) = (!delay.is_zero(), Some(to_millis(time)));
                 progress.expires = arrival.expiry();
+                arrival.predecessor_of_start().clone_into(&mut progress.predecessor);
             });
+            self.cancel_with_predecessor(arrival);
             return id.clone();
         };
         let has_key =
@@ -190,11 +214,13 @@ impl Line {
         let other = match job.body().if_exists() {
             IfExists::Queue => return None,
             // Only its own row tells whether an undo has succeeded.
-            _ if job.is_owed() => return None,
+            _ if job.is_owed() || self.has_cancelled_predecessor(job) => return None,
             IfExists::Skip => alike.next_back(),
             IfExists::Replace => alike.rfind(|other| {
                 let JobRow { state, start, .. } = other.row();
-                !state.was_claimed && or_json(&start.encoding) == or_json(&job.body().encoding)
+                !state.was_claimed
+                    && or_json(&start.encoding) == or_json(&job.body().encoding)
+                    && (other.is_successor() || job.predecessor().is_none())
             }),
         };
         let Some(other) = other.cloned() else {
@@ -203,8 +229,23 @@ impl Line {
         };
         if job.body().if_exists() == IfExists::Replace {
             self.replace(&other, job);
+        } else if other.is_successor() && job.predecessor().is_none() {
+            self.require_no_verdict(other.id());
+            self.change(other.id(), |progress| progress.predecessor.clear());
         }
         Some(other.id().clone())
+    }
+
+    fn has_cancelled_predecessor(&self, job: &StoredJob) -> bool {
+        job.predecessor().is_some_and(|id| self.predecessors.contains(&(id, true)))
+    }
+
+    /// Cancels a job that has just got its row, if a caller has cancelled its predecessor.
+    fn cancel_with_predecessor(&mut self, job: &StoredJob) {
+        if self.has_cancelled_predecessor(job) {
+            self.rows.push(job.cancelled_with_predecessor());
+            self.jobs.retain(|other| other.id() != job.id());
+        }
     }
 
     fn cancel_expired(&mut self) {
@@ -235,7 +276,7 @@ impl Line {
         // The clock of its sender may be a little ahead, which must not cost the job its place in the order.
         let time = if delay.is_zero() { time.min(self.now) } else { time };
         let is_later = time > self.now;
-        self.rows.require(Condition::Job(JobCondition::NoEntry(old.id().message(), EntryKey::VERDICT, 0)));
+        self.require_no_verdict(old.id());
         self.rows.push(RowChange::job(old.id(), JobChange::Replace(new.body().arguments.clone())));
         if old.expiry() != new.expiry() {
             self.rows.push(RowChange::job(old.id(), JobChange::SetExpiry(new.expiry().map(from_millis))));
@@ -244,12 +285,17 @@ impl Line {
             progress.expires_before_its_time = new.expires_before_its_time();
             progress.replaced = Some(to_millis(sent));
             (progress.expires, progress.context) = (new.expiry(), new.body().context().clone());
+            new.predecessor_of_start().clone_into(&mut progress.predecessor);
             progress.rescheduled = Some(to_millis(since));
             progress.longest_delay_ms = Some(longest.as_millis() as u64);
             if is_later || progress.is_delayed {
                 (progress.is_delayed, progress.wakes) = (true, Some(to_millis(time)));
             }
         });
+    }
+
+    fn require_no_verdict(&mut self, job: &JobId) {
+        self.rows.require(Condition::Job(JobCondition::NoEntry(job.message(), EntryKey::VERDICT, 0)));
     }
 
     /// Requires the version with which a job was read.

@@ -124,6 +124,10 @@ pub(crate) struct JobProgress {
     /// While it is suspended, and only waits for the children of one group.
     #[prost(message, optional, tag = "60")]
     pub(super) gathering: Option<Gathering>,
+    /// The id of the message of the job that has started it as its successor, until the start of another caller leads to it. Quark 0.5.0
+    /// drops this when it writes the row, so that the job counts as another caller's.
+    #[prost(string, tag = "70")]
+    pub(super) predecessor: String,
 }
 
 /// The time between a failure and the next attempt.
@@ -182,12 +186,24 @@ impl JobProgress {
             watched: history.watched.clone().unwrap_or_default().into(),
             began: history.began.map(from_millis),
             ended: self.ended.map(from_millis),
-            attempts: history.attempts,
+            attempts: self.attempt(),
             retries: self.retries,
             waits_for: (&self.waits_for).into(),
             error: cut(error, MAX_ERROR).into(),
             replaced_by: (&self.replaced_by).into(),
             note: self.encode_to_vec().into(),
+        }
+    }
+
+    /// Returns the number of the attempt that runs, or has run last; 0 before the first.
+    pub(super) fn attempt(&self) -> u32 {
+        let History { attempts, began, is_between_attempts, .. } = self.history;
+        // In the rows of Quark 0.5.0, only the pause tells.
+        let is_between = is_between_attempts || attempts > 0 && self.retry_at.is_some();
+        match began {
+            None => 0,
+            Some(_) if is_between && self.status() != JobStatus::Running => attempts,
+            Some(_) => attempts.saturating_add(1),
         }
     }
 

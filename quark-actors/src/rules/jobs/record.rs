@@ -70,6 +70,9 @@ pub(crate) struct JobRecord {
     /// The one that its start has named, or empty. The body of a listed job lacks it.
     #[prost(string, tag = "42")]
     pub(crate) queue: String,
+    /// The number of the attempt that runs, or has run last. It is 0 before the first, and from a silo of Quark 0.5.0.
+    #[prost(uint32, tag = "50")]
+    pub(crate) attempt: u32,
     /// The same for its fairness key.
     #[prost(string, tag = "70")]
     pub(crate) fairness_key: String,
@@ -99,6 +102,7 @@ impl JobRecord {
             unread_signals: progress.unread_signals.clone(),
             progress: progress.reported.as_ref().and_then(|reported| reported.progress().cloned()),
             has_arguments: false,
+            attempt: progress.attempt(),
             queue: row.start.queue.to_string(),
             fairness_key: row.start.fairness_key.to_string(),
             pause: progress

@@ -103,6 +103,16 @@ impl Reported {
         Some(&*self.traceback).filter(|text| !text.is_empty() && error.contains(&self.error))
     }
 
+    /// Returns only its traceback, if that [belongs](Self::traceback_of) to one of these errors.
+    pub(super) fn of_failure(&self, errors: &[&str]) -> Option<Self> {
+        let traceback = errors.iter().find_map(|error| self.traceback_of(error))?.to_owned();
+        Some(Self { traceback, error: self.error.clone(), ..Self::default() })
+    }
+
+    pub(super) fn into_traceback(self) -> String {
+        self.traceback
+    }
+
     /// Returns what a job keeps that has succeeded.
     pub(super) fn after_success(&self) -> Option<Box<Self>> {
         self.progress().map(|json| Box::new(Self { progress: json.clone(), ..Self::default() }))

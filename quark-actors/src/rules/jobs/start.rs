@@ -154,7 +154,8 @@ impl Start {
     pub(crate) fn for_function(&self, among: Among) -> NewStart {
         let (body, terms) = (&self.body, self.body.terms.as_deref());
         let has_chosen_id = self.has_chosen_id();
-        let concerns_others = body.if_exists() != IfExists::Queue || terms.is_some_and(Terms::has_expiry);
+        let concerns_others = body.if_exists() != IfExists::Queue
+            || terms.is_some_and(|terms| terms.has_expiry() || !terms.predecessor.is_empty());
         NewStart {
             id: self.id.clone(),
             has_chosen_id,

@@ -260,6 +260,26 @@ impl StoredJob {
         !self.row.start.parent.is_empty() || self.row.start.sender.has_undos()
     }
 
+    /// Returns the job whose code has made its start, if that has the same task and id.
+    pub(crate) fn predecessor(&self) -> Option<JobId> {
+        Some(JobId::new(self.actor().clone(), self.predecessor_of_start().parse().ok()?))
+    }
+
+    /// Returns what its row is to have of that.
+    pub(super) fn predecessor_of_start(&self) -> &str {
+        self.body.terms.as_ref().map_or("", |terms| &terms.predecessor)
+    }
+
+    /// Returns true for a successor that has not begun, and for which no other caller has asked.
+    pub(crate) fn is_successor(&self) -> bool {
+        !self.progress.predecessor.is_empty() && !self.row.state.was_claimed
+    }
+
+    /// The same for a successor of this job.
+    pub(crate) fn is_successor_of(&self, job: &JobId) -> bool {
+        self.is_successor() && self.progress.predecessor == job.message().to_string()
+    }
+
     /// Returns true for an arrival, and for a job beside which there may be some.
     pub(crate) fn may_meet_arrivals(&self) -> bool {
         Phase::of(&self.row) == Phase::Arrived
@@ -324,8 +344,9 @@ impl StoredJob {
     /// Returns the error of its last end, if it has been retried since, and that is yet to be carried out.
     pub(crate) fn retried_after(&self) -> Option<Error> {
         let is_retried = !self.status().has_ended() && self.progress.retries != self.progress.retries_done;
-        is_retried
-            .then(|| self.progress.error.clone().map_or_else(|| cancellation("was cancelled"), Error::from))
+        is_retried.then(|| {
+            self.progress.error.clone().map_or_else(|| cancellation(verdicts::BY_CALLER), Error::from)
+        })
     }
 
     // ---- The start -----------------------------------------------------------------------------------------------
@@ -336,16 +357,24 @@ impl StoredJob {
         [start].into_iter().chain(self.key().map(|key| RowChange::Key(key.held()))).collect()
     }
 
-    /// The same with its expiry in its row, where later starts of its id see that. The job must then be absent.
+    /// The same with its expiry and its predecessor in its row, where later starts of its id see those. The job must then be absent.
     pub(super) fn started_in_line(&self) -> Rows {
-        let Some(expires) = self.expiry().filter(|_| self.may_meet_arrivals()) else {
+        let expires = self.expiry().filter(|_| self.may_meet_arrivals());
+        let predecessor = self.predecessor_of_start().to_owned();
+        if expires.is_none() && predecessor.is_empty() {
             return self.started().into();
-        };
+        }
         let mut rows = Rows::new(vec![self.is_absent()], self.started());
         rows.push(
-            self.update(&JobProgress { expires: Some(expires), ..self.progress().clone() }, new_version()),
+            self.update(&JobProgress { expires, predecessor, ..self.progress().clone() }, new_version()),
         );
         rows
+    }
+
+    /// The same for an arrival, whose admission applies its terms. The store refuses no such start.
+    pub(crate) fn started_as_arrival(&self) -> Rows {
+        let arrival = JobProgress { is_delayed: true, wakes: Some(0), ..self.progress().clone() };
+        self.with(arrival, 0, Bytes::new()).started().into()
     }
 
     /// The same for a job that has had attempts as a message, and must be absent.
@@ -358,8 +387,7 @@ impl StoredJob {
     /// The same for a job that meets no other, if the arrivals of its line have not been admitted.
     pub(crate) fn started_unseen(&self) -> Rows {
         if !self.progress.is_delayed {
-            let arrival = JobProgress { is_delayed: true, wakes: Some(0), ..self.progress().clone() };
-            return self.with(arrival, 0, Bytes::new()).started().into();
+            return self.started_as_arrival();
         }
         let mut rows = Rows::new(vec![self.is_absent()], self.started());
         let progress =
@@ -520,6 +548,11 @@ impl StoredJob {
     }
 
     // ---- An operator's changes -----------------------------------------------------------------------------------
+
+    /// Returns the change that cancels a successor because its predecessor is cancelled.
+    pub(crate) fn cancelled_with_predecessor(&self) -> RowChange {
+        self.cancelled("was cancelled with its predecessor")
+    }
 
     /// Returns the change that cancels it, unless it is retried first.
     pub(crate) fn cancelled(&self, how: &str) -> RowChange {

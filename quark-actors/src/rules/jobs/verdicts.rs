@@ -14,6 +14,14 @@ use crate::storage::jobs::{JobChange, JobId};
 use crate::storage::queues::{Queue, StoredMessage};
 use crate::values::start_options::time_text;
 
+/// How a job was cancelled by its handle, a command or the page. All releases store these words.
+pub(crate) const BY_CALLER: &str = "was cancelled";
+
+/// Returns true for the verdict of [such a cancellation](BY_CALLER), which also holds for the job's successors.
+pub(crate) fn is_by_caller(verdict: &Error) -> bool {
+    verdict.kind() == ErrorKind::Cancelled && verdict.message() == BY_CALLER
+}
+
 /// Returns the error with which a job ends that was cancelled. `how` goes on from "the job".
 pub(crate) fn cancellation(how: &str) -> Error {
     Error::new(ErrorKind::Cancelled, how)

@@ -477,11 +477,16 @@ impl Delivery {
         Some(self.job_end(ending, None, |end| end.record())??.shortened(has_result))
     }
 
+    /// Returns the [traceback](JobEnd::traceback) of a job that has ended in this way.
+    pub(crate) fn traceback(&self, ending: &Ending) -> Option<String> {
+        self.job_end(ending, None, |end| end.traceback())?
+    }
+
     /// Logs an ending that needs an operator. Returns true if a job's row says so, or no longer does.
     /// `has_task_log` if the log of tasks has a line for its failure.
     pub(crate) fn report_ending(&self, ending: &Ending, has_task_log: bool) -> bool {
         if let (StoredWork::Message(message), Ending::GivenUp(error)) = (&self.work, ending) {
-            report_given_up(&message.job_id(), message.body(), error);
+            report_given_up(&message.job_id(), message.body(), error, None);
         }
         if matches!(ending, Ending::Done | Ending::GivenUp(_) | Ending::Suspended(_)) {
             self.warn_of_skipped();

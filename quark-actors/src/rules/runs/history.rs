@@ -90,6 +90,9 @@ pub(crate) struct History {
     /// Its last attempt has asked to run later, so `problem` is no failure.
     #[prost(bool, tag = "40")]
     pub(crate) is_postponed: bool,
+    /// `attempts` includes the one that has begun last.
+    #[prost(bool, tag = "50")]
+    pub(crate) is_between_attempts: bool,
     /// The first failure and the latest ones before `problem`. Of a row of equal errors, only the last counts.
     #[prost(message, repeated, tag = "70")]
     pub(crate) earlier_failures: Vec<EarlierFailure>,
@@ -119,7 +122,7 @@ impl History {
         (self.attempts, self.problem) = (self.attempts.saturating_add(1), problem);
         self.is_misfit = error.kind() == ErrorKind::InvalidArgument && error.delivered() == Delivered::No;
         self.is_postponed = matches!(error.retry_advice(), Some(RetryAdvice::After(_)));
-        (self.claim, self.is_held) = (None, false);
+        (self.claim, self.is_held, self.is_between_attempts) = (None, false, true);
     }
 
     /// Returns the last error; empty if there is none, or if the last attempt has only asked to run later.

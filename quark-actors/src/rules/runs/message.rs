@@ -14,7 +14,7 @@ use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::JobId;
 use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
 use crate::storage::{ActorKey, from_millis};
-use crate::values::letter::{Body, StoredError};
+use crate::values::letter::{Body, MAX_FAILURE, StoredError, without_middle};
 
 /// The longest pause of Quark 0.1.0, which does not store when a pause has begun.
 const RELEASED_PAUSE: Duration = Duration::from_secs(60);
@@ -188,12 +188,13 @@ pub(in crate::rules) fn set_aside(
 }
 
 /// Logs that a message, or a job that is not remembered, was given up.
-pub(in crate::rules) fn report_given_up(id: &JobId, body: &Body, error: &Error) {
+pub(in crate::rules) fn report_given_up(id: &JobId, body: &Body, error: &Error, traceback: Option<&str>) {
     let (ActorKey { actor_type, actor_id }, method, id) = (id.actor(), method_of(body), id.message());
+    let error = without_middle(host::one_line(error), MAX_FAILURE);
     if body.on_error.is_some() {
-        tracing::debug!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error = %host::one_line(error), "a message is replaced by its on_error");
+        tracing::debug!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, %error, "a message is replaced by its on_error");
     } else {
-        tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, error = %host::one_line(error), "a message is set aside; see `quark messages list`");
+        tracing::error!(target: quark_core::HANDLER, %actor_type, %actor_id, method, %id, %error, traceback, "a message is set aside; see `quark messages list`");
     }
 }
 

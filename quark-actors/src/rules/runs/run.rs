@@ -294,7 +294,7 @@ impl Run {
             (Claiming | Recording(_), Event::Superseded) => Over(Ending::Superseded),
 
             (Queued, Event::Begun) => {
-                self.began = cx.now;
+                (self.began, self.history.is_between_attempts) = (cx.now, false);
                 Running
             }
             (Running, Event::HostWaits) => {
@@ -573,7 +573,7 @@ impl Run {
         match reason {
             Some(reason) => {
                 // The rows for this ending count the attempt.
-                self.history.attempts = before.attempts;
+                (self.history.attempts, self.history.is_between_attempts) = (before.attempts, false);
                 State::Recording(Ending::GivenUp(reason))
             }
             None => {

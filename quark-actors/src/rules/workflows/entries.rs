@@ -214,6 +214,9 @@ pub(crate) struct Entry {
     /// For the outcome of a function or a call: how long its last attempt has run, in milliseconds.
     #[prost(uint32, tag = "43")]
     took: u32,
+    /// For the outcome of a child that has failed: what that has reported of its failure, for the report of its parent's.
+    #[prost(bytes = "bytes", tag = "50")]
+    report: Bytes,
 }
 
 impl Entry {
@@ -297,6 +300,14 @@ impl Entry {
             other: encoding.to_owned(),
             ..Self::with_outcome(path, EntryKind::Delivered, outcome)
         }
+    }
+
+    pub(crate) fn with_report(self, report: Bytes) -> Self {
+        Self { report, ..self }
+    }
+
+    pub(crate) fn report(&self) -> Bytes {
+        self.report.clone()
     }
 
     /// Says of a child's failure whether the child may have taken effect nevertheless.

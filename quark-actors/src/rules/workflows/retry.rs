@@ -67,12 +67,16 @@ impl<'a> Retrial<'a> {
             past.ahead_of(path).is_some() && self.entries.mark(path).is_none()
         });
         marks.extend(followed.map(|path| self.entries.marked(&path, Mark::Resumed)));
-        for wait in self.failed().chain(self.last_returned_misfit()) {
-            if let Some(signal) = self.signal_of(&wait) {
-                marks.extend([Entry::of_misfit(signal, Misfit::Retried), self.entries.renewed_wait(&wait)]);
-            }
+        for (wait, signal) in self.misfits() {
+            marks.extend([Entry::of_misfit(signal, Misfit::Retried), self.entries.renewed_wait(&wait)]);
         }
         marks
+    }
+
+    /// Iterates over the waits that have failed the job because their signals did not fit, each with its signal.
+    pub(crate) fn misfits(&self) -> impl Iterator<Item = (StepPath, &Signal)> {
+        let waits = self.failed().chain(self.last_returned_misfit());
+        waits.filter_map(|wait| self.signal_of(&wait).map(|signal| (wait, signal)))
     }
 
     /// Returns the newest step, if that is a wait which has returned a value that does not fit.

@@ -259,8 +259,9 @@ impl Signals {
         self.by_name.iter().map(|(name, named)| (name.as_str(), named.untaken.len()))
     }
 
-    pub(crate) fn is_queue(&self, name: &str) -> bool {
-        self.by_name.get(name).is_some_and(|named| named.is_queue)
+    /// Returns true if a wait has read the first signal of this name, and none takes one after another.
+    pub(crate) fn needs_only_first(&self, name: &str) -> bool {
+        self.by_name.get(name).is_some_and(|named| !named.is_queue && !named.readers.is_empty())
     }
 
     pub(crate) fn misfit_of(&self, signal: &Signal) -> Option<Misfit> {

@@ -1,9 +1,9 @@
 //! A task that starts its own id, and the signals that it passes on when it succeeds. No I/O or clocks.
 //!
 //! 1. **A run notes each such start, and stores that with its later entries**, because no replay enters a completed step.
-//! 2. **The *successor* is the first of those jobs that is open.** No job that somebody else has started gets a signal, unless the
-//!    start has led to it.
-//! 3. **The ending commit adds the signals to the successor**, and requires that this is neither changed nor cancelled. What does not
+//! 2. **Signals are passed on while the loop goes on**: while one of those starts has led to an open job, or the line has the successor
+//!    of an earlier job. They go to the next job of the id, whoever has started that, because new signals go there too.
+//! 3. **The ending commit adds the signals to that job**, and requires that this is neither changed nor cancelled. What does not
 //!    fit into that commit precedes it, and may be sent twice.
 
 use std::sync::Mutex;
@@ -37,11 +37,8 @@ impl Succession {
         self.starts.lock().expect("no panic while locked").clone()
     }
 
-    /// Returns the jobs that may be the successor, or none if no signal is left for that.
+    /// Returns the jobs that this run and earlier ones have started with the job's own task and id.
     pub(crate) fn candidates(&self, own: &JobId, entries: &Entries) -> Vec<JobId> {
-        if entries.signals().for_successor().next().is_none() {
-            return Vec::new();
-        }
         let starts = self.starts();
         let ids = starts.iter().chain(entries.successors()).filter_map(|id| id.parse().ok());
         ids.map(|id| JobId::new(own.actor().clone(), id)).collect()

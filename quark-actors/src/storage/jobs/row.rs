@@ -182,7 +182,7 @@ pub struct JobState {
     pub began: Option<SystemTime>,
     /// When it has ended.
     pub ended: Option<SystemTime>,
-    /// The number of its runs that have failed or crashed.
+    /// For people: the number of the attempt that runs, or has run last; 0 before the first.
     pub attempts: u32,
     /// How often it was [retried](super::JobChange::Retry).
     pub retries: u32,

@@ -109,6 +109,9 @@ pub(crate) struct Terms {
     /// The caller has chosen the id of this task. Releases up to 0.5.0 leave it out.
     #[prost(bool, tag = "20")]
     pub(crate) has_chosen_id: bool,
+    /// The id of the message of the job that has started its own task and id with these terms, or empty.
+    #[prost(string, tag = "24")]
+    pub(crate) predecessor: String,
 }
 
 /// Rounds up, so that nothing happens early.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::lines::{Order, Term};
+use super::loops::Round;
 use super::races::{Payment, merge};
 use super::{Book, Starter, policy};
 use crate::database::LIMIT;
@@ -49,6 +50,9 @@ pub(super) enum Script {
         taken: Vec<usize>,
         last: usize,
     },
+    Round(Round),
+    /// Returns its number.
+    Guest(usize),
     /// Has waits for two signals race, until it has got so many. It returns their values.
     Races(usize),
     /// The same with [`steps::race`].
@@ -104,6 +108,11 @@ impl Saga {
                     step(&job, "restart", || async { Ok(start().await?.id().to_string()) }).await?;
                     steps::sleep(&job, "rest", pick(&[0, 1_500].map(millis))).await?;
                 }
+            }
+            Script::Round(round) => book.go_round(&job, round).await?,
+            Script::Guest(number) => {
+                sleep(up_to(millis(300))).await;
+                done.push(number);
             }
             Script::Races(count) => {
                 let either = || async {

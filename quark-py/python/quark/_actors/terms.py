@@ -1,7 +1,7 @@
 """The options of a start, which go to the core whole."""
 
 from collections.abc import Mapping
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, Optional
 
 from .. import _quark
 from .._runtime.logging import logger
@@ -15,6 +15,8 @@ class Terms(NamedTuple):
     is_task: bool = False
     #: Never changed in place.
     options: dict[str, Any] = {}
+    #: The id of the job that starts its own task and id with them.
+    predecessor: Optional[str] = None
 
     def using(self, task: str = "", /, **options: object) -> "Terms":
         """Returns it with further options. None sets nothing, and a map adds to an earlier one. Errors name `task`."""
@@ -25,7 +27,7 @@ class Terms(NamedTuple):
                 changed[name] = {**earlier, **value} if isinstance(earlier, dict) else dict(value)
             elif value is not None:
                 changed[name] = value
-        terms = Terms(self.is_task, changed)
+        terms = self._replace(options=changed)
         if changed:
             _quark.check_terms(terms, task, has_id=True, warns=False)  # A later call may give the id.
         return terms

@@ -7,12 +7,12 @@ import re
 import sys
 import time
 from datetime import datetime, timedelta
-from typing import Any, Optional, Union
+from typing import Any, Callable, Optional, Union
 
 from .._runtime.errors import InvalidArgumentError
 from ..admin import Admin, JobSelection, Progress
 from ..admin._filter import STATUSES
-from ..admin._selection import carry_out
+from ..admin._selection import ActionOptions, carry_out
 from . import output
 from .options import Options, duration
 
@@ -128,19 +128,33 @@ def act_on_filter(options: Options, admin: Admin) -> int:
         print(f"the filter finds no job to {verb}")
         return 0
     print(f"the filter finds {output.some(total, 'job')} to {verb}", flush=True)
+    _tell_of_signals(options, jobs._signals)
     if not options.yes and not output.confirmed():
         return 1
     with _Report(options) as watch:
-        jobs.apply(options.action, rate=options.rate, force=options.force, progress=watch)
+        jobs._apply(options.action, _action_options(options), watch)
     return 0
 
 
 def act_on_ids(options: Options, admin: Admin, ids: list[str]) -> int:
     """Returns 1 if a job is skipped."""
     targets = [(job, None) for job in dict.fromkeys(ids)]
+    _tell_of_signals(options, lambda: admin._native.signals([job for job, _ in targets]))
     with _Report(options) as watch:
-        result = carry_out(admin._native, options.action, targets, options.rate, options.force, watch)
+        result = carry_out(admin._native, options.action, targets, _action_options(options), watch)
     return int(bool(result.skipped))
+
+
+def _action_options(options: Options) -> ActionOptions:
+    return ActionOptions(options.rate, force=options.force, without_signals=options.without_signals)
+
+
+def _tell_of_signals(options: Options, count: Callable[[], dict[str, int]]) -> None:
+    """A new job takes an old approval for its own, so the operator must know of that."""
+    if options.action == "run-again" and not options.without_signals and (signals := count()):
+        names = ", ".join(repr(name) + (f" ({times:,} times)" if times > 1 else "") for name, times in signals.items())
+        line = f"a new job gets the signals of its old one again: {names}; --without-signals leaves them out"
+        print(output.printable(line), flush=True)
 
 
 class _Report:

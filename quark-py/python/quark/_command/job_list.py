@@ -62,7 +62,7 @@ def _lines(row: JobRow) -> list[str]:
     facts = [
         f"{job.status:<9} {time_text(job.ended or job.sent)}",
         row.duration is not None and time_taken(row.duration),
-        (row.attempt or 0) > 1 and f"attempt {row.attempt}",
+        (job.attempt or 0) > 1 and f"attempt {job.attempt}",
         f"{job.method}({_cut(row.arguments, _LONGEST_VALUE).removeprefix('[').removesuffix(']')})",
     ]
     details = ["  ".join(fact for fact in facts if fact), *_remarks(row)]
@@ -72,7 +72,7 @@ def _lines(row: JobRow) -> list[str]:
 def _cells(row: JobRow) -> tuple[str, ...]:
     job, arguments = row.job, _cut(row.arguments, _LONGEST_VALUE) or "-"
     times = time_text(job.sent), time_text(job.ended), time_taken(row.duration)
-    return job.id, job.method, job.status, *times, str(row.attempt or "-"), arguments, "; ".join(_remarks(row))
+    return job.id, job.method, job.status, *times, str(job.attempt or "-"), arguments, "; ".join(_remarks(row))
 
 
 def _remarks(row: JobRow) -> list[str]:

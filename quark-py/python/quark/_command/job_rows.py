@@ -27,13 +27,6 @@ class JobRow(NamedTuple):
         return cls(job, "" if shown == "[]" else shown, masks.text("json", (job._progress or "").encode()))
 
     @property
-    def attempt(self) -> Optional[int]:
-        """The one that runs, or has run last."""
-        job = self.job
-        is_between_attempts = job.attempts > 0 and (job.status == "queued" or job.retry_at is not None)
-        return None if job.began is None else job.attempts + (not is_between_attempts)
-
-    @property
     def duration(self) -> Optional[float]:
         """The seconds from the beginning of its first attempt to its end or, while it runs, to now."""
         now = datetime.now(timezone.utc) if self.job.status == "running" else None
@@ -42,7 +35,7 @@ class JobRow(NamedTuple):
 
     def fields(self) -> dict[str, Any]:
         """Returns those of the info, and the further ones."""
-        further: dict[str, Any] = {"attempt": self.attempt, "duration": self.duration, "queue": self.job.queue}
+        further: dict[str, Any] = {"attempt": self.job.attempt, "duration": self.duration, "queue": self.job.queue}
         further["fairness_key"] = self.job.fairness_key
         return {**self.job._asdict(), **further, "arguments": self.arguments, "progress": self.progress}
 

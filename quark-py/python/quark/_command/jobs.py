@@ -29,7 +29,7 @@ Reads and changes the jobs that silos with storage= keep, also while they run.
   quark jobs check MODULES    before a deploy: what the stored jobs would do with this code; changes nothing
 
   quark jobs retry JOBS       resumes them at the steps that have failed; one JOB that waits looks again
-  quark jobs run-again JOBS   starts a new job with the arguments of each that has sent its compensations
+  quark jobs run-again JOBS   starts a new job with the arguments and signals of each that has sent compensations
   quark jobs cancel JOBS      cancels them; they then send the compensations of their steps
   quark jobs dismiss JOBS     clears the alert about jobs that you have dealt with
 
@@ -52,6 +52,7 @@ _FLAGS = {
     "json": ("list", "causes", "show"),
     "strict": ("check",),
     "force": ("retry", "run-again", "cancel", "pause"),
+    "without_signals": ("run-again",),
 }
 #: The least and the most words after an action that needs a subject, and their names.
 _WORDS = {
@@ -77,6 +78,7 @@ def add_options(sub: argparse.ArgumentParser) -> None:
     sub.add_argument("--force", action="store_true", help="also where calls may take effect again; pause any type")
     strict = "let check also fail if the code lacks the task of an unfinished job, or a job with steps is left out"
     sub.add_argument("--strict", action="store_true", help=strict)
+    sub.add_argument("--without-signals", action="store_true", help="run-again sends no signal of the old job again")
     add_cluster(sub)
 
 
@@ -218,13 +220,14 @@ def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: dict[
     values["progress"] = output.value_text("json", (job._progress or "").encode(), longest)
     earlier = [{"attempt": attempt, "error": error} for attempt, error in story["earlier_failures"]]
     further = {"queue": job.queue, "context": job.context, "traceback": story["traceback"]}
-    further.update(fairness_key=job.fairness_key, earlier_failures=earlier)
+    further.update(attempt=job.attempt, fairness_key=job.fairness_key, earlier_failures=earlier)
     if options.json:
         output.print_json(
             [{**job._asdict(), **terms, **values, **further, "steps": [step._asdict() for step in steps]}]
         )
         return
-    facts = {**job._asdict(), **terms, "doubts": ", ".join(job.doubts), **values}
+    fields = {"attempt" if name == "attempts" else name: value for name, value in job._asdict().items()}
+    facts = {**fields, "attempt": job.attempt, **terms, "doubts": ", ".join(job.doubts), **values}
     facts.update(error=error_text(job.error), fairness_key=job.fairness_key)
     facts.update(queue=job.queue, context=json.dumps(job.context, ensure_ascii=False) if job.context else "")
     if story["is_problem"] and story["obstacle"]:

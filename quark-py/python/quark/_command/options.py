@@ -87,6 +87,7 @@ class Options(argparse.Namespace):
     replace: bool
     aside: bool
     force: bool
+    without_signals: bool
     yes: bool
     rate: Optional[float]
     token: Optional[str]

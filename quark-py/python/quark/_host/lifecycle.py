@@ -6,6 +6,7 @@ import functools
 import inspect
 import threading
 import time
+from logging import DEBUG, ERROR, WARNING
 from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterator, List, Mapping, Optional, Protocol, Sequence, Set, Tuple, Union
 
 from .. import _quark
@@ -415,8 +416,11 @@ class Runner:
             error, log = later, False
             self.note_failure(job, later, False)
         message, data, is_refusal = failure(error)
+        advice = None
         if job.drops_result and method is not None:
-            self._advise(job, method, sole_member(error), is_refusal)
+            advice = self._advice(job, method, sole_member(error), is_refusal)
+        if advice is not None:
+            job.advise(advice)
         changed = False
         if method is not None and not method.is_interleaved:
             changed = self.undo_turn(actor) or is_left_running
@@ -432,7 +436,8 @@ class Runner:
             if isinstance(error, StorageUnavailableError):
                 logging.log_outage(step, error)
             else:
-                logging.log_failure("quark.handler", self.actor_type, error, "%s failed", step)
+                severity = self._severity(job, error, advice)
+                logging.log_failure("quark.handler", self.actor_type, error, "%s failed", step, level=severity)
         if isinstance(error, QuarkError) and is_own(error):
             return job.fail(error.message, None, changed, is_refusal, error.code)
         return job.fail(message, data, changed, is_refusal)
@@ -440,19 +445,32 @@ class Runner:
     def note_failure(self, job: Job, error: BaseException, is_of_step: bool) -> None:
         self._handler_context.note_failure(job, error, is_of_step)
 
-    def _advise(self, job: Job, method: Union[Method, Hook], error: BaseException, is_refusal: bool) -> None:
-        """Tells the silo what the exception of a message, a job or a reminder means for its next attempt."""
+    def _severity(self, job: Job, error: BaseException, advice: Union[str, float, None]) -> int:
+        """Returns the level at which a failure is logged. Only the end of a job is an error, and the core logs that.
+
+        That record has the traceback too, so the one of a task's last attempt would be a repetition.
+        """
+        if not job.is_job:
+            return ERROR
+        facts = job.facts() if self._is_task and isinstance(error, Exception) else None
+        if facts is None:
+            return WARNING
+        *_, is_last_attempt, _ = facts
+        return DEBUG if is_last_attempt or advice == "never" else WARNING
+
+    def _advice(self, job: Job, method: Union[Method, Hook], error: BaseException, is_refusal: bool) -> Union[str, float, None]:
+        """Returns what the exception of a message, a job or a reminder means for its next attempt."""
         # Cancellations, Ctrl-C and failed saves are not the method's fault.
         if job.is_cancelled or not isinstance(error, (Exception, SystemExit)) or (isinstance(error, QuarkError) and is_own(error)):
-            return
+            return None
         if is_refusal and job.request is not None and job.request._is_enqueued:  # It is given up anyway.
-            return
+            return None
         if isinstance(error, RetryLater):
-            job.advise(error.after)
-        elif is_final(self.retry_policy, error, self.actor_type, job.given_never):
-            job.advise("never")
-        elif isinstance(error, SystemExit) and method.is_async and not self.is_exit_of_task(error):  # It ends the event loop.
-            job.advise("crash")
+            return error.after
+        if is_final(self.retry_policy, error, self.actor_type, job.given_never):
+            return "never"
+        ends_loop = isinstance(error, SystemExit) and method.is_async and not self.is_exit_of_task(error)
+        return "crash" if ends_loop else None
 
     def is_exit_of_task(self, error: BaseException) -> bool:
         """A task that calls ``sys.exit()`` only fails, because it would end one worker after the other."""

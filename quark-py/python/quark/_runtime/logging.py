@@ -15,6 +15,10 @@ _LEVELS = {1: logging.ERROR, 2: logging.WARNING, 3: logging.INFO, 4: logging.DEB
 _TARGETS = ("quark.silo", "quark.membership", "quark.link", "quark.handler", "quark.storage", "quark.task")
 #: Attributes of every log record. Fields with these names appear only in the message.
 _RESERVED = {"message", "asctime", *vars(logging.makeLogRecord({}))}
+#: The most characters of a traceback. An exception may quote a whole response.
+_LONGEST_TRACEBACK = 32 << 10
+
+_ExceptionInfo = Tuple[Type[BaseException], BaseException, Optional[TracebackType]]
 
 
 def logger(name: str) -> logging.Logger:
@@ -38,7 +42,25 @@ def logger(name: str) -> logging.Logger:
 
 def _emit(level: int, target: str, message: str, fields: Dict[str, Any]) -> None:
     extra = {name: value for name, value in fields.items() if name not in _RESERVED}
-    logger(target.replace("::", ".")).log(_LEVELS[level], message, extra=extra)
+    _write(logger(target.replace("::", ".")), _LEVELS[level], message, (), extra=extra, shown=fields.get("traceback"))
+
+
+def _write(
+    log: logging.Logger,
+    level: int,
+    text: str,
+    arguments: Tuple[object, ...],
+    *,
+    extra: Optional[Dict[str, Any]] = None,
+    exc_info: Optional[_ExceptionInfo] = None,
+    shown: Optional[str] = None,
+) -> None:
+    """Logs a record. `shown` is the traceback that formatters print below its message."""
+    if log.isEnabledFor(level):
+        file, line, function, _ = log.findCaller()
+        record = log.makeRecord(log.name, level, file, line, text, arguments, exc_info, function, extra)
+        record.exc_text = shown and shown.rstrip()
+        log.handle(record)
 
 
 def _set_level() -> None:
@@ -70,8 +92,8 @@ def close() -> None:
 #: The maximum number of tracebacks of one kind logged per second.
 _MAX_PER_SECOND = 10
 
-#: Logger name, subject of the failure, and exception type.
-_FailureKind = Tuple[str, str, Type[BaseException]]
+#: Logger name, subject of the failure, exception type, and level.
+_FailureKind = Tuple[str, str, Type[BaseException], int]
 
 _lock = threading.RLock()
 _failures: Dict[_FailureKind, int] = {}
@@ -82,14 +104,18 @@ _OUTAGE_INTERVAL = 10
 _next_outage_line = 0.0
 
 
-def log_failure(name: str, what: str, error: BaseException, text: str, *arguments: object) -> None:
+def log_failure(
+    name: str, what: str, error: BaseException, text: str, *arguments: object, level: int = logging.ERROR
+) -> None:
     """Logs an exception raised by user code, with its traceback.
 
     After ten of the same kind within a second, the others are only counted. Their number is logged with the first
     answer or failure after that second, or when a silo stops.
     """
     global _period_start, _report_at
-    kind, now = (name, what, type(error)), time.monotonic()
+    if not logger(name).isEnabledFor(level):
+        return
+    kind, now = (name, what, type(error), level), time.monotonic()
     if now - _period_start > 1:
         log_suppressed()
     with _lock:
@@ -97,7 +123,7 @@ def log_failure(name: str, what: str, error: BaseException, text: str, *argument
             _period_start = now
         count = _failures[kind] = _failures.get(kind, 0) + 1
     if count <= _MAX_PER_SECOND:
-        _log(name, text, *arguments, exc_info=(type(error), error, from_program(error.__traceback__)))
+        _log(name, text, *arguments, level=level, exc_info=(type(error), error, from_program(error.__traceback__)))
     else:
         _report_at = _period_start + 1
 
@@ -134,15 +160,22 @@ def log_suppressed() -> None:
         _report_at = math.inf
         suppressed: "List[Tuple[_FailureKind, int]]" = [(kind, n - _MAX_PER_SECOND) for kind, n in _failures.items() if n > _MAX_PER_SECOND]
         _failures.clear()
-    for (name, what, error), count in suppressed:
-        _log(name, "%s: %d more failures by %s within a second are not logged", what, count, error.__name__)
+    for (name, what, error, level), count in suppressed:
+        _log(name, "%s: %d more failures by %s within a second are not logged", what, count, error.__name__, level=level)
 
 
-def _log(name: str, text: str, *arguments: object, level: int = logging.ERROR, **options: Any) -> None:
+def _log(name: str, text: str, *arguments: object, level: int, exc_info: Optional[_ExceptionInfo] = None) -> None:
     try:
-        logger(name).log(level, text, *arguments, **options)
+        _write(logger(name), level, text, arguments, exc_info=exc_info, shown=exc_info and _shortened(exc_info))
     except Exception:
         traceback.print_exc()  # The program's logging itself failed.
+
+
+def _shortened(exc_info: _ExceptionInfo) -> Optional[str]:
+    """Returns a traceback without its middle if it is too long. Any other is left to the program's formatter."""
+    whole, half = "".join(traceback.format_exception(*exc_info)), _LONGEST_TRACEBACK // 2
+    excess = len(whole) - _LONGEST_TRACEBACK
+    return f"{whole[:half]} … ({excess} characters left out) … {whole[-half:]}" if excess > 0 else None
 
 
 _warned: "set[str]" = set()

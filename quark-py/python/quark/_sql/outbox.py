@@ -37,8 +37,10 @@ class Message:
         if (job := running_job()) is not None and (running_task(), job.actor_id) == self.letter[:2]:
             self._predecessor = job.steps()
             self._predecessor.note_own_start()
-            if letter.terms is not None and (inherited := json.loads(self._predecessor.options_of_successor())):
-                self.letter = letter._replace(terms=letter.terms._replace(options=inherited).using(**letter.terms.options))
+            if letter.terms is not None:
+                inherited = json.loads(self._predecessor.options_of_successor())
+                terms = letter.terms._replace(options=inherited, predecessor=self._predecessor.job_id)
+                self.letter = letter._replace(terms=terms.using(**letter.terms.options))
             # The job gets this id unless PostgreSQL or a direct start gives it another.
             self._predecessor.note_successor(self.job_id)
 

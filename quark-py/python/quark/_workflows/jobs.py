@@ -72,7 +72,7 @@ class _JobFields(NamedTuple):
     sent: datetime
     began: Optional[datetime]
     ended: Optional[datetime]
-    #: The number of its runs that have failed or crashed.
+    #: The number of its attempts that have failed or crashed, without one that has ended the job.
     attempts: int
     #: The error with which it has ended, or else that of its last failure, or that of a step which pauses.
     error: Optional[str]
@@ -101,6 +101,7 @@ class JobInfo(_JobFields):
     _progress: Optional[str] = None
     _queue: Optional[str] = None
     _fairness_key: Optional[str] = None
+    _attempt: Optional[int] = None
     _context: Optional[dict[str, str]] = None
     #: The encoding, and the bytes.
     _arguments: Optional[tuple[str, bytes]] = None
@@ -109,6 +110,11 @@ class JobInfo(_JobFields):
     def progress(self) -> Any:
         """What it has last passed to :meth:`CurrentJob.report`, as plain data; None if it has reported nothing."""
         return progress.decoded(self._progress)
+
+    @property
+    def attempt(self) -> Optional[int]:
+        """The number of the attempt that runs, or has run last, as in :class:`CurrentJob`; None before the first."""
+        return self._attempt
 
     @property
     def queue(self) -> Optional[str]:
@@ -170,7 +176,7 @@ def _times(seconds: Any) -> Any:
 def job_info(row: Any) -> JobInfo:
     waits_for, retry_at, *of_operators = row[10]
     info = JobInfo._make([*row[:3], *_times(row[3:6]), *row[6:10], waits_for, *_times([retry_at]), *of_operators])
-    info._progress, info._queue, info._fairness_key, info._context = row[11]
+    info._progress, info._queue, info._fairness_key, info._context, info._attempt = row[11]
     return info
 
 

@@ -11,6 +11,7 @@ import sys
 import threading
 from collections.abc import Awaitable, Coroutine, Generator
 from datetime import datetime
+from logging import WARNING
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -532,8 +533,9 @@ class Step(_Entry[_Result]):
             level.job.note_traceback(message, traceback_text(raised))
             runner.note_failure(level.job, raised, True)
             name = level.step and level.step.name
+            text = "the step %r of %r failed"
             logging.log_failure(
-                "quark.handler", runner.actor_type, raised, "the step %r of %r failed", name, level.job.request
+                "quark.handler", runner.actor_type, raised, text, name, level.job.request, level=WARNING
             )
         is_over = isinstance(error, Unstorable) or is_final(
             self._plan.retry or runner.retry_policy, error, runner.actor_type

@@ -5,7 +5,7 @@ import itertools
 import math
 import time
 from collections.abc import Iterator, Sequence
-from typing import Callable, Optional
+from typing import Callable, NamedTuple, Optional
 
 from .. import _quark
 from .._runtime.errors import InvalidArgumentError, QuarkError
@@ -24,6 +24,14 @@ ACTIONS = {"retry": "problem", "run-again": "problem", "cancel": "open", "dismis
 _BATCH = 512
 #: The seconds between two announcements to the silos.
 _ANNOUNCEMENTS = 1.0
+
+
+class ActionOptions(NamedTuple):
+    """How an action is carried out."""
+
+    rate: Optional[float] = None
+    force: bool = False
+    without_signals: bool = False
 
 
 class JobSelection:
@@ -80,14 +88,20 @@ class JobSelection:
         return self.apply("retry", rate=rate, force=force, progress=progress)
 
     def run_again(
-        self, *, rate: Optional[float] = None, force: bool = False, progress: Optional[Watcher] = None
+        self,
+        *,
+        rate: Optional[float] = None,
+        force: bool = False,
+        progress: Optional[Watcher] = None,
+        without_signals: bool = False,
     ) -> Progress:
-        """Starts a new job with the arguments of each, once. All its steps run, with new operation ids.
+        """Starts a new job with the arguments of each, once. All its steps run, with new operation ids. It gets the
+        signals of the old job again, such as an approval, unless you give ``without_signals``.
 
         It skips a job with an undo that has not arrived. Without ``force``, it also skips one that has a step with an
         unknown outcome, can be retried, or was started with ``skip`` or ``replace`` and has a newer job.
         """
-        return self.apply("run-again", rate=rate, force=force, progress=progress)
+        return self._apply("run-again", ActionOptions(rate, force=force, without_signals=without_signals), progress)
 
     def cancel(
         self, *, rate: Optional[float] = None, force: bool = False, progress: Optional[Watcher] = None
@@ -103,12 +117,19 @@ class JobSelection:
         self, action: str, *, rate: Optional[float] = None, force: bool = False, progress: Optional[Watcher] = None
     ) -> Progress:
         """Carries out one of the four actions by its name."""
+        return self._apply(action, ActionOptions(rate, force=force), progress)
+
+    def _apply(self, action: str, options: ActionOptions, progress: Optional[Watcher]) -> Progress:
         if not self._is_allowed:
             raise InvalidArgumentError(f"{action} without a filter takes all jobs; if so, give everything=True")
-        check_rate(rate)
+        check_rate(options.rate)
         if action not in self._counted:
             self.count(action)
-        return carry_out(self._native, action, self._counted.pop(action), rate, force, progress)
+        return carry_out(self._native, action, self._counted.pop(action), options, progress)
+
+    def _signals(self) -> dict[str, int]:
+        """Counts by name the signals of the jobs that :meth:`count` has counted for ``run-again``."""
+        return self._native.signals([job for job, _ in self._counted["run-again"]])
 
 
 def causes_among(all_found: Iterator[Found]) -> list[Cause]:
@@ -129,10 +150,10 @@ def carry_out(
     native: _quark.Admin,
     action: str,
     jobs: Sequence[Target],
-    rate: Optional[float],
-    force: bool,
+    options: ActionOptions,
     watch: Optional[Watcher],
 ) -> Progress:
+    rate = options.rate
     size = _BATCH if rate is None else min(max(int(rate / 5), 1), _BATCH)
     skipped: dict[str, Skipped] = {}
     progress, due, announced = Progress(len(jobs), 0, ()), time.monotonic(), -math.inf
@@ -140,7 +161,7 @@ def carry_out(
         for start in range(0, len(jobs), size):
             time.sleep(max(due - time.monotonic(), 0))
             batch, began = list(jobs[start : start + size]), time.monotonic()
-            reasons = native.apply(action, batch, force)
+            reasons = native.apply(action, batch, force=options.force, without_signals=options.without_signals)
             for (job, _), reason in zip(batch, reasons):
                 if reason is not None:
                     before = skipped.get(reason) or Skipped(reason, 0, job)

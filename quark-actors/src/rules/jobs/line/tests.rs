@@ -5,6 +5,7 @@ use quark_core::{TransportConfig, View};
 
 use super::*;
 use crate::rules::jobs::Change;
+use crate::rules::jobs::verdicts::{BY_CALLER, cancellation, timed_out};
 use crate::rules::workflows::Entries;
 use crate::storage::ActorKey;
 use crate::storage::jobs::WholeJob;
@@ -145,6 +146,101 @@ fn a_start_and_an_arrival_meet_the_same_jobs() {
     }
 }
 
+/// Returns the id of a job that runs, and starts its own task and id.
+fn predecessor() -> JobId {
+    JobId::new(ActorKey::new("reindex", "x"), MessageId(9))
+}
+
+/// Starts a job, or admits it, beside the old one. Returns the line, and the job that runs.
+fn line_after(
+    old: &StoredJob,
+    new: &StoredJob,
+    is_arrival: bool,
+    verdict: Option<&Error>,
+) -> (Line, MessageId) {
+    let (arrival, mut rows) = (stored(new, 2, arrive), vec![old.row().clone()]);
+    rows.extend(is_arrival.then(|| arrival.row().clone()));
+    let mut line = Line::new(rows, now());
+    if let Some(id) = line.unread_predecessor(new) {
+        line.set_verdict_of(id, verdict);
+    }
+    let runs = match is_arrival {
+        true => line.apply(&arrival, &Command::Admit(None)),
+        false => line.apply(new, &Command::Start { is_known: false }),
+    };
+    (line, runs.unwrap().message())
+}
+
+/// Returns true if these rows store a job as the successor of that one; `None` if they leave its state alone.
+fn marks_successor(rows: &Rows, job: MessageId) -> Option<bool> {
+    let mut own =
+        rows.changes().iter().rev().filter_map(RowChange::as_job).filter(|(id, _)| id.message() == job);
+    own.find_map(|(_, change)| match change {
+        JobChange::Update { state, .. } => {
+            Some(JobProgress::of(state).predecessor == predecessor().message().to_string())
+        }
+        _ => None,
+    })
+}
+
+#[test]
+fn a_successor_replaces_only_a_successor_for_which_nobody_else_has_asked() {
+    use IfExists::{Queue, Replace, Skip};
+    // Whether the old job and the new start are successors, the job that runs, and what is written of its being one.
+    let table = [
+        (false, true, Replace, NEW, Some(true)),
+        (true, true, Replace, OLD, Some(true)),
+        (true, false, Replace, OLD, Some(false)),
+        (true, false, Skip, OLD, Some(false)),
+        (true, true, Skip, OLD, None),
+        (false, true, Skip, OLD, None),
+        (true, true, Queue, NEW, Some(true)),
+    ];
+    for (follows_one, is_successor, way, wanted, mark) in table {
+        for is_arrival in [false, true] {
+            let case = format!("{follows_one}, {is_successor}, {way:?}, arrival: {is_arrival}");
+            let earlier = if follows_one { MessageId(8).to_string() } else { String::new() };
+            let old = stored(&old(State::Queued), 1, |progress, _| progress.predecessor = earlier);
+            let letter =
+                |letter: Letter| if is_successor { letter.successor_of(&predecessor()) } else { letter };
+            let new = job(NEW, now(), body(|plain| letter(plain).if_exists(way)));
+            let (line, runs) = line_after(&old, &new, is_arrival, None);
+            let (rows, _) = line.into_rows();
+            assert_eq!((runs, marks_successor(&rows, runs)), (wanted, mark), "{case}");
+            let no_verdict = JobCondition::NoEntry(predecessor().message(), EntryKey::VERDICT, 0);
+            assert_eq!(requires(&rows, no_verdict), is_successor, "{case}");
+        }
+    }
+}
+
+#[test]
+fn only_a_cancellation_by_a_caller_holds_for_a_later_successor() {
+    let verdicts = [
+        (cancellation(BY_CALLER), true),
+        (cancellation("was cancelled with its parent"), false),
+        (timed_out(MINUTE), false),
+        (Error::from("OSError"), false),
+    ];
+    for (verdict, holds) in verdicts {
+        for is_arrival in [false, true] {
+            let old =
+                stored(&old(State::Queued), 1, |progress, _| progress.predecessor = MessageId(8).to_string());
+            let new = job(
+                NEW,
+                now(),
+                body(|letter| letter.successor_of(&predecessor()).if_exists(IfExists::Replace)),
+            );
+            let (line, runs) = line_after(&old, &new, is_arrival, Some(&verdict));
+            let is_cancelled = changes(&line.into_rows().0, NEW).ends_with("cancel");
+            assert_eq!(
+                (runs, is_cancelled),
+                (if holds { NEW } else { OLD }, holds),
+                "{verdict}, arrival: {is_arrival}"
+            );
+        }
+    }
+}
+
 #[test]
 fn an_operator_changes_only_the_jobs_that_a_command_is_for() {
     use State::*;
@@ -166,7 +262,7 @@ fn an_operator_changes_only_the_jobs_that_a_command_is_for() {
         let commands = [
             Change::Cancel { is_forced: false },
             Change::Retry { is_forced: false },
-            Change::RunAgain { entries, is_forced: false },
+            Change::RunAgain { entries: Some(entries), is_forced: false },
             Change::Dismiss,
         ];
         let done = commands.map(|change| {

@@ -11,7 +11,7 @@ from ..._runtime.errors import QuarkError
 from ..._workflows.jobs import JobInfo
 from ...admin import Admin, JobSelection, Progress
 from ...admin._filter import Filter, Found
-from ...admin._selection import ACTIONS, carry_out, causes_among, check_rate
+from ...admin._selection import ACTIONS, ActionOptions, carry_out, causes_among, check_rate
 from ..job_rows import rows_of
 from ..masks import Masks, type_of
 from ..options import UsageError
@@ -48,21 +48,27 @@ def _described(query: Query) -> str:
     return f"with {', '.join(filters) or 'no filter'}"
 
 
+def _action_options(query: Query) -> ActionOptions:
+    rate = query.number("rate")
+    check_rate(rate)
+    return ActionOptions(rate, force=bool(query["force"]), without_signals=bool(query["without_signals"]))
+
+
 class _Run:
     """An action on many jobs, on a thread of its own."""
 
-    def __init__(self, jobs: JobSelection, action: str, rate: Optional[float], force: bool, filters: str) -> None:
+    def __init__(self, jobs: JobSelection, action: str, options: ActionOptions, filters: str) -> None:
         self._action, self._progress, self._is_stopped = action, Progress(0, 0, ()), False
         self._filters = filters
         self._error: Optional[str] = None
         self._shown_until = math.inf
-        self._thread = threading.Thread(target=self._run, args=(jobs, rate, force), name="quark-action", daemon=True)
+        self._thread = threading.Thread(target=self._run, args=(jobs, options), name="quark-action", daemon=True)
         self._thread.start()
 
-    def _run(self, jobs: JobSelection, rate: Optional[float], force: bool) -> None:
+    def _run(self, jobs: JobSelection, options: ActionOptions) -> None:
         try:
             self._watch(Progress(jobs.count(self._action), 0, ()))
-            jobs.apply(self._action, rate=rate, force=force, progress=self._watch)
+            jobs._apply(self._action, options, self._watch)
         except _Stopped:
             pass
         except QuarkError as error:
@@ -107,6 +113,7 @@ class Operations:
             "found": self._found,
             "causes": self._causes,
             "count": self._count,
+            "signals": lambda query: {"signals": self._native.signals([query["id"]])},
             "runs": self._shown_runs,
             "paused": lambda _: plain(admin.paused()),
             "schedules": lambda _: {
@@ -178,16 +185,16 @@ class Operations:
     def _count(self, query: Query) -> Answer:
         """Also returns the end of time that keeps an action to these jobs."""
         end = min(query.number("to") or LAST_TIME, int(1000 * time.time()) + 1)
-        count = JobSelection(self._native, self._filter(query.with_number("to", end))).count(query["action"])
-        return {"count": count, "to": end}
+        jobs = JobSelection(self._native, self._filter(query.with_number("to", end)))
+        answer = {"count": jobs.count(query["action"]), "to": end}
+        return {**answer, "signals": jobs._signals()} if query["action"] == "run-again" else answer
 
     def _act(self, query: Query) -> Answer:
         if query["action"] not in ACTIONS:
             raise query.wrong("action", f"must be one of {', '.join(ACTIONS)}")
-        rate = query.number("rate")
-        check_rate(rate)
+        options = _action_options(query)
         jobs = JobSelection(self._native, self._filter(query))
-        self._runs[next(self._numbers)] = _Run(jobs, query["action"], rate, bool(query["force"]), _described(query))
+        self._runs[next(self._numbers)] = _Run(jobs, query["action"], options, _described(query))
         return {}
 
     def _end_run(self, query: Query) -> Answer:
@@ -200,7 +207,7 @@ class Operations:
         return {}
 
     def _run_again(self, query: Query) -> Answer:
-        result = carry_out(self._native, "run-again", [(query["id"], None)], None, bool(query["force"]), None)
+        result = carry_out(self._native, "run-again", [(query["id"], None)], _action_options(query), None)
         for skipped in result.skipped:
             raise UsageError(f"The job {skipped.reason}.", "quark web")
         log(f"ran again the job {query['id']}")
