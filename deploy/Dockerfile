@@ -2,7 +2,7 @@
 FROM python:3.13-slim
 COPY *.whl /tmp/
 RUN pip install --no-cache-dir /tmp/*.whl
-COPY service.py web.py /
+COPY shop.py web.py /
 # A numeric user id, so that Kubernetes can check that it is not root.
 USER 65534
-CMD ["quark", "run", "/service.py", "--drain", "300"]
+CMD ["quark", "run", "/shop.py", "--drain", "300"]

@@ -1,8 +1,22 @@
 # Alerting rules for Prometheus. docs/operating/runbook.md says how to respond to them. Replace `quark` in `job="quark"`
-# with the job that scrapes the silos of one cluster, and the 3 in QuarkSilosMissing with the number of silos.
+# with the job that scrapes the workers of one cluster, and the 3 in QuarkSilosMissing with their number.
 groups:
   - name: quark
     rules:
+      - alert: QuarkBacklogHigh
+        expr: sum without (instance, job) (quark_jobs_backlog{job="quark"}) > 1000
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} jobs {{ if $labels.quark_limit }}wait at the limit {{ $labels.quark_limit }}{{ else }}of
+            {{ $labels.quark_actor_type }} wait for a worker{{ end }}; `quark status` names their fairness keys"
+      - alert: QuarkBacklogOld
+        expr: max without (instance, job) (quark_jobs_backlog_age_seconds{job="quark"}) >= 300
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A job has waited for {{ $value | humanizeDuration }} {{ if $labels.quark_limit }}at the limit
+            {{ $labels.quark_limit }}{{ else }}for a worker of {{ $labels.quark_actor_type }}{{ end }}; `quark status` tells why"
       - alert: QuarkSilosMissing
         expr: (count(quark_health{job="quark"} < 2) or vector(0)) < 3
         for: 2m

@@ -1,11 +1,12 @@
 # A database, a web process and two workers. Quark needs no port and no certificate: all that they know is the database's URL.
 #   docker compose up --build
-#   curl -X POST localhost:8000/ann/apple
+#   curl -X POST localhost:8000/ann
 #   docker compose exec web quark status
+# Before each deploy, check the waiting jobs against the new code:
+#   docker compose build && docker compose run --rm worker quark jobs check /shop.py --strict && docker compose up --detach
 x-quark: &quark
   build: .
   environment:
-    QUARK_MEMBERSHIP: postgresql://quark:quark@postgres/quark
     QUARK_STORAGE: postgresql://quark:quark@postgres/quark
   depends_on: [postgres]
   restart: unless-stopped
@@ -15,7 +16,7 @@ services:
     image: postgres:18
     # Only the containers of this file can reach the server.
     environment: {POSTGRES_USER: quark, POSTGRES_PASSWORD: quark}
-    volumes: ["states:/var/lib/postgresql"]
+    volumes: ["jobs:/var/lib/postgresql"]
     restart: unless-stopped
 
   web:
@@ -26,10 +27,11 @@ services:
 
   worker:
     <<: *quark
-    command: [python, -m, quark, run, /service.py, --drain, "300"]
+    # --drain should outlast the longest task or step. An idle worker stops at once.
+    command: [python, -m, quark, run, /shop.py, --drain, "300"]
     deploy: {replicas: 2}
-    # More than --drain, which should outlast the longest task. A silo without running work stops at once.
+    # At least --drain, 4 s, and the longest grace of a task.
     stop_grace_period: 310s
 
 volumes:
-  states:
+  jobs:

@@ -1,5 +1,5 @@
-# Lets Prometheus find the silos of kubernetes.yaml. The alerts and the dashboard name silos by the label `instance`, which is the id
-# of the silo here. For silos with fixed addresses, replace the last two keys with
+# Lets Prometheus find the pods of kubernetes.yaml and cluster/kubernetes.yaml. The alerts and the dashboard name workers by the label
+# `instance`, which is the id of the worker here. For workers with fixed addresses, replace the last two keys with
 #   static_configs:
 #     - {targets: ["10.0.0.1:9464"], labels: {instance: web-1}}
 #     - {targets: ["10.0.0.2:9464"], labels: {instance: web-2}}
@@ -10,7 +10,7 @@ scrape_configs:
       - role: pod
     relabel_configs:
       - source_labels: [__meta_kubernetes_pod_label_app, __meta_kubernetes_pod_container_port_name]
-        regex: quark;http
+        regex: quark(-worker)?;http
         action: keep
       - source_labels: [__meta_kubernetes_pod_name]
         target_label: instance

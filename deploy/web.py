@@ -1,24 +1,21 @@
-"""The web process of compose.yaml: `POST /ann/apple` adds an apple to Ann's cart, on whichever worker owns that."""
+"""The web process of compose.yaml: `POST /ann` starts a task for Ann, and answers with the id of its job."""
 
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import quark
-from quark import blocking
-from service import Cart
+from shop import send_receipt
 
 
 class Shop(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
-        customer, _, item = self.path[1:].partition("/")
         try:
-            count = client.actor(Cart, customer).add(item)
+            job = send_receipt.start(self.path[1:])
         except quark.QuarkError as error:
             self.send_error(503, explain=str(error))
         else:
-            self.send_response(200)
+            self.send_response(202)
             self.end_headers()
-            self.wfile.write(f"{count}\n".encode())
+            self.wfile.write(f"{job.id}\n".encode())
 
 
-with blocking.Client.from_env() as client:
-    ThreadingHTTPServer(("", 8000), Shop).serve_forever()
+ThreadingHTTPServer(("", 8000), Shop).serve_forever()

@@ -18,6 +18,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Callable, Dict, Iterator, List, Tuple
 
+import psycopg
 import pytest
 import yaml
 
@@ -57,12 +58,12 @@ def silo(silo_id: str, membership: str, cluster: str, storage: str) -> quark.blo
 class Prometheus:
     """A Prometheus that scrapes silos each second."""
 
-    def __init__(self, folder: Path, addresses: Dict[str, str]) -> None:
+    def __init__(self, folder: Path, addresses: Dict[str, str], rules: Path = DEPLOY / "alerts.yaml", app: str = "quark") -> None:
         config = yaml.safe_load((DEPLOY / "prometheus.yaml").read_text())
         config["global"] = {"scrape_interval": "1s", "evaluation_interval": "1s"}
-        config["rule_files"] = [str(DEPLOY / "alerts.yaml")]
+        config["rule_files"] = [str(rules)]
         # The labels that Kubernetes service discovery would give to the pods.
-        of_pod = {"__meta_kubernetes_pod_label_app": "quark", "__meta_kubernetes_pod_container_port_name": "http"}
+        of_pod = {"__meta_kubernetes_pod_label_app": app, "__meta_kubernetes_pod_container_port_name": "http"}
         [silos] = config["scrape_configs"]
         del silos["kubernetes_sd_configs"]
         silos["static_configs"] = [
@@ -202,6 +203,45 @@ def test_each_trouble_of_jobs_raises_its_alert_once_it_has_lasted(tmp_path: Path
         firing_at(minute, "quark_actor_type", *((name, why) for why, (name, wait) in minutes.items() if wait < minute)) for minute in (1, 4, 6, 16)
     ]
     check_rules(tmp_path, {"interval": "1m", "input_series": inputs, "promql_expr_test": tests})
+
+
+def test_a_backlog_raises_its_alerts_once_it_has_lasted(tmp_path: Path) -> None:
+    def series(name: str, task: str, values: str) -> Dict[str, str]:
+        return {"series": f'quark_jobs_{name}{{job="quark", instance="a", quark_actor_type="{task}"}}', "values": values}
+
+    inputs = [series("backlog", "flood", "2000+0x20"), series("backlog", "burst", "2000+0x5 0+0x15"), series("backlog_age_seconds", "stuck", "0+60x20")]
+    old, high = ("QuarkBacklogOld", "stuck"), ("QuarkBacklogHigh", "flood")
+    tests = [firing_at(6, "quark_actor_type"), firing_at(8, "quark_actor_type", old), firing_at(16, "quark_actor_type", old, high)]
+    check_rules(tmp_path, {"interval": "1m", "input_series": inputs, "promql_expr_test": tests})
+
+
+def test_the_backlog_and_the_failure_of_a_real_worker_fire_alerts_and_fill_the_first_panels(tmp_path: Path, postgres_url: str, cluster_name: str) -> None:
+    may_end = threading.Event()
+
+    @quark.task(name="export", retry=quark.Retry(attempts=1))
+    def export(fails: bool = False) -> None:
+        if fails:
+            raise OSError("no space")
+        may_end.wait()
+
+    # The test above checks how long each must last.
+    (tmp_path / "alerts.yaml").write_text(re.sub(r"(?m)^ +for: .*\n", "", (DEPLOY / "alerts.yaml").read_text()))
+    options: Dict[str, Any] = {"membership": postgres_url, "storage": postgres_url, "cluster": cluster_name, "http": "127.0.0.1:0"}
+    with ExitStack() as cleanup:
+        database = cleanup.enter_context(psycopg.connect(postgres_url, autocommit=True))
+        database.execute(quark._quark.postgres_schema())
+        database.execute("SELECT quark.start_task('export', '[true]', priority => 1, cluster => %s)", [cluster_name])
+        database.execute("SELECT quark.start_task('export', cluster => %s) FROM generate_series(1, 1100)", [cluster_name])
+        database.execute("UPDATE quark.job SET sent = sent - 600000 WHERE cluster = %s", [cluster_name])
+        cleanup.callback(database.execute, "DELETE FROM quark.job WHERE cluster = %s", [cluster_name])
+        worker = cleanup.enter_context(quark.blocking.Silo("worker-1", tasks=[export], max_tasks=1, **options))
+        cleanup.callback(may_end.set)
+        running = Prometheus(tmp_path, {"worker-1": str(worker.http_endpoint)}, tmp_path / "alerts.yaml", "quark-worker")
+        cleanup.callback(running.close)
+        alerts = {"QuarkBacklogHigh", "QuarkBacklogOld", "QuarkJobsFailed"}
+        running.wait_for('ALERTS{alertstate="firing", quark_actor_type="export"}', lambda found: alerts <= {labels["alertname"] for labels, _ in found})
+        backlog, age, failures = ([value for _, value in running.ask(panels()[title])] for title in ("Backlog", "Age of the backlog", "Failures"))
+        assert (backlog, failures) == ([1099], [1]) and age[0] >= 600
 
 
 def test_only_a_store_that_goes_on_failing_raises_an_alert(tmp_path: Path) -> None:

@@ -1,0 +1,35 @@
+# A database, a web process and two workers. Quark needs no port and no certificate: all that they know is the database's URL.
+#   docker compose up --build
+#   curl -X POST localhost:8000/ann/apple
+#   docker compose exec web quark status
+x-quark: &quark
+  build: .
+  environment:
+    QUARK_MEMBERSHIP: postgresql://quark:quark@postgres/quark
+    QUARK_STORAGE: postgresql://quark:quark@postgres/quark
+  depends_on: [postgres]
+  restart: unless-stopped
+
+services:
+  postgres:
+    image: postgres:18
+    # Only the containers of this file can reach the server.
+    environment: {POSTGRES_USER: quark, POSTGRES_PASSWORD: quark}
+    volumes: ["states:/var/lib/postgresql"]
+    restart: unless-stopped
+
+  web:
+    <<: *quark
+    command: [python, /web.py]
+    stop_signal: SIGINT
+    ports: ["127.0.0.1:8000:8000"]
+
+  worker:
+    <<: *quark
+    command: [python, -m, quark, run, /service.py, --drain, "300"]
+    deploy: {replicas: 2}
+    # More than --drain, which should outlast the longest task. A silo without running work stops at once.
+    stop_grace_period: 310s
+
+volumes:
+  states:
