@@ -132,7 +132,7 @@ def test_kubernetes_accepts_the_manifests(file: str, kinds: List[str]) -> None:
 @pytest.mark.parametrize("file", ["compose.yaml", "kubernetes.yaml", "quark-worker@.service", "cluster/compose.yaml", "cluster/quark@.service"])
 def test_each_platform_waits_for_the_drain(file: str) -> None:
     text = (DEPLOY / file).read_text()
-    [drain] = re.findall(r'--drain,? "?(\d+)', text)
+    [drain] = re.findall(r'(?m)^[^#\n]*--drain,? "?(\d+)', text)
     [wait] = re.findall(r"(?:stop_grace_period: |terminationGracePeriodSeconds: |TimeoutStopSec=)(\d+)", text)
     assert int(wait) >= int(drain) + 4
 
