@@ -534,7 +534,7 @@ async fn relay(job: Beside<()>) -> Result<Option<i64>> {
     if number != Some(0) {
         Jobs::of(job.silo()).start(Letter::encoded_task("relay", "[]").id("line")).await?;
     }
-    if number == 7 {
+    if number == Some(7) {
         steps::sleep(&job, "rest", Duration::from_secs(3600)).await?;
     }
     Ok(number)
