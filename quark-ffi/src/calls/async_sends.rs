@@ -33,7 +33,7 @@ unsafe fn notify(
         let sending =
             unsafe { message.call(&calls.caller, timeout_ms) }.map(|call| call.one_way().into_future());
         poll_then_spawn(async move { sending?.await }, |sent| {
-            completion.complete(sent.map(|()| Bytes::new()))
+            completion.complete(sent.map(|()| Bytes::new()));
         });
         Ok(())
     })
