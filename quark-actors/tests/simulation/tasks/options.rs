@@ -30,7 +30,7 @@ async fn run(
     steps::step(&job, "work", || book.work(piece, silo)).await?;
     // No worker takes this queue, and nobody has a handle of this child, so only a scanner can end it.
     let unserved = Letter::task("Perishable", (piece, false)).queue("retired").expires(millis(300));
-    if piece % 2 == 0 {
+    if piece.is_multiple_of(2) {
         match steps::child_step::<String, _>(&job, "unserved", unserved).await {
             Err(error) if error.message().contains("has expired") => book.run.count(Situation::ExpiredChild),
             // A worker of all queues may have been in time.
