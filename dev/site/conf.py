@@ -27,7 +27,7 @@ LINK = re.compile(r"^```.*?^```$|\[([^\[\]]+)\]\(([^)#:\s]+)\)", re.DOTALL | re.
 project = html_title = "Quark"
 extensions = ["myst_parser"]
 root_doc = "README"
-include_patterns = ["*.md", "docs/**.md", "dev/*.md", "examples/*/README.md"]
+include_patterns = ["*.md", "docs/**.md", "dev/*.md", "deploy/README.md", "examples/*/README.md"]
 exclude_patterns = [".*", "target", "dist", "dev/*/*"]  # Sphinx would look through them.
 myst_heading_anchors = 6
 highlight_language = "text"

@@ -217,6 +217,20 @@ async fn a_command_creates_a_store_but_updates_none() {
     assert_eq!(server.dump().unwrap(), before);
 }
 
+/// A silo checks its right to each function of its own release when it starts.
+#[test]
+fn the_schema_keeps_each_function_of_the_last_release() {
+    let dump = std::fs::read_to_string(testdata("0.5.0/tasks.postgres.sql")).unwrap();
+    let names = dump.lines().filter_map(|line| line.split_once("FUNCTION quark.")?.1.split_once('('));
+    let released: Vec<&str> = names.map(|(name, _)| name).filter(|name| !name.contains("_format_")).collect();
+    assert!(released.contains(&"hand_in_10"), "{released:?}");
+    let schema = postgres_schema();
+    for name in released {
+        assert!(schema.contains(&format!("FUNCTION quark.{name}(")), "{name}");
+    }
+    assert!(!include_str!("../../src/storage/postgres/migrations/12_to_13.sql").contains("DROP FUNCTION"));
+}
+
 #[tokio::test]
 async fn commands_write_to_format_10_and_its_update_keeps_its_silos_and_its_grants() {
     let server = Postgres::start("").unwrap();
@@ -225,9 +239,9 @@ async fn commands_write_to_format_10_and_its_update_keeps_its_silos_and_its_gran
     let new = definitions(&server);
     run("DROP SCHEMA quark CASCADE");
     run(&std::fs::read_to_string(testdata("0.3.0/tasks.postgres.sql")).unwrap());
-    // A dump has no empty lines. Format 13 drops `hand_in_10`, which only other functions have called.
+    // A dump has no empty lines.
     let numbered = r"SELECT oid::regproc, md5(regexp_replace(pg_get_functiondef(oid), '\n+', ' ', 'g')) FROM pg_proc
-        WHERE pronamespace = 'quark'::regnamespace AND proname ~ '_(\d|10)$' AND proname <> 'hand_in_10' ORDER BY proname";
+        WHERE pronamespace = 'quark'::regnamespace AND proname ~ '_(\d|10)$' ORDER BY proname";
     let (released, before) = (definitions(&server), run(numbered));
 
     let mut options = StoreOptions::default();
