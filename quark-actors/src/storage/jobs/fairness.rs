@@ -228,7 +228,9 @@ mod tests {
         for arrivals_per_turn in [1, 3] {
             let (mut cursor, mut serial) = (KeyCursor::default(), 1000..);
             let mut waiting = Waiting(serial.by_ref().take(30).map(|key| (key.to_string(), 0)).collect());
-            for now in 1..400 {
+            // A round has two turns for each job that waits at its beginning, and 9 more. With three arrivals for each turn, the first
+            // begins with 33 jobs and the second with 183.
+            for now in 1..=(2 * 33 + 9) + (2 * 183 + 9) {
                 waiting.0.extend(serial.by_ref().take(arrivals_per_turn).map(|key| (key.to_string(), now)));
                 if now == 10 {
                     waiting.0.extend([("0007".to_owned(), now), ("admin".to_owned(), now)]);
