@@ -254,6 +254,31 @@ def test_an_id_that_was_given_out_before_the_commit_leads_to_the_job_of_its_key(
     assert RUNS == ["once"]
 
 
+@pytest.mark.parametrize("if_exists", ["skip", "replace"])
+def test_such_an_id_also_leads_to_the_job_that_the_first_start_of_its_key_has_met(ways, if_exists):
+    keyed = one_key.using(id=7, if_exists=if_exists, delay=3600, idempotency_key="k")
+    with ways.worker():
+        earlier = one_key.using(id=7, delay=3600).start("once")
+        with Session(ways.other_database) as session, session.begin():
+            given = quark.sqlalchemy.start(session, keyed, "once")
+            ways.in_transaction(keyed, "once")
+        earlier.signal("admits the start of the transaction")
+        with ways.transaction() as connection:
+            assert quark.sql.signal(connection, given, "go")
+        one_key.job(given).cancel()
+        with pytest.raises(quark.JobCancelled):
+            earlier.result(LIMIT)
+
+
+def test_a_transaction_signals_a_job_by_each_id_that_its_key_has_given_out(ways):
+    keyed = one_key.using(delay=3600, idempotency_key="k")
+    with ways.worker():
+        with Session(ways.other_database) as session, session.begin():
+            ids = [quark.sqlalchemy.start(session, keyed, "once"), ways.direct(keyed, "once")]
+        with ways.transaction() as connection:
+            assert [quark.sql.signal(connection, id, "go") for id in ids] == [True, True]
+
+
 def test_forgetting_a_job_frees_its_key_in_all_forms(ways):
     names = ["direct", "after_commit", "in_transaction"]
     with ways.worker():

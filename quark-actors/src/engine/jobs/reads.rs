@@ -15,6 +15,8 @@ use crate::storage::jobs::{Conversion, JobChange, JobQuery, JobRow, Stage};
 
 /// The number of entries that are read at a time.
 const PAGE: usize = 1_000;
+/// An id may lead to the first start of its key, and that to the job which its `if_exists` has met.
+const MAX_ALIASES: usize = 2;
 
 /// Returns a job that has a row, also if it is no longer [known](StoredJob::is_known).
 pub(crate) async fn load(link: &StoreLink, id: &JobId) -> Result<Option<StoredJob>> {
@@ -24,7 +26,8 @@ pub(crate) async fn load(link: &StoreLink, id: &JobId) -> Result<Option<StoredJo
 /// Returns a job that is known, or the one that runs in its place.
 pub(crate) async fn load_known(link: &StoreLink, id: &JobId) -> Result<Option<StoredJob>> {
     let (mut job, now) = (load(link, id).await?, link.now().await?.shown);
-    if let Some(other) = job.as_ref().and_then(StoredJob::replaced_by) {
+    for _ in 0..MAX_ALIASES {
+        let Some(other) = job.as_ref().and_then(StoredJob::replaced_by) else { break };
         job = load(link, &other).await?;
     }
     Ok(job.filter(|job| job.is_known(now)))

@@ -2244,12 +2244,19 @@ END $$;
 
 CREATE OR REPLACE FUNCTION quark.signal(job text, name text, value jsonb DEFAULT 'true', key text DEFAULT NULL, cluster text DEFAULT 'quark',
     encoded bytea DEFAULT NULL) RETURNS bool LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-DECLARE parts text[] := regexp_match(job, '^([^:]+):(.+):([0-9a-f]{32})$');
+DECLARE parts text[]; its_job text := job;
 BEGIN
-    IF parts IS NULL THEN
-        RAISE invalid_parameter_value USING MESSAGE = format('job=%L: is no id of a job, which is TYPE:ID: and 32 hexadecimal digits', left(job, 80));
-    END IF;
-    parts[1] := replace(replace(parts[1], '%3A', ':'), '%25', '%');
+    -- An id may lead to the first start of its key, which may have another actor, and that to the job which its `if_exists` has met.
+    FOR aliases IN 0..2 LOOP
+        parts := regexp_match(its_job, '^([^:]+):(.+):([0-9a-f]{32})$');
+        IF parts IS NULL THEN
+            RAISE invalid_parameter_value USING MESSAGE = format('job=%L: is no id of a job, which is TYPE:ID: and 32 hexadecimal digits', left(job, 80));
+        END IF;
+        parts[1] := replace(replace(parts[1], '%3A', ':'), '%25', '%');
+        SELECT nullif(j.replaced_by, '') INTO its_job FROM quark.job j
+        WHERE j.job = decode(parts[3], 'hex') AND j.cluster = signal.cluster AND j.type = parts[1] AND j.id = parts[2];
+        EXIT WHEN its_job IS NULL;
+    END LOOP;
     RETURN NOT quark.has_expired_13(cluster, parts[1], parts[2], decode(parts[3], 'hex'))
         AND quark.signal_11(cluster, parts[1], parts[2], decode(parts[3], 'hex'), name, coalesce(encoded, convert_to(value::text, 'UTF8')), key);
 END $$;
