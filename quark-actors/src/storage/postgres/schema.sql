@@ -2163,6 +2163,51 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit 
         correlation_id, traceparent, tracestate, 4194304, (tasks[1]).nth, 'key', direct_at);
 END $$;
 
+-- Nothing calls these two, but a silo of 0.5.0 starts only if it may execute each numbered function of its own schema.
+CREATE OR REPLACE FUNCTION quark.hand_in_10(is_tracked bool, cl text, a_type text, a_id text, method text, arguments jsonb, its_key text,
+    encoded bytea, its_encoding text, traceparent text, terms bytea DEFAULT '') RETURNS bytea LANGUAGE plpgsql AS $$
+DECLARE
+    sealed record := quark.seal_10(is_tracked, cl, a_type, a_id, method, arguments, its_key, encoded, its_encoding, traceparent, NULL);
+BEGIN
+    IF sealed.rest IS NOT NULL THEN
+        INSERT INTO quark.message VALUES (quark.intake_6(cl), nextval('quark.numbers'), quark.now_1(), 0, 0, sealed.its_id,
+            convert_to(a_type, 'UTF8'), convert_to(a_id, 'UTF8'), quark.field_6(1, convert_to(method, 'UTF8'))
+            || quark.field_6(2, sealed.payload) || quark.field_6(3, convert_to(its_encoding, 'UTF8')) || sealed.rest || terms);
+    END IF;
+    RETURN sealed.its_id;
+END $$;
+
+CREATE OR REPLACE FUNCTION quark.insert_task_12(cl text, its_name text, its_arguments jsonb, given_id text, delay interval, its_priority int4,
+    if_exists text, its_key text, encoded bytea, traceparent text, its_queue text DEFAULT NULL, its_fairness_key text DEFAULT NULL,
+    more_terms bytea DEFAULT NULL, needs_admission bool DEFAULT false) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+    a_id text := coalesce(given_id, '~' || left(md5(coalesce(its_key, gen_random_uuid()::text)), 16));
+    hash bytea := decode(md5(convert_to(its_name || ':' || a_id, 'UTF8')), 'hex');
+    terms bytea := quark.terms_10(true, delay, its_priority, if_exists);
+    is_alone bool := given_id IS NULL AND coalesce(delay, '0') = '0';
+    at int8 := quark.now_1();
+    sealed record;
+BEGIN
+    PERFORM quark.check_name_6('name', its_name);
+    IF given_id IS NULL AND if_exists <> 'queue' THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('if_exists=%L: needs an id', if_exists);
+    END IF;
+    -- A message that is written twice is read as one.
+    IF more_terms <> '' THEN terms := terms || quark.field_6(14, more_terms); END IF;
+    sealed := quark.seal_10(true, cl, its_name, a_id, 'run', its_arguments, its_key, encoded, 'json', traceparent, 221845392000000);
+    IF sealed.rest IS NOT NULL THEN
+        PERFORM quark.check_numbers_11();
+        INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task, arguments,
+            body, is_first, is_delayed, stage, wakes, queue, fairness_key)
+        VALUES (nextval('quark.numbers'), nextval('quark.numbers'), sealed.its_id, cl, its_name, a_id,
+            get_byte(hash, 3) << 2 | (get_byte(hash, 2) >> 6), 'transactions', at, 'run', 'json', coalesce(its_priority, 0), true,
+            sealed.payload, sealed.rest || terms, is_alone, NOT is_alone, CASE WHEN is_alone THEN 'ordered' ELSE 'delayed' END,
+            CASE WHEN if_exists = 'queue' AND delay > '0' AND NOT needs_admission THEN at + ceil(date_part('epoch', delay) * 1000)::int8 ELSE 0 END,
+            its_queue, its_fairness_key);
+    END IF;
+    RETURN quark.job_id_6(its_name, a_id, sealed.its_id);
+END $$;
+
 -- Same as `commit_with_jobs_10` for commits that require the keys of starts to be free. It first takes the locks of `claim_key_13`, as rows
 -- that have ended. A key that an open transaction has is not free, because the other commits of the batch must not wait for it.
 CREATE OR REPLACE FUNCTION quark.commit_with_keys_13(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
