@@ -1,5 +1,6 @@
 """Tasks that fail for good in each way. Their worker writes its errors, as Sentry gets them, to the ledger."""
 
+import asyncio
 import json
 import logging
 import os
@@ -59,6 +60,17 @@ def for_too_long() -> None:
     fill_disk()
 
 
+@quark.task(retry=QUICK, on_failure=alarm)
+async def by_cancelled_future() -> None:
+    """Nobody has cancelled the job itself."""
+
+    async def fill_disk() -> None:
+        (write := asyncio.Future()).cancel()
+        await write
+
+    await fill_disk()
+
+
 @quark.task(retry=QUICK)
 def grandchild() -> None:
     fill_disk()
@@ -100,4 +112,4 @@ def after_kill() -> None:
     fill_disk()
 
 
-WITH_TRACEBACK = [plainly, in_step, in_doubt, finally_, for_too_long, in_child]
+WITH_TRACEBACK = [plainly, in_step, in_doubt, finally_, for_too_long, in_child, by_cancelled_future]

@@ -624,7 +624,8 @@ def run_on_loop(runner: Runner) -> Callable[[Job, _quark.Bridge, bool], None]:
             ends_loop = isinstance(error, GeneratorExit) or is_foreign and is_cancelled_from_outside(asyncio.current_task(loop))
             if ends_loop and job.drops_result:
                 job.advise("crash")  # The program ends without a stop, which must not use up an attempt.
-            following = runner.fail(job, actor, method, error, log=is_cut_off, is_left_running=is_on_thread)
+            is_failure = is_foreign and job.is_job and not ends_loop  # It has awaited something that other code has cancelled.
+            following = runner.fail(job, actor, method, error, log=is_cut_off or is_failure, is_left_running=is_on_thread)
             if is_on_thread or not isinstance(error, (KeyboardInterrupt, SystemExit)):
                 return following
             _mark_exception_retrieved(asyncio.current_task(loop))
