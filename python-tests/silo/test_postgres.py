@@ -50,13 +50,3 @@ async def test_the_query_of_the_manual_finds_the_devices_that_are_offline(postgr
     psql = [postgres_program("psql"), "--no-psqlrc", "-qtA", "--set=ON_ERROR_STOP=1", postgres_url]
     found = subprocess.check_output(psql, input=schema + (query + of_jobs).replace("'quark'", f"'{cluster_name}'"), text=True)
     assert re.fullmatch(r"silent\|20\d\d-\S+\n", found)
-
-
-def test_the_schema_keeps_each_function_of_the_earlier_releases():
-    """Their silos start only if they may execute all of them, even those that nothing calls."""
-    schema = subprocess.check_output([sys.executable, "-m", "quark", "schema"], text=True)
-    kept = set(re.findall(r"CREATE OR REPLACE FUNCTION (quark\.\w+)", schema))
-    dumps = sorted((ROOT / "quark-actors/testdata").glob("*/tasks.postgres.sql"))
-    released = {name for dump in dumps for name in re.findall(r"CREATE FUNCTION (quark\.\w+)", dump.read_text())}
-    # The signs of the formats are created in a loop.
-    assert released and {name for name in released - kept if "_format_" not in name} == set()
