@@ -123,7 +123,7 @@ def test_commands_take_the_name_that_the_page_shows_unless_it_is_ambiguous(offic
     assert printed("jobs", "signal", "export/a/7", "go", "a/7", *store) == "sent\n"
     assert printed("jobs", "cancel", "export/a/7", *store) == "cancelled\n"
     until(lambda: second.status() == "cancelled")
-    assert "export/8" in wrong("jobs", "show", "export/8", *store, code=2)
+    assert "no job with the name export/8" in wrong("jobs", "show", "export/8", *store, code=2)
     assert "Cart/ann" in wrong("state", "show", "Cart/ann", *store, code=2)
 
 
@@ -213,6 +213,27 @@ def test_all_commands_take_the_store_and_after_crashes_status_names_the_jobs_of_
         text = run("status", *store).stdout
         assert f"and was running 1 job: {poison.id} (in 2 crashes)" in text and "advertise" not in text
     assert "storage" in wrong("status", "--storage", "nonsense:", code=2, cwd=elsewhere)
+
+
+def test_status_counts_the_crashes_of_a_job_that_waits_to_run_alone(tmp_path, monkeypatch):
+    def crashes():
+        report = json.loads(run("status", "--json", "--storage", os.environ["QUARK_STORAGE"]).stdout)
+        return [one["text"] for one in report["problems"] if one["kind"] == "crash"]
+
+    def statuses_after(crashed):
+        return sorted(info.status for info in (job.info() for job in jobs) if info.attempts == crashed)
+
+    with in_folder(tmp_path, monkeypatch):
+        jobs = [chores.waits_for_file.start("go") for _ in range(2)]
+        for crashed in (0, 1):
+            with worker("--id", f"worker-{crashed}") as one:
+                until(lambda crashed=crashed: statuses_after(crashed) == ["running", "running"])
+                one.end(signal.SIGKILL)
+        with worker():
+            until(lambda: statuses_after(2) == ["queued", "running"])
+            names = ", ".join(sorted(f"{job.id} (in 2 crashes)" for job in jobs))
+            assert crashes() == [f"has crashed while it was running 2 jobs: {names}"] * 2
+            (tmp_path / "go").touch()
 
 
 def test_the_report_of_a_finished_action_leaves_the_page(storage, monkeypatch):

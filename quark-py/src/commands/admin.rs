@@ -109,8 +109,9 @@ impl Admin {
     }
 
     /// Returns JSON.
-    fn claims(&self, py: Python<'_>) -> PyResult<String> {
-        self.run(py, |admin| async move { Ok(json(&admin.claims().await?)) })
+    fn claims(&self, py: Python<'_>, suspects: Vec<String>) -> PyResult<String> {
+        let jobs = suspects.into_iter().map(|id| id.parse()).collect::<Result<Vec<JobId>>>().or_raise(py)?;
+        self.run(py, |admin| async move { Ok(json(&admin.claims(&jobs).await?)) })
     }
 
     fn task_queues(&self, py: Python<'_>) -> PyResult<BTreeMap<String, String>> {

@@ -32,13 +32,15 @@ const READING: Duration = Duration::from_millis(250);
 const ARGUMENTS_AT_ONCE: usize = 64;
 /// The most running jobs whose claims are read.
 const MAX_CLAIMS: usize = 2_000;
+/// The most further jobs whose crashes are read.
+const MAX_SUSPECTS: usize = 256;
 
-/// A job that the store has as running.
+/// A job that the store has as running, or that was running in a crash.
 #[derive(Serialize)]
 pub struct Claim {
     job: String,
-    /// The silo that has claimed it.
-    holder: String,
+    /// The silo that runs it.
+    holder: Option<String>,
     /// The silos that have crashed while they ran it before.
     crashed: Vec<String>,
     /// The number of those crashes. A silo that is started again may keep its id.
@@ -86,13 +88,22 @@ impl Admin {
     }
 
     /// Returns the newest running jobs. Those of a silo that has crashed stay so until another silo takes them.
-    pub async fn claims(&self) -> Result<Vec<Claim>> {
+    ///
+    /// Also returns the `suspects` of a crash that have not succeeded since, because they may have to wait for their turn.
+    pub async fn claims(&self, suspects: &[JobId]) -> Result<Vec<Claim>> {
         let query = JobQuery::Newest { class: JobClass::Status(JobStatus::Running), actor_type: None };
-        let jobs =
-            self.link().await?.find_jobs(query, None, MAX_CLAIMS).await?.into_iter().map(StoredJob::listed);
-        Ok(Vec::from_iter(jobs.map(|job| Claim {
+        let running = self.link().await?.find_jobs(query, None, MAX_CLAIMS).await?;
+        let mut jobs = Vec::from_iter(running.into_iter().map(StoredJob::listed));
+        let others = suspects.iter().filter(|id| jobs.iter().all(|job| job.row().id != **id));
+        for some in Vec::from_iter(others.take(MAX_SUSPECTS)).chunks(ARGUMENTS_AT_ONCE) {
+            let found =
+                try_join_all(some.iter().map(|id| reads::load(&self.link, id)).collect::<Vec<_>>()).await?;
+            jobs.extend(found.into_iter().flatten().filter(|job| job.row().state.status != JobStatus::Done));
+        }
+        Ok(Vec::from_iter(jobs.iter().map(|job| Claim {
             job: job.id().to_string(),
-            holder: job.row().state.holder.to_string(),
+            holder:
+                (job.row().state.status == JobStatus::Running).then(|| job.row().state.holder.to_string()),
             crashed: job.history().crashed_silos().map(str::to_owned).collect(),
             crashes: job.history().crashes,
         })))

@@ -14,14 +14,14 @@ _MOST = 5
 
 def problems(store: Optional[_quark.Admin], report: Report) -> list[dict[str, Any]]:
     """Returns one for each worker, as a report on a cluster has them. Living workers know the jobs that they have taken
-    over, and the store knows those that nobody has.
+    over, and the store knows their earlier crashes, and the jobs that nobody has taken.
     """
     jobs = {worker: set(own) for worker, own in report.get("crashes", {}).items()}
     answering = {silo["id"] for silo in report["silos"] if not silo["error"] or silo["status"] == "leaving"}
     silent: set[str] = set()
     crashes = collections.Counter(job for own in jobs.values() for job in own)
-    for claim in json.loads(store.claims()) if store else ():
-        is_silent = claim["holder"] not in answering
+    for claim in json.loads(store.claims(list(crashes))) if store else ():
+        is_silent = claim["holder"] not in (None, *answering)
         silent.update([claim["holder"]] * is_silent)
         for worker in (*claim["crashed"], *[claim["holder"]] * is_silent):
             jobs.setdefault(worker, set()).add(claim["job"])

@@ -32,6 +32,10 @@ def job_id(options: Options, admin: Admin, word: str) -> str:
     Among several jobs with the name, that is the only one which the action can take. ``show`` takes the newest.
     """
     if (name := type_and_id(admin, word)) is None:
+        if options.action in ("show", "wake", "signal") and "/" in word and not _is_job(word):
+            raise options.refused(
+                output.printable(f"the cluster {options.cluster} has no job with the name {word} in this store")
+            )
         return word
     jobs = list(admin.jobs(name[0], id=name[1]))
     if options.action != "show":
