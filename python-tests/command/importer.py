@@ -50,3 +50,13 @@ def stopped_step() -> None:
 @quark.task(retry=RETRY)
 def killed_step() -> None:
     quark.step("copy", copy_into("killed_step")).blocking()
+
+
+@quark.task
+@quark.sqlalchemy.atomic(sessions_of("hanging_commit"))
+def hanging_commit() -> None:
+    def hang(_connection) -> None:
+        note("commits")
+        time.sleep(3600)
+
+    sqlalchemy.event.listen(quark.sqlalchemy.session().connection(), "commit", hang)

@@ -134,6 +134,17 @@ def test_the_ledger_of_atomic_code_has_all_rows_of_an_attempt_or_none(pool):
         assert query(task, "SELECT number FROM line") == list(range(importer.ROWS)), task.name
 
 
+@pytest.mark.one_python
+def test_the_log_names_a_job_that_a_stop_cuts_off_within_its_commit():
+    import importer
+
+    with worker("importer", "--drain", "0.1") as one:
+        job = importer.hanging_commit.start()
+        wait_until(noted, "the commit")
+        one.process.send_signal(signal.SIGTERM)
+        one.wait_for(f"hanging_commit is cut off within its commit.*{job.id}")
+
+
 def test_without_a_grace_a_thread_is_not_unwound_and_the_log_names_its_task():
     with worker("mailer", "--drain", "0.1") as one:
         job = mailer.rebuild_without_grace.start("input")

@@ -85,10 +85,12 @@ impl<'a> TaskLog<'a> {
         self.warn(&format!("{}; it is given up after its grace, and {effect}", self.stop(hang)));
     }
 
-    /// Names a task that a stop cuts off without a grace.
+    /// Names a task that a stop cuts off within a commit, or without a grace.
     pub(crate) fn cut_off(&self) {
         let has_grace = self.run.context().operations().attempt_policy.grace().is_some();
-        if !has_grace && self.run.has_begun() && !self.run.is_given_up() {
+        if self.run.code().is_committing() {
+            self.warn("is cut off within its commit; if the store is in another database, it may write its rows twice");
+        } else if !has_grace && self.run.has_begun() && !self.run.is_given_up() {
             self.warn(
                 "is cut off at the end of the drain time; give it more time with --drain, or time to clean up with a grace",
             );
