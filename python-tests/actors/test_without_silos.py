@@ -1,8 +1,6 @@
 """Starts, messages and handles need only the store, and ``find_job`` and ``last_job`` find any job there."""
 
 import asyncio
-import contextlib
-import sqlite3
 import subprocess
 import sys
 import time
@@ -120,8 +118,9 @@ async def test_a_running_silo_takes_the_work_so_that_its_checks_and_its_keep_key
         with pytest.raises(quark.InvalidArgumentError, match="is no job"):
             await quark.start(client.actor("Refund", "a").approve, "Ann")
         await quark.enqueue(client.actor(Refund, "a", idempotency_key="once").approve, "Ann")
-    with contextlib.closing(sqlite3.connect(store.removeprefix("sqlite:"))) as file:
-        [(until,)] = file.execute("SELECT until_ms FROM answer")
+    # Two libraries of SQLite in one process do not see each other's locks.
+    read = "import sqlite3, sys; print(*sqlite3.connect(sys.argv[1]).execute('SELECT until_ms FROM answer').fetchone())"
+    until = int(subprocess.check_output([sys.executable, "-c", read, store.removeprefix("sqlite:")]))
     assert until / 1000 > time.time() + 29 * DAY
 
 
