@@ -77,13 +77,13 @@ def grandchild() -> None:
 
 
 @quark.task
-def child() -> None:
+def failing_child() -> None:
     quark.step("grandchild", grandchild).blocking()
 
 
 @quark.task(on_failure=alarm)
 async def in_child() -> None:
-    await quark.step("child", child)
+    await quark.step("child", failing_child)
 
 
 @quark.task(timeout=0.1, on_failure=alarm)

@@ -32,7 +32,7 @@ def charge_once() -> None:
 
 
 @quark.task(grace=60, retry=quark.Retry(attempts=1))
-def export() -> list:
+def mail_export() -> list:
     """Ends its clean-up when the test lets it."""
     job = quark.current_job()
     if not job.was_interrupted:

@@ -52,7 +52,7 @@ def test_each_end_has_one_error_one_event_and_one_alarm(pool):
 
 
 async def test_without_the_command_a_failure_has_one_error_too(quark_cluster, caplog):
-    async with quark_cluster.silo("a", tasks=[failing.in_child, failing.child, failing.grandchild]):
+    async with quark_cluster.silo("a", tasks=[failing.in_child, failing.failing_child, failing.grandchild]):
         job = await failing.in_child.astart()
         await quark_cluster.advance(5)
         with pytest.raises(quark.JobFailed):

@@ -78,7 +78,7 @@ def test_a_step_with_a_compensation_is_not_repeated_after_a_crash_until_somebody
 @each_pool
 def test_a_grace_prolongs_a_stop_which_keeps_the_claim_and_uses_up_no_attempt(pool):
     with worker("mailer", "--drain", "0.1", *pool) as first:
-        job = mailer.export.start()
+        job = mailer.mail_export.start()
         wait_until(noted, "the task")
         first.process.send_signal(signal.SIGTERM)
         wait_until(lambda: "cleaning up" in noted(), "the end of the drain time")
@@ -87,7 +87,7 @@ def test_a_grace_prolongs_a_stop_which_keeps_the_claim_and_uses_up_no_attempt(po
             assert (job.status(), first.process.poll()) == ("running", None)
             note("go on")
             assert job.result(LIMIT) == [job.id, 1] and "cleaned up" in noted()
-        first.wait_for('export was interrupted.* set if_interrupted to "fail"')
+        first.wait_for('mail_export was interrupted.* set if_interrupted to "fail"')
         assert first.process.wait(LIMIT) == 0
 
 

@@ -209,7 +209,7 @@ async def test_mistakes_are_told_at_once(database, driver):
         with pytest.raises(kind, match=problem):
             await driver.send(*arguments)
     for use in (ann.values, lambda: quark.enqueue(ann.put, 1)):
-        with pytest.raises(quark.InvalidArgumentError, match=r"use silo\.actor"):
+        with pytest.raises(quark.InvalidArgumentError, match=r"use client\.actor"):
             use()
     with pytest.raises(TypeError, match="must be a connection of psycopg 3 or asyncpg, not psycopg_pool.ConnectionPool"):
         quark.sql.enqueue(driver.pool, ann.put, 1)
