@@ -241,7 +241,8 @@ async fn the_deactivation_of_an_actor_can_set_reminders() {
 async fn a_reminder_without_a_delay_does_not_wait_for_the_next_poll() {
     let world = World { clock: Clock::default(), ..World::new("at-once") };
     let silo = world.silo("a").await;
-    tokio::time::sleep(SECOND).await;
+    // Paused time puts the silo's estimate ahead of the store's clock. Up to a second of that would count as drift, and delay the call.
+    tokio::time::sleep(2 * SECOND).await;
     Diary::at(&silo, "1").order("at once".into(), 0, None).await.unwrap();
     tokio::time::sleep(SECOND).await;
     assert_eq!(world.calls().len(), 1);
