@@ -8,8 +8,8 @@ use futures_util::future::{try_join, try_join_all};
 use quark_core::Result;
 use serde::Serialize;
 
-use crate::engine::limits::places::Places;
 use crate::persist::StoreLink;
+use crate::rules::jobs::Places;
 use crate::storage::jobs::ReadyCount;
 use crate::storage::queues::Queue;
 use crate::storage::{ActorKey, to_millis, unescape_name};

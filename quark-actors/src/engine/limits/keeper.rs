@@ -18,7 +18,6 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::offers;
-use super::places::Places;
 use super::waiting_keys::WaitingKeys;
 use crate::base::clock::{Alarm, Clock, WorkGuard};
 use crate::engine::growth::Growth;
@@ -26,7 +25,7 @@ use crate::engine::messages::due_queues::horizon;
 use crate::engine::wakeup::{Receivers, Wakeup};
 use crate::persist::rows::Rows;
 use crate::persist::{Pages, StoreLink};
-use crate::rules::jobs::{PlaceEvent, PlaceEventKind};
+use crate::rules::jobs::{PlaceEvent, PlaceEventKind, Places};
 use crate::storage::commit::{RowChange, StateChange};
 use crate::storage::jobs::{JobChange, JobId};
 use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};

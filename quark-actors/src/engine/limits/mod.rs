@@ -2,6 +2,5 @@
 
 pub(crate) mod keeper;
 mod offers;
-pub(crate) mod places;
 pub(crate) mod usage;
 mod waiting_keys;

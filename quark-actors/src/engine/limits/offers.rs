@@ -1,4 +1,4 @@
-//! A slot is an offer, which a limit takes back from a job that no silo comes to run, or that is [in the way](super::places).
+//! A slot is an offer, which a limit takes back from a job that no silo comes to run, or that is [in the way](crate::rules::jobs::Places).
 
 use std::time::Duration;
 

@@ -4,9 +4,8 @@ use prost::Message as _;
 use quark_core::Result;
 use serde::Serialize;
 
-use super::places::Places;
 use crate::persist::StoreLink;
-use crate::rules::jobs::PlaceEvent;
+use crate::rules::jobs::{PlaceEvent, Places};
 use crate::storage::queues::Queue;
 use crate::storage::{ActorKey, to_millis};
 use crate::values::limit::shown;

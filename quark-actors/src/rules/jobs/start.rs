@@ -11,7 +11,7 @@ use prost::Message as _;
 use quark_core::host::CallKey;
 use quark_core::{Caller, Result, TransportConfig, View};
 
-use super::start_key::derived_id;
+use super::derived_id::derived_id;
 use crate::storage::ActorKey;
 use crate::storage::jobs::JobId;
 use crate::storage::new_starts::NewStart;

@@ -5,7 +5,7 @@
 //! |---|---|---|
 //! | *direct* | the core | the [row](KeyedAttempt) `METHOD\nKEY` of the receiver |
 //! | *SQL* | transactions of PostgreSQL | its row `quark.sql METHOD\nKEY`, with the id of the job and a digest |
-//! | *derived* | transactions on another database | the job whose [id follows from the key](derived_id). Without a handle, Quark 0.5.0 wrote the direct form to the actor of that id |
+//! | *derived* | transactions on another database | the job whose [id follows from the key](super::derived_id()). Without a handle, Quark 0.5.0 wrote the direct form to the actor of that id |
 //!
 //! 1. **A start adds a job only if no form is there.** One commit requires that both rows of the receiver are free, and writes them.
 //! 2. **In PostgreSQL, the SQL form is the lock.** An open transaction that has it makes that commit fail.
@@ -14,13 +14,12 @@
 //! 5. **An id that was given out leads to the job.** If it is not that job's own, it becomes an alias.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use quark_core::host::CallKey;
 use quark_core::{Delivered, Error, ErrorKind, Result, Text};
-use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
+use ring::digest::{Context, SHA256};
 use serde_json::value::RawValue;
 
 use super::line::alias_rows;
@@ -36,7 +35,7 @@ use crate::storage::jobs::{JobCondition, JobId};
 use crate::storage::queues::{MessageId, StoredKey};
 use crate::storage::transactions::SQL_KEY;
 use crate::values::letter::{Body, StartKey};
-use crate::values::start_options::{IfExists, id_made_of, made_id};
+use crate::values::start_options::{IfExists, made_id};
 
 /// Arguments that are nested deeper are compared as they are written.
 const MAX_DEPTH: usize = 128;
@@ -286,25 +285,6 @@ pub(crate) enum StoreKind {
     Plain,
 }
 
-/// Returns the id that a transaction on another database gives out for a key: the UUID of version 5 of what Python prints for the
-/// method and the key. Frozen.
-pub(crate) fn derived_id(receiver: &ActorKey, body: &Body, key: &CallKey) -> Option<JobId> {
-    const NAMESPACE_OID: u128 = 0x6ba7_b812_9dad_11d1_80b4_00c0_4fd4_30c8;
-    if key.is_made() || !body.is_tracked {
-        return None;
-    }
-    let mut digest = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
-    digest.update(&NAMESPACE_OID.to_be_bytes());
-    digest.update(format!("({}, {})", python_repr(&body.method), python_repr(key.text())).as_bytes());
-    let mut bytes: [u8; 16] = *digest.finish().as_ref().first_chunk()?;
-    (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x50, bytes[8] & 0x3f | 0x80);
-    let (number, mut actor) = (MessageId(u128::from_be_bytes(bytes)), receiver.clone());
-    if body.is_task() && !body.has_chosen_id(receiver) {
-        actor.actor_id = id_made_of(number);
-    }
-    Some(JobId::new(actor, number))
-}
-
 /// Returns the places of the rows that the key of a job's start may have, each as an actor and a name.
 pub(crate) fn rows_of_key(job: &StoredJob) -> Vec<(ActorKey, Text)> {
     let Some(name) = job.body().key.as_ref().map(|key| key.held().name) else { return Vec::new() };
@@ -316,25 +296,6 @@ pub(crate) fn rows_of_key(job: &StoredJob) -> Vec<(ActorKey, Text)> {
     }
     let names: [Text; 2] = [direct.into(), format!("{SQL_KEY}{direct}").into()];
     actors.into_iter().flat_map(|actor| names.clone().map(|name| (actor.clone(), name))).collect()
-}
-
-/// Takes a string without control characters.
-fn python_repr(text: &str) -> String {
-    let quote = if text.contains('\'') && !text.contains('"') { '"' } else { '\'' };
-    // After a letter, Rust escapes the same characters as Python.
-    let is_printable = |sign: char| sign.is_ascii() || format!("a{sign}").escape_debug().count() == 2;
-    let mut written = String::from(quote);
-    for sign in text.chars() {
-        let _ = match u32::from(sign) {
-            _ if sign == quote || sign == '\\' => write!(written, "\\{sign}"),
-            _ if is_printable(sign) => write!(written, "{sign}"),
-            number @ ..0x100 => write!(written, "\\x{number:02x}"),
-            number @ 0x100..0x1_0000 => write!(written, "\\u{number:04x}"),
-            number => write!(written, "\\U{number:08x}"),
-        };
-    }
-    written.push(quote);
-    written
 }
 
 /// Returns arguments as PostgreSQL prints them as `jsonb`, or as they are if it refuses them.

@@ -7,7 +7,7 @@
 //!
 //! 1. **A slot that is held for a child is lent to one of its descendants at a time**, so a family never waits for itself. The jobs
 //!    ahead of them in their lines may borrow it too, and so may their descendants.
-//! 2. **A request goes first whose job has had an [offer](super::offers), and could not come to use it.**
+//! 2. **A request goes first whose job has had an offer, and could not come to use it.**
 //! 3. **A request makes way for one whose family holds a limit that it needs next**, even if it has its slot already. Each would
 //!    otherwise wait for the other.
 
@@ -18,10 +18,10 @@ use std::time::SystemTime;
 use quark_core::{Error, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::rules::jobs::{JobId, PlaceEvent, PlaceEventKind};
+use super::place_event::{PlaceEvent, PlaceEventKind};
 use crate::rules::workflows::JournalRows;
 use crate::storage::commit::RowChange;
-use crate::storage::jobs::KeyCursor;
+use crate::storage::jobs::{JobId, KeyCursor};
 use crate::storage::{from_millis, to_millis};
 use crate::values::limit::{LIMITS, Numbers, OFFER, shown};
 

@@ -1,0 +1,50 @@
+//! The id of a job that follows from its key, so that it can be given out before the job is stored.
+
+use std::fmt::Write as _;
+
+use quark_core::host::CallKey;
+use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
+
+use crate::storage::ActorKey;
+use crate::storage::jobs::JobId;
+use crate::storage::queues::MessageId;
+use crate::values::letter::Body;
+use crate::values::start_options::id_made_of;
+
+/// Returns the id that a transaction on another database gives out for a key: the UUID of version 5 of what Python prints for the
+/// method and the key. Frozen.
+pub(crate) fn derived_id(receiver: &ActorKey, body: &Body, key: &CallKey) -> Option<JobId> {
+    const NAMESPACE_OID: u128 = 0x6ba7_b812_9dad_11d1_80b4_00c0_4fd4_30c8;
+    if key.is_made() || !body.is_tracked {
+        return None;
+    }
+    let mut digest = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
+    digest.update(&NAMESPACE_OID.to_be_bytes());
+    digest.update(format!("({}, {})", python_repr(&body.method), python_repr(key.text())).as_bytes());
+    let mut bytes: [u8; 16] = *digest.finish().as_ref().first_chunk()?;
+    (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x50, bytes[8] & 0x3f | 0x80);
+    let (number, mut actor) = (MessageId(u128::from_be_bytes(bytes)), receiver.clone());
+    if body.is_task() && !body.has_chosen_id(receiver) {
+        actor.actor_id = id_made_of(number);
+    }
+    Some(JobId::new(actor, number))
+}
+
+/// Takes a string without control characters.
+fn python_repr(text: &str) -> String {
+    let quote = if text.contains('\'') && !text.contains('"') { '"' } else { '\'' };
+    // After a letter, Rust escapes the same characters as Python.
+    let is_printable = |sign: char| sign.is_ascii() || format!("a{sign}").escape_debug().count() == 2;
+    let mut written = String::from(quote);
+    for sign in text.chars() {
+        let _ = match u32::from(sign) {
+            _ if sign == quote || sign == '\\' => write!(written, "\\{sign}"),
+            _ if is_printable(sign) => write!(written, "{sign}"),
+            number @ ..0x100 => write!(written, "\\x{number:02x}"),
+            number @ 0x100..0x1_0000 => write!(written, "\\u{number:04x}"),
+            number => write!(written, "\\U{number:08x}"),
+        };
+    }
+    written.push(quote);
+    written
+}
