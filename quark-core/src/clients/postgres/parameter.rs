@@ -1,5 +1,7 @@
 //! The values of statements, in PostgreSQL's binary form. No I/O.
 
+use std::io::Write as _;
+
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use tokio_postgres::types::{IsNull, Kind, ToSql, Type, to_sql_checked};
 
@@ -66,6 +68,14 @@ impl Records {
             IsNull::No
         });
     }
+
+    /// Returns the text of the array, for a statement that another driver sends.
+    #[must_use]
+    pub fn literal(&self) -> String {
+        let mut literal = Literal::default();
+        literal.array(self.count, &self.elements);
+        literal.finish()
+    }
 }
 
 impl Parameter for Records {
@@ -122,37 +132,97 @@ impl ToSql for Encoded {
 pub fn record_literal(fields: &[&dyn Parameter]) -> String {
     let mut one = Records::default();
     one.push(fields);
-    record_text(&mut &one.elements[4..])
+    let mut literal = Literal::default();
+    literal.record(&mut &one.elements[4..]);
+    literal.finish()
 }
 
-/// Converts an element of [`Records`].
-fn record_text(record: &mut &[u8]) -> String {
-    let count = record.get_i32();
-    let field = |_| {
-        let (sql_type, length) = (Type::from_oid(record.get_u32()), record.get_i32());
-        let Ok(length) = usize::try_from(length) else { return String::new() };
-        let mut value = record.split_off(..length).expect("written by `push`");
-        quoted(&match sql_type {
-            Some(Type::BOOL) => (value[0] == 1).to_string(),
-            Some(Type::INT4 | Type::INT8) => value.get_int(length).to_string(),
-            Some(Type::BYTEA) => {
-                let digits = value.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-                "\\x".chars().chain(digits.filter_map(|digit| char::from_digit(digit.into(), 16))).collect()
+/// Writes [`Records`] as text.
+#[derive(Default)]
+struct Literal {
+    text: Vec<u8>,
+    /// The number of open quotes. Each doubles the backslashes within it.
+    depth: u32,
+}
+
+impl Literal {
+    fn array(&mut self, count: i32, mut elements: &[u8]) {
+        self.text.push(b'{');
+        for position in 0..count {
+            if position > 0 {
+                self.text.push(b',');
             }
-            Some(_) => String::from_utf8_lossy(value).into_owned(),
+            elements.advance(4);
+            self.quoted(|this| this.record(&mut elements));
+        }
+        self.text.push(b'}');
+    }
+
+    fn record(&mut self, record: &mut &[u8]) {
+        self.text.push(b'(');
+        for position in 0..record.get_i32() {
+            if position > 0 {
+                self.text.push(b',');
+            }
+            let (sql_type, length) = (record.get_u32(), record.get_i32());
+            if let Ok(length) = usize::try_from(length) {
+                self.field(sql_type, record.split_off(..length).expect("written by `push`"));
+            }
+        }
+        self.text.push(b')');
+    }
+
+    fn field(&mut self, sql_type: u32, mut value: &[u8]) {
+        match Type::from_oid(sql_type) {
+            Some(Type::BOOL) => self.text.push(if value[0] == 1 { b't' } else { b'f' }),
+            Some(Type::INT4 | Type::INT8) => _ = write!(self.text, "{}", value.get_int(value.len())),
+            Some(Type::BYTEA) => self.quoted(|this| {
+                this.escaped(b"\\x");
+                let digit = |half: u8| b"0123456789abcdef"[usize::from(half)];
+                this.text.extend(value.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
+            }),
+            Some(_) => self.quoted(|this| this.escaped(value)),
             None => {
                 let [_, _, _, count, _] = [(); 5].map(|()| value.get_i32());
-                let element = |_| {
-                    value.advance(4);
-                    quoted(&record_text(&mut value))
-                };
-                format!("{{{}}}", (0..count).map(element).collect::<Vec<_>>().join(","))
+                self.quoted(|this| this.array(count, value));
             }
-        })
-    };
-    format!("({})", (0..count).map(field).collect::<Vec<_>>().join(","))
+        }
+    }
+
+    fn quoted(&mut self, write: impl FnOnce(&mut Self)) {
+        self.escaped(b"\"");
+        self.depth += 1;
+        write(self);
+        self.depth -= 1;
+        self.escaped(b"\"");
+    }
+
+    fn escaped(&mut self, signs: &[u8]) {
+        for &sign in signs {
+            if matches!(sign, b'\\' | b'"') {
+                self.text.resize(self.text.len() + (1 << self.depth) - 1, b'\\');
+            }
+            self.text.push(sign);
+        }
+    }
+
+    fn finish(self) -> String {
+        String::from_utf8(self.text).expect("only strings are copied")
+    }
 }
 
-fn quoted(text: &str) -> String {
-    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_level_of_a_literal_escapes_those_within_it() {
+        let mut inner = Records::default();
+        inner.push(&[&"é\"\\", &None::<i32>, &"", &-7_i32, &true, &&[0xa0_u8][..]]);
+        inner.push(&[&false]);
+        let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
+        let array = format!("{{{},\"(f)\"}}", quoted(r#"("é\"\\",,"",-7,t,"\\xa0")"#));
+        assert_eq!(inner.literal(), array);
+        assert_eq!(record_literal(&[&inner, &Records::default()]), format!("({},\"{{}}\")", quoted(&array)));
+    }
 }
