@@ -11,6 +11,7 @@ import quark
 import quark.sql
 from django_project import project  # noqa: F401
 from drivers import Rollback, database, driver, server  # noqa: F401
+from quark._tasks import many
 from quark.admin import Admin
 from support import LIMIT
 
@@ -74,6 +75,38 @@ def test_its_rows_are_those_of_a_single_start_and_need_only_its_privilege(db):
         connection.rollback()
 
 
+def test_a_long_list_writes_less_for_each_start_and_its_repetition_adds_nothing(db):
+    def written(statement):
+        explain = f"EXPLAIN (ANALYZE, WAL, FORMAT JSON) {statement.text('%s')}"
+        return connection.execute(explain, statement.values).fetchone()[0][0]["Plan"]["WAL Records"]
+
+    def statement_for(count):
+        sent = []
+        many.for_connection(map(many_echo.prepare, ["text"] * count)).send(lambda one: sent.append(one) or "t")
+        return sent[-1]
+
+    with psycopg.connect(db.url) as connection:
+        short, long = statement_for(999), statement_for(1000)
+        assert written(short) - written(long) > 800
+        connection.execute("DELETE FROM quark.job WHERE cluster = %s AND get_byte(job, 15) < 64", (db.cluster,))
+        written(short), written(long)
+        assert connection.execute("SELECT count(*) FROM quark.job WHERE cluster = %s", (db.cluster,)).fetchone() == (
+            1999,
+        )
+        connection.rollback()
+
+
+def test_the_client_and_the_database_give_a_task_the_same_partition(db):
+    ids = [f"é{number}" for number in range(200)]
+    with psycopg.connect(db.url) as connection:
+        quark.sql.start_many(connection, [many_echo.using(id=id).prepare("text") for id in ids])
+        start = "SELECT quark.start_task('many_echo', id => id, cluster => %s) FROM unnest(%s::text[]) id"
+        connection.execute(start, (db.cluster, ids))
+        groups = "SELECT count(*) FROM quark.job WHERE cluster = %s GROUP BY id, part"
+        assert connection.execute(groups, (db.cluster,)).fetchall() == [(2,)] * len(ids)
+        connection.rollback()
+
+
 @pytest.mark.parametrize("driver", ["Psycopg", "Asyncpg", "SqlAlchemy", "AsyncSqlAlchemy"], indirect=True)
 async def test_an_atomic_task_starts_and_schedules_only_with_its_commit(db, sql):
     def prepared(text):
@@ -105,6 +138,7 @@ VIEW = """
 import asyncio, contextlib, quark
 from django.db import connection, transaction
 from django.test.utils import CaptureQueriesContext
+from quark._tasks import many
 from quark.admin import Admin
 
 @quark.task

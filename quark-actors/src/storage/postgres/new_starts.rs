@@ -1,6 +1,6 @@
 //! The argument `starts` of `quark.store_starts_13`. `schema.sql` declares the type whose fields are listed here. No I/O.
 
-use quark_core::postgres::{Parameter, Records, record_literal};
+use quark_core::postgres::{Parameter, Records};
 
 use crate::storage::new_starts::NewStart;
 use crate::storage::to_millis;
@@ -25,6 +25,7 @@ fn with_fields<T>(start: &NewStart, take: impl FnOnce(&[&dyn Parameter]) -> T) -
         &start.fairness_key.as_str(),
         &&start.arguments[..],
         &start.terms.as_deref(),
+        &i32::from(actor.partition()),
     ])
 }
 
@@ -38,13 +39,5 @@ pub(super) fn records(starts: &[NewStart]) -> Records {
 /// Returns it as a string, which any driver of an application can pass. Not a stable interface.
 #[must_use]
 pub fn postgres_starts(starts: &[NewStart]) -> String {
-    let mut array = String::from("{");
-    for start in starts {
-        array.push_str(if array.len() > 1 { ",\"" } else { "\"" });
-        for sign in with_fields(start, record_literal).chars() {
-            array.extend(matches!(sign, '\\' | '"').then_some('\\').into_iter().chain([sign]));
-        }
-        array.push('"');
-    }
-    array + "}"
+    records(starts).literal()
 }

@@ -202,10 +202,10 @@ CREATE TYPE quark.job_hold_10 AS (nth int4, type text, id text, job bytea, its_v
 
 -- A start or a message. A task has no `method` and `encoding`, and an `id` only if its caller has chosen one. `job_of_key` is the job that
 -- a transaction on another database would have started for the `key`. `terms` is the field of the body that has the options; the fields
--- from `priority` on repeat what the row of a task needs of them. `delay_until` takes the place of `delay`.
+-- from `priority` on repeat what the row of a task needs of them. `delay_until` takes the place of `delay`. A null `part` is computed.
 CREATE TYPE quark.new_start_13 AS (
     job bytea, type text, id text, is_task bool, method text, encoding text, is_tracked bool, key text, job_of_key bytea, priority int4,
-    delay int8, delay_until int8, needs_admission bool, queue text, fairness_key text, arguments bytea, terms bytea);
+    delay int8, delay_until int8, needs_admission bool, queue text, fairness_key text, arguments bytea, terms bytea, part int4);
 
 -- The same as Quark 0.5.0 sends it, at the position `nth` among those of its caller.
 CREATE TYPE quark.new_task_12 AS (
@@ -1523,11 +1523,11 @@ BEGIN
 END $$;
 
 -- The triggers cover all ways to start and replace a task, also those of Quark 0.5.0. Their conditions look for the tags of those fields,
--- and so spare nearly all jobs without an expiry the call. The terms of a task begin with \x0801. The shorter ways name no `number`.
+-- and so spare nearly all jobs without an expiry the call. The terms of a task begin with \x0801, and the tags are the letters H and P.
+-- Each statement parses the conditions anew, so they are short. The shorter ways name no `number`.
 IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'quark.job'::regclass AND tgname = 'set_expiry') THEN
-    CREATE TRIGGER set_expiry BEFORE INSERT ON quark.job FOR EACH ROW WHEN (NEW.is_task AND (
-        position('\x48'::bytea IN substr(NEW.body, position('\x0801'::bytea IN NEW.body))) > 0
-        OR position('\x50'::bytea IN substr(NEW.body, position('\x0801'::bytea IN NEW.body))) > 0))
+    CREATE TRIGGER set_expiry BEFORE INSERT ON quark.job FOR EACH ROW WHEN (
+        NEW.is_task AND NEW.body LIKE ANY ('{%\\010\\001%H%, %\\010\\001%P%}'))
     EXECUTE FUNCTION quark.set_expiry_13();
     CREATE TRIGGER move_expiry AFTER UPDATE OF number ON quark.job FOR EACH ROW WHEN (
         NEW.began IS NULL AND position('\x8002'::bytea IN NEW.note) > 0)
@@ -1806,7 +1806,7 @@ END $$;
 
 -- Checks a message and claims its key. Returns its id, its arguments, and the rest of its body but the method and the encoding. If the
 -- key has had a message, it returns only the id of that. The key ends at `key_ends`, by default in 72 hours.
--- Since format 13 it only checks names. It stays whole for the calls that are under way during an update.
+-- Format 13 does not call it. It stays for the calls that are under way during an update.
 CREATE OR REPLACE FUNCTION quark.seal_10(is_tracked bool, cl text, a_type text, a_id text, method text, arguments jsonb, its_key text,
     encoded bytea, its_encoding text, traceparent text, key_ends int8, OUT its_id bytea, OUT payload bytea, OUT rest bytea)
 LANGUAGE plpgsql AS $$
@@ -1909,45 +1909,95 @@ BEGIN
     its_job := quark.job_id_6(s.type, a_id, first);
 END $$;
 
--- Stores starts and messages, and returns the ids of the jobs for those with keys, one on each line. A job that is there stays as it is.
--- Errors count the starts from `first_place` if there is one, and call a key `key_argument`. A client that is in no transaction of the
--- application gives `direct_at`, the time of the starts. The function builds each body itself, so that no caller can pose as an actor.
+-- Returns whether `check_name_6` takes the value, at a small part of its cost.
+CREATE OR REPLACE FUNCTION quark.is_name_13(value text) RETURNS bool LANGUAGE sql IMMUTABLE AS $$
+    SELECT octet_length(value) BETWEEN 1 AND 1024 AND value !~ '[\u0001-\u001f\u007f-\u009f]'
+$$;
+
+-- Checks the names of a start's receiver. A `caller` must have the right to call one of the released functions that can make the start.
+CREATE OR REPLACE FUNCTION quark.check_receiver_13(s quark.new_start_13, caller name) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE needed text[]; one text; is_allowed bool := caller IS NULL;
+BEGIN
+    needed := CASE WHEN s.is_task THEN '{start_task,start_task_with,start_tasks_12}'::text[]
+        WHEN s.terms IS NOT NULL THEN '{start_job}' WHEN s.is_tracked THEN '{start,start_job}' ELSE '{enqueue}' END;
+    FOREACH one IN ARRAY needed LOOP
+        EXIT WHEN is_allowed;
+        is_allowed := has_function_privilege(caller, ('quark.' || one)::regproc::oid, 'EXECUTE');
+    END LOOP;
+    IF is_allowed IS NOT TRUE THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for function %s', needed[1]);
+    END IF;
+    IF (s.is_task AND quark.is_name_13(s.type)) IS NOT TRUE THEN
+        PERFORM quark.check_name_6('type', s.type), quark.check_name_6('method', s.method), quark.check_name_6('encoding', s.encoding);
+    END IF;
+    IF left(s.method, 1) = '_' OR starts_with(s.method, 'quark.') OR starts_with(s.type, 'quark.') THEN
+        RAISE invalid_parameter_value USING MESSAGE = format(
+            'method=%L: is private, or reserved for Quark', s.type || '.' || coalesce(s.method, 'run'));
+    END IF;
+END $$;
+
+-- Returns the rows of the tasks among some starts, but none for a key without a field from `claim_key_13`. The planner inlines it.
 --
 -- A task gets its row at once, so that no bulk holds it up. Only under the lock of its actor can a job join the order of others. So one
 -- with an id is delayed, and a worker lets it join. If it `wakes` at 0, that worker first applies its delay, its `if_exists` and its expiry.
+CREATE OR REPLACE FUNCTION quark.rows_of_tasks_13(cl text, starts quark.new_start_13[], key_fields bytea[], trace bytea, at int8,
+    is_in_transaction bool) RETURNS TABLE (job bytea, cluster text, type text, id text, part int4, sender text, sent int8, method text,
+    encoding text, priority int4, is_task bool, queue text, fairness_key text, arguments bytea, body bytea, is_first bool, is_delayed bool,
+    stage text, wakes int8) LANGUAGE sql STABLE AS $$
+    SELECT t.job, cl, t.type, a.id,
+        -- The fourth byte of the hash, and then two bits of the third. The product has these two bytes twice in a row.
+        coalesce(t.part, (((('x' || substr(md5(convert_to(t.type || ':' || a.id, 'UTF8')), 5, 4))::bit(16)::int8 * 65537) >> 14) & 1023)::int4),
+        CASE WHEN is_in_transaction THEN 'transactions' ELSE 'outside' END,
+        at, 'run', 'json', t.priority, true, nullif(t.queue, ''), nullif(t.fairness_key, ''), t.arguments,
+        -- The number 14 of the field, and its length in three bytes.
+        trace || '\x5001'::bytea || coalesce(key_fields[t.ordinality], '') || int4send(
+            (114 << 24) | (((a.size & 127) | 128) << 16) | ((((a.size >> 7) & 127) | 128) << 8) | (a.size >> 14)) || t.terms,
+        b.is_alone, NOT b.is_alone, CASE WHEN b.is_alone THEN 'ordered' ELSE 'delayed' END,
+        CASE WHEN a.due > at AND NOT t.needs_admission THEN a.due ELSE 0 END
+    FROM unnest(starts) WITH ORDINALITY t,
+        LATERAL (SELECT coalesce(t.id, '~' || left(coalesce(md5(t.key), encode(t.job, 'hex')), 16)), octet_length(t.terms),
+            coalesce(t.delay_until, at + t.delay)) a (id, size, due),
+        LATERAL (SELECT t.id IS NULL AND a.due <= at) b (is_alone)
+    WHERE t.is_task AND (t.key IS NULL OR key_fields[t.ordinality] IS NOT NULL)
+$$;
+
+-- Stores starts and messages, and returns the ids of the jobs for those with keys, one on each line. A job that is there stays as it is.
+-- Errors count the starts from `first_place` if there is one, and call a key `key_argument`. A client that is in no transaction of the
+-- application gives `direct_at`, the time of the starts. The function builds each body itself, so that no caller can pose as an actor.
+-- The rights of a `caller` are checked. The checks are a loop, because the setup of a query would cost a single start more than its row.
 CREATE OR REPLACE FUNCTION quark.store_starts_13(cl text, starts quark.new_start_13[], correlation_id text, traceparent text, tracestate text,
-    max_payload int8, first_place int8, key_argument text, direct_at int8 DEFAULT NULL) RETURNS text
+    max_payload int8, first_place int8, key_argument text, direct_at int8 DEFAULT NULL, caller name DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
 DECLARE
     at int8 := coalesce(direct_at, quark.now_1());
-    trace bytea := quark.field_6(5, convert_to(nullif(left(correlation_id, 1024), ''), 'UTF8'))
-        || quark.field_6(6, convert_to(nullif(left(traceparent, 256), ''), 'UTF8'))
-        || quark.field_6(7, convert_to(nullif(left(tracestate, 1024), ''), 'UTF8'));
-    one record; s quark.new_start_13; claimed record; has_keys bool := false; has_tasks bool := false; has_others bool := false;
+    trace bytea := quark.field_6(6, convert_to(nullif(left(traceparent, 256), ''), 'UTF8'));
+    one record; s quark.new_start_13; claimed record; has_keys bool := false; has_others bool; tasks text[] COLLATE "C";
     jobs text[]; key_fields bytea[];
 BEGIN
-    FOR one IN SELECT t.type, t.is_task, t.method, t.encoding, bool_or(t.key IS NOT NULL) AS has_keys, bool_and((
-            octet_length(t.job) = 16 AND t.priority BETWEEN -100 AND 100 AND octet_length(t.arguments) <= coalesce(max_payload, 1 << 30)
-            AND coalesce(octet_length(t.terms), 0) <= 65536 AND octet_length(t.queue) <= 255 AND octet_length(t.fairness_key) <= 255
-            AND (t.id IS NULL AND t.is_task OR octet_length(t.id) BETWEEN 1 AND 1024 AND t.id !~ '[\u0001-\u001f\u007f-\u009f]')
-            AND (t.key IS NULL OR octet_length(t.key) BETWEEN 1 AND 1024 AND t.key !~ '[\u0001-\u001f\u007f-\u009f]')
-            AND (NOT t.is_task OR t.is_tracked AND t.method IS NULL AND t.terms IS NOT NULL)) IS TRUE) AS is_valid
-        FROM unnest(starts) t GROUP BY 1, 2, 3, 4
-    LOOP
-        PERFORM quark.seal_10(true, cl, one.type, '-', CASE WHEN one.is_task THEN 'run' ELSE one.method END, '[]', NULL, NULL,
-            CASE WHEN one.is_task THEN 'json' ELSE one.encoding END, NULL, NULL);
-        IF NOT one.is_valid THEN
-            FOREACH s IN ARRAY starts LOOP
-                PERFORM quark.check_name_6('id', CASE WHEN s.is_task THEN coalesce(s.id, '-') ELSE s.id END),
-                    quark.check_name_6(coalesce(key_argument, 'key'), coalesce(s.key, '-'));
-                IF octet_length(s.arguments) > max_payload THEN
-                    RAISE program_limit_exceeded USING MESSAGE = format('the arguments of %s have %s bytes, the limit is %s',
-                        coalesce(s.method, s.type), octet_length(s.arguments), max_payload);
-                END IF;
-            END LOOP;
-            RAISE invalid_parameter_value USING MESSAGE = format('starts: a start of %L was not prepared by Quark', one.type);
+    IF (octet_length(cl) BETWEEN 1 AND 64 AND cl !~ '[^A-Za-z0-9._-]') IS NOT TRUE THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('cluster=%L: must have 1 to 64 of the characters A-Z a-z 0-9 . _ -', cl);
+    ELSIF correlation_id <> '' OR tracestate <> '' THEN
+        trace := quark.field_6(5, convert_to(nullif(left(correlation_id, 1024), ''), 'UTF8')) || trace
+            || quark.field_6(7, convert_to(nullif(left(tracestate, 1024), ''), 'UTF8'));
+    END IF;
+    FOREACH s IN ARRAY starts LOOP
+        IF (s.is_task AND s.type = ANY (tasks)) IS NOT TRUE THEN
+            PERFORM quark.check_receiver_13(s, caller);
+            IF s.is_task THEN tasks := tasks || s.type; ELSE has_others := true; END IF;
         END IF;
-        has_keys := has_keys OR one.has_keys; has_tasks := has_tasks OR one.is_task; has_others := has_others OR NOT one.is_task;
+        has_keys := has_keys OR s.key IS NOT NULL;
+        CONTINUE WHEN octet_length(s.job) = 16 AND s.priority BETWEEN -100 AND 100 AND coalesce(s.part, 0) BETWEEN 0 AND 1023
+            AND octet_length(s.arguments) <= coalesce(max_payload, 1 << 30)
+            AND coalesce(octet_length(s.terms), 0) <= 65536 AND octet_length(s.queue) <= 255 AND octet_length(s.fairness_key) <= 255
+            AND (s.id IS NULL AND s.is_task OR quark.is_name_13(s.id)) AND (s.key IS NULL OR quark.is_name_13(s.key))
+            AND CASE WHEN s.is_task THEN s.is_tracked AND s.method IS NULL AND s.terms IS NOT NULL ELSE s.is_task IS NOT NULL END;
+        PERFORM quark.check_name_6('id', CASE WHEN s.is_task THEN coalesce(s.id, '-') ELSE s.id END),
+            quark.check_name_6(coalesce(key_argument, 'key'), coalesce(s.key, '-'));
+        IF octet_length(s.arguments) > max_payload THEN
+            RAISE program_limit_exceeded USING MESSAGE = format('the arguments of %s have %s bytes, the limit is %s',
+                coalesce(s.method, s.type), octet_length(s.arguments), max_payload);
+        END IF;
+        RAISE invalid_parameter_value USING MESSAGE = format('starts: a start of %L was not prepared by Quark', s.type);
     END LOOP;
 
     IF has_keys THEN
@@ -1965,23 +2015,22 @@ BEGIN
     END IF;
 
     PERFORM quark.check_numbers_11();
-    IF has_tasks THEN
-        INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task, queue,
-            fairness_key, arguments, body, is_first, is_delayed, stage, wakes)
-        SELECT nextval('quark.numbers'), nextval('quark.numbers'), t.job, cl, t.type, a.id,
-            ('x' || substr(h.hash, 7, 2) || substr(h.hash, 5, 2))::bit(10)::int4, CASE WHEN direct_at IS NULL THEN 'transactions' ELSE 'outside' END,
-            at, 'run', 'json', t.priority, true, nullif(t.queue, ''), nullif(t.fairness_key, ''), t.arguments,
-            -- The number 14 of the field, and its length in three bytes.
-            trace || '\x5001'::bytea || coalesce(key_fields[t.ordinality], '') || int4send(
-                (114 << 24) | (((a.size & 127) | 128) << 16) | ((((a.size >> 7) & 127) | 128) << 8) | (a.size >> 14)) || t.terms,
-            h.is_alone, NOT h.is_alone, CASE WHEN h.is_alone THEN 'ordered' ELSE 'delayed' END,
-            CASE WHEN a.due > at AND NOT t.needs_admission THEN a.due ELSE 0 END
-        FROM unnest(starts) WITH ORDINALITY t,
-            LATERAL (SELECT coalesce(t.id, '~' || left(coalesce(md5(t.key), encode(t.job, 'hex')), 16)), octet_length(t.terms),
-                coalesce(t.delay_until, at + t.delay)) a (id, size, due),
-            LATERAL (SELECT md5(convert_to(t.type || ':' || a.id, 'UTF8')), t.id IS NULL AND a.due <= at OFFSET 0) h (hash, is_alone)
-        WHERE t.is_task AND (t.key IS NULL OR key_fields[t.ordinality] IS NOT NULL)
-        ON CONFLICT DO NOTHING;
+    -- An insert that allows for conflicts costs a sixth more, and only a repetition has any. A short list is not worth a subtransaction.
+    IF cardinality(starts) >= 1000 THEN
+        BEGIN
+            INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task,
+                queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes)
+            SELECT nextval('quark.numbers'), nextval('quark.numbers'), *
+            FROM quark.rows_of_tasks_13(cl, starts, key_fields, trace, at, direct_at IS NULL);
+            tasks := NULL;
+        EXCEPTION WHEN unique_violation THEN
+        END;
+    END IF;
+    IF tasks IS NOT NULL THEN
+        INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task,
+            queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes)
+        SELECT nextval('quark.numbers'), nextval('quark.numbers'), *
+        FROM quark.rows_of_tasks_13(cl, starts, key_fields, trace, at, direct_at IS NULL) ON CONFLICT DO NOTHING;
     END IF;
     IF has_others THEN
         INSERT INTO quark.message
@@ -1996,17 +2045,9 @@ END $$;
 
 -- Takes the starts that a client of Quark has checked. All may call it, and it lets a role do what the released functions let it do.
 CREATE OR REPLACE FUNCTION quark.start_13(cl text, starts quark.new_start_13[], correlation_id text, traceparent text, tracestate text,
-    max_payload int8, first_place int8) RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-DECLARE caller name := coalesce(nullif(current_setting('role'), 'none'), session_user); needed text[];
-BEGIN
-    FOR needed IN SELECT DISTINCT CASE WHEN t.is_task THEN '{start_task,start_task_with,start_tasks_12}'::text[]
-        WHEN t.terms IS NOT NULL THEN '{start_job}' WHEN t.is_tracked THEN '{start,start_job}' ELSE '{enqueue}' END FROM unnest(starts) t
-    LOOP
-        IF NOT EXISTS (SELECT FROM unnest(needed) f WHERE has_function_privilege(caller, ('quark.' || f)::regproc::oid, 'EXECUTE')) THEN
-            RAISE insufficient_privilege USING MESSAGE = format('permission denied for function %s', needed[1]);
-        END IF;
-    END LOOP;
-    RETURN quark.store_starts_13(cl, starts, correlation_id, traceparent, tracestate, max_payload, first_place, 'idempotency_key');
+    max_payload int8, first_place int8) RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+    RETURN quark.store_starts_13(cl, starts, correlation_id, traceparent, tracestate, max_payload, first_place, 'idempotency_key', NULL,
+        coalesce(nullif(current_setting('role'), 'none'), session_user));
 END $$;
 
 -- Stores one start of a released function, and returns the id of its job. `terms` is from `terms_10`, and `more_terms` are the fields
@@ -2017,8 +2058,9 @@ CREATE OR REPLACE FUNCTION quark.start_one_13(cl text, is_task bool, is_tracked 
     more_terms bytea DEFAULT '', has_times bool DEFAULT false) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE job bytea := uuid_send(gen_random_uuid());
 BEGIN
-    PERFORM quark.check_name_6(CASE WHEN is_task THEN 'name' ELSE 'type' END, a_type);
-    IF is_task AND a_id IS NULL AND if_exists <> 'queue' THEN
+    IF quark.is_name_13(a_type) IS NOT TRUE THEN
+        PERFORM quark.check_name_6(CASE WHEN is_task THEN 'name' ELSE 'type' END, a_type);
+    ELSIF is_task AND a_id IS NULL AND if_exists <> 'queue' THEN
         RAISE invalid_parameter_value USING MESSAGE = format('if_exists=%L: needs an id', if_exists);
     ELSIF encoded IS NULL AND (jsonb_typeof(arguments) IN ('array', 'object')) IS NOT TRUE THEN
         RAISE invalid_parameter_value USING MESSAGE = format(
@@ -2028,8 +2070,8 @@ BEGIN
     terms := substr(terms, 3) || more_terms || CASE WHEN is_task AND a_id IS NOT NULL THEN '\xa00101'::bytea ELSE '' END;
     RETURN coalesce(quark.store_starts_13(cl, ARRAY[(job, a_type, a_id, is_task, method, its_encoding, is_tracked, its_key, NULL,
             coalesce(priority, 0), coalesce(ceil(date_part('epoch', delay) * 1000), 0), NULL, has_times OR if_exists <> 'queue',
-            coalesce(queue, ''), coalesce(fairness_key, ''), coalesce(encoded, convert_to(arguments::text, 'UTF8')), terms)::quark.new_start_13],
-            NULL, traceparent, NULL, 4194304, NULL, 'key'),
+            coalesce(queue, ''), coalesce(fairness_key, ''), coalesce(encoded, convert_to(arguments::text, 'UTF8')), terms, NULL
+            )::quark.new_start_13], NULL, traceparent, NULL, 4194304, NULL, 'key'),
         quark.job_id_6(a_type, coalesce(a_id, '~' || left(encode(job, 'hex'), 16)), job));
 END $$;
 
@@ -2159,7 +2201,7 @@ CREATE OR REPLACE FUNCTION quark.start_tasks_12(cl text, tasks quark.new_task_12
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$ BEGIN
     RETURN quark.store_starts_13(cl, ARRAY(
         SELECT (t.job, t.name, t.id, true, NULL, NULL, true, t.key, NULL, t.priority, t.delay, t.delay_until, t.id IS NOT NULL, t.queue,
-            t.fairness_key, t.arguments, t.terms)::quark.new_start_13 FROM unnest(tasks) t),
+            t.fairness_key, t.arguments, t.terms, NULL)::quark.new_start_13 FROM unnest(tasks) t),
         correlation_id, traceparent, tracestate, 4194304, (tasks[1]).nth, 'key', direct_at);
 END $$;
 
