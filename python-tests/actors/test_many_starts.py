@@ -113,3 +113,19 @@ def test_more_starts_than_one_commit_takes_need_no_worker(tmp_path, monkeypatch)
     monkeypatch.setenv("QUARK_STORAGE", f"sqlite:{tmp_path}/jobs.db")
     jobs = quark.start_many(many_double.prepare(number, "x" * (3 << 20)) for number in range(5))
     assert [job.status() for job in jobs] == ["queued"] * 5
+
+
+def test_a_task_keeps_its_target_but_gives_it_to_no_copy_and_keeps_no_context():
+    @quark.task
+    def many_targeted(number: int) -> None: ...
+
+    plain = many_targeted._quark_target()
+    assert many_targeted._quark_target() is plain
+    changed = many_targeted.using(id=7, idempotency_key="k", priority=3)._quark_target()
+    assert (changed.actor_id, changed.key, changed.terms.options) == ("7", "k", {"priority": 3})
+    quark.configure(context=lambda: {"user": "Ann"})
+    try:
+        assert many_targeted._quark_target().terms.options == {"context": {"user": "Ann"}}
+    finally:
+        quark.configure(context=None)
+    assert many_targeted._quark_target().terms.options == {}

@@ -22,14 +22,16 @@ class Terms(NamedTuple):
         """Returns it with further options. None sets nothing, and a map adds to an earlier one. Errors name `task`."""
         changed = dict(self.options)
         for name, value in options.items():
+            if value is None:
+                continue
             if isinstance(value, Mapping):
                 earlier = changed.get(name)
-                changed[name] = {**earlier, **value} if isinstance(earlier, dict) else dict(value)
-            elif value is not None:
-                changed[name] = value
-        terms = self._replace(options=changed)
-        if changed:
-            _quark.check_terms(terms, task, has_id=True, warns=False)  # A later call may give the id.
+                value = {**earlier, **value} if isinstance(earlier, dict) else dict(value)
+            changed[name] = value
+        if not changed:
+            return self
+        terms = Terms(self.is_task, changed, self.predecessor)
+        _quark.check_terms(terms, task, has_id=True, warns=False)  # A later call may give the id.
         return terms
 
     def check(self, task: str, *, has_id: bool) -> None:

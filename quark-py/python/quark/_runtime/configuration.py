@@ -40,9 +40,9 @@ class Settings(NamedTuple):
     defaults: Optional[Mapping[str, Any]] = None
 
 
-_configured = Settings()
+_configured = _NONE = Settings()
 #: Returns the settings of a framework.
-of_framework: Callable[[], Settings] = Settings
+of_framework: Callable[[], Settings] = lambda: _NONE  # noqa: E731
 #: The options of a worker's command, and from its start on, all that it has chosen.
 _overrides: dict[str, Choice] = {}
 _is_worker = False

@@ -30,9 +30,14 @@ _ADVICE = "for the id that a start was given, use quark.last_job(task.using(id=â
 class TaskHandle(JobHandle[_Result]):
     """Keeps no connection, so that it outlives a silo and a fork. Until its transaction commits, its job is queued."""
 
-    def __init__(self, location: Location, id: str, annotation: object, is_awaited: bool) -> None:
-        super().__init__(id, functools.partial(_find, location, id), annotation, is_awaited)
-        self._location = location
+    @property
+    def _location(self) -> Location:
+        location: Location = self._source
+        return location
+
+    def _find(self) -> _quark.JobHandle:
+        stand_in.send_held_for(self._id)
+        return self._location.jobs().job(self._id)
 
     def result(self, timeout: Optional[Seconds] = None) -> Any:
         wait = functools.partial(super().result, timeout)
@@ -104,11 +109,6 @@ class TaskHandle(JobHandle[_Result]):
                 )
 
 
-def _find(location: Location, id: str) -> _quark.JobHandle:
-    stand_in.send_held_for(id)
-    return location.jobs().job(id)
-
-
 class BlockingJobHandle(NamesJob, Generic[_Result]):
     """Refers to the job of a task, like a :class:`JobHandle` without ``await``. Returned by :meth:`Task.start`."""
 
@@ -168,5 +168,5 @@ def find_job(id: str) -> Any:
         # `eager` has only the tasks of this program, so this is a job of the real store, if there is one.
         with contextlib.suppress(InvalidArgumentError):
             location = stores.location(name, may_be_eager=False)
-    handle: Any = TaskHandle(location, id, Any, is_awaited)
+    handle: Any = TaskHandle(id, location, Any, is_awaited)
     return handle if is_awaited else BlockingJobHandle(handle)

@@ -20,10 +20,11 @@ _Result = TypeVar("_Result", covariant=True)
 class PreparedStart(Generic[_Result]):
     """A task with its arguments and options. Returned by :meth:`Task.prepare`. It has started nothing yet."""
 
+    #: The ids that a failed ``start_many`` has given to its jobs. The next one takes them again, in this order.
+    _unconfirmed: Optional[list[str]] = None
+
     def __init__(self, task: Any, letter: Letter, key: Optional[str]) -> None:
         self._task, self._letter, self._key = task, letter, key
-        #: The ids that a failed ``start_many`` has given to its jobs. The next one takes them again, in this order.
-        self._unconfirmed: list[str] = []
 
     def schedule(
         self, *, cron: Optional[str] = None, zone: Union[str, tzinfo, None] = None, every: Optional[Seconds] = None
@@ -68,6 +69,7 @@ class PreparedStart(Generic[_Result]):
 
     def _keep_unconfirmed(self, job: Optional[str]) -> None:
         if job is not None:
+            self._unconfirmed = self._unconfirmed or []
             self._unconfirmed.append(job)
 
     def __repr__(self) -> str:

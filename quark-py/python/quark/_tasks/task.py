@@ -1,7 +1,6 @@
 """``@quark.task``, and how a task is started and signalled."""
 
 import contextlib
-import copy
 import functools
 import types
 import typing
@@ -67,6 +66,8 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
         self._definition, self._terms = definition, Terms(is_task=True)
         self._id: Optional[str] = None
         self._key: Optional[str] = None
+        #: Made by the first start. It lacks the context of the running code.
+        self._target: Optional[Target] = None
         #: The task without options.
         self._quark_plain: Task[..., Any] = self
         definition.task = self
@@ -119,7 +120,8 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
             raise TypeError(f"idempotency_key={shortened(idempotency_key)}: must be str")
         if id == "":
             raise InvalidArgumentError(f"id='': must not be empty (in a start of {self.name})")
-        changed = copy.copy(self)
+        changed = self.__copy__()
+        changed._target = None
         changed._id = self._id if id is None else id_text(id)
         changed._key = self._key if idempotency_key is None else idempotency_key
         changed._terms = self._terms.using(
@@ -294,17 +296,26 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
         return eager.after(location, is_awaited, stored, lambda id: [id])
 
     def _handle(self, location: stores.Location, id: str, is_awaited: bool) -> Any:
-        handle: Any = TaskHandle(location, id, self._definition.method.signature.return_annotation, is_awaited)
+        handle: Any = TaskHandle(id, location, self._definition.method.signature.return_annotation, is_awaited)
         return handle if is_awaited else BlockingJobHandle(handle)
 
     def _quark_target(self, *, inherits: bool = False) -> Target:
-        name, method, id, terms = self._definition.name, self._definition.method, self._id or "", self._terms
+        target = self._target or self._new_target()
+        name, id, terms, definition = target.actor_type, target.actor_id, self._terms, self._definition
         if added := context_for_start(name, id, inherits=inherits):
             terms = terms.using(name, context={**added, **terms.options.get("context", {})})
+            target = target._replace(terms=terms)
         terms.check(name, has_id=bool(id))
-        if started.get(name) is not self._definition:
-            started[name] = self._definition
-        return Target(Unconnected(None), name, id, METHOD, "json", method.payload, method, None, self._key, terms)
+        if started.get(name) is not definition:
+            started[name] = definition
+        return target
+
+    def _new_target(self) -> Target:
+        name, method, id = self._definition.name, self._definition.method, self._id or ""
+        self._target = Target(
+            Unconnected(None), name, id, METHOD, "json", method.payload, method, None, self._key, self._terms
+        )
+        return self._target
 
     def _quark_kind(self) -> type:
         """Returns the class by which a silo runs it."""
@@ -318,7 +329,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
 
     def __copy__(self) -> "Self":
         other = object.__new__(type(self))
-        vars(other).update(vars(self))
+        other.__dict__ = self.__dict__.copy()
         return other
 
     def __reduce__(self) -> str:

@@ -245,9 +245,14 @@ class JobHandle(NamesJob, Generic[_Result]):
     if the job is not known: it is remembered for the ``keep_jobs`` of its class after its end.
     """
 
-    def __init__(self, id: str, find: Callable[[], _quark.JobHandle], annotation: Any, is_awaited: bool) -> None:
-        self._id, self._find, self._is_awaited = id, find, is_awaited
+    def __init__(self, id: str, source: Any, annotation: Any, is_awaited: bool) -> None:
+        """`source` is what `_find` needs."""
+        self._id, self._source, self._is_awaited = id, source, is_awaited
         self._annotation = Any if annotation is EMPTY else annotation
+
+    def _find(self) -> _quark.JobHandle:
+        native: _quark.JobHandle = self._source
+        return native
 
     @property
     def id(self) -> str:
@@ -367,7 +372,7 @@ def _handle(target: Target, native: Optional[_quark.JobHandle]) -> Optional[JobH
 
 def handle_of(caller: Any, native: _quark.JobHandle, annotation: Any) -> JobHandle[Any]:
     """Returns a handle that asks through a silo or client."""
-    return JobHandle(native.id, lambda: native, annotation, is_async(caller))
+    return JobHandle(native.id, native, annotation, is_async(caller))
 
 
 @overload
