@@ -13,6 +13,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import mock
 
 import quark
 
@@ -339,6 +340,34 @@ def resumes() -> None:
         raise LookupError(f"no page {job.progress}")
 
     quark.step("export", lambda: page_after(quark.current_job())).blocking()
+
+
+@quark.task(retry=ONCE)
+def reports_often() -> list:
+    """Returns the number of its messages to the worker, the errors of its wrong reports, and its progress."""
+    from quark._command.run.pool.channel import Channel
+
+    job, errors = quark.current_job(), []
+    with mock.patch.object(Channel, "send", autospec=True, side_effect=Channel.send) as send:
+        job.report("x" * 16_382)
+        for done in range(1_000):
+            job.report(done + 1)
+        for wrong in ("x" * 16_383, object()):
+            try:
+                job.report(wrong)
+            except Exception as error:
+                errors.append(type(error).__name__)
+    return [send.call_count, errors, job.progress]
+
+
+@quark.task(retry=ONCE)
+def reports_before(kind: str) -> None:
+    job = quark.current_job()
+    for done in range(100):
+        job.report(done + 1)
+    if kind == "raises":
+        raise LookupError("no further page")
+    trouble(kind)
 
 
 @quark.task(timeout=0.5)

@@ -44,6 +44,20 @@ def test_the_progress_and_the_traceback_of_a_task_leave_its_process():
     assert "in page_after" in printed("jobs", "show", job.id, "--storage", os.environ["QUARK_STORAGE"])
 
 
+def test_a_report_costs_no_message_and_a_wrong_one_raises_at_once():
+    with worker(*POOL, "--max-tasks", "1"):
+        assert chores.reports_often.start().result(LIMIT) == [0, ["PayloadTooLargeError", "TypeError"], 1_000]
+
+
+def test_the_last_report_is_stored_whatever_the_task_does_next():
+    with worker(*POOL, "--max-tasks", "1"):
+        jobs = [chores.reports_before.start(kind) for kind in ("returns", "raises", "killed")]
+        wait_until(lambda: [job.status() for job in jobs] == ["done", "failed", "failed"], "their ends")
+        assert [job.info().progress for job in jobs] == [100] * 3
+        frozen = chores.reports_before.start("frozen")
+        wait_until(lambda: frozen.info().progress == 100, "the report of a task that keeps the GIL")
+
+
 def test_a_task_starts_many_and_sets_schedules_from_its_process():
     with worker(*POOL, "--max-tasks", "1"):
         started = chores.starts_many_and_schedules.start().result(LIMIT)

@@ -7,7 +7,7 @@
 4. A keeper starts the children, and ends them with the worker, however that ends.
 
 `start_method` chooses between forks and imports. `child` and `attempt` are the worker's side; `child_main`, `link` and
-`stand_ins` are that of a child; `messages` lie between them.
+`stand_ins` are that of a child; `messages` and `progress_slot` lie between them.
 """
 
 import asyncio

@@ -36,6 +36,7 @@ from .messages import (
     TakeTurn,
     Welcome,
 )
+from .progress_slot import ProgressSlot
 
 #: The seconds between two looks at a child that has a task, and at one that has none.
 _BUSY_LOOK, _IDLE_LOOK = 0.05, 0.5
@@ -57,6 +58,7 @@ class Child:
             for stack, sockets in ((ours, (main, self._door)), (theirs, (their_main, their_door))):
                 for one in sockets:
                     stack.enter_context(one)
+            self._progress = ProgressSlot.offered(self._door)
             self._leash = keeper.start([their_main, their_door])
             ours.pop_all()
         self._channel = self._channel_of(main)
@@ -137,6 +139,7 @@ class Child:
         """Answers the questions of one thread of the child, until that is ready for the next task."""
         while True:
             message = channel.receive(FromChild)
+            self._take_progress()
             for number in message.dropped:
                 self._objects.pop(number, None)
             if isinstance(message.content, Ready):
@@ -150,6 +153,14 @@ class Child:
                     self._attempt.note_cancelled_call()
                 channel.send(Answer(error=error))
             del message  # A native object may hold its job.
+
+    def _take_progress(self) -> None:
+        if self._progress is not None:
+            self._progress.take(self._report)
+
+    def _report(self, number: int, json: bytes) -> None:
+        if (job := self._objects.get(number)) is not None:
+            job.report(json)
 
     def _answer(self, question: Question) -> Any:
         if isinstance(question, Get):
@@ -187,6 +198,7 @@ class Child:
             while True:
                 is_idle = not self._is_running and self._kill_at == math.inf
                 ready = [key.fileobj for key, _ in selector.select(_IDLE_LOOK if is_idle else _BUSY_LOOK)]
+                self._take_progress()
                 if self._leash in ready:
                     break
                 if ready and not self._let_in():

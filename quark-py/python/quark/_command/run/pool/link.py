@@ -15,6 +15,7 @@ from ...._runtime.unwinding import unwind
 from . import stand_ins
 from .channel import Broken, Channel
 from .messages import Answer, FromChild, Question, Ready, RunTask, Welcome
+from .progress_slot import ProgressSlot
 
 
 class Link:
@@ -28,6 +29,7 @@ class Link:
         self._is_in_call = self._is_in_task = self._owes_interruption = self.is_interrupted = False
         self._knows_of_stop = self._has_raised = False
         self._job: Any = None
+        self._progress = ProgressSlot.accepted(door)
         self._pid = os.getpid()
         os.register_at_fork(after_in_child=self._close)
 
@@ -53,6 +55,10 @@ class Link:
         stand_ins.remember_constants(task)
         self._job, self._knows_of_stop, self._is_in_task = task.job, False, True
         return task
+
+    def put_progress(self, job: int, json: bytes) -> bool:
+        """Returns False if the report needs a message."""
+        return self._progress is not None and os.getpid() == self._pid and self._progress.put(job, json)
 
     def note_known_stop(self) -> None:
         """The task has asked whether it must stop. An exception would now only break its clean-up."""

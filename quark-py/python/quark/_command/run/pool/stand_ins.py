@@ -37,6 +37,7 @@ class Worker(Protocol):
     @property
     def is_interrupted(self) -> bool: ...
     def ask(self, question: Question) -> Any: ...
+    def put_progress(self, job: int, json: bytes) -> bool: ...
     def note_known_stop(self) -> None: ...
     def drop(self, number: int) -> None: ...
 
@@ -130,6 +131,11 @@ class _Job(StandIn):
     finish = functools.partialmethod(_end, "finish")
     fail = functools.partialmethod(_end, "fail")
     reject = functools.partialmethod(_end, "reject")
+
+    def report(self, json: bytes) -> None:
+        _quark.Job.check_progress(json)
+        if not self._worker.put_progress(self._number, json):
+            self._call("report", json)
 
     def keep_result(self, encode: Callable[[], Any]) -> Any:
         return self._call("keep_result", _Encoded.by(encode))
