@@ -14,6 +14,7 @@ use super::code::{EndedCode, Grace, JobCode, StopReason};
 use super::message::report_given_up;
 use super::reports::Reports;
 use super::run::{Context, Ending, Event, Run, State, is_crash};
+use super::stop_flag::StopFlag;
 use super::stored_work::StoredWork;
 use super::watched::Watched;
 use super::{Interruption, Operation, OperationKind};
@@ -96,9 +97,7 @@ pub(crate) struct Delivery {
     /// That was known when the last turn ended, which has stored it.
     has_result_in_turn: AtomicBool,
     has_started_itself: AtomicBool,
-    stop_calls: Mutex<Option<Box<dyn FnOnce() + Send>>>,
-    /// The method of a job was told to end.
-    is_interrupted: AtomicBool,
+    stop_flag: StopFlag,
     /// Its host can make it end. A thread can only be told.
     can_be_interrupted: AtomicBool,
     interrupt: Mutex<Option<Box<dyn FnOnce() + Send>>>,
@@ -119,7 +118,7 @@ impl Delivery {
             let default = context.options().turn_timeout.min(context.job_policy().longest_ending);
             Arc::new(JobCode::new(Grace::new(context.operations().attempt_policy.grace(), default)))
         });
-        let (run, (key_watch, rest, result, stop_calls, is_interrupted, can_be_interrupted, interrupt)) =
+        let (run, (key_watch, rest, result, stop_flag, can_be_interrupted, interrupt)) =
             (Watched::new(run), Default::default());
         Arc::new(Self {
             context,
@@ -138,8 +137,7 @@ impl Delivery {
             overdue: OnceLock::new(),
             has_result_in_turn: AtomicBool::new(false),
             has_started_itself: AtomicBool::new(false),
-            stop_calls,
-            is_interrupted,
+            stop_flag,
             can_be_interrupted,
             interrupt,
             late: Mutex::default(),
@@ -530,13 +528,10 @@ impl Delivery {
             host::mark_as_task(request);
         }
         if let Some(journal) = &self.journal {
-            let stopper = || -> Box<dyn FnOnce() + Send> {
-                let (stop, method) = (host::call_stopper(request), request.envelope().method_name.clone());
-                Box::new(move || stop(cancelled_error(&method).with_delivered(Delivered::No)))
-            };
-            // For a host that cannot interrupt the method.
-            self.on_cancel(stopper());
-            *self.stop_calls.lock().expect("no panic while locked") = Some(stopper());
+            let (stop, method) = (host::call_stopper(request), request.envelope().method_name.clone());
+            self.stop_flag
+                .set_call_stopper(move || stop(cancelled_error(&method).with_delivered(Delivered::No)));
+            self.tell_host_again();
             journal.count_calls(Box::new(host::call_counter(request)));
             self.rehearsal().inspect(|(rehearsal, course)| rehearsal.begin_run(*course));
         }
@@ -989,11 +984,10 @@ impl Delivery {
     }
 
     fn tell_host(&self) {
-        self.is_interrupted.store(true, Ordering::Release);
+        // A method without steps may still make calls when its host has interrupted it.
+        let has_steps = self.journal.as_ref().is_some_and(|journal| journal.is_used());
+        self.stop_flag.set(has_steps || !self.can_be_interrupted.load(Ordering::SeqCst));
         if let Some(journal) = &self.journal {
-            // A method without steps may still make calls when its host has interrupted it.
-            let stop_calls = self.stop_calls.lock().expect("no panic while locked").take();
-            stop_calls.filter(|_| journal.is_used()).into_iter().for_each(|stop| stop());
             journal.close();
         }
         let interrupt = self.interrupt.lock().expect("no panic while locked").take();
@@ -1012,19 +1006,20 @@ impl Delivery {
     /// Sets the function with which the host ends the method of a job.
     pub(crate) fn set_interrupt(&self, interrupt: Box<dyn FnOnce() + Send>) {
         self.can_be_interrupted.store(true, Ordering::SeqCst);
-        self.on_cancel(interrupt);
+        *self.interrupt.lock().expect("no panic while locked") = Some(interrupt);
+        self.tell_host_again();
         self.hurry_hand_over();
     }
 
-    fn on_cancel(&self, interrupt: Box<dyn FnOnce() + Send>) {
-        *self.interrupt.lock().expect("no panic while locked") = Some(interrupt);
+    /// Follows each new way to stop the code, because the run may be cancelled already.
+    fn tell_host_again(&self) {
         if self.is_cancelled() {
             self.tell_host();
         }
     }
 
     pub(crate) fn is_cancelled(&self) -> bool {
-        self.is_interrupted.load(Ordering::Acquire)
+        self.stop_flag.is_set()
     }
 
     /// Also true in the moment before the method is interrupted, in which its steps and turns already fail.

@@ -12,6 +12,7 @@ mod purpose;
 mod reports;
 pub(super) mod run;
 mod spelling;
+mod stop_flag;
 mod stored_work;
 pub(super) mod watched;
 
