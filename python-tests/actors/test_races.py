@@ -2,7 +2,11 @@
 
 import asyncio
 import dataclasses
+import re
+import sys
+import threading
 import time
+from pathlib import Path
 
 import pytest
 
@@ -508,3 +512,30 @@ async def test_branches_that_cannot_race_fail_the_job_at_once(cluster):
     ]:
         await fails(await start(lambda branches=branches: quark.race("r", *branches())), text)
     assert runs == []
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+async def test_the_threads_of_waiting_branches_do_not_wake_up(cluster):
+    waits, may_end = 10, threading.Event()
+
+    def wake_ups():
+        threads = [one.native_id for one in threading.enumerate() if one.name == "quark-race" and one.native_id]
+        statuses = [Path(f"/proc/self/task/{id}/status").read_text() for id in threads]
+        return [re.findall(r"ctxt_switches:\s+(\d+)", status) for status in statuses]
+
+    def script():
+        sleeps = [quark.sleep(f"day {day}", DAY) for day in range(waits)]
+        assert quark.race("many", *sleeps, quark.step("work", may_end.wait)).blocking().name == "work"
+
+    def are_at_rest():
+        before = wake_ups()
+        time.sleep(0.2)
+        return len(before) > waits and wake_ups() == before
+
+    scripts.append(script)
+    job = await races_on_thread.astart()
+    try:
+        await until("no thread of a branch wakes up", are_at_rest)
+    finally:
+        may_end.set()
+    await job.result(LIMIT)

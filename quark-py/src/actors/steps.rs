@@ -248,10 +248,13 @@ impl OpenStep {
         let mut next = self.0.next(reported(report)?);
         quark_core::host::check_may_block().or_raise(py)?;
         // Most steps of a job that resumes are stored, and need no other thread.
-        match poll_here(py, &mut next)? {
-            Poll::Ready(known) => Ok(to_python(py, known.or_raise(py)?)?.into_bound(py)),
-            Poll::Pending => run(py, None, async { next.await.map(returned) }),
-        }
+        let known = match poll_here(py, &mut next)? {
+            Poll::Ready(known) => known,
+            // Each branch has a thread, which gets no Ctrl-C. If hundreds looked for one, they would only compete for the GIL.
+            Poll::Pending if self.0.is_branch() => py.detach(|| quark_core::host::run(next)),
+            Poll::Pending => return run(py, None, async { next.await.map(returned) }),
+        };
+        Ok(to_python(py, known.or_raise(py)?)?.into_bound(py))
     }
 
     /// The same on an event loop. Returns a future, which `end` completes, or `None` if the first attempt begins at once.

@@ -59,6 +59,12 @@ impl Step {
         self.0.journal().position_of_winner(&self.0.path)
     }
 
+    /// Returns true if it is a branch of a race.
+    #[must_use]
+    pub fn is_branch(&self) -> bool {
+        self.0.is_branch()
+    }
+
     /// Returns true if it belongs to a branch that has lost its race, and is to end.
     #[must_use]
     pub fn has_lost(&self) -> bool {

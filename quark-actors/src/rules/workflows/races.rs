@@ -14,7 +14,8 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::SystemTime;
 
 use quark_core::{Error, Result};
@@ -91,8 +92,12 @@ struct Branch {
 #[derive(Default)]
 struct Race {
     branches: Vec<Branch>,
+    /// The position of each branch.
+    positions: HashMap<StepPath, usize>,
     /// Set once it has all its branches.
     started: Option<SystemTime>,
+    /// Each new branch asks for the [orphan](Races::orphan), which cannot change after the start.
+    orphan: OnceCell<Option<StepPath>>,
 }
 
 #[derive(Default)]
@@ -133,6 +138,7 @@ impl Races {
         {
             return invalid("takes the same signal as an earlier branch of its race");
         }
+        race.positions.insert(path.clone(), race.branches.len());
         race.branches.push(Branch {
             number,
             path: path.clone(),
@@ -169,14 +175,13 @@ impl Races {
         self.open.get(race).into_iter().flat_map(|race| &race.branches).map(|branch| &branch.path)
     }
 
-    /// Iterates over the stored steps of a race that are within none of its branches, as after a deploy.
-    pub(super) fn orphans<'a>(
-        &'a self,
-        race: &'a StepPath,
-        entries: &'a Entries,
-    ) -> impl Iterator<Item = &'a StepPath> {
-        let branches: BTreeSet<_> = self.branches(race).collect();
-        entries.within(race).filter(move |step| !step.with_outer_paths().any(|path| branches.contains(&path)))
+    /// Returns a stored step of a started race that is within none of its branches, as after a deploy. One that is no wait comes first.
+    pub(super) fn orphan(&self, path: &StepPath, entries: &Entries) -> Option<StepPath> {
+        let race = self.open.get(path)?;
+        let is_orphan =
+            |step: &&StepPath| !step.with_outer_paths().any(|one| race.positions.contains_key(&one));
+        let find = || entries.within(path).filter(is_orphan).min_by_key(|step| entries.wait(step).is_some());
+        race.orphan.get_or_init(|| find().cloned()).clone()
     }
 
     /// Returns the number of the innermost branch that a step is, or is within.
@@ -189,14 +194,13 @@ impl Races {
     }
 
     fn branch(&self, path: &StepPath) -> Option<&Branch> {
-        self.open.get(&path.outer())?.branches.iter().find(|branch| branch.path == *path)
+        let race = self.open.get(&path.outer())?;
+        race.branches.get(*race.positions.get(path)?)
     }
 
     fn change(&mut self, path: &StepPath, change: impl FnOnce(&mut Branch)) {
         let race = self.open.get_mut(&path.outer());
-        if let Some(branch) =
-            race.and_then(|race| race.branches.iter_mut().find(|branch| branch.path == *path))
-        {
+        if let Some(branch) = race.and_then(|race| race.branches.get_mut(*race.positions.get(path)?)) {
             change(branch);
         }
     }
@@ -264,13 +268,14 @@ impl Races {
             return Err(Unknown);
         }
         let mut events = Vec::new();
-        for branch in &race.branches {
+        // The last branch is usually the last to be ready, and a leader asks again at each change until then.
+        for branch in race.branches.iter().rev() {
             events.extend(self.event(branch, facts)?.map(|event| (&branch.path, event)));
         }
         let earliest = events.iter().map(|(_, event)| event.time).min();
         events.retain(|(_, event)| Some(event.time) == earliest);
         let first_signal = events.iter().filter_map(|(_, event)| event.arrival).min();
-        Ok(events.into_iter().find(|(_, event)| event.arrival.is_none() || event.arrival == first_signal))
+        Ok(events.into_iter().rfind(|(_, event)| event.arrival.is_none() || event.arrival == first_signal))
     }
 
     fn event(&self, branch: &Branch, facts: &Facts<'_>) -> Result<Option<Event>, Unknown> {

@@ -142,10 +142,10 @@ impl Journal {
         self.lock().racing.races.branches(race).count()
     }
 
-    /// Returns the first of the [orphans](Races::orphans) of a race that is no wait, or else any.
+    /// See [`Races::orphan`].
     pub(crate) fn orphan_of(&self, race: &StepPath) -> Option<StepPath> {
         let Inner { racing, entries, .. } = &*self.lock();
-        racing.races.orphans(race, entries).min_by_key(|step| entries.wait(step).is_some()).cloned()
+        racing.races.orphan(race, entries)
     }
 
     /// Returns the position of the stored winner among the branches that this run has given the race.
