@@ -360,6 +360,16 @@ def reports_often() -> list:
     return [send.call_count, errors, job.progress]
 
 
+@quark.task
+def counts_messages() -> int:
+    """Returns the number of messages that its process has sent since the first such task began."""
+    from quark._command.run.pool.channel import Channel
+
+    if "send" not in OPEN:
+        OPEN["send"] = mock.patch.object(Channel, "send", autospec=True, side_effect=Channel.send).start()
+    return OPEN["send"].call_count
+
+
 @quark.task(retry=ONCE)
 def reports_before(kind: str) -> None:
     job = quark.current_job()

@@ -44,6 +44,11 @@ def test_the_progress_and_the_traceback_of_a_task_leave_its_process():
     assert "in page_after" in printed("jobs", "show", job.id, "--storage", os.environ["QUARK_STORAGE"])
 
 
+def test_a_plain_task_costs_its_process_one_message():
+    with worker(*POOL, "--max-tasks", "1"):
+        assert [chores.counts_messages.start().result(LIMIT) for _ in range(3)] == [0, 1, 2]
+
+
 def test_a_report_costs_no_message_and_a_wrong_one_raises_at_once():
     with worker(*POOL, "--max-tasks", "1"):
         assert chores.reports_often.start().result(LIMIT) == [0, ["PayloadTooLargeError", "TypeError"], 1_000]

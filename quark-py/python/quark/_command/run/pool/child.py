@@ -244,9 +244,10 @@ class Child:
 
 
 def _order_for(task: str, job: Job) -> RunTask:
+    may_begin = job.begin_code()
     of_job = {name: getattr(job, name) for name in shared.CONSTANTS_OF_JOB}
     of_request = {name: getattr(job.request, name) for name in shared.CONSTANTS_OF_REQUEST}
-    return RunTask(task, job, of_job, of_request)
+    return RunTask(task, job, may_begin, of_job, of_request)
 
 
 def _described(code: Optional[int]) -> str:

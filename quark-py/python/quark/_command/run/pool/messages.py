@@ -32,6 +32,8 @@ class Welcome:
 class RunTask:
     name: str
     job: Any
+    #: The answer of the job's `begin_code`.
+    may_begin: bool
     #: The attributes that cannot change during the run, so that the child need not ask for them.
     of_job: dict[str, Any]
     of_request: dict[str, Any]

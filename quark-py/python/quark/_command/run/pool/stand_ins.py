@@ -117,6 +117,10 @@ class _Job(StandIn):
 
     ticket: Any = None
     ending: Optional[Ending] = None
+    may_begin = False
+
+    def begin_code(self) -> bool:
+        return self.may_begin
 
     @property
     def is_cancelled(self) -> bool:
@@ -193,7 +197,7 @@ def number_of(value: object) -> Optional[int]:
 
 
 def remember_constants(task: RunTask) -> None:
-    vars(task.job).update(task.of_job)
+    vars(task.job).update(task.of_job, may_begin=task.may_begin)
     vars(task.job.request).update(task.of_request)
 
 
