@@ -411,9 +411,10 @@ async def test_a_hint_on_the_channel_of_redis_has_a_worker_read_its_partition():
             await until("it listens", lambda: db.pubsub_numsub("quark:hints")[0][1])
 
             def is_read_out_of_turn():
-                # Polls read all partitions equally often.
+                # Polls read all partitions equally often, or none.
                 end, lead = time.monotonic() + LIMIT, 0
                 with db.monitor() as monitor:
+                    db.publish("quark:hints", f"{topic}:7")
                     while lead < 10:
                         keep_waiting(end, "the hinted partition is read more often")
                         command = monitor.next_command()["command"]
@@ -459,6 +460,35 @@ async def test_an_idle_worker_on_redis_does_not_keep_loading_delayed_tasks():
 
             # Only the next one is needed. That may change while the worker learns of the last starts.
             assert len(await asyncio.to_thread(loaded_by_five_polls)) < 10
+
+
+async def test_an_idle_worker_sends_redis_few_commands_and_finds_a_task_without_a_hint():
+    with OwnRedis() as own, redis.Redis.from_url(own.url) as db:
+        async with quark.Silo("a", membership=own.url, storage=own.url, tasks=TASKS[:1]):
+            await asyncio.gather(*(TASKS[0].using(delay=86_400).astart() for _ in range(200)))
+
+            def is_quiet():
+                """The operators' orders are read once a second, so twelve reads include a look of the scanner."""
+                commands = seconds = 0
+                with db.monitor() as monitor:
+                    while seconds < 12 and commands <= 12 * 50:
+                        commands += 1
+                        seconds += ":state:quark.control:silos" in monitor.next_command()["command"]
+                return seconds == 12
+
+            end = time.monotonic() + 3 * LIMIT
+            while not await asyncio.to_thread(is_quiet):
+                keep_waiting(end, "at most 50 commands a second")
+
+            db.execute_command("ACL SETUSER mute on >word ~* resetchannels +@all")
+            script = """
+                import os, sys, quark
+                os.environ["QUARK_STORAGE"] = sys.argv[1]
+                def work(label: str): ...
+                quark.task(name="load_0")(work).start(label="without a hint")
+            """
+            await asyncio.to_thread(ends_well, script, args=[own.url.replace("://", "://mute:word@")])
+            await until("the task begins", lambda: "without a hint" in began)
 
 
 async def test_the_metric_counts_the_tasks_that_only_wait_for_a_worker(quark_cluster, each_store):

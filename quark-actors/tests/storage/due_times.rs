@@ -130,7 +130,12 @@ async fn idle_reads_cost_redis_no_more_with_many_paused_queues_and_future_remind
     }
     assert!((0..4).all(|at| costs[at + 4] < costs[at] * 11 / 10), "{costs:?}");
     store.commits().unwrap().maintain(all()).await;
-    assert_eq!(calls(&server, "eval").await, 0, "a partition that is indexed needs no pass");
+    // Each step of a pass would read the fields of its partition again.
+    assert_eq!(
+        calls(&server, "hmget").await,
+        all().len() as u64,
+        "a partition that is indexed needs no pass"
+    );
 }
 
 fn sender(number: u64) -> ActorKey {

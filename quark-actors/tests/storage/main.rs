@@ -22,6 +22,7 @@ mod postgres_logins;
 mod redis_answers;
 mod redis_faults;
 mod redis_forms;
+mod redis_idle;
 mod redis_relay;
 mod rules;
 #[path = "../../../quark-core/tests/redis_forms/servers.rs"]

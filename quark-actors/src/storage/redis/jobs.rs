@@ -1,6 +1,6 @@
 //! Reads jobs and their entries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 use super::connection::LazyConnection;
 use super::job_format::{self, JOB_INDEX, JOBS, Rank};
 use super::listing::{self, items};
+use super::read_cache::ReadCache;
 use super::ready_tasks::ReadyTasks;
 use super::script::{Part, Script, Table, text};
 use super::{MAX_READS, format, mail_format};
@@ -25,10 +26,13 @@ use crate::storage::{ActorKey, MAX_LIST_BYTES, PARTITIONS, from_millis, to_milli
 const MAX_PAGE: usize = 1_000;
 /// So many tasks of each name and rank are read from a partition. Few partitions have more of those that are next.
 const TASKS_OF_PARTITION: usize = 4;
+/// In ASCII, the colon follows the digits.
+const AFTER_ALL_AGES: &str = ":";
 
 pub(super) struct Jobs<'a> {
     cluster: &'a str,
     connection: &'a LazyConnection,
+    cache: &'a ReadCache,
     ready: &'a Mutex<ReadyTasks>,
 }
 
@@ -36,9 +40,10 @@ impl<'a> Jobs<'a> {
     pub(super) fn new(
         cluster: &'a str,
         connection: &'a LazyConnection,
+        cache: &'a ReadCache,
         ready: &'a Mutex<ReadyTasks>,
     ) -> Self {
-        Self { cluster, connection, ready }
+        Self { cluster, connection, cache, ready }
     }
 
     pub(super) async fn load(&self, actor: ActorKey, id: Option<MessageId>) -> Result<Option<WholeJob>> {
@@ -116,16 +121,13 @@ impl<'a> Jobs<'a> {
                 mail_format::parse::<u64>(pair.get(1)?)?,
             ))
         };
-        for partitions in all.chunks(MAX_READS) {
-            for (partition, list) in
-                partitions.iter().zip(self.on_each(partitions, Part::CountJobs, &[]).await?)
-            {
-                for pair in self.connection.answers().strings(&list)?.chunks(2) {
-                    let (actor_type, class, count) =
-                        parse(pair).ok_or_else(|| self.unreadable(*partition))?;
-                    *counts.entry((actor_type, class)).or_default() += count;
-                }
-            }
+        let parse_all = |partition, list: &RedisValue| {
+            let values = self.connection.answers().strings(list)?;
+            values.chunks(2).map(parse).collect::<Option<Vec<_>>>().ok_or_else(|| self.unreadable(partition))
+        };
+        let script = |partition| self.script(Part::CountJobs, partition, &[]);
+        for (actor_type, class, count) in self.cache.read("counts", &all, script, parse_all).await?.concat() {
+            *counts.entry((actor_type, class)).or_default() += count;
         }
         let count = |((actor_type, class), count): ((String, _), _)| JobCount {
             actor_type: actor_type.into(),
@@ -158,8 +160,13 @@ impl<'a> Jobs<'a> {
             let rank = Rank::parse(std::str::from_utf8(rank).ok()?)?;
             Some((rank, mail_format::parse(count)?, mail_format::parse(since).map(from_millis)))
         };
-        let mut counts = Vec::new();
-        for partitions in Vec::from_iter(0..PARTITIONS).chunks(MAX_READS) {
+        let earliest = |partition| self.script(Part::FirstReady, partition, &[]);
+        let is_due = |list: &RedisValue| {
+            let times = self.connection.answers().strings(list)?;
+            Ok(times.first().is_some_and(|time| mail_format::parse(time) <= Some(to_millis(now))))
+        };
+        let (mut counts, all) = (Vec::new(), Vec::from_iter(0..PARTITIONS));
+        for partitions in self.cache.select("first ready", &all, earliest, is_due).await?.chunks(MAX_READS) {
             let lists = self.on_each(partitions, Part::CountReady, &[text(to_millis(now))]).await?;
             for (partition, list) in partitions.iter().zip(lists) {
                 for values in self.connection.answers().strings(&list)?.chunks(3) {
@@ -177,7 +184,7 @@ impl<'a> Jobs<'a> {
         until: SystemTime,
         most: usize,
     ) -> Result<Vec<ExpiringJob>> {
-        let mut partitions = partitions.to_vec();
+        let mut partitions = self.cache.with_entries(JOB_INDEX, partitions, &expiring_by(until)).await?;
         loop {
             let firsts = self.expiry_entries(&partitions, until, 1).await?;
             partitions = firsts.into_iter().map(|(_, (partition, _))| partition).collect();
@@ -217,14 +224,14 @@ impl<'a> Jobs<'a> {
         until: SystemTime,
         each: usize,
     ) -> Result<Vec<(ExpiringJob, Place)>> {
+        let [start, end] = expiring_by(until);
         let read = |partition: &u16| {
             let range = RedisCommand::new("ZRANGEBYLEX").arg(format::partition_key(
                 self.cluster,
                 *partition,
                 JOB_INDEX,
             ));
-            let range = range.arg("[x:").arg(format!("(x:{:019};", to_millis(until)));
-            range.arg("LIMIT").arg("0").arg(listing::limit(each).to_string())
+            range.arg(&start).arg(&end).arg("LIMIT").arg("0").arg(listing::limit(each).to_string())
         };
         let mut found = Vec::new();
         for some in partitions.chunks(MAX_READS) {
@@ -259,6 +266,10 @@ impl<'a> Jobs<'a> {
                     [format!("[{prefix}"), format!("({}", end_of_prefix(&prefix))],
                 )
             }
+            JobQuery::Due { partitions, until, .. } if after.is_none() => {
+                let bounds = mail_format::due_by(*until);
+                (&self.cache.with_entries(JOB_INDEX, partitions, &bounds).await?, bounds)
+            }
             JobQuery::Due { partitions, until, .. } => (partitions, mail_format::due_by(*until)),
             JobQuery::Ready(query) => return self.ready_tasks(query, most).await,
             JobQuery::Newest { class, actor_type } => {
@@ -273,8 +284,14 @@ impl<'a> Jobs<'a> {
         let (mut ready, answers) = (self.ready.lock().await, self.connection.answers());
         // In a Redis Cluster, a change may reach its shard after its hint.
         let is_calm = query.occasion == Occasion::CalmPoll && self.connection.cluster().is_none();
-        for partitions in ready.partitions_to_read(&query.changed, is_calm, Instant::now()).chunks(MAX_READS)
-        {
+        let mut partitions = ready.partitions_to_read(&query.changed, is_calm, Instant::now());
+        // A worker that expects tasks does not wait for the versions.
+        let versions = match query.occasion {
+            Occasion::News => HashMap::new(),
+            Occasion::Poll | Occasion::CalmPoll => self.cache.versions().of(&partitions).await,
+        };
+        partitions.retain(|it| versions.get(it).is_none_or(|version| !ready.has_read(*it, *version)));
+        for partitions in partitions.chunks(MAX_READS) {
             let first = |partition: &u16| {
                 listing::first_of(&format::partition_key(self.cluster, *partition, JOB_INDEX), 'r')
             };
@@ -307,12 +324,16 @@ impl<'a> Jobs<'a> {
                 }
             }
         }
+        ready.note_read(versions);
         Ok(ready.take(query, most))
     }
 
     async fn newest(&self, class: String, after: Option<Place>, most: usize) -> Result<Vec<Place>> {
-        // In ASCII, the colon follows the digits.
-        let (before, mut found) = (after.map_or_else(|| ":".to_owned(), |(_, age)| age), Vec::<Place>::new());
+        if after.is_none() && most == 1 {
+            return Ok(Vec::from_iter(self.newest_of_all(&class).await?));
+        }
+        let (before, mut found) =
+            (after.map_or_else(|| AFTER_ALL_AGES.to_owned(), |(_, age)| age), Vec::<Place>::new());
         for partitions in Vec::from_iter(0..PARTITIONS).chunks(MAX_READS) {
             // Once the page is full, only what is newer than its last job counts.
             let oldest = found.get(most - 1).map_or("", |(_, age)| age);
@@ -329,6 +350,19 @@ impl<'a> Jobs<'a> {
         Ok(found)
     }
 
+    /// Silos ask for that job at intervals.
+    async fn newest_of_all(&self, class: &str) -> Result<Option<Place>> {
+        let arguments = [text(class), text(AFTER_ALL_AGES), Bytes::new(), text(1)];
+        let script = |partition| self.script(Part::NewestJobs, partition, &arguments);
+        let newest = |partition, list: &RedisValue| {
+            let age = self.connection.answers().strings(list)?.into_iter().max();
+            Ok(age.map(|age| (partition, String::from_utf8_lossy(age).into_owned())))
+        };
+        let (question, all) = (format!("newest {class}"), Vec::from_iter(0..PARTITIONS));
+        let found = self.cache.read(&question, &all, script, newest).await?;
+        Ok(found.into_iter().flatten().max_by(|(_, one), (_, other)| one.cmp(other)))
+    }
+
     /// Fails if the index still begins with a job that is not first, as after a change by hand. Looking again would never end.
     async fn check_is_gone(&self, query: &JobQuery, entry: &Place) -> Result<()> {
         if self.search(query, None, 1).await?.first() == Some(entry) {
@@ -339,10 +373,11 @@ impl<'a> Jobs<'a> {
     }
 
     async fn on_each(&self, partitions: &[u16], part: Part, arguments: &[Bytes]) -> Result<Vec<RedisValue>> {
-        let script = |partition: &u16| {
-            Script::on(self.cluster, part, *partition, Table::Jobs).arguments(arguments.to_vec()).command()
-        };
-        self.connection.read(partitions.iter().map(script).collect()).await
+        self.connection.read(partitions.iter().map(|it| self.script(part, *it, arguments)).collect()).await
+    }
+
+    fn script(&self, part: Part, partition: u16, arguments: &[Bytes]) -> RedisCommand {
+        Script::on(self.cluster, part, partition, Table::Jobs).arguments(arguments.to_vec()).command()
     }
 
     async fn whole(&self, id: JobId) -> Result<Option<WholeJob>> {
@@ -395,6 +430,11 @@ impl<'a> Jobs<'a> {
     fn unreadable(&self, partition: u16) -> Error {
         self.connection.unreadable("job", &self.key(partition))
     }
+}
+
+/// Returns the bounds of the entries `x:` up to a time.
+fn expiring_by(until: SystemTime) -> [String; 2] {
+    ["[x:".to_owned(), format!("(x:{:019};", to_millis(until))]
 }
 
 /// Where a job stands in the order of a query: its partition, and its entry of the index or the end of that.

@@ -15,11 +15,13 @@ mod jobs;
 mod listing;
 mod mail_format;
 mod queues;
+mod read_cache;
 mod ready_tasks;
 mod reindex;
 mod relay;
 mod script;
 mod sweeper;
+mod versions;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -37,6 +39,7 @@ use self::connection::LazyConnection;
 use self::hints::RedisHints;
 use self::jobs::Jobs;
 use self::queues::Queues;
+use self::read_cache::ReadCache;
 use self::ready_tasks::ReadyTasks;
 use self::relay::Relay;
 use self::sweeper::Sweeper;
@@ -70,6 +73,7 @@ struct Inner {
     reads: Arc<LazyConnection>,
     /// With replicas, this is another connection, because `WAIT` blocks it.
     writes: Arc<LazyConnection>,
+    cache: Arc<ReadCache>,
     checks: Arc<Checks>,
     sweeper: Arc<Sweeper>,
     /// Only in a Redis Cluster.
@@ -89,13 +93,15 @@ impl RedisStore {
         let reads = connection()?;
         let hints = Hints::new(RedisHints::new(client()?, reads.clone(), cluster));
         let writes = if replicas > 0 { connection()? } else { reads.clone() };
-        let sweeper = Arc::new(Sweeper::new(cluster, reads.clone()));
-        let relay =
-            url.is_cluster().then(|| Arc::new(Relay::new(cluster, reads.clone(), writes.clone(), replicas)));
+        let cache = Arc::new(ReadCache::new(cluster, reads.clone()));
+        let sweeper = Arc::new(Sweeper::new(cluster, reads.clone(), cache.clone()));
+        let relay = || Arc::new(Relay::new(cluster, reads.clone(), cache.clone(), writes.clone(), replicas));
+        let relay = url.is_cluster().then(relay);
         let (cluster, max_state) = (cluster.to_owned(), options.max_state);
         Ok(Self(Arc::new(Inner {
             reads,
             writes,
+            cache,
             checks,
             sweeper,
             relay,
@@ -179,7 +185,7 @@ impl CommitStore for RedisStore {
             if let Some(relay) = &store.relay {
                 relay.recover(&partitions).await;
             }
-            if let Err(error) = reindex::run(&store.cluster, &store.reads, &partitions).await {
+            if let Err(error) = reindex::run(&store.cluster, &store.reads, &store.cache, &partitions).await {
                 tracing::debug!(target: STORAGE, %error, "the indexing of queues is put off");
             }
             store.sweeper.begin(&partitions);
@@ -380,11 +386,11 @@ impl ReminderStore for RedisStore {
 
 impl Inner {
     fn queues(&self) -> Queues<'_> {
-        Queues::new(&self.cluster, &self.reads)
+        Queues::new(&self.cluster, &self.reads, &self.cache)
     }
 
     fn job_reads(&self) -> Jobs<'_> {
-        Jobs::new(&self.cluster, &self.reads, &self.ready_tasks)
+        Jobs::new(&self.cluster, &self.reads, &self.cache, &self.ready_tasks)
     }
 
     /// Returns entries of an index, with those of all partitions in one order.
@@ -395,8 +401,11 @@ impl Inner {
         after: Option<(u16, String)>,
         most: usize,
     ) -> Result<Vec<(u16, String)>> {
-        let all: Vec<_> = (0..PARTITIONS).collect();
-        listing::find(&self.reads, &self.cluster, index, &all, listing::bounds(actor_type), after, most).await
+        let (mut partitions, bounds) = (Vec::from_iter(0..PARTITIONS), listing::bounds(actor_type));
+        if actor_type.is_some() && after.is_none() {
+            partitions = self.cache.with_entries(index, &partitions, &bounds).await?;
+        }
+        listing::find(&self.reads, &self.cluster, index, &partitions, bounds, after, most).await
     }
 
     async fn commit(&self, batch: &[Commit], expires: SystemTime) -> Vec<Result<Outcome>> {
@@ -553,17 +562,28 @@ impl Inner {
 
     async fn next_reminders(&self, partitions: &[u16], most: usize) -> Result<Vec<DueReminder>> {
         let last = (most.max(1) - 1).to_string();
-        let search = |partition: &u16| {
-            let key = format::partition_key(&self.cluster, *partition, "due");
+        let search = |partition| {
+            let key = format::partition_key(&self.cluster, partition, "due");
             RedisCommand::new("ZRANGE").arg(key).arg("0").arg(&last).arg("WITHSCORES")
         };
+        let parse = |list: &RedisValue| {
+            let reminders = self.checks.answers().scored(list)?.into_iter().filter_map(|(entry, due)| {
+                let (actor, name) = format::parse_row_entry(entry)?;
+                Some(DueReminder { actor, name, due: from_millis(due) })
+            });
+            Ok(reminders.collect::<Vec<_>>())
+        };
+        if most <= 1 {
+            return Ok(self
+                .cache
+                .read("first reminder", partitions, search, |_, list| parse(list))
+                .await?
+                .concat());
+        }
         let mut found = Vec::new();
         for partitions in partitions.chunks(MAX_READS) {
-            for list in self.reads.read(partitions.iter().map(search).collect()).await? {
-                found.extend(self.checks.answers().scored(&list)?.into_iter().filter_map(|(entry, due)| {
-                    let (actor, name) = format::parse_row_entry(entry)?;
-                    Some(DueReminder { actor, name, due: from_millis(due) })
-                }));
+            for list in self.reads.read(partitions.iter().copied().map(search).collect()).await? {
+                found.extend(parse(&list)?);
             }
         }
         Ok(found)

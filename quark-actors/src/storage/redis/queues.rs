@@ -11,6 +11,7 @@ use super::connection::LazyConnection;
 use super::format;
 use super::listing::{self, items, limit};
 use super::mail_format::{self, ANSWER_ENDS, ANSWERS, MAIL, MAIL_INDEX, QUEUES};
+use super::read_cache::ReadCache;
 use super::script::{Part, Script, Table, text};
 use crate::storage::queues::{DueMessages, PageSize, Queue, QueueSummary, StoredKey, StoredMessage};
 use crate::storage::{ActorKey, MAX_LIST_BYTES, PARTITIONS, from_millis, to_millis};
@@ -26,11 +27,12 @@ type KeyPlace = (u16, i64, Bytes);
 pub(super) struct Queues<'a> {
     cluster: &'a str,
     connection: &'a LazyConnection,
+    cache: &'a ReadCache,
 }
 
 impl<'a> Queues<'a> {
-    pub(super) fn new(cluster: &'a str, connection: &'a LazyConnection) -> Self {
-        Self { cluster, connection }
+    pub(super) fn new(cluster: &'a str, connection: &'a LazyConnection, cache: &'a ReadCache) -> Self {
+        Self { cluster, connection, cache }
     }
 
     pub(super) async fn key(&self, actor: &ActorKey, name: Text) -> Result<Option<StoredKey>> {
@@ -149,7 +151,11 @@ impl<'a> Queues<'a> {
     ) -> Result<Vec<QueueSummary>> {
         let mut after =
             after.map(|(actor, queue)| (actor.partition(), mail_format::queue_entry(&actor, &queue)));
-        let mut found = Vec::new();
+        let (mut found, bounds) = (Vec::new(), listing::bounds(Some(QUEUES)));
+        let partitions = &match after {
+            None => self.cache.with_entries(MAIL_INDEX, partitions, &bounds).await?,
+            Some(_) => partitions.to_vec(),
+        };
         // Queues end between the two reads, and a short page would mark the end.
         while found.len() < most {
             let wanted = most - found.len();
@@ -158,7 +164,7 @@ impl<'a> Queues<'a> {
                 self.cluster,
                 MAIL_INDEX,
                 partitions,
-                listing::bounds(Some(QUEUES)),
+                bounds.clone(),
                 after,
                 wanted,
             );
@@ -183,6 +189,10 @@ impl<'a> Queues<'a> {
         let mut found = Vec::new();
         while found.len() < most {
             let (wanted, bounds) = (MAX_PAGE.min(most - found.len()), mail_format::due_by(until));
+            let partitions = &match after {
+                None => self.cache.with_entries(MAIL_INDEX, partitions, &bounds).await?,
+                Some(_) => partitions.to_vec(),
+            };
             let mut times = listing::find(
                 self.connection,
                 self.cluster,

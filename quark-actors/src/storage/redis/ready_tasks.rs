@@ -1,5 +1,6 @@
 //! What this process knows of the tasks that wait for a worker. Each partition has its own index of them, and a worker looks far too often
-//! to read all. So a look reads the partitions that are known to have changed, and those whose turn it is. No I/O.
+//! to read all. So a look reads the partitions that are known to have changed, and those whose turn it is. An idle worker leaves out those that still
+//! have the version of their last read. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant, SystemTime};
@@ -7,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use foldhash::HashMap;
 
 use super::job_format::{self, Rank};
+use super::versions::Version;
 use crate::storage::jobs::{ReadyQuery, Turn, order_of_tasks};
 use crate::storage::{PARTITIONS, to_millis};
 
@@ -19,6 +21,8 @@ pub(super) struct ReadyTasks {
     by_partition: BTreeMap<u16, Partition>,
     /// Those whose tasks were given out, and so will change.
     stale: BTreeSet<u16>,
+    /// The versions that partitions have had before a read.
+    versions: HashMap<u16, Version>,
     /// The partition whose turn is next, and when the last one had its turn.
     turn: (u16, Option<Instant>),
 }
@@ -57,6 +61,16 @@ impl ReadyTasks {
             (first..first + count).map(|partition| partition % PARTITIONS).chain(changed.iter().copied()),
         );
         all.into_iter().collect()
+    }
+
+    /// Returns true if the partition has been read since it got this version.
+    pub(super) fn has_read(&self, partition: u16, version: Version) -> bool {
+        self.versions.get(&partition) == Some(&version)
+    }
+
+    /// Takes the versions that partitions have had before they were read.
+    pub(super) fn note_read(&mut self, versions: impl IntoIterator<Item = (u16, Version)>) {
+        self.versions.extend(versions);
     }
 
     /// Returns `None` unless the partition is known to have tasks.

@@ -9,6 +9,7 @@ use super::connection::LazyConnection;
 use super::format;
 use super::listing::items;
 use super::mail_format::MAIL;
+use super::read_cache::ReadCache;
 use super::script::{Part, Script, Table, text};
 
 /// The number of queues in one step.
@@ -17,16 +18,21 @@ const QUEUES_AT_ONCE: usize = 256;
 const STEPS_AT_ONCE: usize = 8;
 
 /// Makes one pass through each of these partitions that needs one, or ends the pass that was begun.
-pub(super) async fn run(cluster: &str, connection: &LazyConnection, partitions: &[u16]) -> Result<()> {
-    let look = |partition: &u16| {
-        let mail = format::partition_key(cluster, *partition, MAIL);
+pub(super) async fn run(
+    cluster: &str,
+    connection: &LazyConnection,
+    cache: &ReadCache,
+    partitions: &[u16],
+) -> Result<()> {
+    let look = |partition| {
+        let mail = format::partition_key(cluster, partition, MAIL);
         RedisCommand::new("HMGET").arg(mail).arg("last").arg("indexed").arg("indexing")
     };
-    let is_indexed =
-        |fields| matches!(items(fields), Some([last, indexed, RedisValue::Nil]) if last == indexed);
-    let found = connection.read(partitions.iter().map(look).collect()).await?;
-    let behind = partitions.iter().zip(&found).filter(|(_, fields)| !is_indexed(fields));
-    let mut behind: Vec<u16> = behind.map(|(partition, _)| *partition).collect();
+    let is_behind = |fields: &RedisValue| match items(fields) {
+        Some([last, indexed, indexing]) => Ok(last != indexed || *indexing != RedisValue::Nil),
+        _ => Err(connection.answers().unexpected()),
+    };
+    let mut behind = cache.select("indexed", partitions, look, is_behind).await?;
     while !behind.is_empty() {
         let some = behind.split_off(behind.len().saturating_sub(STEPS_AT_ONCE));
         let step = |partition: &u16| {

@@ -76,7 +76,9 @@ parts! {
     NewestJobs: "newest_jobs";
     CountJobs: "count_jobs";
     CountReady: "count_ready" needs Steps, Job;
+    FirstReady: "first_ready";
     ReadyTasks: "ready_tasks";
+    WriteCounts: "write_counts";
 }
 
 /// The parts without comments and indentation.

@@ -10,8 +10,9 @@ use super::claims::Claims;
 use super::connection::LazyConnection;
 use super::format;
 use super::items::ITEM_INDEX;
-use super::listing::first_of;
+use super::listing;
 use super::mail_format::{ANSWER_ENDS, MAIL_INDEX};
+use super::read_cache::ReadCache;
 use super::script::{Part, Script, Table, text};
 use crate::storage::{STORAGE, to_millis};
 
@@ -21,12 +22,13 @@ const SWEPT_AT_ONCE: usize = 256;
 pub(super) struct Sweeper {
     cluster: String,
     connection: Arc<LazyConnection>,
+    cache: Arc<ReadCache>,
     claims: Claims,
 }
 
 impl Sweeper {
-    pub(super) fn new(cluster: &str, connection: Arc<LazyConnection>) -> Self {
-        Self { cluster: cluster.to_owned(), connection, claims: Claims::default() }
+    pub(super) fn new(cluster: &str, connection: Arc<LazyConnection>, cache: Arc<ReadCache>) -> Self {
+        Self { cluster: cluster.to_owned(), connection, cache, claims: Claims::default() }
     }
 
     /// Sweeps these partitions in the background.
@@ -40,25 +42,24 @@ impl Sweeper {
     }
 
     async fn sweep(&self, partitions: &[u16]) -> Result<()> {
-        let look = |partition: &u16| {
-            let key = |name| format::partition_key(&self.cluster, *partition, name);
-            let oldest =
-                RedisCommand::new("ZRANGE").arg(key(ANSWER_ENDS)).arg("0").arg("0").arg("WITHSCORES");
-            [oldest, first_of(&key(MAIL_INDEX), 'g'), first_of(&key(ITEM_INDEX), 'g')]
+        let oldest = |partition| {
+            let key = format::partition_key(&self.cluster, partition, ANSWER_ENDS);
+            RedisCommand::new("ZRANGE").arg(key).arg("0").arg("0").arg("WITHSCORES")
         };
-        let found = self.connection.read(partitions.iter().flat_map(look).collect()).await?;
         // This clock only spares scripts; the server's decides.
-        let (now, answers) = (to_millis(SystemTime::now()), self.connection.answers());
-        for (partition, [oldest, cleared, discarded]) in partitions.iter().zip(found.as_chunks().0) {
-            if answers.scored(oldest)?.first().is_some_and(|(_, end)| *end < now) {
-                self.repeat(Part::Sweep, *partition, Table::Answers).await?;
-            }
-            if !answers.strings(cleared)?.is_empty() {
-                self.repeat(Part::Purge, *partition, Table::Mail).await?;
-            }
-            if !answers.strings(discarded)?.is_empty() {
-                self.repeat(Part::Clean, *partition, Table::Items).await?;
-            }
+        let now = to_millis(SystemTime::now());
+        let has_ended = |oldest: &RedisValue| {
+            Ok(self.connection.answers().scored(oldest)?.first().is_some_and(|(_, end)| *end < now))
+        };
+        for partition in self.cache.select("oldest key", partitions, oldest, has_ended).await? {
+            self.repeat(Part::Sweep, partition, Table::Answers).await?;
+        }
+        let gone = listing::bounds(Some("g"));
+        for partition in self.cache.with_entries(MAIL_INDEX, partitions, &gone).await? {
+            self.repeat(Part::Purge, partition, Table::Mail).await?;
+        }
+        for partition in self.cache.with_entries(ITEM_INDEX, partitions, &gone).await? {
+            self.repeat(Part::Clean, partition, Table::Items).await?;
         }
         Ok(())
     }

@@ -24,8 +24,9 @@ use self::outbox::{Front, Outboxes};
 use super::claims::Claims;
 use super::connection::LazyConnection;
 use super::format;
-use super::listing::first_of;
+use super::listing::{self, first_of};
 use super::mail_format::{self, MAIL, MAIL_INDEX};
+use super::read_cache::ReadCache;
 use super::script::{Part, Script, Table};
 use crate::storage::commit::Commit;
 use crate::storage::health::REPORTED_FOR;
@@ -44,6 +45,7 @@ const RECOVERED_AT_ONCE: usize = 16;
 pub(super) struct Relay {
     cluster: String,
     reads: Arc<LazyConnection>,
+    cache: Arc<ReadCache>,
     writes: Arc<LazyConnection>,
     replicas: u16,
     /// The shards to which trips are under way.
@@ -80,11 +82,12 @@ impl Relay {
     pub(super) fn new(
         cluster: &str,
         reads: Arc<LazyConnection>,
+        cache: Arc<ReadCache>,
         writes: Arc<LazyConnection>,
         replicas: u16,
     ) -> Self {
         let (shards, recoveries, failure) = Default::default();
-        Self { cluster: cluster.to_owned(), reads, writes, replicas, shards, recoveries, failure }
+        Self { cluster: cluster.to_owned(), reads, cache, writes, replicas, shards, recoveries, failure }
     }
 
     /// Plans the relay of the messages that these commits may put into outboxes.
@@ -110,7 +113,10 @@ impl Relay {
     pub(super) async fn recover(self: &Arc<Self>, partitions: &[u16]) {
         let (this, claim) = (self.clone(), self.recoveries.claim(partitions));
         let recovery = tokio::spawn(async move {
-            let routes = this.survey(claim.partitions()).await;
+            let (all, outboxes) = (claim.partitions(), listing::bounds(Some("o")));
+            let with_messages = this.cache.with_entries(MAIL_INDEX, all, &outboxes).await;
+            // A partition that cannot be read must not hold up the others.
+            let routes = this.survey(with_messages.as_deref().unwrap_or(all)).await;
             join_all(routes.by_shard().map(|(_, outboxes)| this.recover_shard(outboxes))).await;
         });
         let _ = timeout(PATIENCE, recovery).await;
