@@ -145,6 +145,7 @@ async def test_other_numbers_take_effect_in_a_deploy_but_not_beside_each_other(q
         (lambda: quark.Limit("x", rate=5, per=0), "per=0: must be above 0"),
         (lambda: quark.Limit("x"), "the limit needs at_once, or rate and per"),
         (lambda: quark.Limit("", at_once=1), 'name="": must have 1 to'),
+        (lambda: quark.Limit("x", at_once=1)["y" * 1023], 'key="y+.*with the name up to 1,023 bytes'),
         (lambda: TWO[None], "key=None: must be str, int or UUID"),
     ],
 )

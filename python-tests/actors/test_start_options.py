@@ -283,6 +283,7 @@ async def test_a_delay_and_a_later_attempt_take_a_time(quark_cluster, runs):
         ({"expires": "soon"}, TypeError, "expires='soon'"),
         ({"expires": 5, "delay": 60}, quark.InvalidArgumentError, "expires=5: must be later than the end of the delay"),
         ({"queue": ""}, quark.InvalidArgumentError, 'queue="": must not be empty'),
+        ({"queue": "ä" * 128}, quark.InvalidArgumentError, "queue=.*is 256 bytes long, the limit is 255"),
         ({"queue": 7}, TypeError, "queue=7: must be str"),
         ({"fairness_key": 1.5}, TypeError, "fairness_key=1.5: must be str, int or UUID"),
         ({"fairness_key": "x" * 256}, quark.InvalidArgumentError, "fairness_key=.*the limit is 255"),
@@ -295,6 +296,20 @@ async def test_a_delay_and_a_later_attempt_take_a_time(quark_cluster, runs):
 def test_a_bad_option_is_refused_at_once_by_its_name(note, options, kind, message):
     with pytest.raises(kind, match=message):
         note.using(**options)
+
+
+def test_a_task_with_too_long_a_queue_is_refused():
+    with pytest.raises(quark.InvalidArgumentError, match="queue=.*is 256 bytes long, the limit is 255"):
+        quark.task(name="in_a_long_queue", queue="x" * 256)(lambda: None)
+
+
+async def test_a_start_with_too_long_an_idempotency_key_is_refused(quark_cluster, note):
+    task, problem = note.using(idempotency_key="x" * 1025), "idempotency_key=.*is 1025 bytes long, the limit is 1024"
+    async with quark_cluster.silo("a", tasks=[note]):
+        with pytest.raises(quark.InvalidArgumentError, match=problem):
+            await task.astart("one")
+        with pytest.raises(quark.InvalidArgumentError, match=problem):
+            await quark.astart_many([task.prepare("one of many")])
 
 
 def test_retry_later_needs_a_zone():

@@ -167,6 +167,8 @@ async def test_an_export_keeps_the_options(db, tmp_path):
         ({"priority": 101}, "priority=101: must be -100 to 100"),
         ({"if_exists": "skip"}, "if_exists='skip': needs an id"),
         ({"queue": ""}, 'queue="": must have 1 to 255 bytes'),
+        ({"queue": "x" * 256}, f'queue="{"x" * 79}: must have 1 to 255 bytes'),
+        ({"fairness_key": "ä" * 128}, f'fairness_key="{"ä" * 79}: must have 1 to 255 bytes'),
         ({"queue": "mail,big"}, 'queue="mail,big": must have no comma'),
         ({"fairness_key": 7}, "fairness_key=7: must be a string"),
         ({"context": {"user": 7}}, 'context: the entry "user" must be a string'),
@@ -177,3 +179,12 @@ def test_sql_refuses_a_bad_option_by_its_name(db, options, message):
     with pytest.raises(psycopg.errors.InvalidParameterValue) as refusal:
         db.rows("SELECT quark.start_task_with('probed', '[]', %s, cluster => %s)", json.dumps(options), db.cluster)
     assert str(refusal.value).startswith(message)
+
+
+def test_each_function_of_sql_takes_a_key_of_1024_bytes_and_no_longer_one(db):
+    tasks = ["start_task('probed'", "start_task_with('probed'", "signal_task('probed', 'x', 'go'"]
+    for call in [*tasks, *(f"{name}('Starter', '{name}', 'start'" for name in ("enqueue", "start", "start_job"))]:
+        sql = f"SELECT quark.{call}, key => %s, cluster => %s)"
+        db.rows(sql, "ä" * 512, db.cluster)
+        with pytest.raises(psycopg.errors.InvalidParameterValue, match='^key="ä+": must have 1 to 1024 bytes'):
+            db.rows(sql, "ä" * 513, db.cluster)

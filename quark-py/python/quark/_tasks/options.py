@@ -12,6 +12,9 @@ from .._runtime.errors import InvalidArgumentError
 from .._runtime.types import Seconds
 from .._values.messages import shortened
 
+#: As for the queue of a start.
+_MAX_QUEUE_BYTES = 255
+
 
 class AttemptPolicy(NamedTuple):
     """The options of a task on how its attempts end. The core checks them."""
@@ -49,7 +52,7 @@ def without_defaults(**own: Any) -> dict[str, Any]:
 def checked(given: Mapping[str, Any]) -> dict[str, Any]:
     """Returns options with known names, after a check of their values."""
     options, found = Options(**given), dict(given)
-    checked_name("queue", options.queue)
+    _check_queue(options.queue)
     if options.retry is not None and not isinstance(options.retry, Retry):
         raise TypeError(f"retry={shortened(options.retry)}: must be a quark.Retry, as in quark.Retry(attempts=20)")
     job(timeout=options.timeout, strict=options.strict)
@@ -76,6 +79,12 @@ def checked_name(argument: str, name: object) -> str:
     if name in ("", "<lambda>"):
         raise InvalidArgumentError(f"{argument}={name!r}: must be a name")
     return name
+
+
+def _check_queue(queue: object) -> None:
+    size = len(checked_name("queue", queue).encode(errors="replace"))
+    if size > _MAX_QUEUE_BYTES:
+        raise InvalidArgumentError(f"queue={shortened(queue)}: is {size} bytes long, the limit is {_MAX_QUEUE_BYTES}")
 
 
 def _checked_keep(keep_jobs: Seconds) -> float:
