@@ -5,6 +5,7 @@
 use std::time::{Duration, SystemTime};
 
 use quark_core::{Error, ErrorKind, Result};
+use tokio::time::{Instant, sleep};
 
 use super::reads;
 use crate::engine::wakeup::{Receivers, Wake, Wakeup};
@@ -22,6 +23,8 @@ use crate::values::start_options::IfExists;
 const MAX_OWN_MESSAGES: usize = 1_000;
 /// The number of delayed jobs from which a start that meets no other job leaves the arrivals of its line to a worker.
 const MANY_DELAYED: usize = 16;
+/// The longest pause before a long line is read again, while somebody else takes it in.
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
 /// A job where it was found.
 pub(crate) enum Found {
@@ -139,23 +142,39 @@ async fn admit(
     loop {
         let mut rows = reads::rows_of(link, actor, Stage::Delayed).await?;
         if rows.iter().any(|row| Phase::of(row) == Phase::Arrived) {
-            rows = reads::open_rows(link, actor).await?;
+            reads::add_rows_of(link, actor, Stage::Ordered, &mut rows).await?;
         }
         let now = link.now().await?.shown;
         let mut line = Line::new(rows, now).without(ending);
-        while let Some(id) = line.next_arrival()
-            && let Some(arrival) = reads::load(link, &id).await?
-        {
-            read_predecessor(link, &mut line, &arrival).await?;
-            drop(line.apply(&arrival, &Command::Admit(keep_jobs)));
-        }
-        let (next, (rows, joined)) = (line.next_due(), line.into_rows());
-        let joined = joined.map(|job| Wakeup::of_due(&job, false));
-        let is_stored = rows.is_empty() || commit(link, actor, rows, joined, wake).await?;
-        if is_stored && next.is_none_or(|next| next > now) {
-            return Ok(next);
+        loop {
+            let (first, began) = (line.next_to_take_in().cloned(), Instant::now());
+            while let Some(id) = line.next_arrival()
+                && let Some(arrival) = reads::load(link, &id).await?
+            {
+                read_predecessor(link, &mut line, &arrival).await?;
+                drop(line.apply(&arrival, &Command::Admit(keep_jobs)));
+            }
+            let (is_full, next, (rows, joined)) = (line.is_full(), line.next_due(), line.take_rows());
+            let joined = joined.map(|job| Wakeup::of_due(&job, false));
+            let is_stored = rows.is_empty() || commit(link, actor, rows, joined, wake).await?;
+            match first.filter(|_| is_full) {
+                _ if is_stored && next.is_none_or(|next| next > now) => return Ok(next),
+                Some(_) if is_stored => continue,
+                // Without a pause, the loser would read the whole line for each commit of the winner. So it leaves the winner
+                // the time for half of the rest.
+                Some(first) if has_changed(link, &first).await? => {
+                    sleep(LONGEST_PAUSE.min(began.elapsed() * line.commits_left() / 2)).await;
+                }
+                _ => {}
+            }
+            break;
         }
     }
+}
+
+async fn has_changed(link: &StoreLink, job: &StoredJob) -> Result<bool> {
+    let stored = reads::load(link, job.id()).await?;
+    Ok(stored.is_none_or(|stored| stored.row().state.version != job.row().state.version))
 }
 
 /// Tells a line what has become of the predecessor of a job that it is to start or admit.
@@ -182,7 +201,7 @@ pub(crate) async fn plan(
     if matches!(command, Command::Start { .. }) {
         read_predecessor(link, &mut line, job).await?;
     }
-    Ok(line.apply(job, command).map(|id| (line.into_rows().0, id)))
+    Ok(line.apply(job, command).map(|id| (line.take_rows().0, id)))
 }
 
 /// The same for a start, whose rows its caller commits with a key or a message.

@@ -13,12 +13,17 @@
 //!    caller's start that leads to a successor makes that an ordinary job.
 //! 10. **The successor of a job that a caller has cancelled is cancelled too**: as it comes, or else by the end of that job. The start
 //!     of a successor requires that its predecessor has got no verdict since it was read, so that none passes between the two.
+//! 11. **One read of a line serves many commits**, as long as each is stored. All of them decide as of the time of that read.
+
+mod members;
 
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use foldhash::HashSet;
 use quark_core::Error;
 
+use self::members::Members;
 use super::command::{Command, Skipped};
 use super::progress::{JobProgress, new_version};
 use super::stored::{Phase, StoredJob};
@@ -26,7 +31,7 @@ use super::verdicts;
 use crate::persist::rows::Rows;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{EntryKey, JobChange, JobCondition, JobId, JobRow, JobStart, JobStatus, NewJob};
-use crate::storage::queues::Queue;
+use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{NEVER, from_millis, to_millis};
 use crate::values::letter::Body;
 use crate::values::start_options::IfExists;
@@ -67,12 +72,12 @@ pub(super) fn alias_rows(id: &JobId, start: &Body, job: &JobId, now: SystemTime)
 
 pub(crate) struct Line {
     /// By their numbers, as the changes so far leave them. They lack their arguments.
-    jobs: Vec<StoredJob>,
+    jobs: Members,
     last_number: u64,
     now: SystemTime,
     rows: Rows,
     /// Those whose versions the rows require.
-    changed: Vec<JobId>,
+    changed: HashSet<MessageId>,
     /// The size of the arguments that were admitted.
     bytes: usize,
     /// The first job that has joined the order.
@@ -86,14 +91,15 @@ impl Line {
     pub(crate) fn new(mut rows: Vec<JobRow>, now: SystemTime) -> Self {
         rows.sort_by_key(|row| row.number);
         let last_number = rows.last().map_or(0, |row| row.number);
-        let jobs = rows.into_iter().map(StoredJob::listed).filter(|job| !job.is_incomplete()).collect();
+        let jobs = rows.into_iter().map(StoredJob::listed).filter(|job| !job.is_incomplete());
+        let jobs = Members::new(jobs, now);
         let (rows, changed, predecessors) = Default::default();
         Self { jobs, last_number, now, rows, changed, bytes: 0, joined: None, predecessors }
     }
 
     /// Leaves out a job that is about to end.
     pub(crate) fn without(mut self, ending: Option<&JobId>) -> Self {
-        self.jobs.retain(|job| Some(job.id()) != ending);
+        ending.inspect(|id| self.jobs.remove(id));
         self
     }
 
@@ -114,41 +120,53 @@ impl Line {
         match command {
             Command::Start { is_known } => return Ok(self.start(job, *is_known)),
             Command::Admit(keep_jobs) => return Ok(self.admit(job, *keep_jobs)),
-            Command::Change(change) => self.rows.append(change.rows(job, &self.jobs, self.now)?),
+            Command::Change(change) => {
+                self.rows.append(change.rows(job, &Vec::from_iter(self.jobs.all().cloned()), self.now)?)
+            }
         }
         Ok(job.id().clone())
     }
 
     /// Lets the delayed jobs join that were due before the next arrival, and returns that. `None` if none is left for this commit.
     pub(crate) fn next_arrival(&mut self) -> Option<JobId> {
-        while self.changed.len() < AT_ONCE.0 && self.bytes < AT_ONCE.1 {
-            let arrival = self.at(Phase::Arrived).next();
-            let until = arrival.map_or(self.now, |arrival| arrival.start.sent.min(self.now));
-            let due =
-                self.at(Phase::Delayed).filter(|row| row.state.wakes.is_some_and(|wakes| wakes <= until));
-            let Some(due) = due.min_by_key(|row| row.state.wakes.max(Some(row.start.sent))) else {
-                return arrival.map(|arrival| arrival.id.clone());
-            };
+        while !self.is_full() {
+            let next = self.next_to_take_in()?;
+            let id = next.id().clone();
+            if Phase::of(next.row()) == Phase::Arrived {
+                return Some(id);
+            }
             // It keeps its time, by which workers take it first.
-            self.change(&due.id.clone(), |progress| progress.is_delayed = false);
+            self.change(&id, |progress| progress.is_delayed = false);
         }
         None
     }
 
+    /// Returns the first arrival, or the delayed job that joins the order before it.
+    pub(crate) fn next_to_take_in(&self) -> Option<&StoredJob> {
+        let arrival = self.jobs.first_arrival();
+        let until = arrival.map_or(self.now, |arrival| arrival.row().start.sent.min(self.now));
+        self.jobs.first_to_join(until).or(arrival)
+    }
+
+    /// Returns true if further jobs must wait for the next commit.
+    pub(crate) fn is_full(&self) -> bool {
+        self.changed.len() >= AT_ONCE.0 || self.bytes >= AT_ONCE.1
+    }
+
+    /// Returns the number of full commits that its arrivals and its due jobs still need.
+    pub(crate) fn commits_left(&self) -> u32 {
+        (self.jobs.count_due() / AT_ONCE.0).try_into().unwrap_or(u32::MAX)
+    }
+
     /// Returns the time from which an arrival is to be admitted, or a delayed job to join.
     pub(crate) fn next_due(&self) -> Option<SystemTime> {
-        self.at(Phase::Arrived).chain(self.at(Phase::Delayed)).filter_map(|row| row.state.wakes).min()
+        self.jobs.first_arrival().map(|_| SystemTime::UNIX_EPOCH).or(self.jobs.first_delay_end())
     }
 
-    /// Returns the rows of all changes, and the first job that they let join the order.
-    pub(crate) fn into_rows(self) -> (Rows, Option<JobStart>) {
-        (self.rows, self.joined)
-    }
-
-    /// Iterates over the jobs in a phase that are not about to end.
-    fn at(&self, phase: Phase) -> impl Iterator<Item = &JobRow> {
-        let rows = self.jobs.iter().map(StoredJob::row);
-        rows.filter(move |row| Phase::of(row) == phase && row.verdict.is_none())
+    /// Returns the rows of the changes so far, and the first job that they let join the order. Further changes presume that they are stored.
+    pub(crate) fn take_rows(&mut self) -> (Rows, Option<JobStart>) {
+        (self.changed, self.bytes, self.predecessors) = Default::default();
+        (std::mem::take(&mut self.rows), self.joined.take())
     }
 
     fn start(&mut self, job: &StoredJob, is_known: bool) -> JobId {
@@ -202,21 +220,15 @@ impl Line {
     /// Carries out the `if_exists` of a job. Returns the one that runs in its place.
     fn meet(&mut self, job: &StoredJob) -> Option<JobId> {
         self.cancel_expired();
-        let is_alike = |other: &&StoredJob| {
-            let row = other.row();
-            matches!(Phase::of(row), Phase::Delayed | Phase::Ordered)
-                && row.verdict.is_none()
-                && row.start.method == job.method()
-                && !other.is_owed()
-                && !other.has_passed(job)
-        };
-        let mut alike = self.jobs.iter().filter(is_alike);
+        let is_alike =
+            |other: &&StoredJob| other.method() == job.method() && !other.is_owed() && !other.has_passed(job);
+        let alike = || self.jobs.admitted().filter(is_alike);
         let other = match job.body().if_exists() {
             IfExists::Queue => return None,
             // Only its own row tells whether an undo has succeeded.
             _ if job.is_owed() || self.has_cancelled_predecessor(job) => return None,
-            IfExists::Skip => alike.next_back(),
-            IfExists::Replace => alike.rfind(|other| {
+            IfExists::Skip => alike().next_back(),
+            IfExists::Replace => alike().rfind(|other| {
                 let JobRow { state, start, .. } = other.row();
                 !state.was_claimed
                     && or_json(&start.encoding) == or_json(&job.body().encoding)
@@ -244,19 +256,15 @@ impl Line {
     fn cancel_with_predecessor(&mut self, job: &StoredJob) {
         if self.has_cancelled_predecessor(job) {
             self.rows.push(job.cancelled_with_predecessor());
-            self.jobs.retain(|other| other.id() != job.id());
+            self.jobs.remove(job.id());
         }
     }
 
     fn cancel_expired(&mut self) {
-        for job in std::mem::take(&mut self.jobs) {
-            match job.expired(self.now) {
-                Some(verdict) => {
-                    self.require_version(&job);
-                    self.rows.push(verdict);
-                }
-                None => self.jobs.push(job),
-            }
+        while let Some(job) = self.jobs.first_expired().cloned() {
+            self.require_version(&job);
+            self.rows.extend(job.expired(self.now));
+            self.jobs.remove(job.id());
         }
     }
 
@@ -300,24 +308,24 @@ impl Line {
 
     /// Requires the version with which a job was read.
     fn require_version(&mut self, job: &StoredJob) {
-        if !self.changed.contains(job.id()) {
-            self.changed.push(job.id().clone());
+        if self.changed.insert(job.id().message()) {
             self.rows.append(job.rows(Vec::new()));
         }
     }
 
     fn change(&mut self, id: &JobId, change: impl FnOnce(&mut JobProgress)) {
-        let Some(place) = self.jobs.iter().position(|job| job.id() == id) else { return };
-        self.require_version(&self.jobs[place].clone());
-        let job = &mut self.jobs[place];
+        let Some(job) = self.jobs.get(id).cloned() else { return };
+        self.require_version(&job);
         let (mut progress, before) = (job.progress().clone(), Phase::of(job.row()));
         change(&mut progress);
-        *job = job.with(progress, new_version(), Bytes::new());
+        let job = job.with(progress, new_version(), Bytes::new());
         self.rows.push(job.written());
         if before != Phase::Ordered && Phase::of(job.row()) == Phase::Ordered {
             self.joined.get_or_insert_with(|| job.row().start.clone());
             // The store gives it a new number, behind all others.
-            self.jobs[place..].rotate_left(1);
+            self.jobs.push(job);
+        } else {
+            self.jobs.update(job);
         }
     }
 }

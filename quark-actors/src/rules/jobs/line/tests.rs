@@ -125,7 +125,7 @@ fn a_start_and_an_arrival_meet_the_same_jobs() {
                 }
                 let (last, mut line) = (rows.len() as u64, Line::new(rows, now()));
                 let runs = line.apply(&new, &command).unwrap().message();
-                let (rows, _) = line.into_rows();
+                let (rows, _) = line.take_rows();
                 assert_eq!(runs, if meets { OLD } else { NEW }, "{case}");
                 let of_old = match way {
                     _ if state == Expired => "cancel",
@@ -204,8 +204,8 @@ fn a_successor_replaces_only_a_successor_for_which_nobody_else_has_asked() {
             let letter =
                 |letter: Letter| if is_successor { letter.successor_of(&predecessor()) } else { letter };
             let new = job(NEW, now(), body(|plain| letter(plain).if_exists(way)));
-            let (line, runs) = line_after(&old, &new, is_arrival, None);
-            let (rows, _) = line.into_rows();
+            let (mut line, runs) = line_after(&old, &new, is_arrival, None);
+            let (rows, _) = line.take_rows();
             assert_eq!((runs, marks_successor(&rows, runs)), (wanted, mark), "{case}");
             let no_verdict = JobCondition::NoEntry(predecessor().message(), EntryKey::VERDICT, 0);
             assert_eq!(requires(&rows, no_verdict), is_successor, "{case}");
@@ -230,8 +230,8 @@ fn only_a_cancellation_by_a_caller_holds_for_a_later_successor() {
                 now(),
                 body(|letter| letter.successor_of(&predecessor()).if_exists(IfExists::Replace)),
             );
-            let (line, runs) = line_after(&old, &new, is_arrival, Some(&verdict));
-            let is_cancelled = changes(&line.into_rows().0, NEW).ends_with("cancel");
+            let (mut line, runs) = line_after(&old, &new, is_arrival, Some(&verdict));
+            let is_cancelled = changes(&line.take_rows().0, NEW).ends_with("cancel");
             assert_eq!(
                 (runs, is_cancelled),
                 (if holds { NEW } else { OLD }, holds),
@@ -270,7 +270,7 @@ fn an_operator_changes_only_the_jobs_that_a_command_is_for() {
             if line.apply(&old(state), &Command::Change(change)).is_err() {
                 return "-".to_owned();
             }
-            let (rows, _) = line.into_rows();
+            let (rows, _) = line.take_rows();
             assert!(requires(&rows, JobCondition::Version(OLD, 7)), "{state:?}");
             changes(&rows, OLD)
         });
@@ -289,9 +289,31 @@ fn replacements_postpone_a_job_by_at_most_ten_delays() {
             line.apply(&job(NEW, time, debounced()), &Command::Start { is_known: false }).unwrap().message(),
             OLD
         );
-        row = line.jobs[0].row().clone();
+        row = line.jobs.all().next().unwrap().row().clone();
         assert_eq!(row.state.wakes, Some((time + MINUTE).min(now() + 10 * MINUTE)));
     }
+}
+
+#[test]
+fn a_further_commit_of_one_read_requires_the_version_that_the_last_has_written() {
+    let arrival = |number: u64| {
+        let body = body(|letter| letter.if_exists(IfExists::Replace));
+        stored(&job(MessageId(number.into()), now(), body), number, arrive)
+    };
+    let mut line = Line::new((1..=250).map(|number| arrival(number).row().clone()).collect(), now());
+    let mut version = 7;
+    for commits_left in [1, 0, 0] {
+        while let Some(id) = line.next_arrival() {
+            assert_eq!(
+                line.apply(&arrival(id.message().0 as u64), &Command::Admit(None)).unwrap().message(),
+                OLD
+            );
+        }
+        assert!(requires(&line.take_rows().0, JobCondition::Version(OLD, version)));
+        assert_eq!(line.commits_left(), commits_left);
+        version = line.jobs.admitted().next().unwrap().row().state.version;
+    }
+    assert_eq!(line.next_due(), None);
 }
 
 #[test]
