@@ -311,6 +311,95 @@ async def test_behind_a_backup_a_worker_reads_as_far_ahead_with_fairness_keys_as
     assert server.mean("rows", READY) > 2 * 8 + 1
 
 
+@contextlib.contextmanager
+def behind_a_backup(server, ended, waiting, **columns):
+    """Adds tasks, of which the first have run while a snapshot was open."""
+    add_routed(server, ended + waiting, **columns)
+    ours = "FROM quark.job WHERE cluster = %s"
+    with psycopg.connect(server.url) as backup:
+        backup.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+        first = f"DELETE {ours} AND number IN (SELECT number {ours} ORDER BY number LIMIT {ended})"
+        server._connection.execute(first, [server.cluster] * 2)
+        yield
+    server._connection.execute(f"DELETE {ours}", [server.cluster])
+
+
+async def test_behind_a_backup_a_read_costs_few_more_buffers_with_fairness_keys_than_without(server):
+    ended, buffers = 30_000 if os.environ.get("QUARK_TEST_DEEP") else 10_000, []
+    for key in ("NULL", "mod(n, 100)"):
+        began.clear()
+        with behind_a_backup(server, ended, 2_000, key=key), gated() as held:
+            async with server.worker(TASKS[:1], drain=0):
+                # The first reads find out that they are dear.
+                for reads in (4, 10):
+                    server.reset()
+                    while server.count("calls", READY) < reads:
+                        count = len(began) + 8
+                        for _ in range(8):
+                            held.release()
+                        await until("the next tasks", lambda count=count: len(began) >= count)
+                buffers.append(server.mean(BUFFERS, READY))
+    print(f"buffers of a read after {ended} tasks, without keys and with 100: {buffers[0]:.0f}, {buffers[1]:.0f}")
+    assert buffers[1] <= 4 * buffers[0]
+
+
+@pytest.mark.parametrize("queues", [[], ["q"]])
+def test_a_guess_of_the_front_changes_nothing_that_a_read_finds(server, queues):
+    columns = {"key": "mod(n, 7)", "queue": "CASE WHEN mod(n, 3) = 0 THEN 'q' END"}
+    due = "CASE mod(n, 11) WHEN 0 THEN n WHEN 1 THEN quark.now_1() + 3600000 ELSE 0 END"
+    with behind_a_backup(server, 100, 3_300, **columns, wakes=due):
+        ours = "WHERE cluster = %s"
+        raised = "CASE WHEN wakes > 0 THEN 2 * mod(number / 2, 2) ELSE (mod(number, 500) < 2)::int4 END"
+        server._connection.execute(f"UPDATE quark.job SET priority = {raised} {ours}", [server.cluster])
+        first = server.value(f"SELECT min(number) FROM quark.job {ours}", server.cluster)
+        values = "%s, '{load_0}', '{200}', '{-100}', quark.now_1(), '{}', 1, %s, '{}', '{}', '{}', %s"
+        plain, *guessed = [
+            server.value(f"SELECT array_agg(number) FROM quark.{READY}({values})", server.cluster, queues, front)
+            for front in (None, 0, first, first + 500, 2**63 - 1)
+        ]
+        assert len(plain) > 400 and guessed == [plain] * 4
+
+
+def test_a_read_of_a_backlog_that_was_due_at_a_time_costs_no_more_if_tenants_have_many_sleeping_tasks(server):
+    values = "%s, '{load_0}', '{16}', '{-100}', quark.now_1(), '{}', 1, '{}', '{}', '{}', '{}'"
+    read, pages = f"SELECT array_agg(fairness_key) FROM quark.{READY}({values})", []
+    fetched = "SELECT pg_stat_get_xact_blocks_fetched('quark.job_timed'::regclass)"
+    add_routed(server, 41, key="CASE WHEN n <= 40 THEN 3 ELSE 7 END", wakes="n")
+    for sleeping in (1_000, 10_000):
+        add_routed(server, sleeping, key="mod(n, 10)", wakes="quark.now_1() + 3600000")
+        with server._connection.transaction():
+            before = server.value(fetched)
+            assert server.value(read, server.cluster)[:16] == ["3", "7", *["3"] * 14]
+            pages.append(server.value(fetched) - before)
+    server._connection.execute("DELETE FROM quark.job WHERE cluster = %s", [server.cluster])
+    # The index may have got a further level.
+    assert pages[1] <= 2 * pages[0]
+
+
+@pytest.mark.parametrize(
+    ("options", "workers"),
+    [({"if_exists": "replace"}, 2), ({"if_exists": "skip"}, 1), ({}, 1), ({"delay": 3600}, 1)],
+    ids=str,
+)
+async def test_a_batch_for_one_id_is_not_read_again_for_each_commit(server, options, workers):
+    count, task = 1_500, TASKS[0].using(id=1, **options)
+    arrivals = "SELECT count(*) FROM quark.job WHERE cluster = %s AND stage = 'delayed' AND wakes = 0"
+    others = {"membership": server.url, "storage": server.url, "cluster": server.cluster, "tasks": TASKS[:1]}
+    with gated():
+        async with contextlib.AsyncExitStack() as stack:
+            for name in "ab"[:workers]:
+                await stack.enter_async_context(quark.Silo(name, **others, drain=0))
+            server.reset()
+            await quark.astart_many([task.prepare() for _ in range(count)])
+            await server.until("all are admitted", lambda: not server.value(arrivals, server.cluster))
+            rows = server.count("rows", "jobs_of_actor")
+    server._connection.execute("DELETE FROM quark.job WHERE cluster = %s", [server.cluster])
+    print(f"{rows / count:.1f} rows are read for each start")
+    # The claim of the first job admits arrivals too. Whoever loses reads again after half of the rest, so about
+    # five times. A read for each commit would make that 16 rows for the winner alone.
+    assert count <= rows <= 8 * workers * count
+
+
 async def test_polls_stay_cheap_during_a_backup_and_the_health_names_it(server):
     with server.backup():
         async with server.worker(TASKS[:1]) as silo:

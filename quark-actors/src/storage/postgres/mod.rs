@@ -3,6 +3,7 @@
 mod batch;
 mod commits;
 mod formats;
+mod front_hint;
 mod job_batch;
 mod jobs;
 mod links;

@@ -15,22 +15,27 @@ use quark_core::postgres::Row;
 use quark_core::{Result, Text};
 use tokio::time::Instant;
 
+use super::front_hint::{FrontHint, ReadReport};
 use super::rows::select;
 use super::{Inner, rows, signed};
 use crate::storage::jobs::{Occasion, ReadyQuery};
 use crate::storage::to_millis;
 
-/// Small tasks have their values. The `body` of the others is null. Without a task, there is a row that only has the last three columns.
+/// Small tasks have their values. The `body` of the others is null. Without a task, there is a row that only has the last four columns.
 const READ: &str = select!(
     "(SELECT indexes, (SELECT sum(pg_stat_get_xact_tuples_returned(one))::int8 FROM unnest(indexes) one),
+            pg_stat_get_xact_blocks_fetched('quark.job'::regclass) + pg_stat_get_xact_blocks_fetched(indexes[2])
+                + pg_stat_get_xact_blocks_fetched(indexes[3]),
             pg_sequence_last_value('quark.numbers'), CASE WHEN $7 THEN quark.has_intake_6($1) OR quark.has_intake_6($1 || ' signals') END
         FROM CAST('{quark.job_ready,quark.job_routed,quark.job_queued,quark.job_timed}' AS regclass[]) indexes OFFSET 0
-    ) start (indexes, before, last_number, has_intake)
-    LEFT JOIN quark.ready_tasks_13($1, $2, $3, $4, $5, $6, $8, $9, $10, $11, $12) ON true,
+    ) start (indexes, before, buffers_before, last_number, has_intake)
+    LEFT JOIN quark.ready_tasks_13($1, $2, $3, $4, $5, $6, $8, $9, $10, $11, $12, $13) ON true,
     LATERAL (SELECT result IS NULL AND octet_length(arguments) + octet_length(body) <= 2048) size (is_small)",
     ", CASE WHEN is_small THEN arguments END AS arguments, CASE WHEN is_small THEN body END AS body,
     pg_stat_get_xact_tuples_returned(indexes[1]) + pg_stat_get_xact_tuples_returned(indexes[2])
-        + pg_stat_get_xact_tuples_returned(indexes[3]) + pg_stat_get_xact_tuples_returned(indexes[4]) - before AS passed, last_number, has_intake"
+        + pg_stat_get_xact_tuples_returned(indexes[3]) + pg_stat_get_xact_tuples_returned(indexes[4]) - before AS passed,
+    pg_stat_get_xact_blocks_fetched('quark.job'::regclass) + pg_stat_get_xact_blocks_fetched(indexes[2])
+        + pg_stat_get_xact_blocks_fetched(indexes[3]) - buffers_before AS buffers, last_number, has_intake"
 );
 const HAS_NEW: &str = "SELECT quark.has_new_tasks_11($1, $2, $3), pg_sequence_last_value('quark.numbers')";
 /// A read is slow if it passes over this many entries of the index for nothing.
@@ -47,6 +52,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(super) struct ReadyTasks {
     last: Mutex<LastRead>,
     was_dear: AtomicBool,
+    front_hint: Mutex<FrontHint>,
     intake_seen_empty: Mutex<Option<Instant>>,
 }
 
@@ -107,12 +113,23 @@ impl ReadyTasks {
             }
         }
         let (until, rounds) = (to_millis(*now), Vec::from_iter(rounds.iter().map(String::as_str)));
+        let hint = *self.front_hint.lock().expect("no panic while locked");
         let mut found = store
             .read(
                 READ,
                 &[
-                    &names, &mosts, &lowests, &until, &taken, &is_idle, &owned, &queues, &rounds, &last_keys,
+                    &names,
+                    &mosts,
+                    &lowests,
+                    &until,
+                    &taken,
+                    &is_idle,
+                    &owned,
+                    &queues,
+                    &rounds,
+                    &last_keys,
                     &closed,
+                    &hint.front(),
                 ],
             )
             .await?;
@@ -121,7 +138,12 @@ impl ReadyTasks {
         }
         let column = |name: &str| found.first().and_then(|row| row.try_get::<_, i64>(name).ok());
         let passed = column("passed").unwrap_or(0);
-        self.was_dear.store(passed >= signed(SOME + 3 * (found.len() + taken.len())), Ordering::Relaxed);
+        let is_dear = passed >= signed(SOME + 3 * (found.len() + taken.len()));
+        self.was_dear.store(is_dear, Ordering::Relaxed);
+        let oldest_routed =
+            is_dear.then(|| found.iter().filter_map(number_if_routed_at_once).min()).flatten();
+        let report = ReadReport { began, is_dear, buffers: column("buffers").unwrap_or(0), oldest_routed };
+        *self.front_hint.lock().expect("no panic while locked") = hint.after(report);
         let next = match last {
             _ if passed < signed(MANY + found.len() + taken.len()) => LastRead::Fast,
             LastRead::Fast => LastRead::Slow,
@@ -136,4 +158,12 @@ impl ReadyTasks {
         found.retain(|row| matches!(row.try_get::<_, Option<&[u8]>>(0), Ok(Some(_))));
         Ok(found)
     }
+}
+
+/// Returns the number of a task that is routed and was not due at a time.
+fn number_if_routed_at_once(task: &Row) -> Option<i64> {
+    let has = |column: &str| matches!(task.try_get::<_, Option<&str>>(column), Ok(Some(_)));
+    let number = |column: &str| task.try_get::<_, i64>(column).ok();
+    let is_due_at_once = number("wakes") == Some(0) || number("news") > number("news_read");
+    number("number").filter(|_| is_due_at_once && (has("queue") || has("fairness_key")))
 }

@@ -516,26 +516,35 @@ $$;
 --   queues     The others are wanted if they have one of these, or if there are none.
 --   rounds     Each is a priority, a space and a name. Its fairness keys go on after the one at its place in `last_keys`. A key whose first
 --              task has come after the time at that place in `closed` waits for the next round.
+--   front      A guess that few routed tasks with lower numbers still wait. It changes no result, but spares a visit to the table for each
+--              task that has run while an old snapshot is open. In return, the read passes over the whole index of each lane.
 CREATE OR REPLACE FUNCTION quark.ready_tasks_13(cl text, names text[], mosts int8[], lowests int4[], until int8, taken int8[], owned int4,
-    queues text[], rounds text[], last_keys text[], closed int8[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
+    queues text[], rounds text[], last_keys text[], closed int8[], front int8 DEFAULT NULL) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
-    lane record; its_priority int4; room int8; timed int8; at_once int8; round int4; by_time quark.job[];
+    lane record; its_priority int4; room int8; timed int8; at_once int8; round int4; by_time quark.job[]; oldest int8 := 0;
 BEGIN
     RETURN QUERY SELECT * FROM quark.ready_tasks_11(cl, names[:owned], mosts[:owned], lowests[:owned], until, taken);
     -- Backwards, because the entries of tasks that have run are at the front.
-    PERFORM FROM quark.routed_12(cl) ORDER BY type DESC, coalesce(queue, '') DESC LIMIT 1;
-    IF NOT FOUND THEN RETURN; END IF;
+    IF front IS NULL THEN
+        PERFORM FROM quark.routed_12(cl) ORDER BY type DESC, coalesce(queue, '') DESC LIMIT 1;
+        IF NOT FOUND THEN RETURN; END IF;
+    END IF;
     FOR lane IN
         SELECT w.*, q.queue FROM unnest(names, mosts, lowests) WITH ORDINALITY w (name, most, low, nth),
-            LATERAL (SELECT FROM quark.routed_12(cl) WHERE type = w.name ORDER BY coalesce(queue, '') DESC LIMIT 1) any_task,
+            LATERAL (SELECT WHERE front IS NOT NULL
+                UNION ALL (SELECT FROM quark.routed_12(cl) WHERE type = w.name ORDER BY coalesce(queue, '') DESC LIMIT 1) LIMIT 1) any_task,
             unnest(ARRAY[''] || CASE WHEN queues = '{}' THEN '{NULL}' ELSE queues END) q (queue)
         WHERE q.queue IS DISTINCT FROM '' OR w.nth <= owned
     LOOP
         its_priority := 32768; room := lane.most;
+        IF front IS NOT NULL THEN oldest := quark.oldest_task_13(cl, lane.name, lane.queue, front); END IF;
         WHILE room > 0 LOOP
-            IF lane.queue IS NULL THEN
+            IF front IS NOT NULL THEN
+                SELECT priority INTO its_priority FROM quark.next_priority_13(cl, lane.name, lane.queue, its_priority, lane.low, oldest) priority
+                WHERE priority IS NOT NULL;
+            ELSIF lane.queue IS NULL THEN
                 SELECT priority INTO its_priority FROM quark.routed_12(cl)
                 WHERE type = lane.name AND queue IS NOT NULL AND priority < its_priority AND priority >= lane.low ORDER BY priority DESC LIMIT 1;
             ELSE
@@ -554,7 +563,7 @@ BEGIN
             END IF;
             GET DIAGNOSTICS timed = ROW_COUNT;
             RETURN QUERY SELECT * FROM quark.tasks_by_key_13(cl, lane.name, lane.queue, its_priority, 0,
-                coalesce(last_keys[round], ''), closed[round], room, taken);
+                coalesce(last_keys[round], ''), closed[round], room, taken, oldest);
             GET DIAGNOSTICS at_once = ROW_COUNT;
             room := room - timed - at_once;
             RETURN QUERY SELECT * FROM quark.tasks_by_time_13(cl, lane.name, lane.queue, its_priority, until + 1, '', 0, 9223372036854775807, 1, '{}');
@@ -562,29 +571,72 @@ BEGIN
     END LOOP;
 END $$;
 
+-- Returns a number up to `front`, below which no task of a lane is due at once. Its bitmap scan visits each page of the table only once.
+-- It gives up and returns 0 if the guess is far off.
+CREATE OR REPLACE FUNCTION quark.oldest_task_13(cl text, a_type text, its_queue text, front int8) RETURNS int8 LANGUAGE plpgsql STABLE
+SET enable_bitmapscan = on SET enable_indexscan = off SET max_parallel_workers_per_gather = 0 AS $$
+DECLARE most CONSTANT int4 := 2000; numbers int8[];
+BEGIN
+    IF its_queue IS NULL THEN
+        numbers := ARRAY(SELECT number FROM quark.routed_12(cl) WHERE type = a_type AND queue IS NOT NULL AND due = 0 AND number < front LIMIT most);
+    ELSE
+        numbers := ARRAY(SELECT number FROM quark.routed_12(cl)
+            WHERE type = a_type AND coalesce(queue, '') = its_queue AND due = 0 AND number < front LIMIT most);
+    END IF;
+    RETURN CASE WHEN cardinality(numbers) = most THEN 0 ELSE (SELECT coalesce(min(number), front) FROM unnest(numbers) number) END;
+END $$;
+
+-- Returns the highest priority of a lane from `low` to below `high`, or null. No task below the number `oldest` is due at once.
+CREATE OR REPLACE FUNCTION quark.next_priority_13(cl text, a_type text, its_queue text, high int4, low int4, oldest int8) RETURNS int4
+LANGUAGE plpgsql STABLE AS $$
+DECLARE at_once int4;
+BEGIN
+    IF oldest = 9223372036854775807 THEN
+        NULL;
+    ELSIF its_queue IS NULL THEN
+        SELECT priority INTO at_once FROM quark.routed_12(cl) WHERE type = a_type AND queue IS NOT NULL
+            AND priority < high AND priority >= low AND due = 0 AND number >= oldest ORDER BY priority DESC LIMIT 1;
+    ELSE
+        SELECT priority INTO at_once FROM quark.routed_12(cl) WHERE type = a_type AND coalesce(queue, '') = its_queue
+            AND priority < high AND priority >= low AND due = 0 AND number >= oldest ORDER BY priority DESC LIMIT 1;
+    END IF;
+    RETURN greatest(at_once, (SELECT priority FROM quark.routed_12(cl)
+        WHERE type = a_type AND priority < high AND priority >= low AND due > 0 AND coalesce(coalesce(queue, '') = its_queue, queue IS NOT NULL)
+        ORDER BY priority DESC, coalesce(fairness_key, '') DESC LIMIT 1));
+END $$;
+
 -- Returns up to `most` tasks of a lane that are due by `until`, in the order of due times, keys and numbers, after the given ones.
+-- It leaves out those below the number `oldest`.
 CREATE OR REPLACE FUNCTION quark.tasks_by_time_13(cl text, a_type text, its_queue text, its_priority int4, its_due int8, its_key text,
-    its_number int8, until int8, most int8, taken int8[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
+    its_number int8, until int8, most int8, taken int8[], oldest int8 DEFAULT 0) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF its_queue IS NULL THEN
         RETURN QUERY SELECT * FROM quark.routed_12(cl)
         WHERE type = a_type AND queue IS NOT NULL AND priority = its_priority
-            AND (due, coalesce(fairness_key, ''), number) > (its_due, its_key, its_number) AND due <= until AND number <> ALL (taken)
+            AND (due, coalesce(fairness_key, ''), number) > (its_due, its_key, its_number) AND due <= until
+            AND number >= oldest AND number <> ALL (taken)
         ORDER BY due, coalesce(fairness_key, ''), number LIMIT most;
     ELSE
         RETURN QUERY SELECT * FROM quark.routed_12(cl)
         WHERE type = a_type AND coalesce(queue, '') = its_queue AND priority = its_priority
-            AND (due, coalesce(fairness_key, ''), number) > (its_due, its_key, its_number) AND due <= until AND number <> ALL (taken)
+            AND (due, coalesce(fairness_key, ''), number) > (its_due, its_key, its_number) AND due <= until
+            AND number >= oldest AND number <> ALL (taken)
         ORDER BY due, coalesce(fairness_key, ''), number LIMIT most;
     END IF;
 END $$;
 
 -- The same in the order of keys, due times and numbers. If `until` is 0, it returns the tasks that are due at once, and otherwise the others.
+-- After a task, which has a number, it need not return those of further keys.
 CREATE OR REPLACE FUNCTION quark.tasks_from_key_13(cl text, a_type text, its_queue text, its_priority int4, its_due int8, its_key text,
-    its_number int8, until int8, most int8, taken int8[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
+    its_number int8, until int8, most int8, taken int8[], oldest int8 DEFAULT 0) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF until = 0 THEN
-        RETURN QUERY SELECT * FROM quark.tasks_by_time_13(cl, a_type, its_queue, its_priority, 0, its_key, its_number, 0, most, taken);
+        RETURN QUERY SELECT * FROM quark.tasks_by_time_13(cl, a_type, its_queue, its_priority, 0, its_key, its_number, 0, most, taken, oldest);
+    ELSIF its_number > 0 THEN
+        RETURN QUERY SELECT * FROM quark.routed_12(cl)
+        WHERE type = a_type AND priority = its_priority AND coalesce(fairness_key, '') = its_key AND (due, number) > (its_due, its_number)
+            AND due > 0 AND due <= until AND coalesce(coalesce(queue, '') = its_queue, queue IS NOT NULL) AND number <> ALL (taken)
+        ORDER BY due, number LIMIT most;
     ELSE
         RETURN QUERY SELECT * FROM quark.routed_12(cl)
         WHERE type = a_type AND priority = its_priority AND (coalesce(fairness_key, ''), due, number) > (its_key, its_due, its_number)
@@ -595,18 +647,23 @@ END $$;
 
 -- Returns up to `room` of those tasks: one of each fairness key, beginning after `last_key`, and then equal shares of the room that is left.
 CREATE OR REPLACE FUNCTION quark.tasks_by_key_13(cl text, a_type text, its_queue text, its_priority int4, until int8, last_key text,
-    closed int8, room int8, taken int8[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
+    closed int8, room int8, taken int8[], oldest int8 DEFAULT 0) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
 DECLARE
     task quark.job; last quark.job; low text := last_key || chr(1); has_wrapped bool := false; share int8; n int8;
     -- The task that was returned last of each key that may have more, and the first tasks of the keys that wait for the next round.
     lasts quark.job[] := '{}'; late quark.job[] := '{}'; next_lasts quark.job[];
+    -- So many keys whose tasks all sleep are skipped with one look each. Among more, passing over their entries costs less.
+    skips int4 := CASE WHEN until > 0 THEN 64 ELSE 0 END;
 BEGIN
     WHILE cardinality(lasts) < room LOOP
-        SELECT * INTO task FROM quark.tasks_from_key_13(cl, a_type, its_queue, its_priority, 0, low, 0, until, 1, taken);
+        SELECT * INTO task FROM quark.tasks_from_key_13(cl, a_type, its_queue, its_priority, 0, low, 0,
+            CASE WHEN skips > 0 THEN 9223372036854775807 ELSE until END, 1, taken, oldest);
         EXIT WHEN has_wrapped AND (NOT FOUND OR coalesce(task.fairness_key, '') > last_key COLLATE "C");
         IF NOT FOUND THEN
             low := ''; has_wrapped := true;
             CONTINUE;
+        ELSIF task.due > until THEN
+            skips := skips - 1;
         ELSIF has_wrapped OR (greatest(task.sent, task.due) > closed) IS NOT TRUE THEN
             lasts := lasts || task;
         ELSIF cardinality(late) < room THEN
@@ -623,7 +680,7 @@ BEGIN
             EXIT WHEN room = 0;
             n := 0;
             FOR task IN SELECT * FROM quark.tasks_from_key_13(cl, a_type, its_queue, its_priority, last.due, coalesce(last.fairness_key, ''),
-                last.number, until, share, taken)
+                last.number, until, share, taken, oldest)
             LOOP
                 EXIT WHEN task.fairness_key IS DISTINCT FROM last.fairness_key;
                 RETURN NEXT task;
