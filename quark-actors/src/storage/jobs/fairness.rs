@@ -100,7 +100,7 @@ impl Round {
 }
 
 /// Returns the lowest key above this one.
-fn successor(key: &str) -> String {
+pub(super) fn successor(key: &str) -> String {
     format!("{key}\u{1}")
 }
 

@@ -4,14 +4,19 @@
 //!    So a read costs no more among many queues, and passes over the backlog of no other.
 //! 2. **The tasks that are due at once are found by their keys.**
 //! 3. **Those that were due at a time are found by that time, while a read has room for all of them.** Only a backlog of such tasks is
-//!    read by keys too, and only then does a read pass over the entries of tasks that still sleep.
+//!    read by keys too. Such a read skips the first keys whose tasks all sleep, and passes over the entries of further ones.
+
+use std::cell::Cell;
 
 use quark_core::Text;
 
-use super::fairness::{JobsByKey, Turn};
+use super::fairness::{JobsByKey, Turn, successor};
 use super::ready::{Demand, ReadyQuery};
 use super::row::JobRow;
 use crate::storage::to_millis;
+
+/// A read skips so many keys whose tasks all sleep, with one look each. Among more, passing over their entries costs less.
+const SKIPS: usize = 64;
 
 /// The routed tasks with one name, queue and priority.
 #[derive(Clone, Copy)]
@@ -44,6 +49,12 @@ pub(in crate::storage) trait RoutedIndex: Sized {
     /// Returns the first task of the first key from this one on.
     fn first_from(&self, lane: Lane<'_>, due: Due, key: &str) -> Result<Option<JobRow>, Self::Error>;
 
+    /// Returns the first key from this one on that has tasks with a due time, if all of them come after this Unix millisecond. A store
+    /// that finds due tasks without passing over the others need not tell.
+    fn sleeping_key(&self, _lane: Lane<'_>, _from: &str, _now: i64) -> Result<Option<String>, Self::Error> {
+        Ok(None)
+    }
+
     /// Returns the tasks of a key, without its first `skipped` ones.
     fn of_key(
         &self,
@@ -72,7 +83,13 @@ pub(in crate::storage) trait RoutedIndex: Sized {
                 && priority >= demand.lowest
             {
                 let lane = lane(priority);
-                let by_key = |due| demand.cursor.select(priority, &DueTasks { index: self, lane, due }, room);
+                let by_key = |due| {
+                    demand.cursor.select(
+                        priority,
+                        &DueTasks { index: self, lane, due, skips: SKIPS.into() },
+                        room,
+                    )
+                };
                 let mut timed = self.timed(lane, (1, now), room.saturating_add(1))?;
                 if timed.len() > room {
                     timed = by_key(Due::Until(now))?;
@@ -92,6 +109,8 @@ struct DueTasks<'a, T> {
     index: &'a T,
     lane: Lane<'a>,
     due: Due,
+    /// What is left of [`SKIPS`].
+    skips: Cell<usize>,
 }
 
 impl<T: RoutedIndex> JobsByKey for DueTasks<'_, T> {
@@ -99,7 +118,15 @@ impl<T: RoutedIndex> JobsByKey for DueTasks<'_, T> {
     type Error = T::Error;
 
     fn first_from(&self, key: &str) -> Result<Option<JobRow>, T::Error> {
-        self.index.first_from(self.lane, self.due, key)
+        let mut from = key.to_owned();
+        while let Due::Until(now) = self.due
+            && self.skips.get() > 0
+            && let Some(sleeping) = self.index.sleeping_key(self.lane, &from, now)?
+        {
+            self.skips.set(self.skips.get() - 1);
+            from = successor(&sleeping);
+        }
+        self.index.first_from(self.lane, self.due, &from)
     }
 
     fn of_key(&self, key: &Text, skipped: usize, most: usize) -> Result<Vec<JobRow>, T::Error> {

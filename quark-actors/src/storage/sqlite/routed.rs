@@ -1,7 +1,7 @@
 //! The SQL statements that read the routed tasks.
 
 use quark_core::Text;
-use rusqlite::{Result, ToSql, params};
+use rusqlite::{OptionalExtension as _, Result, ToSql, params};
 
 use super::jobs::{Jobs, select};
 use crate::storage::jobs::{Due, JobRow, Lane, RoutedIndex};
@@ -54,6 +54,9 @@ const OF_KEY: [&str; 2] = in_both_lanes!(
 );
 const TIMED_FROM_KEY: &str = timed_by_key!("fairness_key >= ?5 ORDER BY fairness_key, routed_ms, journal");
 const TIMED_OF_KEY: &str = timed_by_key!("fairness_key = ?5 ORDER BY routed_ms, journal LIMIT -1 OFFSET ?7");
+const FIRST_TIMED_KEY: &str = "SELECT fairness_key, routed_ms FROM job INDEXED BY job_timed
+    WHERE cluster = ?1 AND type = ?2 AND coalesce(queue = ?3, queue <> '') AND priority = ?4 AND routed_ms > 0 AND fairness_key >= ?5
+    ORDER BY fairness_key, routed_ms LIMIT 1";
 
 fn for_lane([one, all_named]: [&'static str; 2], lane: Lane<'_>) -> &'static str {
     if lane.queue.is_some() { one } else { all_named }
@@ -91,6 +94,13 @@ impl RoutedIndex for Jobs<'_> {
         Ok(found.pop())
     }
 
+    fn sleeping_key(&self, lane: Lane<'_>, from: &str, now: i64) -> Result<Option<String>> {
+        let values = (self.cluster(), lane.name.as_str(), lane.queue, lane.priority, from);
+        let first: Option<(String, i64)> =
+            self.prepare(FIRST_TIMED_KEY)?.query_row(values, |row| row.try_into()).optional()?;
+        Ok(first.filter(|(_, due)| *due > now).map(|(key, _)| key))
+    }
+
     fn of_key(
         &self,
         lane: Lane<'_>,
@@ -106,3 +116,7 @@ impl RoutedIndex for Jobs<'_> {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "../../../tests/unit/storage/sqlite/routed.rs"]
+mod tests;
