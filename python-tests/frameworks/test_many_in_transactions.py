@@ -96,6 +96,16 @@ def test_a_long_list_writes_less_for_each_start_and_its_repetition_adds_nothing(
         connection.rollback()
 
 
+def test_keys_outside_of_a_transaction_take_no_subtransaction_each(db, monkeypatch):
+    monkeypatch.setenv("QUARK_STORAGE", db.url)
+    starts = [many_echo.using(idempotency_key=str(number)).prepare("text") for number in range(600)]
+    [(before,)] = db.rows("SELECT txid_current()")
+    jobs = [job.id for job in quark.start_many(starts)]
+    assert db.rows("SELECT txid_current()")[0][0] - before < 300
+    with psycopg.connect(db.url) as connection:
+        assert quark.sql.start_many(connection, starts) == jobs
+
+
 def test_the_client_and_the_database_give_a_task_the_same_partition(db):
     ids = [f"é{number}" for number in range(200)]
     with psycopg.connect(db.url) as connection:

@@ -2270,8 +2270,32 @@ CREATE OR REPLACE FUNCTION quark.commit_with_keys_13(cl text, expires int8, may_
     stepping quark.job_hold_10[], steps quark.job_entry_10[], updated quark.job_hold_10[], states quark.job_state_10[],
     forgotten quark.job_hold_10[])
 RETURNS text[] LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off SET lock_timeout = '5ms' AS $$
-DECLARE c record; verdicts text[];
+DECLARE c record; verdicts text[]; has_locks bool := false; other_keys quark.key_change_4[]; other_conditions quark.condition_4[];
 BEGIN
+    -- Nearly always, each such key is free and gets a row, and the batch is stored. Then those rows can be the locks, at two thirds of the
+    -- cost. In any other case, the attempt is rolled back.
+    IF ARRAY(SELECT (t.type, t.id, t.name) FROM unnest(keys) t WHERE substr(t.name, 1, 10) = 'quark.sql '
+            ORDER BY t.name, t.id COLLATE "C", t.type COLLATE "C")
+        = ARRAY(SELECT (t.type, t.id, t.name) FROM unnest(conditions) t WHERE t.kind = 'key is free' AND substr(t.name, 1, 10) = 'quark.sql '
+            ORDER BY t.name, t.id COLLATE "C", t.type COLLATE "C")
+    THEN
+        BEGIN
+            INSERT INTO quark.answer SELECT t.ends, cl, t.type, t.id, quark.key_1(t.name), t.name, t.body FROM unnest(keys) t
+            WHERE substr(t.name, 1, 10) = 'quark.sql ' ORDER BY t.type COLLATE "C", t.id COLLATE "C", t.name;
+            has_locks := true;
+            SELECT ARRAY(SELECT t FROM unnest(keys) t WHERE substr(t.name, 1, 10) <> 'quark.sql '),
+                ARRAY(SELECT t FROM unnest(conditions) t WHERE t.kind <> 'key is free' OR substr(t.name, 1, 10) <> 'quark.sql ')
+            INTO other_keys, other_conditions;
+            verdicts := quark.commit_with_jobs_10(cl, expires, may_be_new, actors, other_conditions, other_keys, reminders, items, queues,
+                job_conditions, job_changes, stepping, steps, updated, states, forgotten);
+            IF verdicts[1] = 'stored' THEN RETURN verdicts; END IF;
+            RAISE SQLSTATE 'QK001';
+        EXCEPTION
+            WHEN SQLSTATE 'QK001' THEN verdicts := NULL;
+            WHEN unique_violation OR lock_not_available THEN IF has_locks THEN RAISE; END IF;
+        END;
+    END IF;
+
     FOR c IN SELECT * FROM unnest(conditions) WITH ORDINALITY t WHERE t.kind = 'key is free' AND substr(t.name, 1, 10) = 'quark.sql '
         ORDER BY t.type COLLATE "C", t.id COLLATE "C", t.name
     LOOP
