@@ -139,6 +139,14 @@ class QuarkWithTenants(Quark):
         return self._task.using(fairness_key=f"tenant {number % 100}")
 
 
+class QuarkThroughSql(Quark):
+    """The same, but its starts in bulk are part of a transaction of the application."""
+
+    async def start_in_bulk(self, numbers: Iterable[int]) -> None:
+        async with self._transaction() as connection:
+            await quark.sql.start_many(connection, (self._task.prepare(number) for number in numbers))
+
+
 class QuarkOnThreads(Quark):
     """The same with a `def` task, for which each slot is a thread."""
 

@@ -35,6 +35,7 @@ FEW_SLOTS = 32
 
 PEERS = {
     "quark-def": task_queues.QuarkOnThreads,
+    "quark-sql": task_queues.QuarkThroughSql,
     "quark-tenants": task_queues.QuarkWithTenants,
     "pgqueuer": other_queues.Pgqueuer,
     "pgqueuer-defaults": other_queues.PgqueuerWithDefaults,

@@ -70,7 +70,7 @@ cargo xtask COMMAND
                                  measures stored turns, keys, appends and transfers in each store, beside plain
                                  SQL, pgqueuer and DBOS, and prints the goals; --growth measures ten times the actors,
                                  callers, backlog and rows, and memory; --only selects by the words of tables, rows
-                                 and cases; --list prints the cases; --publish writes docs/reference/speed.md and its chart;
+                                 and cases; --list prints the cases; --publish measures and writes only the manual's tables;
                                  --last takes the results of the last whole run; --python has Quark installed already
   bench --jobs [the same options]
                                  tasks with equal slots, beside pgqueuer, Awa, Oban, Procrastinate and Celery; a job of

@@ -8,7 +8,7 @@ use super::programs::{Build, Programs};
 use super::results::median;
 use super::selection::Selection;
 use super::stores::Stores;
-use super::{background_load, machine};
+use super::{background_load, machine, queues};
 use crate::earlier_commit::{Earlier, release};
 use crate::process::{Failure, Result};
 
@@ -24,10 +24,13 @@ fn cases() -> Vec<Case> {
     let of = |program, works: &[(&'static str, Store)]| -> Vec<_> {
         works.iter().map(|(work, store)| Case::new(program, work, *store)).collect()
     };
-    let [start, backlog, job] = ["task-start", "task-backlog", "job"]
-        .map(|work| Case::new(Program::Python, work, Store::Postgres).in_one_process());
-    let blocking = Case { program: Program::Peer("quark-def"), ..backlog };
-    let of_jobs = vec![start, backlog, blocking, job, job.callers(1)];
+    let [start, in_bulk, in_transaction, job] =
+        ["task-start", "task-start-many", "task-start-transaction", "job"]
+            .map(|work| Case::new(Program::Python, work, Store::Postgres).in_one_process());
+    let mut of_jobs = vec![start, in_bulk, in_transaction, job, job.callers(1)];
+    for (_, program) in queues::QUARK {
+        of_jobs.extend(queues::SLOTS.map(|slots| queues::backlog(program, slots)));
+    }
     [of(Program::Python, &works), of_jobs, of(Program::Rust, &works), of(Program::Cpp, &works[..2])].concat()
 }
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use super::case::{Case, Program, Store};
 use super::children::{call, serve};
-use super::contents::{COLUMNS_OF_GOALS, GOALS};
+use super::contents::COLUMNS_OF_GOALS;
 use super::programs::Build;
 use super::results::Figures;
 use super::table::Bound::AtLeast;
-use super::table::{Cell, Figure, Table};
+use super::table::{Cell, Figure, GOALS, Table};
 use crate::process::{self, Failure, Result, step};
 
 const SOURCES: &str = "dev/bench/calls";
@@ -116,23 +116,20 @@ pub(super) fn libraries_of(cases: &[Case]) -> Vec<&'static Library> {
     LIBRARIES.into_iter().filter(is_used).collect()
 }
 
-/// Cases with their numbers of rounds.
-type Plan = Vec<(Case, usize)>;
-
 /// Returns the plan without the peers that are not installed, and a note on each of these.
 pub(super) fn without_missing(
-    plan: &[(Case, usize)],
+    plan: &[Case],
     is_installed: impl Fn(&Library) -> Result<bool>,
-) -> Result<(Plan, Vec<String>)> {
+) -> Result<(Vec<Case>, Vec<String>)> {
     let (mut left, mut notes) = (plan.to_vec(), Vec::new());
-    for library in libraries_of(&plan.iter().map(|(case, _)| *case).collect::<Vec<_>>()) {
+    for library in libraries_of(plan) {
         let packages = match library.kind {
             Kind::PeerInC { package, .. } => format!("Debian's packages {package} and pkg-config"),
             Kind::PeerInPython { package, .. } => format!("the Python package {package}"),
             Kind::QuarkInC { .. } | Kind::QuarkInPython => continue,
         };
         if !is_installed(library)? {
-            left.retain(|(case, _)| case.program != Program::Calls(library));
+            left.retain(|case| case.program != Program::Calls(library));
             notes.push(format!("not measured: {}, which needs {packages}", library.label));
         }
     }
@@ -238,20 +235,20 @@ mod tests {
     use super::super::selection::Selection;
     use super::*;
 
-    fn plan(only: Option<&str>) -> Plan {
+    fn plan(only: Option<&str>) -> Vec<Case> {
         Selection::new(only.map(str::to_owned)).plan(&tables()).unwrap()
     }
 
     #[test]
     fn calls_need_no_store_and_all_have_the_same_rounds() {
-        assert!(plan(None).iter().all(|(case, rounds)| case.store == Store::None && *rounds == 5));
+        assert!(plan(None).iter().all(|case| case.store == Store::None && case.rounds() == 5));
     }
 
     #[test]
     fn a_missing_peer_is_left_out_and_named_with_its_package() {
         let has_no_zeromq = |library: &Library| Ok(*library != ZEROMQ);
         let (left, notes) = without_missing(&plan(Some("goals")), has_no_zeromq).unwrap();
-        assert!(left.iter().map(|(case, _)| *case).eq(cases(&QUARK)));
+        assert!(left.into_iter().eq(cases(&QUARK)));
         assert_eq!(
             notes,
             ["not measured: ZeroMQ in C, which needs Debian's packages libzmq3-dev and pkg-config"]

@@ -63,6 +63,21 @@ impl Case {
         matches!(self.program, Program::Peer("temporal" | "temporal-local"))
     }
 
+    /// The number of times that it is measured, in turns with the other cases.
+    pub(super) fn rounds(&self) -> usize {
+        match self.work {
+            _ if self.fills_a_store() => 1,
+            // These count, and do not depend on the machine.
+            "task-idle" | "task-rest" | "task-rows" | "memory" => 1,
+            // This is a median already.
+            "task-wait" => 1,
+            // These are compared with other software, and use both cores, so they vary most.
+            "call" | "job" => 5,
+            work if work.starts_with("task") || work.starts_with("transfer") => 5,
+            _ => 3,
+        }
+    }
+
     /// The time of the measurement; for a backlog, the longest time in which it drains.
     pub(super) fn seconds(&self) -> f64 {
         match self.work {

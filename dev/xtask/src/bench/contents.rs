@@ -4,10 +4,8 @@ use super::case::Program::{self, Cpp, Peer, Python, Rust};
 use super::case::{Case, Store};
 use super::queues;
 use super::table::Bound::{AtLeast, AtMost};
-use super::table::{Cell, Figure, Table, thousands};
+use super::table::{Cell, Figure, GOALS, Table, thousands};
 
-/// The title of the table that is for developers, and is not published.
-pub(super) const GOALS: &str = "goals";
 /// Figures are tied if neither is this many times the other.
 pub(super) const TIE: f64 = 1.15;
 

@@ -1,6 +1,6 @@
 //! `bench`: measures what calls and durable work cost with Quark and with its peers, in fresh processes and stores.
 //!
-//! Absolute figures vary between machines and over time. Ratios within a run are stable to about 15 %.
+//! Absolute figures vary between machines and over time, so the cases take turns, and the tables give medians with their spread.
 //!
 //! - `contents`, `queues` and `calls` have the tables, whose cells (`table`) name the cases (`case`) that are measured.
 //! - `programs` builds and runs the programs in `dev/bench`, on the servers of `stores`.
@@ -79,18 +79,18 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
         (false, false, true) => ("calls", calls::tables()),
         _ => return Err(Failure::new("--growth, --jobs and --calls exclude each other")),
     };
-    let mut plan = selection.plan(&tables)?;
-    if !last && plan.iter().any(|(case, _)| case.needs_temporal()) && stores::temporal_version().is_none() {
+    let mut plan = selection.plan(tables.iter().filter(|table| !publishing || table.is_published()))?;
+    if !last && plan.iter().any(Case::needs_temporal) && stores::temporal_version().is_none() {
         println!("Temporal is left out: the program `temporal` is not on the PATH.");
-        plan.retain(|(case, _)| !case.needs_temporal());
+        plan.retain(|case| !case.needs_temporal());
     }
     let is_oban = |case: &Case| case.program == Program::Peer("oban");
-    if !last && !list && plan.iter().any(|(case, _)| is_oban(case)) && !build.has_package("oban")? {
+    if !last && !list && plan.iter().any(is_oban) && !build.has_package("oban")? {
         println!("Oban is left out: it needs Python 3.12, which QUARK_PYTHON can name.");
-        plan.retain(|(case, _)| !is_oban(case));
+        plan.retain(|case| !is_oban(case));
     }
     if list {
-        plan.iter().for_each(|(case, _)| println!("{case}"));
+        plan.iter().for_each(|case| println!("{case}"));
         return Ok(());
     }
     let file = saved(if is_whole { part } else { "partial" });
@@ -113,25 +113,19 @@ fn saved(name: &str) -> PathBuf {
 }
 
 /// Measures each case in its number of rounds. Returns the results, and how many measurements have failed.
-fn measure(
-    build: &Build,
-    plan: &[(Case, usize)],
-    quick: bool,
-    file: &std::path::Path,
-) -> Result<(Results, usize)> {
-    let (plan, not_measured) = calls::without_missing(plan, |library| library.is_installed(build))?;
+fn measure(build: &Build, plan: &[Case], quick: bool, file: &std::path::Path) -> Result<(Results, usize)> {
+    let (cases, not_measured) = calls::without_missing(plan, |library| library.is_installed(build))?;
     not_measured.iter().for_each(|note| println!("{note}"));
-    let cases: Vec<Case> = plan.iter().map(|(case, _)| *case).collect();
     let (programs, stores) = (Programs::build(build, &cases)?, Stores::start(&cases)?);
     let mut conditions = vec![machine(), programs.describe()?, stores.describe()?];
     conditions.extend(not_measured.into_iter().chain([background_load()]));
     conditions.retain(|condition| !condition.is_empty());
     let (mut results, mut failed, began) = (Results::new(conditions.join("; ")), 0, Instant::now());
     let times_before = machine::ProcessorTimes::now();
-    let most = if quick { 1 } else { plan.iter().map(|(_, rounds)| *rounds).max().unwrap_or(1) };
+    let most = if quick { 1 } else { cases.iter().map(Case::rounds).max().unwrap_or(1) };
     // Round by round, so that a slow minute affects all cases alike.
     for round in 0..most {
-        for (case, _) in plan.iter().filter(|(_, rounds)| round < *rounds) {
+        for case in cases.iter().filter(|case| round < case.rounds()) {
             match programs.measure(case, case.seconds() / if quick { 3.0 } else { 1.0 }, &stores) {
                 Ok(figures) => {
                     let rate = figures.get("rate").map(|rate| format!(": {}/s", thousands(*rate)));
@@ -154,7 +148,7 @@ fn measure(
 fn publish_all(part: &str, tables: &[Table], results: &Results) -> Result<()> {
     let conditions = format!("The run for {part}: {}", results.conditions());
     publish::tables_of(PAGE, &format!("conditions of {part}"), &conditions)?;
-    for table in tables.iter().filter(|table| table.title() != contents::GOALS) {
+    for table in tables.iter().filter(|table| table.is_published()) {
         publish::tables_of(PAGE, table.title(), &table.markdown(results).unwrap_or_default())?;
     }
     match part {

@@ -9,11 +9,13 @@ use super::table::{Cell, Figure, Table};
 /// The numbers of slots with which each queue is measured: Quark's default, and enough for any batch.
 pub(super) const SLOTS: [u32; 2] = [8, 400];
 const PGQUEUER: Program = Peer("pgqueuer");
-const QUARK: [(&str, Program); 3] = [
+pub(super) const QUARK: [(&str, Program); 3] = [
     ("Quark", Python),
     ("Quark, 100 fairness keys", Peer("quark-tenants")),
     ("Quark, `def` tasks", Peer("quark-def")),
 ];
+/// It starts its tasks in bulk within a transaction of the application.
+const THROUGH_SQL: (&str, Program) = ("Quark, through `quark.sql`", Peer("quark-sql"));
 const RIVALS: [(&str, Program); 3] = [("pgqueuer", PGQUEUER), ("Awa", Peer("awa")), ("Oban", Peer("oban"))];
 const PROCRASTINATE: (&str, Program) = ("Procrastinate", Peer("procrastinate"));
 /// Its worker has no slots, and its store is Redis.
@@ -79,6 +81,10 @@ pub(super) fn starts() -> Table {
                 Cell::Value(wait(program)),
             ],
         );
+        if program == Python {
+            let bulk = Cell::Value(rate(in_bulk(THROUGH_SQL.1)));
+            table.row(THROUGH_SQL.0, [bulk, Cell::Empty, Cell::Empty, Cell::Empty]);
+        }
     }
     table
 }
@@ -106,16 +112,20 @@ pub(super) fn defaults() -> Table {
 }
 
 pub(super) fn add_goals(table: &mut Table) {
-    let bulk = [Python, PGQUEUER].map(in_bulk).map(rate);
-    table.binding_goal("starts in bulk / pgqueuer", bulk, AtLeast(1.5), AtLeast(0.6));
+    for (name, program) in [QUARK[0], THROUGH_SQL] {
+        let bulk = [program, PGQUEUER].map(in_bulk).map(rate);
+        table.binding_goal(&format!("{name}: starts in bulk / pgqueuer"), bulk, AtLeast(1.5), AtLeast(0.8));
+    }
     for (slots, least) in SLOTS.into_iter().zip([2.5, 1.5]) {
         for (name, rival) in RIVALS {
             let rates = [Python, rival].map(|program| rate(backlog(program, slots)));
             table.goal(&format!("a backlog with {slots} slots / {name}"), rates, AtLeast(least));
         }
     }
+    let on_threads = [Peer("quark-def"), Python].map(|program| rate(backlog(program, SLOTS[1])));
+    table.goal("`def` tasks with 400 slots / `async def`", on_threads, AtLeast(0.7));
     let pool = ["task-bulk-pool", "task-bulk-def"].map(|work| rate(worker(work, 1)));
-    table.goal("`--pool process` / threads", pool, AtLeast(0.5));
+    table.goal("`--pool process` / threads", pool, AtLeast(0.6));
     table.binding_goal(
         "from a start to its run / pgqueuer",
         [Python, PGQUEUER].map(wait),

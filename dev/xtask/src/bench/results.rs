@@ -54,9 +54,16 @@ impl Results {
 
     /// The median of one figure over the rounds.
     pub(super) fn median(&self, case: &Case, figure: &str) -> Option<f64> {
+        median(self.rounds(case, figure))
+    }
+
+    /// One figure from each round that has it, in ascending order.
+    pub(super) fn rounds(&self, case: &Case, figure: &str) -> Vec<f64> {
         let name = case.to_string();
         let rounds = self.measurements.iter().filter(|(case, _)| *case == name);
-        median(rounds.filter_map(|(_, figures)| figures.get(figure).copied()).collect())
+        let mut values: Vec<_> = rounds.filter_map(|(_, figures)| figures.get(figure).copied()).collect();
+        values.sort_by(f64::total_cmp);
+        values
     }
 }
 

@@ -3,6 +3,9 @@
 use super::case::Case;
 use super::results::Results;
 
+/// The title of the table that is for developers, and is not published.
+pub(super) const GOALS: &str = "goals";
+
 /// A figure that the program of a case prints. The end of its name tells the unit.
 #[derive(Clone)]
 pub(super) struct Figure(Case, String);
@@ -17,16 +20,35 @@ impl Figure {
     }
 
     fn text(&self, results: &Results) -> Option<String> {
-        Some(match self.value(results)? {
-            ms if self.1.ends_with("ms") => format!("{ms:.*} ms", if ms < 10.0 { 2 } else { 0 }),
-            time if self.1.ends_with("us") && time < 20.0 => format!("{time:.1} µs"),
-            time if self.1.ends_with("us") => format!("{} µs", thousands(time)),
-            few if matches!(&*self.1, "rows" | "transactions") => format!("{few:.1}"),
-            count if !self.1.ends_with("bytes") => thousands(count),
-            bytes if bytes < 1e4 => format!("{} B", thousands(bytes)),
-            bytes if bytes < 1e6 => format!("{:.0} KiB", bytes / 1024.0),
-            bytes => format!("{:.0} MiB", bytes / 1024.0 / 1024.0),
+        let median = self.value(results)?;
+        let (number, unit) = self.in_unit_of(median, median);
+        Some(number + unit)
+    }
+
+    /// The median, followed by the lowest and the highest round if there are several. Sizes hardly vary, and stand alone.
+    fn text_with_spread(&self, results: &Results) -> Option<String> {
+        let (text, median) = (self.text(results)?, self.value(results)?);
+        Some(match results.rounds(&self.0, &self.1)[..] {
+            [lowest, .., highest] if !self.1.ends_with("bytes") => {
+                let [lowest, highest] = [lowest, highest].map(|value| self.in_unit_of(median, value).0);
+                format!("{text} ({lowest}–{highest})")
+            }
+            _ => text,
         })
+    }
+
+    /// Formats a value in the unit and with the precision that suit the median. Returns the number and the unit.
+    fn in_unit_of(&self, median: f64, value: f64) -> (String, &'static str) {
+        match &*self.1 {
+            ms if ms.ends_with("ms") => (format!("{value:.*}", if median < 10.0 { 2 } else { 0 }), " ms"),
+            us if us.ends_with("us") && median < 20.0 => (format!("{value:.1}"), " µs"),
+            us if us.ends_with("us") => (thousands(value), " µs"),
+            "rows" | "transactions" => (format!("{value:.1}"), ""),
+            count if !count.ends_with("bytes") => (thousands(value), ""),
+            _ if median < 1e4 => (thousands(value), " B"),
+            _ if median < 1e6 => (format!("{:.0}", value / 1024.0), " KiB"),
+            _ => (format!("{:.0}", value / 1024.0 / 1024.0), " MiB"),
+        }
     }
 }
 
@@ -58,7 +80,7 @@ impl Cell {
         let ratio = |a: &Figure, b: &Figure| Some(a.value(results)? / b.value(results)?);
         match self {
             Self::Empty => None,
-            Self::Value(figure) => figure.text(results),
+            Self::Value(figure) => figure.text_with_spread(results),
             Self::Pair(a, b) => Some(format!("{} · {}", a.text(results)?, b.text(results)?)),
             Self::Ratio(a, b) => Some(format!("{:.2}", ratio(a, b)?)),
             Self::Goal(a, b, bound) => {
@@ -104,6 +126,10 @@ impl Table {
         self.title
     }
 
+    pub(super) fn is_published(&self) -> bool {
+        self.title != GOALS
+    }
+
     /// All cells, with the labels of their rows.
     pub(super) fn cells(&self) -> impl Iterator<Item = (&str, &Cell)> {
         self.rows.iter().flat_map(|(label, cells)| cells.iter().map(move |cell| (label.as_str(), cell)))
@@ -141,6 +167,21 @@ mod tests {
     use super::super::case::{Program, Store};
     use super::super::results::parse_figures;
     use super::*;
+
+    #[test]
+    fn a_figure_of_several_rounds_is_their_median_with_the_lowest_and_the_highest() {
+        let [often, once] = ["a", "b"].map(|work| Case::new(Program::Rust, work, Store::None));
+        let mut results = Results::new(String::new());
+        for (rate, time) in [(1500, 12.0), (900, 9.4), (2100, 11.0)] {
+            results.add(&often, parse_figures(&format!(r#"{{"rate": {rate}, "ms": {time}}}"#)));
+        }
+        results.add(&once, parse_figures(r#"{"rate": 7}"#));
+        let text = |case, name| Cell::Value(Figure::of(case, name)).text(&results).unwrap();
+        assert_eq!(
+            [text(often, "rate"), text(often, "ms"), text(once, "rate")],
+            ["1,500 (900–2,100)", "11 ms (9–12)", "7"]
+        );
+    }
 
     #[test]
     fn a_goal_is_judged_by_its_ratio_and_left_out_without_one() {
