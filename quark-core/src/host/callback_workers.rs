@@ -6,7 +6,9 @@
 //! reply. Short callbacks stay on one thread; see [`lead_worker`](super::lead_worker).
 //!
 //! A [frugal](Workers::frugal) pool is for callbacks whose number is limited elsewhere, such as jobs. It has more than `threads`
-//! threads, blocked ones included, only while more callbacks than that need one.
+//! threads, blocked ones included, only while more callbacks than that need one. It also calls its threads one after the other: the
+//! next one is woken or started when the last one has taken an item. So they do not pile up in front of a lock that the
+//! [batch wrapper](WorkerHooks::batch) takes, such as Python's GIL.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -91,6 +93,10 @@ struct PoolState<T> {
     blocked: usize,
     /// Only in a frugal pool: the threads in a callback that is not about to return, blocked ones included.
     busy: usize,
+    /// Only in a frugal pool: a thread is about to begin a batch, and will call the next one if items are left.
+    is_batch_beginning: bool,
+    /// Only in a frugal pool: a thread has been started, and has not yet looked for items.
+    is_thread_starting: bool,
     /// Callbacks that nobody waits for any more. Their threads do not count towards the limit.
     stuck: isize,
     /// A wake-up is on its way.
@@ -116,6 +122,8 @@ impl<T> PoolState<T> {
             active: 0,
             blocked: 0,
             busy: 0,
+            is_batch_beginning: false,
+            is_thread_starting: false,
             stuck: 0,
             wakeup_pending: false,
             has_driver: false,
@@ -127,9 +135,9 @@ impl<T> PoolState<T> {
         }
     }
 
-    /// Returns true if items are queued and no lead worker is responsible for them.
+    /// Returns true if items are queued and no worker is responsible for them.
     fn needs_worker(&self) -> bool {
-        !self.queue.is_empty() && (self.closed || !self.lead.is_taken())
+        !self.queue.is_empty() && (self.closed || !self.lead.is_taken() && !self.is_batch_beginning)
     }
 }
 
@@ -276,6 +284,10 @@ impl<T: Send + 'static> WorkerPool<T> {
         state
     }
 
+    fn is_frugal(&self) -> bool {
+        self.spare.get().is_some()
+    }
+
     /// Returns the number of threads that may be active.
     fn limit(&self, state: &PoolState<T>) -> usize {
         let most = self.threads + state.stuck.max(0).cast_unsigned().min(MAX_BLOCKED);
@@ -286,13 +298,18 @@ impl<T: Send + 'static> WorkerPool<T> {
 
     /// Records whether this thread is in a callback that goes on.
     fn set_busy(&self, state: &mut PoolState<T>, is_busy: bool) {
-        if self.spare.get().is_some() && IS_BUSY.replace(is_busy) != is_busy {
+        if self.is_frugal() && IS_BUSY.replace(is_busy) != is_busy {
             state.busy = if is_busy { state.busy + 1 } else { state.busy.saturating_sub(1) };
         }
     }
 
     /// Wakes or starts a worker if there are items.
-    fn ensure_worker(&self, mut state: MutexGuard<'_, PoolState<T>>) {
+    fn ensure_worker(&self, state: MutexGuard<'_, PoolState<T>>) {
+        self.call_worker(state, |this| wakeups::wake(this));
+    }
+
+    /// The same, with the function that wakes the pool.
+    fn call_worker(&self, mut state: MutexGuard<'_, PoolState<T>>, wake: fn(Arc<Self>)) {
         self.watch_lead(&mut state);
         if !state.needs_worker() {
             return;
@@ -300,12 +317,11 @@ impl<T: Send + 'static> WorkerPool<T> {
         if state.idle > 0 {
             if !std::mem::replace(&mut state.wakeup_pending, true) {
                 drop(state);
-                if let Some(this) = self.this.upgrade() {
-                    wakeups::wake(this);
-                }
+                self.this.upgrade().into_iter().for_each(wake);
             }
-        } else if state.active < self.limit(&state) {
+        } else if state.active < self.limit(&state) && !state.is_thread_starting {
             state.active += 1;
+            state.is_thread_starting = self.is_frugal();
             drop(state);
             self.add_thread();
         }
@@ -331,6 +347,7 @@ impl<T: Send + 'static> WorkerPool<T> {
         let Err(error) = self.start_thread() else { return };
         let mut state = self.lock();
         state.active -= 1;
+        state.is_thread_starting = false;
         // If other threads are active, they will handle the items.
         let refuse = self.refuse.get().filter(|_| state.active == 0);
         let refused = refuse.map(|refuse| (refuse, std::mem::take(&mut state.queue)));
@@ -353,10 +370,12 @@ impl<T: Send + 'static> WorkerPool<T> {
             lead_batch: None,
         };
         let mut items = Vec::new();
+        self.lock().is_thread_starting = false;
         while self.wait_for_items(&mut between) {
-            let (begun, mut were_short) = (Instant::now(), None);
+            let (begun, mut were_short, mut has_run) = (Instant::now(), None, false);
             self.signals.run(|| {
                 (self.hooks.batch)(&mut || {
+                    has_run = true;
                     between.wakeups = wakeups::collect_foreign(|| were_short = self.run_items(&mut items));
                 });
             });
@@ -366,6 +385,8 @@ impl<T: Send + 'static> WorkerPool<T> {
             }
             let mut state = self.lock();
             self.set_busy(&mut state, false);
+            // A wrapper skips its batch while the host's interpreter exits.
+            state.is_batch_beginning &= has_run;
             let absence = begun.elapsed();
             // During a backoff, competing with the I/O thread slows batches down. Such batches must not extend the
             // backoff.
@@ -384,7 +405,7 @@ impl<T: Send + 'static> WorkerPool<T> {
     fn run_items(&self, items: &mut Vec<T>) -> Option<bool> {
         let (begun, origin) = (Instant::now(), ProcessGeneration::current());
         let (mut callbacks, mut now, end) = (0, begun, begun + self.hooks.longest_batch);
-        while origin.is_current() && now <= end && self.next(items) {
+        while origin.is_current() && now <= end && self.next(items, callbacks == 0) {
             (self.run)(items, now);
             (callbacks, now) = (callbacks + 1, Instant::now());
         }
@@ -392,7 +413,7 @@ impl<T: Send + 'static> WorkerPool<T> {
     }
 
     /// Takes the next group of items. Returns false if there is none.
-    fn next(&self, items: &mut Vec<T>) -> bool {
+    fn next(&self, items: &mut Vec<T>, is_first_of_batch: bool) -> bool {
         let mut state = self.lock();
         self.set_busy(&mut state, false);
         // After a blocking call there may be one thread too many.
@@ -400,6 +421,11 @@ impl<T: Send + 'static> WorkerPool<T> {
             self.grouping.take(&mut state.queue, items);
         }
         self.set_busy(&mut state, !items.is_empty());
+        if is_first_of_batch && std::mem::take(&mut state.is_batch_beginning) {
+            // These items may block, so the wake-up must not wait for the end of any batch.
+            state.wakeup_pending = false;
+            self.call_worker(state, |this| Wake::wake(&*this));
+        }
         !items.is_empty()
     }
 
@@ -418,6 +444,7 @@ impl<T: Send + 'static> WorkerPool<T> {
                     between.lead_batch = state.lead.begin_batch();
                     self.watch_lead(&mut state);
                 }
+                state.is_batch_beginning = self.is_frugal();
                 let others = state.queue.len() > 1 && state.needs_worker();
                 let one_more = others && state.idle == 0 && state.active < self.limit(&state);
                 if others && state.idle > 0 {
@@ -539,7 +566,7 @@ impl<T: Send + 'static> BlockingPool for WorkerPool<T> {
     }
 
     fn callback_is_ending(&self) {
-        if self.spare.get().is_some() {
+        if self.is_frugal() {
             self.set_busy(&mut self.lock(), false);
         }
     }

@@ -162,3 +162,29 @@ fn a_frugal_pool_has_threads_for_callbacks_that_wait_for_each_other() {
         (0..6).for_each(|_| ended.recv_timeout(Duration::from_secs(60)).unwrap());
     }
 }
+
+#[test]
+fn the_threads_of_a_frugal_pool_do_not_pile_up_in_front_of_the_lock_of_their_batches() {
+    static LOCK: Mutex<()> = Mutex::new(());
+    static WAITING: AtomicUsize = AtomicUsize::new(0);
+    static MOST_WAITING: AtomicUsize = AtomicUsize::new(0);
+    let hooks = WorkerHooks {
+        batch: |work| {
+            MOST_WAITING.fetch_max(WAITING.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+            let _locked = LOCK.lock().unwrap();
+            WAITING.fetch_sub(1, Ordering::SeqCst);
+            work();
+        },
+        ..WorkerHooks::default()
+    };
+    let (sender, ended) = mpsc::channel();
+    let run = move |()| {
+        // Too long for a lead worker.
+        std::thread::sleep(LONGEST_BATCH);
+        sender.send(()).unwrap();
+    };
+    let workers = Workers::with_hooks("test", 100, hooks, run).frugal(0);
+    (0..200).for_each(|_| workers.push(()));
+    assert_eq!(ended.iter().take(200).count(), 200);
+    assert_eq!(MOST_WAITING.load(Ordering::SeqCst), 1);
+}
