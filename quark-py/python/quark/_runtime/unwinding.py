@@ -15,66 +15,78 @@ from .. import _quark
 #: The seconds between two looks at the jobs during a stop.
 _POLL = 0.02
 
-#: The job of each thread, in the order in which they have begun.
-_jobs: dict[int, Any] = {}
-#: Those of the threads that have got the exception.
-_unwound: set[int] = set()
-_changed = threading.Condition()
+#: The code of each thread, in the order in which they have begun. It has no lock, at which the threads of all jobs
+#: would line up, so readers take a copy.
+_running: dict[int, "CodeOnThread"] = {}
 
 
 class CodeOnThread:
     """Surrounds the program's code on the running thread. It does nothing without a job, or within another."""
 
-    __slots__ = ("_job",)
+    __slots__ = ("_job", "_thread", "_may_unwind", "_deciding", "_inside")
 
     def __init__(self, job: Optional[Any]) -> None:
-        self._job = None if threading.get_ident() in _jobs else job
+        self._thread = threading.get_ident()
+        self._job = None if self._thread in _running else job
+        #: False once the thread has got the exception, or has left the code.
+        self._may_unwind, self._deciding = True, threading.Lock()
+        #: Held while the code runs, so that other threads can wait for its end.
+        self._inside = threading.Lock()
 
     def __enter__(self) -> None:
         if self._job is not None:
-            with _changed:
-                _jobs[threading.get_ident()] = self._job
+            self._inside.acquire()
+            _running[self._thread] = self
 
     def __exit__(self, *error: object) -> None:
         if self._job is None:
             return
-        thread = threading.get_ident()
-        with _changed:
-            if thread in _unwound:
-                _quark.raise_in_thread(thread, None)
-                _changed.wait_for(lambda: _threads_of(self._job)[-1] == thread)
-                _unwound.remove(thread)
-            del _jobs[thread]
-            _changed.notify_all()
+        try:
+            with self._deciding:
+                was_unwound, self._may_unwind = not self._may_unwind, False
+            if was_unwound:
+                _quark.raise_in_thread(self._thread, None)
+                while (last := self.all_of(self._job)[-1]) is not self:
+                    with last._inside:
+                        pass
+        finally:
+            del _running[self._thread]
+            self._inside.release()
 
+    @staticmethod
+    def all_of(job: Any) -> "list[CodeOnThread]":
+        """Returns the code of a job on all its threads, in the order in which they have begun."""
+        return [code for code in _running.copy().values() if code._job is job]
 
-def _threads_of(job: Any) -> list[int]:
-    return [thread for thread, own in _jobs.items() if own is job]
+    @staticmethod
+    def jobs_to_unwind() -> set[Any]:
+        """Returns the jobs with a thread that has not got the exception, although that is due."""
+        jobs = {code._job for code in _running.copy().values() if code._may_unwind}
+        return {job for job in jobs if job is not None and job.must_unwind}
+
+    @property
+    def thread(self) -> int:
+        return self._thread
+
+    def unwind(self, exception: type[BaseException]) -> None:
+        with self._deciding:
+            if self._may_unwind:
+                self._may_unwind = False
+                _quark.raise_in_thread(self._thread, exception)
 
 
 def other_threads_of(job: Any) -> set[int]:
     """Returns the threads that run the code of a job, apart from the running one."""
-    with _changed:
-        return set(_threads_of(job)) - {threading.get_ident()}
+    return {code.thread for code in CodeOnThread.all_of(job)} - {threading.get_ident()}
 
 
 def unwind(job: Any) -> None:
     """Spares the running thread, which can raise the exception itself."""
     import asyncio
 
-    with _changed:
-        for thread in other_threads_of(job) - _unwound:
-            _unwound.add(thread)
-            _quark.raise_in_thread(thread, asyncio.CancelledError)
-
-
-def _unwind_all_that_are_due() -> None:
-    with _changed:
-        jobs = {job for thread, job in _jobs.items() if thread not in _unwound}
-    for job in jobs:
-        if job.must_unwind:
-            unwind(job)
-            job.end_calls()
+    for code in CodeOnThread.all_of(job):
+        if code.thread != threading.get_ident():
+            code.unwind(asyncio.CancelledError)
 
 
 @contextlib.contextmanager
@@ -83,7 +95,9 @@ def before_exit(silo: _quark.SiloOrClient) -> Iterator[None]:
 
     def watch() -> None:
         while not has_stopped.wait(_POLL):
-            _unwind_all_that_are_due()
+            for job in CodeOnThread.jobs_to_unwind():
+                unwind(job)
+                job.end_calls()
 
     has_stopped = threading.Event()
     silo.announce_unwinding()
