@@ -182,7 +182,7 @@ class Mailbox:
         if self.is_async:
             self.silo.loop().call_soon_threadsafe(self.start, job, self.silo, True)
         else:
-            self.silo.threads.submit(self.start, job)
+            self.silo.threads.submit(self.start, job, False)
 
 
 class BlockingSilo:

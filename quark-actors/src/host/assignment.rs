@@ -249,7 +249,10 @@ impl<H: Host> HostAssignment<H> {
         self.number
     }
 
-    pub(super) fn is_interleaved(&self) -> bool {
+    /// Returns true for an interleaved method or a job, but not for a turn that it takes. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_interleaved(&self) -> bool {
         matches!(self.role, Role::Interleaved(_))
     }
 

@@ -159,7 +159,8 @@ pub(crate) struct PythonHost {
 enum ThreadWork {
     Start(Arc<SharedCallable>, ActorTask),
     Call(Py<PyAny>),
-    CallOfTask(Py<PyAny>, Box<(TaskThreads, Occupant)>),
+    /// Work that runs the code of a task.
+    OfTask(Box<(ThreadWork, TaskThreads, Occupant)>),
 }
 
 /// A job, or the denial of a turn that an interleaved method requested.
@@ -173,7 +174,17 @@ impl PythonHost {
         let start = self.start.clone();
         match &self.mailbox {
             Some(mailbox) => mailbox.push(LoopEvent::StartJob(start, Box::new(task))),
-            None => self.turns.push(ThreadWork::Start(start, task)),
+            None => match task.run_of_task() {
+                Some(run) => self.jobs.push(self.occupying(ThreadWork::Start(start, task), Some(run))),
+                None => self.turns.push(ThreadWork::Start(start, task)),
+            },
+        }
+    }
+
+    fn occupying(&self, work: ThreadWork, occupant: Option<Occupant>) -> ThreadWork {
+        match self.task_threads.clone().zip(occupant) {
+            Some((threads, occupant)) => ThreadWork::OfTask(Box::new((work, threads, occupant))),
+            None => work,
         }
     }
 
@@ -190,10 +201,7 @@ impl PythonHost {
             (true, false) => &self.interleaved,
             (true, true) => &self.jobs,
         };
-        pool.push(match self.task_threads.clone().zip(occupant) {
-            Some(of_task) => ThreadWork::CallOfTask(function, Box::new(of_task)),
-            None => ThreadWork::Call(function),
-        });
+        pool.push(self.occupying(ThreadWork::Call(function), occupant));
     }
 }
 
@@ -254,12 +262,14 @@ fn run_on_thread(work: ThreadWork) {
     let _ = Python::try_attach(|py| {
         let called = match work {
             ThreadWork::Call(function) => call_python(function.bind(py), ()),
-            ThreadWork::CallOfTask(function, of_task) => {
-                return of_task.0.run(of_task.1, || run_on_thread(ThreadWork::Call(function)));
+            ThreadWork::OfTask(of_task) => {
+                let (work, threads, occupant) = *of_task;
+                return threads.run(occupant, || run_on_thread(work));
             }
             ThreadWork::Start(start, task) => {
+                let has_own_thread = task.run_of_task().is_some();
                 let Some((start, job)) = task.prepare(py, &start) else { return };
-                call_python(start.bind(py), (job,))
+                call_python(start.bind(py), (job, has_own_thread))
             }
         };
         if let Err(error) = called {
@@ -292,6 +302,15 @@ impl QueuedTask for ActorTask {
 }
 
 impl ActorTask {
+    /// Returns what occupies a thread if this is the run of a task, and not a turn that it takes. Such a run begins on the threads for
+    /// jobs, which spares it a change of threads.
+    fn run_of_task(&self) -> Option<Occupant> {
+        match self {
+            Self::Job(job) if job.is_interleaved() => job.occupant(),
+            Self::Job(_) | Self::Refused(..) => None,
+        }
+    }
+
     /// Returns the function that runs the job, and its argument. At interpreter exit, nothing runs any more.
     pub(crate) fn prepare(self, py: Python<'_>, start: &SharedCallable) -> Option<(Py<PyAny>, Py<Job>)> {
         if interpreter_state::is_exiting() {

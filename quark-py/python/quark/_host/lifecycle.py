@@ -480,8 +480,15 @@ class Runner:
         """Ends a step whose arguments do not fit."""
         return job.reject(requests.encodable(error.message))
 
-    def run_on_thread(self, job: Optional[Job]) -> None:
-        """Runs a job of a class without coroutine functions, and the actor's subsequent jobs."""
+    def start_on_thread(self, job: Job, has_own_thread: bool) -> None:
+        """Gets the jobs of a class without coroutine functions. The run of a task comes on a thread of its own."""
+        if has_own_thread:
+            self._run_beside(job)
+        else:
+            self._run_in_order(job)
+
+    def _run_in_order(self, job: Optional[Job]) -> None:
+        """Runs a job, and the actor's subsequent jobs."""
         began = time.monotonic()
         while job is not None:
             if time.monotonic() - began > _MAX_SECONDS:
@@ -509,7 +516,7 @@ class Runner:
 
     def _resume(self, job: Job) -> None:
         job.set_running()
-        self.run_on_thread(job)
+        self._run_in_order(job)
 
     def _run(self, job: Job) -> Optional[Job]:
         actor = method = None

@@ -135,7 +135,7 @@ def _native_actor(
     options["methods"] = [(method.name, method.signature_text) for method in methods.values()]
     has_supervisor = kind.supervisor not in (None, Actor.supervisor)
     options["supervisor"] = functools.partial(_supervisor, kind.supervisor) if has_supervisor else None
-    start = runner.run_on_thread if coroutine is None else run_on_loop(runner)
+    start = runner.start_on_thread if coroutine is None else run_on_loop(runner)
     return kind.type_name, start, coroutine is not None, options
 
 
