@@ -274,6 +274,29 @@ async def test_a_job_before_its_next_attempt_is_replayed_up_to_its_stored_steps_
         assert found(await check(tasks=[pausing])) == [("new step", 1, name)], edit
 
 
+async def test_a_renamed_signal_of_an_open_wait_is_reported_and_logged(quark_cluster, caplog):
+    def release(past: str, present: str):
+        async def run() -> None:
+            await quark.until("offer", signal=past, timeout=1)
+            await quark.until("approval", signal=present)
+
+        return quark.task(name="checked_signal")(run)
+
+    old = release("offered", "approved")
+    async with quark_cluster.silo("old", tasks=[old]):
+        job = await old.astart()
+        await quark_cluster.advance(minutes=1)
+    assert found(await check(tasks=[release("other", "approved")])) == []
+    new = release("offered", "ok")
+    assert found(await check(tasks=[new])) == [("new step", 1, 'approval, for the signal "ok" in place of "approved"')]
+
+    assert "signal of another name" not in caplog.text
+    async with quark_cluster.silo("new", tasks=[new]) as silo:
+        await silo.job(job.id).signal("ok")
+        await silo.job(job.id).result()
+    await until("the warning", lambda: "signal of another name" in caplog.text)
+
+
 async def test_a_hold_names_the_stored_step_that_the_code_has_not_come_to(quark_cluster):
     old = subscription(strict=True)
     async with quark_cluster.silo("old", tasks=[old, checked_errand]):

@@ -62,6 +62,43 @@ async def test_it_finds_the_store_of_the_program_and_exits_with_1_for_a_finding(
     assert all(f"1 job of subscription not checked, such as {job.id}" in one.stderr for one in (lenient, strict))
 
 
+REFUNDS = """
+import quark
+
+@quark.task(name={name!r})
+def refund() -> None: ...
+
+@quark.task
+async def refunded_order() -> None:
+    await quark.step("charge", print).undo(refund)
+    await quark.until("next")
+"""
+
+
+async def test_strict_fails_for_a_renamed_compensation_and_for_a_mistyped_cluster(quark_cluster, tmp_path):
+    @quark.task
+    def stored_refund() -> None: ...
+
+    @quark.task
+    async def refunded_order() -> None:
+        await quark.step("charge", print).undo(stored_refund)
+        await quark.until("next")
+
+    url = f"sqlite:{tmp_path}/shop.db"
+    async with quark_cluster.silo("old", tasks=[refunded_order], storage=url):
+        job = await refunded_order.astart()
+        await quark_cluster.advance(minutes=1)
+    (tmp_path / "same.py").write_text(REFUNDS.format(name="stored_refund"))
+    (tmp_path / "renamed.py").write_text(REFUNDS.format(name="repayment"))
+    strict = ("--strict", "--storage", url)
+
+    assert check(tmp_path, "same", *strict).returncode == 0
+    mistyped = check(tmp_path, "same", *strict, "--cluster", "typo")
+    assert mistyped.returncode == 2 and "the cluster 'typo' has no jobs" in mistyped.stderr
+    renamed = check(tmp_path, "renamed", *strict)
+    assert renamed.returncode == 1 and f"1 job of stored_refund not checked, such as {job.id}" in renamed.stderr
+
+
 @pytest.mark.parametrize("words, error", [((), "check takes the modules"), (("shpo",), "there is no module shpo")])
 def test_bad_input_is_named(tmp_path, words, error):
     ended = check(tmp_path, *words)

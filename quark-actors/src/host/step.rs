@@ -482,6 +482,7 @@ impl Shared {
         }
         let follow = async {
             if let (Round::New, Some(dry_run)) = (&round, self.clock().dry_run()) {
+                Box::pin(self.stop_dry_run_if_signal_is_renamed(dry_run)).await?;
                 Box::pin(self.stop_dry_run_if_last(dry_run)).await?;
             }
             match &self.in_race {
@@ -512,6 +513,7 @@ impl Shared {
                     return self.give(Ok(Bytes::new())).await;
                 }
                 self.stop_dry_run_if_new().await?;
+                self.warn_of_renamed_signal();
                 // A group of steps finds the winner of its race by their times.
                 if !self.plan.frees_thread && self.journal().entries(|all| all.has(&self.path)) {
                     Box::pin(self.keep_order_of_waits()).await;

@@ -46,7 +46,7 @@ pub struct CheckedJob {
     actor_type: String,
     method: String,
     /// `waits`, `new step`, `held`, `fails` or `ends`; for a failed job `waits` or `failed`; without a forecast `undecided`,
-    /// `not suspended` or `unknown type`.
+    /// `not suspended` or `unknown type`. A further result, `unknown undo`, names a stored undo that the code lacks.
     outcome: &'static str,
     /// The step or the error.
     detail: String,
@@ -66,6 +66,12 @@ impl CheckedJob {
             detail,
             cause,
         }
+    }
+
+    /// Stands for the job that an undo of this one would start.
+    fn of_unknown_undo(row: &JobRow, actor_type: &str, method: &str) -> Self {
+        let job = Self::new(row, "unknown undo", String::new());
+        Self { actor_type: actor_type.to_owned(), method: method.to_owned(), ..job }
     }
 }
 
@@ -101,8 +107,8 @@ impl Check {
             let copies: Vec<_> = rows.iter().map(|row| self.copy(row, &sandbox)).collect();
             let copies = try_join_all(copies).await?;
             for (row, copy) in rows.iter().zip(copies) {
-                if let Copied::Bytes(size) = copy {
-                    bytes += size;
+                if let Copied::Job { bytes: size, .. } = &copy {
+                    bytes += *size;
                 }
                 jobs.push((row.clone(), copy));
             }
@@ -135,7 +141,7 @@ impl Check {
         } else if !self.types.contains(&*row.id.actor().actor_type) {
             Copied::UnknownType
         } else if has_steps {
-            snapshot::copy(&self.link, row, sandbox).await?
+            snapshot::copy(&self.link, row, sandbox, &self.types).await?
         } else {
             Copied::NothingToReplay
         })
@@ -152,10 +158,13 @@ impl Check {
     }
 }
 
-/// The size of a job in the sandbox, or why it is not there.
-#[derive(Clone, Copy)]
+/// A job in the sandbox, or why it is not there.
 enum Copied {
-    Bytes(usize),
+    Job {
+        bytes: usize,
+        /// The type and the method of each stored undo whose type the new code lacks.
+        unknown_undos: BTreeSet<(String, String)>,
+    },
     NothingToReplay,
     UnknownType,
     NotSuspended,
@@ -178,16 +187,25 @@ impl CheckBatch {
     /// Returns false if none of its jobs is to be replayed.
     #[must_use]
     pub fn needs_silo(&self) -> bool {
-        self.jobs.iter().any(|(_, copy)| matches!(copy, Copied::Bytes(_)))
+        self.jobs.iter().any(|(_, copy)| matches!(copy, Copied::Job { .. }))
     }
 
     /// Waits for the silo's replays. It gives up on the remaining ones when none has ended for `patience`.
     pub async fn results(&self, patience: Duration) -> Vec<CheckedJob> {
         self.dry_run.ended(patience).await;
-        self.jobs.iter().filter_map(|(row, copy)| self.result(row, *copy)).collect()
+        let mut results = Vec::new();
+        for (row, copy) in &self.jobs {
+            results.extend(self.result(row, copy));
+            if let Copied::Job { unknown_undos, .. } = copy {
+                results.extend(
+                    unknown_undos.iter().map(|(name, method)| CheckedJob::of_unknown_undo(row, name, method)),
+                );
+            }
+        }
+        results
     }
 
-    fn result(&self, row: &JobRow, copy: Copied) -> Option<CheckedJob> {
+    fn result(&self, row: &JobRow, copy: &Copied) -> Option<CheckedJob> {
         let (outcome, detail) = match (copy, self.dry_run.forecast(&row.id.to_string())) {
             (Copied::NothingToReplay, _) => return None,
             (Copied::UnknownType, _) => ("unknown type", String::new()),

@@ -1023,6 +1023,18 @@ impl Entries {
         self.unsettled.contains(path)
     }
 
+    /// Returns the names of all such steps.
+    pub(crate) fn unsettled_steps(&self) -> Vec<String> {
+        self.unsettled.iter().map(StepPath::to_string).collect()
+    }
+
+    /// Returns the name of the signal with which a wait has begun, while that wait is open.
+    pub(crate) fn awaited_signal<'a>(&'a self, path: &'a StepPath) -> Option<&'a str> {
+        let is_given_up = self.has_lost(path) || self.mark(path).is_some();
+        let wait = self.wait(path).filter(|wait| !(wait.is_sleep || is_given_up || self.has_ended(path)))?;
+        Some(if wait.other.is_empty() { path.name() } else { wait.other.as_str() })
+    }
+
     /// Returns the steps with an undo of which nobody knows whether they have taken effect. In a job that `has_succeeded`, a step
     /// without an outcome is none, because nothing would be undone.
     pub(crate) fn doubts(&self, has_succeeded: bool) -> Vec<String> {

@@ -25,6 +25,7 @@ _FINDINGS = {
 }
 _UNCHECKED = {
     "unknown type": "these modules have no such task or actor, so no worker with this code would run it",
+    "unknown undo": "that job has stored this compensation, but these modules have no such task or actor",
     "not suspended": "it is being cancelled or retried at the moment",
     "failed": "it has failed, and a retry with this code would not follow its stored steps; retry or dismiss it first",
     "undecided": "the replay neither ends nor becomes idle",
@@ -57,7 +58,10 @@ async def _check(options: Options, program: discovery.Program, left_to_program: 
             raise options.refused("the program has a store of its own, which keeps no jobs")
         admin = stores.admin(options)
         if not admin.types():
-            output.warn(f"the cluster {options.cluster!r} has no jobs in this store")
+            problem = f"the cluster {options.cluster!r} has no jobs in this store"
+            if options.strict and "cluster" not in left_to_program:
+                raise options.refused(f"{problem}; check --cluster, or leave out --strict if it has none yet")
+            output.warn(problem)
         if not options.verbose:  # The silo would log the forecasts as if they had happened.
             logging.getLogger("quark").setLevel(logging.CRITICAL)
         with _progress_bar() as progress:

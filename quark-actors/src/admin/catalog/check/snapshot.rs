@@ -3,6 +3,7 @@
 //! 1. **A suspended job is copied as it was when it came to rest:** without the news that has come since, and with deadlines that do not pass.
 //! 2. **Any other job is copied as it is, with the [steps](StoredSteps) that its replay has to reach.**
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use prost::Message as _;
@@ -26,7 +27,12 @@ const SOON: Duration = Duration::from_secs(600);
 /// The entries of a journal, each with its position and its time.
 type Journal = Vec<(u64, SystemTime, Entry)>;
 
-pub(super) async fn copy(link: &StoreLink, listed: &JobRow, sandbox: &Sandbox) -> Result<Copied> {
+pub(super) async fn copy(
+    link: &StoreLink,
+    listed: &JobRow,
+    sandbox: &Sandbox,
+    types: &BTreeSet<String>,
+) -> Result<Copied> {
     let (id, mut journal) = (&listed.id, Journal::new());
     reads::each_entry(link, id, 0, |position, sent, entry| journal.push((position, sent, entry))).await?;
     journal.retain(|(.., entry)| {
@@ -58,7 +64,10 @@ pub(super) async fn copy(link: &StoreLink, listed: &JobRow, sandbox: &Sandbox) -
         copy.restart_timeout();
     }
     sandbox.add(id, &copy, steps).await?;
-    Ok(Copied::Bytes(copy.encoded_len() + state.map_or(0, |state| state.data.len())))
+    let bytes = copy.encoded_len() + state.map_or(0, |state| state.data.len());
+    let undos = entries.undos().into_iter().filter_map(Entry::undo);
+    let receivers = undos.map(|undo| (undo.to().actor_type.to_string(), undo.body.method.clone()));
+    Ok(Copied::Job { bytes, unknown_undos: receivers.filter(|(name, _)| !types.contains(name)).collect() })
 }
 
 /// Returns false for a job that ends whatever its code is, and for one whose journal is yet to change before its next run.
