@@ -8,6 +8,7 @@ import re
 import pytest
 
 import quark
+from command_for_tests import printed
 from quark.admin import Admin
 from support import LIMIT, until
 
@@ -209,6 +210,25 @@ async def test_a_held_job_is_a_problem_that_only_a_forced_retry_or_a_fix_ends(qu
         steps = {step.name: step.status for step in await silo.job(job).steps()}
     assert (steps["month 2"], steps["month 3"], rounds_of("charge")) == ("skipped", "waiting", [0, 1, 2, 3])
     assert "a job is held" in caplog.text
+
+
+async def test_the_command_shows_a_held_job_without_denying_its_retry(quark_cluster, tmp_path):
+    def release(step: str):
+        async def run() -> None:
+            await quark.step(step, print)
+            await quark.sleep("day", DAY)
+
+        return quark.task(name="held_and_shown", strict=True)(run)
+
+    old, url = release("charge"), f"sqlite:{tmp_path}/quark.db"
+    async with quark_cluster.silo("a", tasks=[old], storage=url, cluster="quark"):
+        job = await old.astart()
+        await quark_cluster.advance(minutes=1)
+    async with quark_cluster.silo("b", tasks=[release("debit")], storage=url, cluster="quark"):
+        await quark_cluster.advance(days=1)
+    shown = await asyncio.to_thread(printed, "jobs", "show", job.id, "--storage", url, "--cluster", "quark")
+    assert "no retry" not in shown
+    assert "--force would run it again" in shown
 
 
 async def test_a_held_job_can_be_cancelled_and_then_sends_its_undos(quark_cluster):

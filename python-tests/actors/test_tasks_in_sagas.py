@@ -6,7 +6,7 @@ import pytest
 
 import quark
 from boxes import each_store, fresh, runs  # noqa: F401
-from command_for_tests import printed, wrong
+from command_for_tests import printed, run, wrong
 from quark.admin import Admin
 from quark.testing import Cluster
 from support import LIMIT, eventually, run_child, until
@@ -87,6 +87,27 @@ async def test_a_child_that_has_never_begun_leaves_no_doubt(quark_cluster):
             with pytest.raises(quark.JobCancelled):
                 await job.result(LIMIT)
         assert len((await job.info()).doubts) == len(runs)
+
+
+async def test_the_command_names_the_step_that_a_cancelled_job_has_to_finish(quark_cluster, tmp_path):
+    has_begun, may_end = asyncio.Event(), asyncio.Event()
+
+    async def pay() -> None:
+        has_begun.set()
+        await may_end.wait()
+
+    @quark.task
+    async def slow_payment() -> None:
+        await quark.step("pay", pay).undo(repay, "slow")
+
+    url = f"sqlite:{tmp_path}/quark.db"
+    async with quark_cluster.silo("a", tasks=[slow_payment], storage=url, cluster="quark"):
+        job = await slow_payment.astart()
+        await has_begun.wait()
+        ended = await asyncio.to_thread(run, "jobs", "cancel", job.id, "--storage", url, "--cluster", "quark")
+        may_end.set()
+    assert (ended.returncode, ended.stdout) == (0, "cancelled\n")
+    assert "after its step 'pay'" in ended.stderr and "`quark jobs pause slow_payment`" in ended.stderr
 
 
 async def test_a_start_does_not_replace_an_undo(quark_cluster, each_store):

@@ -174,6 +174,7 @@ async def test_a_step_that_ends_its_silo_after_each_wait_for_a_slot_is_given_up(
             if not killed.is_set():
                 info = await (await quark.last_job(current.actor(Flow, "a").run)).info()
                 assert (len(runs), info.status, "5 runs in a row" in info.error) == (5, "failed", True)
+                assert "which other jobs may have caused" in info.error
                 return
     pytest.fail("it has ended six silos")
 

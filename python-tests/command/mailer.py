@@ -31,6 +31,11 @@ def charge_once() -> None:
     quark.step("charge", charge).undo(mourn, "charge", "").blocking()
 
 
+@quark.task(if_interrupted="fail", retry=quark.Retry(attempts=1))
+async def mail_in_haste() -> None:
+    await quark.step("send", asyncio.sleep, 3600).timeout(0.2)
+
+
 @quark.task(grace=60, retry=quark.Retry(attempts=1))
 def mail_export() -> list:
     """Ends its clean-up when the test lets it."""

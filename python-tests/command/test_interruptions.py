@@ -75,6 +75,13 @@ def test_a_step_with_a_compensation_is_not_repeated_after_a_crash_until_somebody
             assert noted() == ["charging"] * 2
 
 
+def test_the_log_says_that_the_timeout_of_a_step_is_no_interruption():
+    with worker("mailer") as one:
+        with pytest.raises(quark.JobFailed, match="TimeoutError"):
+            mailer.mail_in_haste.start().result(LIMIT)
+        one.wait_for('"send" that timed out .*if_interrupted does not cover that')
+
+
 @each_pool
 def test_a_grace_prolongs_a_stop_which_keeps_the_claim_and_uses_up_no_attempt(pool):
     with worker("mailer", "--drain", "0.1", *pool) as first:

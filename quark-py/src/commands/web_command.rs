@@ -131,6 +131,7 @@ impl Catalog {
         fields.set_item("steps", steps.collect::<PyResult<Vec<_>>>()?)?;
         fields.set_item("arguments", (&story.encoding, PyBytes::new(py, &story.arguments)))?;
         fields.set_item("result", (&story.encoding, PyBytes::new(py, &story.result)))?;
+        fields.set_item("unsettled_steps", story.unsettled_steps)?;
         fields.set_item("traceback", story.traceback)?;
         fields.set_item("earlier_failures", story.earlier_failures)?;
         fields.set_item("obstacle", story.obstacle)?;

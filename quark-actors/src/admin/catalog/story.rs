@@ -6,8 +6,7 @@ use bytes::Bytes;
 use quark_core::{ErrorKind, Result};
 
 use crate::api::jobs::{JobId, JobInfo, Jobs, StepInfo};
-use crate::engine::jobs::lines;
-use crate::engine::jobs::retries;
+use crate::engine::jobs::{lines, reads, retries};
 use crate::persist::StoreLink;
 use crate::rules::jobs::Phase;
 use crate::rules::runs::History;
@@ -20,6 +19,8 @@ pub struct Story {
     pub job: JobInfo,
     /// Its steps and waits.
     pub steps: Vec<StepInfo>,
+    /// The steps with an undo that have begun and not ended. A cancellation waits for them.
+    pub unsettled_steps: Vec<String>,
     /// The encoding of its arguments and its result.
     pub encoding: String,
     /// Empty if Quark 0.2.0 has not kept them.
@@ -57,6 +58,10 @@ impl Story {
             && retries::check(link, &job, false)
                 .await
                 .is_err_and(|error| error.kind() == ErrorKind::InvalidArgument);
+        let unsettled_steps = match job.status().has_ended() {
+            true => Vec::new(),
+            false => reads::entries(link, job.id()).await?.unsettled_steps(),
+        };
         let info = JobInfo::of(&record);
         // A job that has timed out may have failed before.
         let errors = [
@@ -72,6 +77,7 @@ impl Story {
             priority: job.row().start.priority,
             delayed_until: job.row().state.wakes.filter(|_| Phase::of(job.row()) == Phase::Delayed),
             steps,
+            unsettled_steps,
             job: info,
             encoding: body.encoding.clone(),
             arguments: body.arguments.clone(),

@@ -127,7 +127,12 @@ impl<'a> TaskLog<'a> {
     }
 
     pub(crate) fn step_timed_out(&self, step: &str, limit: Duration) {
-        self.warn(&format!("has a step {step:?} that timed out after {}", time(limit)));
+        let hint = if self.must_not_repeat() {
+            "; if_interrupted does not cover that, so only its retry policy keeps it from running again"
+        } else {
+            ""
+        };
+        self.warn(&format!("has a step {step:?} that timed out after {}{hint}", time(limit)));
     }
 
     /// Takes the ending of a run before it is stored.

@@ -99,7 +99,7 @@ impl Shared {
                     .map(|step| format!(", and the code has not come to its stored step \"{step}\""))
                     .unwrap_or_default();
                 let reason = format!(
-                    "\"{}\" is new, but the job has gone on to \"{newest}\" before{missing}; if that step was renamed, restore its name; if it was removed on purpose, use `quark jobs retry --force`; otherwise give the new one if_past",
+                    "\"{}\" is new, but the job has gone on to \"{newest}\" before{missing}; if that step was renamed, restore its name, because --force would run it again; if it was removed on purpose, use `quark jobs retry --force`; otherwise give the new one if_past",
                     self.path
                 );
                 self.hold(reason).await?;

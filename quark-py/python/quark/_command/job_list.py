@@ -17,7 +17,7 @@ from .output import time_text
 MOST = 20
 #: The characters of an error, and those of arguments or of a progress.
 _LONGEST_ERROR, _LONGEST_VALUE = 300, 80
-_HEADINGS = ("JOB", "METHOD", "STATUS", "SENT", "ENDED", "TOOK", "ATTEMPT", "ARGUMENTS", "ERROR")
+_HEADINGS = ("JOB", "METHOD", "STATUS", "SENT", "ENDED", "TOOK", "ATTEMPT", "ARGUMENTS", "ERROR AND REMARKS")
 
 
 def print_jobs(options: Options, store: _quark.Store, admin: Admin) -> int:

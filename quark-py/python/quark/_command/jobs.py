@@ -13,6 +13,7 @@ from ..admin._selection import ACTIONS as BULK
 from ..admin._selection import announce
 from . import arguments, job_filters, job_list, job_names, output, stores
 from .job_rows import error_text, time_taken
+from .masks import type_of
 from .options import Options, add_cluster
 from .output import time_text
 
@@ -166,7 +167,7 @@ def _act(options: Options, store: _quark.Store, admin: Admin, words: list[str]) 
     elif options.action == "dismiss":
         _quark.Catalog(store).dismiss(words[0])
     else:
-        cancel(options, store, words[0], options.force)
+        _warn_of_unsettled_steps(words[0], cancel(options, store, words[0], options.force))
     announce(admin._native)
     print(job_filters.DONE[options.action])
     return 0
@@ -182,15 +183,27 @@ def _signal(options: Options, store: _quark.Store, job: str, name: str, value: s
         output.warn(f"the job now waits for {names}, not for {name!r}; the signal is kept for a later wait")
 
 
-def cancel(options: Options, store: _quark.Store, id: str, is_forced: bool) -> None:
-    """Cancels a job. Refuses one that has ended, and an undo unless it `is_forced`."""
+def cancel(options: Options, store: _quark.Store, id: str, is_forced: bool) -> list[str]:
+    """Cancels a job, and returns the steps that it has to finish first. Refuses a job that has ended, and an undo
+    unless it `is_forced`.
+    """
     job = store.jobs().job(id)
     info = job_info(job.info(None))
     if info.ended is not None:
         raise options.refused(f"the job has ended already, as {info.status}")
-    if not is_forced and _quark.Catalog(store).story(id)[1]["is_undo"]:
+    story = _quark.Catalog(store).story(id)[1]
+    if not is_forced and story["is_undo"]:
         raise options.refused("the job is a compensation of another job; `quark jobs cancel --force` cancels it anyway")
     job.cancel(None)
+    return list(story["unsettled_steps"])
+
+
+def _warn_of_unsettled_steps(id: str, steps: list[str]) -> None:
+    for step in steps:
+        output.warn(
+            f"the job ends only after its step {step!r}, which has a compensation, and so runs again after a crash or a"
+            f" failure; if it crashes workers, `quark jobs pause {type_of(id)}` holds it back"
+        )
 
 
 def _causes(options: Options, admin: Admin) -> None:
@@ -230,7 +243,7 @@ def _show(options: Options, job: JobInfo, handle: _quark.JobHandle, story: dict[
     facts = {**fields, "attempt": job.attempt, **terms, "doubts": ", ".join(job.doubts), **values}
     facts.update(error=error_text(job.error), fairness_key=job.fairness_key)
     facts.update(queue=job.queue, context=json.dumps(job.context, ensure_ascii=False) if job.context else "")
-    if story["is_problem"] and story["obstacle"]:
+    if job.ended and story["is_problem"] and story["obstacle"]:
         facts["no retry"] = "the job " + story["obstacle"].rpartition('": ')[2]
     facts["unread_signals"] = ", ".join(job.unread_signals)
     facts["arguments"] = "" if values["arguments"] == "[]" else values["arguments"]
