@@ -121,7 +121,7 @@ impl Line {
             Command::Start { is_known } => return Ok(self.start(job, *is_known)),
             Command::Admit(keep_jobs) => return Ok(self.admit(job, *keep_jobs)),
             Command::Change(change) => {
-                self.rows.append(change.rows(job, &Vec::from_iter(self.jobs.all().cloned()), self.now)?)
+                self.rows.append(change.rows(job, &Vec::from_iter(self.jobs.all().cloned()), self.now)?);
             }
         }
         Ok(job.id().clone())
