@@ -110,10 +110,11 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
             priority: From -100 to 100. A higher one gets a slot first. A child has that of its parent.
             if_exists: Needs an id. ``skip`` adds nothing while such a job has not ended. ``replace`` gives one that has
                 not begun the new arguments and time. The default is ``queue``.
-            idempotency_key: Further starts with this key add nothing, and return the handle of the first.
-            queue: Only workers of this queue take the job, in place of those of the task's own.
+            idempotency_key: Further starts with this key add nothing, and return the handle of the first. Up to 1,024 bytes.
+            queue: Only workers of this queue take the job, in place of those of the task's own. Up to 255 bytes.
             expires: The job is cancelled if its code has not begun within these seconds, or by this ``datetime``.
             fairness_key: Names a tenant. Within a task and a priority, workers go round the keys with ready jobs.
+                Up to 255 bytes.
             context: Strings of up to 4 KiB that the job finds in :func:`current_job`, and that its children inherit.
         """
         if idempotency_key is not None and not isinstance(idempotency_key, str):
@@ -329,7 +330,7 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
 
     def __copy__(self) -> "Self":
         other = object.__new__(type(self))
-        other.__dict__ = self.__dict__.copy()
+        vars(other).update(vars(self))
         return other
 
     def __reduce__(self) -> str:
@@ -391,7 +392,7 @@ def task(function: Any = ..., /, **options: Any) -> Any:
 
     Args:
         name: The name under which its jobs are stored; by default that of the function, without the module.
-        queue: The name by which ``quark run --queue`` selects it.
+        queue: The name by which ``quark run --queue`` selects it. Up to 255 bytes.
         retry: By default ``Retry(attempts=5, pauses=(10, 600))``. A policy of your own replaces the pauses too.
         timeout: The job is cancelled if it has not ended this long after its first run has begun.
         keep_jobs: How long a job is remembered after its end; 72 hours by default. One that has failed or timed out
