@@ -110,7 +110,8 @@ class Task(Startable, TaskWithJobs, Generic[_Parameters, _Returned]):
             priority: From -100 to 100. A higher one gets a slot first. A child has that of its parent.
             if_exists: Needs an id. ``skip`` adds nothing while such a job has not ended. ``replace`` gives one that has
                 not begun the new arguments and time. The default is ``queue``.
-            idempotency_key: Further starts with this key add nothing, and return the handle of the first. Up to 1,024 bytes.
+            idempotency_key: Further starts with this key add nothing, and return the handle of the first.
+                Up to 1,024 bytes.
             queue: Only workers of this queue take the job, in place of those of the task's own. Up to 255 bytes.
             expires: The job is cancelled if its code has not begun within these seconds, or by this ``datetime``.
             fairness_key: Names a tenant. Within a task and a priority, workers go round the keys with ready jobs.
