@@ -67,9 +67,9 @@ cargo xtask COMMAND
   gen [--check]                  writes the generated files; --check only compares them
   bench [--growth] [--quick] [--only WORD,WORD+WORD] [--list] [--publish] [--last]
         [--profile dist|release|debug] [--python PROGRAM]
-                                 measures stored turns, keys, appends and transfers in each store, beside plain
+                                 measures memory, and turns, keys, appends and transfers in each store, beside plain
                                  SQL, pgqueuer and DBOS, and prints the goals; --growth measures ten times the actors,
-                                 callers, backlog and rows, and memory; --only selects by the words of tables, rows
+                                 callers, backlog and rows; --only selects by the words of tables, rows
                                  and cases; --list prints the cases; --publish measures and writes only the manual's tables;
                                  --last takes the results of the last whole run; --python has Quark installed already
   bench --jobs [the same options]

@@ -28,11 +28,11 @@ pub(super) const BANKS: [(&str, Program, bool); 7] = [
 ];
 
 pub(super) fn work(many: u32) -> Vec<Table> {
-    vec![transfers(many), costs(), goals(many)]
+    vec![transfers(many), costs(), memory(many / 5), goals(many)]
 }
 
 pub(super) fn growth(many: u32) -> Vec<Table> {
-    vec![tenfold(many), memory(many / 5), goals_of_growth(many)]
+    vec![tenfold(many), goals_of_growth(many)]
 }
 
 pub(super) fn jobs() -> Vec<Table> {

@@ -60,6 +60,9 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
     if (publishing || last) && !is_whole {
         return Err(Failure::new("--publish and --last are for whole runs, not for --quick or --only"));
     }
+    if publishing && growth {
+        return Err(Failure::new("--publish: the manual has no table of --growth"));
+    }
     if (released || copies) && (publishing || last || list || growth || jobs || calls || released == copies) {
         return Err(Failure::new(
             "--released and --copies exclude each other, --publish, --last, --list, --growth, --jobs and --calls",
