@@ -148,7 +148,8 @@ async def _check_database_async(connection: Any) -> None:
 
 
 def _needs_store() -> bool:
-    return stand_in.current() is None and not configuration.is_eager()
+    """Returns whether the settings name a store in which the work is expected."""
+    return configuration.named_store() is not None and stand_in.current() is None and not configuration.is_eager()
 
 
 def _database_of(connection: Any) -> tuple[Any, ...]:

@@ -3,7 +3,7 @@
 import contextlib
 import functools
 import json
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from typing import Any, Callable, Optional
 
 from .. import _quark
@@ -15,7 +15,7 @@ from .._runtime import configuration, process
 from .._runtime.errors import InvalidArgumentError, StorageUnavailableError
 from .._runtime.requests import current, note_stored_key, running_cluster
 from . import eager_store, earlier_schema, hints, stand_in, turns
-from .statements import Execute, Statement, explained
+from .statements import Execute, Statement, explain
 
 _START = "SELECT quark.start_13({}, CAST(CAST({} AS text) AS quark.new_start_13[]), {}, {}, {}, {}, {})"
 _HAS_START = Statement("SELECT to_regproc('quark.start_13') IS NOT NULL")
@@ -168,8 +168,8 @@ class Batch:
 
     def store(self, bridge: Optional[_quark.Bridge], jobs: _quark.Jobs) -> Any:
         """Needs no transaction, but at least one start. Its answer is for :meth:`stored_as`."""
-        with self._sending() as native:
-            return native.store(bridge, jobs, _scope())
+        with messages.sending(self.messages[0].letter) as first:
+            return self._attempt(first).store(bridge, jobs, _scope())
 
     def send(self, execute: Execute) -> list[str]:
         if not _is_held():
@@ -186,35 +186,41 @@ class Batch:
     def send_in_sql(self, execute: Execute, cluster: Optional[str]) -> list[str]:
         if not self.messages:
             return []
-        with self._sending() as native, _explained():
-            dialog, answer = self._dialog(native, cluster), None
-            while isinstance(step := dialog.send(answer), Statement):
-                answer = execute(step)
+        with messages.sending(self.messages[0].letter) as first:
+            dialog, answer = self._dialog(self._attempt(first), cluster), None
+            try:
+                while isinstance(step := dialog.send(answer), Statement):
+                    answer = execute(step)
+            except Exception as error:
+                _explain(error)
+                raise
         return self.stored_as(step)
 
     async def send_in_sql_async(self, execute: Execute) -> list[str]:
         if not self.messages:
             return []
-        with self._sending() as native, _explained():
-            dialog, answer = self._dialog(native, None), None
-            while isinstance(step := dialog.send(answer), Statement):
-                answer = await execute(step)
+        with messages.sending(self.messages[0].letter) as first:
+            dialog, answer = self._dialog(self._attempt(first), None), None
+            try:
+                while isinstance(step := dialog.send(answer), Statement):
+                    answer = await execute(step)
+            except Exception as error:
+                _explain(error)
+                raise
         return self.stored_as(step)
 
     def stored_as(self, jobs: Sequence[Any]) -> list[str]:
         """Takes the ids that the store has given to the jobs."""
         return [message.stored_as(job) for message, job in zip(self.messages, jobs)]
 
-    @contextlib.contextmanager
-    def _sending(self) -> Iterator[_quark.Starts]:
-        """All starts share the span of the first."""
-        with messages.sending(self.messages[0].letter) as first:
-            native = self._native(first)
-            self.ids = native.ids()
-            yield native
+    def _attempt(self, first: messages.Letter) -> _quark.Starts:
+        """Begins an attempt to send them. All starts share the span of the first."""
+        native = self._native(first)
+        self.ids = native.ids()
+        return native
 
     def _native(self, first: messages.Letter) -> _quark.Starts:
-        starts = [self.messages[0].fields(first), *(message.fields() for message in self.messages[1:])]
+        starts = [self.messages[0].fields(first), *map(Message.fields, self.messages[1:])]
         native: _quark.Starts = process.new_native(_quark.Starts, list(zip(starts, self.ids)), _scope(), self._is_list)
         return native
 
@@ -235,7 +241,7 @@ class Batch:
 
     def _max_payload(self) -> Optional[int]:
         """Returns the highest limit that a start was prepared with; None for the default, which the core has checked."""
-        return max(message.letter.max_payload or 0 for message in self.messages) or None
+        return max([message.letter.max_payload or 0 for message in self.messages]) or None
 
 
 def _scope() -> Any:
@@ -247,16 +253,11 @@ def _is_held() -> bool:
     return stand_in.current() is not None or eager_store.current() is not None
 
 
-@contextlib.contextmanager
-def _explained() -> Iterator[None]:
+def _explain(error: Exception) -> None:
     """After an error, the next start asks again, in case the process has several databases."""
     global _has_start
-    try:
-        with explained():
-            yield
-    except Exception:
-        _has_start = False
-        raise
+    _has_start = False
+    explain(error)
 
 
 def without_transaction(how: str) -> InvalidArgumentError:

@@ -45,18 +45,23 @@ def server_error(error: BaseException) -> Tuple[Optional[str], str]:
     return code, text or type(error).__name__
 
 
+def explain(error: Exception) -> None:
+    """Raises the error of Quark for one of Quark's SQL functions, and returns for any other."""
+    code, text = server_error(error)
+    if code in ("3F000", "42883", "42704"):
+        problem = "connection: its database has no store of this version of Quark; it must be that of the silos' storage"
+        raise InvalidArgumentError(f"{problem}. Start a silo once, or run `quark schema | psql DATABASE`") from error
+    if code == "54000":
+        raise PayloadTooLargeError(text) from error
+    if code in ("22023", "25000", "2D000"):
+        raise InvalidArgumentError(text) from error
+
+
 @contextlib.contextmanager
 def explained() -> Iterator[None]:
-    """Turns the errors of Quark's SQL functions into those of Quark."""
+    """Applies :func:`explain` to the error of its block."""
     try:
         yield
     except Exception as error:
-        code, text = server_error(error)
-        if code in ("3F000", "42883", "42704"):
-            problem = "connection: its database has no store of this version of Quark; it must be that of the silos' storage"
-            raise InvalidArgumentError(f"{problem}. Start a silo once, or run `quark schema | psql DATABASE`") from error
-        if code == "54000":
-            raise PayloadTooLargeError(text) from error
-        if code in ("22023", "25000", "2D000"):
-            raise InvalidArgumentError(text) from error
+        explain(error)
         raise
