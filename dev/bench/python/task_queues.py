@@ -139,6 +139,23 @@ class QuarkWithTenants(Quark):
         return self._task.using(fairness_key=f"tenant {number % 100}")
 
 
+class QuarkWithKeys(Quark):
+    """The same with a new idempotency key for each start. Its starts work on any store."""
+
+    def _task_for(self, number: int) -> Any:
+        return self._task.using(idempotency_key=f"order {number}")
+
+    def opened(self) -> contextlib.AbstractAsyncContextManager[None]:
+        return super().opened() if self._url.startswith("postgres") else contextlib.nullcontext()
+
+
+class QuarkWithExpiry(Quark):
+    """The same with tasks that expire."""
+
+    def _task_for(self, number: int) -> Any:
+        return self._task.using(expires=3600)
+
+
 class QuarkThroughSql(Quark):
     """The same, but its starts in bulk are part of a transaction of the application."""
 

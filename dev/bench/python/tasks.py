@@ -35,6 +35,8 @@ FEW_SLOTS = 32
 
 PEERS = {
     "quark-def": task_queues.QuarkOnThreads,
+    "quark-expiring": task_queues.QuarkWithExpiry,
+    "quark-keyed": task_queues.QuarkWithKeys,
     "quark-sql": task_queues.QuarkThroughSql,
     "quark-tenants": task_queues.QuarkWithTenants,
     "pgqueuer": other_queues.Pgqueuer,

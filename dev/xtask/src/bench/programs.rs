@@ -118,6 +118,7 @@ fn compile_cpp(tree: &Path, library: &Path) -> Result<()> {
     step("C++", || process::run(compile.arg(format!("-Wl,-rpath,{}", library.display()))))
 }
 
+#[derive(Clone)]
 pub(super) struct Programs {
     binaries: PathBuf,
     profile: &'static str,
@@ -181,8 +182,8 @@ impl Programs {
     }
 
     /// Runs the same benchmark in Python as `other`.
-    pub(super) fn with_script_of(self, other: &Self) -> Self {
-        Self { script: other.script.clone(), ..self }
+    pub(super) fn with_script_of(&self, other: &Self) -> Self {
+        Self { script: other.script.clone(), ..self.clone() }
     }
 
     /// Names the profile and the versions of the peers in C, of Python and of its packages.
