@@ -6,6 +6,7 @@ import contextlib
 import os
 import re
 import time
+from datetime import datetime, timezone
 
 import psycopg
 import pytest
@@ -137,6 +138,34 @@ def gated():
         yield gate
     finally:
         gate = None
+
+
+@pytest.fixture
+def starts_here(server, monkeypatch):
+    monkeypatch.setenv("QUARK_STORAGE", server.url)
+    monkeypatch.setenv("QUARK_CLUSTER", server.cluster)
+
+
+@pytest.mark.usefixtures("starts_here")
+async def test_a_new_key_costs_a_start_no_read_and_a_repeated_one_a_single_read(server):
+    async def statements(start):
+        server.reset()
+        await start
+        return server.count("calls", "commit_"), server.count("calls", "read_")
+
+    first, second = (TASKS[0].using(idempotency_key=key) for key in "ab")
+    await first.astart()
+    assert await statements(second.astart()) == (1, 0)
+    assert await statements(second.astart()) == (2, 1)
+    assert await statements(quark.astart_many([second.prepare()])) == (1, 2)
+
+
+@pytest.mark.usefixtures("starts_here")
+async def test_a_list_of_starts_gives_the_index_the_expiries_that_the_trigger_would(server):
+    expiries = None, 3600, datetime(2099, 1, 1, tzinfo=timezone.utc)
+    await quark.astart_many(TASKS[0].using(expires=expires).prepare() for expires in expiries)
+    query = "SELECT ARRAY[count(expires), count(*) FILTER (WHERE expires = quark.expiry_13(sent, body, note))]"
+    assert server.value(f"{query} FROM quark.job WHERE cluster = %s", server.cluster) == [2, 2]
 
 
 async def test_an_idle_worker_is_nearly_silent_with_many_names_and_old_failures(server):

@@ -5,6 +5,7 @@ import contextvars
 import json
 import subprocess
 import sys
+from datetime import datetime, timedelta, timezone
 
 import pytest
 
@@ -145,6 +146,19 @@ async def a_task_waits_for_a_free_slot_of_any_worker(stage):
     assert await second.result() == 1 and await first.status() == "running"
     stage.gate.open()
     assert await first.result() == 1
+
+
+@scenario(max_tasks=1)
+async def fairness_keys_take_turns_among_the_tasks_whose_delays_have_ended(stage):
+    await start(stage, errand, str(stage.gate))
+    await stage.gate.reached()
+    due = datetime.now(timezone.utc) + timedelta(seconds=0.3)
+    flood = [await start(stage, errand.using(fairness_key="big", delay=due)) for _ in range(20)]
+    late = await start(stage, errand.using(fairness_key="small", delay=due + timedelta(seconds=0.01)))
+    await until("all are due", lambda: datetime.now(timezone.utc) > due + timedelta(seconds=0.1))
+    stage.gate.open()
+    assert [await job.result() for job in (*flood, late)] == 21 * [1]
+    assert (await late.info()).began < (await flood[-1].info()).began
 
 
 @scenario(max_tasks=1)

@@ -23,6 +23,7 @@ use crate::storage::new_starts::NewStarts;
 use crate::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueSummary, StoredKey, StoredMessage,
 };
+use crate::storage::start_keys::{StartKeyName, StartKeyRows};
 use crate::storage::{ActorKey, Committer, Reminder, ReminderChange, Store, Tag, whole_millis};
 use crate::values::reminder::ReminderOp;
 
@@ -248,6 +249,15 @@ impl StoreLink {
 
     pub(crate) async fn load_key(&self, actor: ActorKey, name: Text) -> Result<Option<StoredKey>> {
         self.committer.read_rows("load_key", |store| store.load_key(actor, name)).await
+    }
+
+    pub(crate) async fn read_start_key(&self, name: StartKeyName) -> Result<StartKeyRows> {
+        self.committer.read_start_key(name).await
+    }
+
+    /// See [`Committer::checks_derived_forms`].
+    pub(crate) fn checks_derived_forms(&self) -> bool {
+        self.committer.checks_derived_forms()
     }
 
     /// A store without reminders has none.

@@ -22,7 +22,8 @@ use super::items::{Generation, ItemStore, ItemWrite};
 use super::jobs::{Effect, JobChange, JobCondition, JobId, JobStore};
 use super::new_starts::NewStarts;
 use super::options::check_length;
-use super::queues::{MessageId, Progress, Queue, QueueStore, StoredKey, StoredMessage};
+use super::queues::{MessageId, Progress, Queue, QueueStore, StoredKey, StoredMessage, no_queues};
+use super::start_keys::{StartKeyName, StartKeyRows};
 use super::transactions::{HandedSignal, Transaction};
 use super::{ActorKey, Record, ReminderChange, Tag};
 
@@ -185,6 +186,9 @@ pub enum Condition {
     Before(SystemTime),
     /// A condition on its jobs.
     Job(JobCondition),
+    /// The key of a start has neither a derived job nor a derived key. These may belong to another actor, so the condition is only as
+    /// certain as a read just before the commit. Only for a store that [checks it](CommitStore::checks_derived_forms).
+    NoDerivedForm(Box<StartKeyName>),
 }
 
 /// A change of a row of the actor.
@@ -361,6 +365,19 @@ pub trait CommitStore: Send + Sync + 'static {
     fn read_with_keys(&self, actor: ActorKey, _most: usize) -> BoxFuture<'static, Result<FoundWithKeys>> {
         let read = self.read(actor);
         Box::pin(async move { Ok((read.await?, None)) })
+    }
+
+    /// Reads all rows that the key of a start may have.
+    fn read_start_key(&self, name: StartKeyName) -> BoxFuture<'static, Result<StartKeyRows>> {
+        match self.queues().zip(self.jobs()) {
+            Some((keys, jobs)) => name.read_each(keys, jobs),
+            None => Box::pin(std::future::ready(Err(no_queues()))),
+        }
+    }
+
+    /// Returns true if commits may have [`Condition::NoDerivedForm`]. Once it is true, it stays so.
+    fn checks_derived_forms(&self) -> bool {
+        false
     }
 
     /// Decides about each commit by itself, in order, and returns a result for each. Sends nothing twice.

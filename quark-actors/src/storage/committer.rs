@@ -23,7 +23,8 @@ use super::health::StoreHealth;
 use super::items::{ItemPage, Span};
 use super::jobs::JobStore;
 use super::new_starts::NewStarts;
-use super::queues::QueueStore;
+use super::queues::{QueueStore, no_queues};
+use super::start_keys::{StartKeyName, StartKeyRows};
 use super::transactions::Transaction;
 use super::{ActorKey, Store, hints, whole_millis};
 
@@ -113,6 +114,16 @@ impl Committer {
             .measured(operation, Delivered::No, read)
             .await
             .map_err(|error| error.with_delivered(Delivered::No))
+    }
+
+    /// See [`CommitStore::read_start_key`].
+    pub(crate) async fn read_start_key(&self, name: StartKeyName) -> Result<StartKeyRows> {
+        self.read_rows("load_key", |_| self.0.store.read_start_key(name)).await
+    }
+
+    /// See [`CommitStore::checks_derived_forms`].
+    pub(crate) fn checks_derived_forms(&self) -> bool {
+        self.0.store.checks_derived_forms()
     }
 
     /// Returns the part of the store that keeps jobs.
@@ -415,13 +426,6 @@ pub async fn commit_all(store: Arc<dyn Store>, commits: Vec<Commit>) -> Result<V
 /// Returns the result of a batch of one.
 pub(super) fn only(mut results: Vec<Result<Outcome>>) -> Result<Outcome> {
     results.pop().unwrap_or_else(|| Err(no_answer()))
-}
-
-/// The error of a store that keeps no messages and keys.
-pub(crate) fn no_queues() -> Error {
-    let message =
-        "storage: this store keeps no messages and keys; PostgreSQL, SQLite, Redis and memory:// do";
-    Error::new(ErrorKind::InvalidArgument, message)
 }
 
 /// The error of a store that keeps no logs and maps.

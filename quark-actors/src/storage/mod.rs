@@ -58,6 +58,8 @@ mod reminders;
 #[cfg(feature = "sqlite")]
 mod sqlite;
 #[doc(hidden)]
+pub mod start_keys;
+#[doc(hidden)]
 pub mod transactions;
 mod url;
 
@@ -72,7 +74,7 @@ pub use self::check::check_store;
 use self::commit::CommitStore;
 #[doc(hidden)]
 pub use self::committer::commit_all;
-pub(crate) use self::committer::{Committer, no_items, no_queues, no_transactions};
+pub(crate) use self::committer::{Committer, no_items, no_transactions};
 #[doc(hidden)]
 pub use self::forwarding::forward;
 use self::identity::{KnownId, check_format, new_store_id};
@@ -85,6 +87,7 @@ pub use self::options::{StoreOptions, check_size};
 #[cfg(feature = "postgres")]
 #[doc(hidden)]
 pub use self::postgres::postgres_starts;
+pub(crate) use self::queues::no_queues;
 pub use self::record::{ActorKey, Record, Tag};
 pub(crate) use self::record::{NEVER, from_millis, to_millis, whole_millis};
 pub use self::reminders::{DueReminder, Reminder, ReminderChange, ReminderStore};

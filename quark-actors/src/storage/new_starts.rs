@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use quark_core::Text;
 
-use super::jobs::JobId;
+use super::jobs::{Expiry, JobId};
 use super::queues::MessageId;
 
 /// The starts of one statement.
@@ -38,6 +38,8 @@ pub struct NewStart {
     pub delay: Duration,
     /// Takes the place of that.
     pub delay_until: Option<SystemTime>,
+    /// For the index of expiries.
+    pub expiry: Option<Expiry>,
     /// It is added as an arrival, whatever its delay is.
     pub needs_admission: bool,
     /// The queue that its start names, or an empty string.

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use quark_core::{BoxFuture, Error, Result, Text};
+use quark_core::{BoxFuture, Error, ErrorKind, Result, Text};
 
 use super::{ActorKey, names};
 
@@ -269,6 +269,13 @@ pub struct QueueSummary {
     pub sent: SystemTime,
     /// When its first message is due. Any time in the past stands for "now".
     pub due: SystemTime,
+}
+
+/// The error of a store that keeps no messages and keys.
+pub(crate) fn no_queues() -> Error {
+    let message =
+        "storage: this store keeps no messages and keys; PostgreSQL, SQLite, Redis and memory:// do";
+    Error::new(ErrorKind::InvalidArgument, message)
 }
 
 /// The part of a store that keeps messages and keys.

@@ -48,12 +48,21 @@ pub(crate) struct Gate {
     trouble: Arc<Mutex<Option<(Fault, Instant)>>>,
     edges: Arc<Edges>,
     hints: Option<Hints>,
+    checks_derived_forms: bool,
 }
 
 impl Gate {
     pub(crate) fn new(run: Arc<Run>, database: Arc<Database>, silo: SiloId) -> Self {
         let hints = (!one_in(4)).then(|| Hints::new(database.air().with_own_losses()));
-        Self { edges: Arc::new(Edges::new(run.clone())), run, database, silo, hints, trouble: Arc::default() }
+        Self {
+            edges: Arc::new(Edges::new(run.clone())),
+            run,
+            database,
+            silo,
+            hints,
+            trouble: Arc::default(),
+            checks_derived_forms: one_in(2),
+        }
     }
 
     /// Lets a fault of stores hit the operations that are sent in the next `time`.
@@ -263,6 +272,10 @@ impl CommitStore for Gate {
             batch.into_iter().map(|commit| database.commit(commit, expires, origin)).collect()
         });
         Box::pin(async move { results.await.unwrap_or_else(|error| vec![Err(error); size]) })
+    }
+
+    fn checks_derived_forms(&self) -> bool {
+        self.checks_derived_forms
     }
 
     fn batches_at_once(&self) -> Option<usize> {

@@ -8,7 +8,8 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
 use quark_core::host::{self, CallKey};
 use quark_core::{Error, ErrorKind, Result, TransportConfig};
 
@@ -147,8 +148,12 @@ impl Starts {
             keys = client.through_outage(None, |_| self.check_keys(writer)).await?;
         }
         let store_keyed = |position: &usize| {
-            let is_free = matches!(keys.get(position), Some(KeyState::Free(_)));
-            let (start, was) = (&self.all[*position], if is_free { KeyWas::Free } else { KeyWas::Unknown });
+            let was = match keys.get(position) {
+                Some(KeyState::Free(_)) => KeyWas::Free,
+                Some(KeyState::Used(_)) => KeyWas::Used,
+                None => KeyWas::Unknown,
+            };
+            let start = &self.all[*position];
             client.through_outage(timeout, move |_| writer.store(start, time_for_key(), was))
         };
         let (mut ids, mut refusal) = (Vec::from_iter(self.ids().cloned()), None);
@@ -221,19 +226,21 @@ impl Starts {
             }
         }
         let (mut states, mut earlier) = (HashMap::new(), HashMap::new());
-        for some in keyed.chunks(KEYS_AT_ONCE) {
-            let reads = Vec::from_iter(some.iter().map(|(_, start, forms)| writer.read(start, forms)));
-            for ((position, start, forms), stored) in some.iter().zip(try_join_all(reads).await?) {
-                let before = earlier.insert((start.actor(), forms.direct().name()), forms);
-                let checked = before.map_or(Ok(()), |before| forms.check_repeats(before));
-                let first = checked.and_then(|()| forms.first(&stored));
-                let free = || forms.derived().filter(|_| stored.derived_job.is_none()).unwrap_or(start.id());
-                let state = match first.map_err(|error| self.at(*position, error))? {
-                    Some(first) => KeyState::Used(first.job),
-                    None => KeyState::Free(free().clone()),
-                };
-                states.insert(*position, state);
-            }
+        let read = |index: usize| writer.read(keyed[index].1, &keyed[index].2);
+        // Twice as many, so that the store answers some while the others are checked.
+        let (mut found, mut left) =
+            (stream::iter(0..keyed.len()).map(read).buffered(2 * KEYS_AT_ONCE), keyed.iter());
+        while let Some((stored, (position, start, forms))) = found.next().await.transpose()?.zip(left.next())
+        {
+            let before = earlier.insert((start.actor(), forms.direct().name()), forms);
+            let checked = before.map_or(Ok(()), |before| forms.check_repeats(before));
+            let first = checked.and_then(|()| forms.first(&stored));
+            let free = || forms.derived().filter(|_| !stored.rows.has_derived_job).unwrap_or(start.id());
+            let state = match first.map_err(|error| self.at(*position, error))? {
+                Some(first) => KeyState::Used(first.job),
+                None => KeyState::Free(free().clone()),
+            };
+            states.insert(*position, state);
         }
         Ok(states)
     }

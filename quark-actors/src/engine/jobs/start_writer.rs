@@ -4,12 +4,13 @@
 //! 1. **A single start reads its line** if it must, and so learns which job runs for it.
 //! 2. **Several starts without keys share a commit, and read nothing.** They get the rows that the starts of a turn get.
 //! 3. **A start with a key has a commit of its own.** It waits for an open transaction that has the same key.
+//! 4. **It reads its key only if that commit is refused**, unless the store cannot check all forms of the key in a commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
-use futures_util::future::{OptionFuture, join, join_all, join3};
+use futures_util::future::join_all;
 use prost::Message as _;
 use quark_core::host::CallKey;
 use quark_core::{Error, ErrorKind, Result};
@@ -27,6 +28,7 @@ use crate::storage::commit::{Condition, Outcome, RowChange};
 use crate::storage::jobs::JobCondition;
 use crate::storage::new_starts::NewStarts;
 use crate::storage::queues::{MessageId, Queue, StoredMessage};
+use crate::storage::start_keys::StartKeyRows;
 use crate::values::letter::Body;
 use crate::values::start_options::IfExists;
 
@@ -44,10 +46,11 @@ pub(crate) struct OwnType<'a> {
     pub(crate) uses_key: &'a (dyn Fn(&str) + Sync),
 }
 
-/// Whether a look at the store has just found the key of a start to be free.
+/// What a look at the store has just found for the key of a start.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyWas {
     Free,
+    Used,
     Unknown,
 }
 
@@ -161,53 +164,56 @@ impl<'a> StartWriter<'a> {
 
     /// Reads all forms of a key.
     pub(crate) async fn read(&self, start: &Start, forms: &StartKeyForms<'_>) -> Result<StoredForms> {
-        let key = |name| self.link.load_key(start.actor().clone(), name);
-        let sql = OptionFuture::from(forms.sql_name().map(key));
-        let direct = key(forms.direct().name().clone());
-        let (direct, sql, derived) = join3(direct, sql, self.read_derived(start, forms)).await;
-        Ok(StoredForms { direct: direct?, sql: sql.transpose()?.flatten(), ..derived? })
+        let Some(name) = forms.name() else {
+            let direct = self.link.load_key(start.actor().clone(), forms.direct().name().clone()).await?;
+            return Ok(StoredForms {
+                rows: StartKeyRows { direct, ..StartKeyRows::default() },
+                derived_job: None,
+            });
+        };
+        let rows = self.link.read_start_key(name).await?;
+        let derived_job = match forms.job_to_read(&rows) {
+            Some(id) => Box::pin(reads::load(self.link, id)).await?,
+            None => None,
+        };
+        Ok(StoredForms { rows, derived_job })
     }
 
-    /// Reads the forms that no commit of the receiver can depend on.
-    async fn read_derived(&self, start: &Start, forms: &StartKeyForms<'_>) -> Result<StoredForms> {
-        let Some(id) = forms.derived() else { return Ok(StoredForms::default()) };
-        let key = || self.link.load_key(id.actor().clone(), forms.direct().name().clone());
-        let key = OptionFuture::from((id.actor() != start.actor()).then(key));
-        let (job, key) = join(reads::load(self.link, id), key).await;
-        Ok(StoredForms {
-            derived_job: job?,
-            derived_key: key.transpose()?.flatten(),
-            ..StoredForms::default()
-        })
-    }
-
-    async fn store_with_key(&self, start: &Start, forms: &StartKeyForms<'_>, was: KeyWas) -> Result<Attempt> {
-        // The commit itself finds the other forms.
-        let may_be_used = was == KeyWas::Unknown && !self.read_derived(start, forms).await?.is_empty();
-        let mut first = if may_be_used { forms.first(&self.read(start, forms).await?)? } else { None };
-        let mut added = None;
-        if first.is_none() {
-            let stored = self.add(start, forms).await;
-            if let Some(own) = self.own_type.filter(|_| !forms.direct().key().is_made()) {
-                (own.uses_key)(forms.direct().name());
-            }
-            added = stored?;
-            if added.is_none() {
-                first = forms.first(&self.read(start, forms).await?)?;
-            }
+    async fn store_with_key(
+        &self,
+        start: &Start,
+        forms: &StartKeyForms<'_>,
+        mut was: KeyWas,
+    ) -> Result<Attempt> {
+        if was == KeyWas::Unknown && forms.derived().is_none() {
+            // The commit finds all forms that such a key has.
+            was = KeyWas::Free;
         }
-        let (job, until) = match (added, first) {
-            (Some(job), _) => (Some(job), forms.direct().until()),
-            (None, Some(first)) => {
-                self.link.commit_rows(start.actor().clone(), first.rows).await?;
-                let actor = first.job.as_ref().map_or(start.actor(), JobId::actor).clone();
-                (self.wake)(
-                    actor,
-                    if start.is_job() == Some(true) { Wakeup::Jobs } else { Wakeup::Messages },
-                );
-                (first.job, first.until)
+        let mut may_add = was == KeyWas::Free || was == KeyWas::Unknown && self.link.checks_derived_forms();
+        let (job, until) = loop {
+            if may_add {
+                let stored = self.add(start, forms, was).await;
+                self.note_use(forms);
+                if let Some(job) = stored? {
+                    break (Some(job), forms.direct().until());
+                }
             }
-            (None, None) => return Ok(Attempt::Refused),
+            match forms.first(&self.read(start, forms).await?)? {
+                Some(first) => {
+                    let stored = self.link.commit_rows(start.actor().clone(), first.rows).await;
+                    self.note_use(forms);
+                    stored?;
+                    let actor = first.job.as_ref().map_or(start.actor(), JobId::actor).clone();
+                    (self.wake)(
+                        actor,
+                        if start.is_job() == Some(true) { Wakeup::Jobs } else { Wakeup::Messages },
+                    );
+                    break (first.job, first.until);
+                }
+                None if was == KeyWas::Free => return Ok(Attempt::Refused),
+                // A derived form that is there has ended.
+                None => (was, may_add) = (KeyWas::Free, true),
+            }
         };
         for (actor, rows) in job.as_ref().map(|job| forms.after_transaction(job, until)).unwrap_or_default() {
             self.link.commit_rows(actor, rows).await?;
@@ -215,20 +221,35 @@ impl<'a> StartWriter<'a> {
         Ok(Attempt::Stored(job))
     }
 
+    fn note_use(&self, forms: &StartKeyForms<'_>) {
+        if let Some(own) = self.own_type.filter(|_| !forms.direct().key().is_made()) {
+            (own.uses_key)(forms.direct().name());
+        }
+    }
+
     /// Commits a start with its key, and returns the job that runs for it; `None` if the commit is refused.
-    async fn add(&self, start: &Start, forms: &StartKeyForms<'_>) -> Result<Option<JobId>> {
+    async fn add(&self, start: &Start, forms: &StartKeyForms<'_>, was: KeyWas) -> Result<Option<JobId>> {
         let (link, to, wake) = (self.link, start.actor(), self.wake);
         let mut id = JobId::new(to.clone(), MessageId::random());
         if let Some(given) = start.committed().filter(|_| start.body().is_tracked).map(|it| &it.id) {
             // A job with that id may have outlived its key, or a process of an earlier release may just have stored it.
             let stored =
                 StoredForms { derived_job: reads::load(link, given).await?, ..StoredForms::default() };
-            if stored.is_empty() {
+            if stored.derived_job.is_none() {
                 id = given.clone();
             } else if forms.derived() == Some(given) && forms.first(&stored)?.is_some() {
                 return Ok(None);
             }
         }
+        let taken_by = |job: &JobId| {
+            let mut rows = forms.taken_by(job);
+            if was != KeyWas::Free
+                && let Some(condition) = forms.no_derived_form()
+            {
+                rows.require(condition);
+            }
+            rows
+        };
         let body = Body { key: forms.held_by(id.message()), ..start.body().clone() };
         let (work, runs): (Rows, _) = if start.is_job() != Some(true) {
             let message = StoredMessage::with_id(id.message(), Queue::OUTSIDE, body.encode_to_vec().into());
@@ -241,7 +262,7 @@ impl<'a> StartWriter<'a> {
                 && job.body().terms.is_none()
                 && !options.job_timeouts.contains_key(job.method())
                 && let Some(decision) =
-                    NewJob::through(|job| offer(to, job), job.clone(), forms.taken_by(job.id())).await
+                    NewJob::through(|job| offer(to, job), job.clone(), taken_by(job.id())).await
             {
                 let Decision { outcome, .. } = decision?;
                 if outcome.is_stored() && outcome != Outcome::StoredAtFront {
@@ -256,7 +277,7 @@ impl<'a> StartWriter<'a> {
             }
             (work, runs)
         };
-        let mut rows = forms.taken_by(&runs);
+        let mut rows = taken_by(&runs);
         rows.append(work);
         Ok(lines::commit(link, to, rows, None, wake).await?.then_some(runs))
     }

@@ -166,6 +166,7 @@ impl Start {
             priority: body.priority(),
             delay: if body.has_delay() { body.delay_from(SystemTime::now()) } else { Duration::ZERO },
             delay_until: terms.and_then(Terms::end_of_delay),
+            expiry: terms.and_then(Terms::expiry),
             needs_admission: has_chosen_id && (concerns_others || among == Among::Others),
             queue: body.queue().into(),
             fairness_key: body.fairness_key().into(),

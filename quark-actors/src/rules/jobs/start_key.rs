@@ -8,6 +8,7 @@
 //! | *derived* | transactions on another database | the job whose [id follows from the key](super::derived_id()). Without a handle, Quark 0.5.0 wrote the direct form to the actor of that id |
 //!
 //! 1. **A start adds a job only if no form is there.** One commit requires that both rows of the receiver are free, and writes them.
+//!    It also requires that the derived form is absent, unless a read has just shown that.
 //! 2. **In PostgreSQL, the SQL form is the lock.** An open transaction that has it makes that commit fail.
 //! 3. **A start leaves the form that Quark 0.5.0 reads on its way**, also if it adds no job.
 //! 4. **Each form ends at most `keep_keys` after its job**, however long the row of that job stays.
@@ -33,6 +34,7 @@ use crate::storage::ActorKey;
 use crate::storage::commit::{Condition, RowChange};
 use crate::storage::jobs::{JobCondition, JobId};
 use crate::storage::queues::{MessageId, StoredKey};
+use crate::storage::start_keys::{StartKeyName, StartKeyRows};
 use crate::storage::transactions::SQL_KEY;
 use crate::values::letter::{Body, StartKey};
 use crate::values::start_options::{IfExists, made_id};
@@ -53,21 +55,9 @@ pub(crate) struct StartKeyForms<'a> {
 /// What a store has of a key.
 #[derive(Default)]
 pub(crate) struct StoredForms {
-    pub(crate) direct: Option<StoredKey>,
-    pub(crate) sql: Option<StoredKey>,
-    /// The row with the derived id.
+    pub(crate) rows: StartKeyRows,
+    /// The row with the derived id, unless it is [not needed](StartKeyForms::job_to_read).
     pub(crate) derived_job: Option<StoredJob>,
-    /// The direct form on the actor of that id, if that is not the receiver.
-    pub(crate) derived_key: Option<StoredKey>,
-}
-
-impl StoredForms {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.direct.is_none()
-            && self.sql.is_none()
-            && self.derived_job.is_none()
-            && self.derived_key.is_none()
-    }
 }
 
 /// The first start with a key.
@@ -114,13 +104,27 @@ impl<'a> StartKeyForms<'a> {
         &self.direct
     }
 
-    /// Returns the name of the SQL form. A key that Quark has made has no other forms.
-    pub(crate) fn sql_name(&self) -> Option<Text> {
-        (!self.direct.key().is_made()).then(|| format!("{SQL_KEY}{}", self.direct.name()).into())
-    }
-
     pub(crate) fn derived(&self) -> Option<&JobId> {
         self.derived.as_ref()
+    }
+
+    /// Returns the names of its rows; `None` for a key that Quark has made, which has only the direct form.
+    pub(crate) fn name(&self) -> Option<StartKeyName> {
+        let name = || {
+            StartKeyName::new(self.start.actor().clone(), self.direct.name().clone(), self.derived.clone())
+        };
+        (!self.direct.key().is_made()).then(name)
+    }
+
+    /// Returns the derived job if it is there, and no row of the key tells of the first start.
+    pub(crate) fn job_to_read(&self, rows: &StartKeyRows) -> Option<&JobId> {
+        let mut keys = [&rows.direct, &rows.sql, &rows.derived_key].into_iter().flatten();
+        self.derived().filter(|_| rows.has_derived_job && keys.all(|key| key.until < self.now))
+    }
+
+    /// Returns the condition about the derived form. The rows that [take the key](Self::taken_by) require the others to be free.
+    pub(crate) fn no_derived_form(&self) -> Option<Condition> {
+        self.derived().and_then(|_| self.name()).map(|name| Condition::NoDerivedForm(name.into()))
     }
 
     /// Returns the first start with this key, unless the key is free.
@@ -129,7 +133,7 @@ impl<'a> StartKeyForms<'a> {
     /// `INVALID_ARGUMENT` if that start was another.
     pub(crate) fn first(&self, stored: &StoredForms) -> Result<Option<FirstStart>> {
         let is_live = |key: &&StoredKey| key.until >= self.now;
-        let derived_key = stored.derived_key.as_ref().filter(is_live);
+        let derived_key = stored.rows.derived_key.as_ref().filter(is_live);
         // The rows of the receiver have no room for another actor.
         let job_in = |key: &StoredKey| {
             let number = job_of(key)?;
@@ -138,12 +142,12 @@ impl<'a> StartKeyForms<'a> {
             let actor = self.derived.as_ref().filter(is_there).map_or(self.start.actor(), JobId::actor);
             Some(JobId::new(actor.clone(), number))
         };
-        if let Some(key) = &stored.direct
+        if let Some(key) = &stored.rows.direct
             && let Some((_, rows)) = self.direct.recall_for(self.subject(), Some(key.clone()))?
         {
             return Ok(Some(FirstStart { job: job_in(key), until: self.at_most(key.until), rows }));
         }
-        let (job, until) = if let Some(key) = stored.sql.as_ref().filter(is_live) {
+        let (job, until) = if let Some(key) = stored.rows.sql.as_ref().filter(is_live) {
             if key.body.get(16..) != Some(&self.sql_digest()[..]) {
                 return Err(self.refusal());
             }
@@ -184,7 +188,7 @@ impl<'a> StartKeyForms<'a> {
     /// Returns the rows that take a free key for a job or a message. Only a store with transactions needs the SQL form.
     pub(crate) fn taken_by(&self, job: &JobId) -> Rows {
         let mut rows = self.direct.remember(&Ok(self.reply(Some(job.message()))));
-        if let Some(name) = self.sql_name() {
+        if let Some(name) = self.name().map(|name| name.sql()) {
             rows.require(Condition::KeyIsFree { name: name.clone(), now: self.now });
             if self.store == StoreKind::WithTransactions {
                 let body = [&job.message().0.to_be_bytes()[..], &self.sql_digest()].concat().into();

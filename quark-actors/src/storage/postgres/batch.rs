@@ -12,13 +12,13 @@ use super::rows::{field, reminder_body};
 use crate::storage::commit::{Commit, Condition, Findings, Head, Outcome, RowChange, StateChange, expired};
 use crate::storage::items::{Generation, ItemWrite};
 use crate::storage::queues::{Queue, StoredKey};
+use crate::storage::start_keys::StartKeyName;
 use crate::storage::transactions::SQL_KEY;
 use crate::storage::{ActorKey, ReminderChange, Tag, to_millis};
 
 const COMMIT_WITH_JOBS: &str =
     "quark.commit_with_jobs_10($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16)";
-const COMMIT_WITH_KEYS: &str =
-    "quark.commit_with_keys_13($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16)";
+const COMMIT_WITH_KEYS: &str = "quark.commit_with_keys_13($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21)";
 const COMMIT: &str = "quark.commit_10($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)";
 
 /// What of an actor a commit compares or changes.
@@ -40,7 +40,7 @@ pub(super) fn decidable(commits: &[&Commit]) -> usize {
             Condition::ReminderDue { .. } => Some(Part::Record),
             Condition::KeyIsFree { name, .. } => Some(Part::Key(name)),
             Condition::Message { queue, .. } => Some(Part::Queue(queue)),
-            Condition::Before(_) | Condition::Job(_) => None,
+            Condition::Before(_) | Condition::Job(_) | Condition::NoDerivedForm(_) => None,
         });
         let compared = compared.chain(JobPart::compared_by(commit).map(Part::Jobs));
         // Another actor's messages are concurrent with the receiver's commits.
@@ -85,16 +85,33 @@ fn is_implied(commit: &Commit, condition: &Condition) -> bool {
         Condition::KeyIsFree { name, .. } => {
             commit.rows.iter().any(|row| matches!(row, RowChange::Key(key) if key.name == *name))
         }
-        Condition::ReminderDue { .. } | Condition::Message { .. } | Condition::Job(_) => false,
+        Condition::ReminderDue { .. }
+        | Condition::Message { .. }
+        | Condition::Job(_)
+        | Condition::NoDerivedForm(_) => false,
     }
 }
 
-/// Returns true if a key that the commit adds must be free, and so is usually new.
-fn is_new(commit: &Commit, key: &StoredKey) -> bool {
-    commit
-        .conditions
-        .iter()
-        .any(|condition| matches!(condition, Condition::KeyIsFree { name, .. } if *name == key.name))
+/// The groups of a batch's keys, in the order in which the server takes them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum KeyGroup {
+    /// A new key that is the SQL form of a start's key, and so the lock of all forms.
+    Lock,
+    /// It must be free, and so is usually new.
+    New,
+    Other,
+}
+
+impl KeyGroup {
+    fn of(commit: &Commit, key: &StoredKey) -> Self {
+        let requires_it =
+            |it: &Condition| matches!(it, Condition::KeyIsFree { name, .. } if *name == key.name);
+        match commit.conditions.iter().any(requires_it) {
+            true if key.name.starts_with(SQL_KEY) => Self::Lock,
+            true => Self::New,
+            false => Self::Other,
+        }
+    }
 }
 
 /// An actor that a batch locks. Of commits that are [`decidable`] together, one at most changes its record or its generation.
@@ -134,8 +151,12 @@ pub(super) struct Batch<'a> {
     jobs: JobBatch,
     /// The number of leading conditions that are not [implied](is_implied).
     to_look_up: i32,
-    /// The number of leading keys that are [new](is_new).
+    /// The number of leading keys that are such locks, and of those that are locks or [new](KeyGroup::New).
+    locks: i32,
     new_keys: i32,
+    derived_forms: Records,
+    /// For each of these, the place of its commit, and that of its condition there.
+    origin_of_derived_form: Vec<(usize, usize)>,
     /// The earliest time among the conditions.
     before: Option<i64>,
     /// For each actor, the place of the commit that changes its record.
@@ -153,7 +174,7 @@ impl<'a> Batch<'a> {
         // Sorted, because the server locks actors and queues in their order.
         let mut actors = BTreeMap::<&ActorKey, Locked<'_>>::new();
         let mut queues = BTreeMap::<_, QueueChanges<'_>>::new();
-        // A statement can set a row only once, so the last key of each name counts. The new ones come first.
+        // A statement can set a row only once, so the last key of each name counts.
         let mut keys = BTreeMap::new();
         let mut implied = Vec::new();
         for (at, commit) in commits.iter().enumerate() {
@@ -174,7 +195,9 @@ impl<'a> Batch<'a> {
             }
             for row in &commit.rows {
                 match row {
-                    RowChange::Key(key) => drop(keys.insert((!is_new(commit, key), actor, &key.name), key)),
+                    RowChange::Key(key) => {
+                        keys.insert((KeyGroup::of(commit, key), actor, &key.name), key);
+                    }
                     RowChange::Reminder(change) => batch.add_reminder(actor, change),
                     RowChange::Items(write) => {
                         actors.entry(actor).or_default().generation = Some(&write.generation);
@@ -192,7 +215,8 @@ impl<'a> Batch<'a> {
         implied.into_iter().for_each(|(at, place)| batch.add_condition(at, place));
         batch.origin_of_condition.extend(batch.jobs.origin_of_conditions());
         actors.into_iter().for_each(|(actor, locked)| batch.add_actor(actor, &locked));
-        batch.new_keys = keys.keys().filter(|(is_old, ..)| !is_old).count() as i32;
+        [batch.locks, batch.new_keys] = [KeyGroup::Lock, KeyGroup::New]
+            .map(|last| keys.keys().filter(|(group, ..)| *group <= last).count() as i32);
         keys.into_iter().for_each(|((_, actor, _), key)| batch.add_key(actor, key));
         queues.into_iter().for_each(|((actor, queue), changes)| batch.add_queue(actor, queue, changes));
         batch
@@ -211,10 +235,9 @@ impl<'a> Batch<'a> {
         (function, [&self.common_values(cluster, expires)[..], more].concat())
     }
 
-    /// Returns true if it requires a key to be free that a transaction of an application may have.
+    /// Returns true if it takes a key that a transaction of an application may have, or checks the derived forms of one.
     pub(super) fn has_keys_of_starts(&self) -> bool {
-        let mut conditions = self.commits.iter().flat_map(|commit| &commit.conditions);
-        conditions.any(|it| matches!(it, Condition::KeyIsFree { name, .. } if name.starts_with(SQL_KEY)))
+        self.locks > 0 || !self.origin_of_derived_form.is_empty()
     }
 
     /// Same as [`call`](Self::call) with the locks of those keys.
@@ -223,7 +246,12 @@ impl<'a> Batch<'a> {
         cluster: &'b &str,
         expires: &'b i64,
     ) -> (&'static str, Vec<&'b dyn Parameter>) {
-        (COMMIT_WITH_KEYS, [&self.common_values(cluster, expires)[..], &self.jobs.values()[..]].concat())
+        let of_keys: [&dyn Parameter; 5] =
+            [&self.to_look_up, &self.new_keys, &self.before, &self.locks, &self.derived_forms];
+        (
+            COMMIT_WITH_KEYS,
+            [&self.common_values(cluster, expires)[..], &self.jobs.values(), &of_keys].concat(),
+        )
     }
 
     /// Returns the columns of `quark.turn` after the first.
@@ -280,6 +308,7 @@ impl<'a> Batch<'a> {
         }
         let (kind, name, at, message) = match condition {
             Condition::Job(_) => return,
+            Condition::NoDerivedForm(name) => return self.add_derived_form(name, (commit, place)),
             Condition::Before(end) => ("before", "", Some(*end), None),
             Condition::ReminderDue { name, due } => ("reminder is due", name.as_str(), Some(*due), None),
             Condition::KeyIsFree { name, now } => ("key is free", name.as_str(), Some(*now), None),
@@ -298,6 +327,17 @@ impl<'a> Batch<'a> {
             &at.map(to_millis),
             &message.as_ref().map(|(id, _)| &id[..]),
             &message.map(|(_, version)| version),
+        ]);
+    }
+
+    fn add_derived_form(&mut self, name: &StartKeyName, origin: (usize, usize)) {
+        let Some(job) = name.derived_job() else { return };
+        self.origin_of_derived_form.push(origin);
+        self.derived_forms.push(&[
+            &job.actor().actor_type.as_str(),
+            &job.actor().actor_id.as_str(),
+            &&job.message().0.to_be_bytes()[..],
+            &name.derived_actor().map(|_| name.direct().as_bytes()),
         ]);
     }
 
@@ -382,8 +422,13 @@ impl<'a> Batch<'a> {
                     outcomes[of_actor()?] = Some(Outcome::OtherTag(head));
                 }
                 // These come after the verdicts about tags, which count more. Of a commit's conditions, the first counts.
-                "unmet" => {
-                    let (at, place) = *self.origin_of_condition.get(nth).ok_or_else(unreadable)?;
+                kind @ ("unmet" | "derived") => {
+                    let origins = if kind == "unmet" {
+                        &self.origin_of_condition
+                    } else {
+                        &self.origin_of_derived_form
+                    };
+                    let (at, place) = *origins.get(nth).ok_or_else(unreadable)?;
                     if let Outcome::Unmet(first) = outcomes[at].get_or_insert(Outcome::Unmet(place)) {
                         *first = place.min(*first);
                     }

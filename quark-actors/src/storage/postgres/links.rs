@@ -70,6 +70,11 @@ impl Links {
         Ok(self.has_functions_for_starts.load(Ordering::Relaxed))
     }
 
+    /// Returns true once [`has_functions_for_starts`](Self::has_functions_for_starts) has.
+    pub(super) fn has_found_functions_for_starts(&self) -> bool {
+        self.has_functions_for_starts.load(Ordering::Relaxed)
+    }
+
     /// Creates the store if there is none, and returns its id.
     pub(super) async fn prepare(&self) -> std::result::Result<String, PostgresError> {
         self.writes[0].0.prepare().await

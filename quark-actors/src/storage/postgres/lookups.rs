@@ -14,6 +14,7 @@ use crate::storage::batches::Batches;
 use crate::storage::items::{PAGE_BYTES, Span};
 use crate::storage::jobs::Stage;
 use crate::storage::queues::{PageSize, Queue};
+use crate::storage::start_keys::StartKeyName;
 use crate::storage::{ActorKey, MAX_LIST_BYTES, to_millis};
 
 /// An array with one value for each question of a batch.
@@ -92,6 +93,30 @@ impl Lookup for KeyLookup {
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
         vec![column(batch, |(_, Self(name))| name.as_bytes())]
+    }
+}
+
+/// Asks for the rows of a start's key, of which the actor is the receiver. The first column is the form.
+pub(super) struct StartKeyLookup {
+    name: StartKeyName,
+    derived_job: Option<[u8; 16]>,
+}
+
+impl StartKeyLookup {
+    pub(super) fn new(name: StartKeyName) -> Self {
+        Self { derived_job: name.derived_job().map(|id| id.message().0.to_be_bytes()), name }
+    }
+}
+
+impl Lookup for StartKeyLookup {
+    const SQL: &str = "SELECT * FROM quark.read_start_keys_13($1, $2, $3, $4, $5, $6)";
+
+    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
+        vec![
+            column(batch, |(_, lookup)| lookup.name.direct().as_bytes()),
+            column(batch, |(actor, lookup)| lookup.name.derived_actor().unwrap_or(actor).actor_id.as_str()),
+            column(batch, |(_, lookup)| lookup.derived_job.as_ref().map_or(&[][..], |job| job)),
+        ]
     }
 }
 

@@ -25,7 +25,7 @@ use self::commits::Commits;
 use self::links::{Links, WRITERS};
 use self::lookups::{
     ActivationLookup, ActorLookup, DueLookup, EntryLookup, ItemLookup, JobLookup, KeyLookup, Lookups,
-    NamesLookup, QueueLookup, ReminderLookup, StageLookup,
+    NamesLookup, QueueLookup, ReminderLookup, StageLookup, StartKeyLookup,
 };
 pub use self::new_starts::postgres_starts;
 use self::ready_tasks::ReadyTasks;
@@ -35,6 +35,7 @@ use super::commit::{Commit, CommitStore, Found, FoundWithKeys, Outcome, Transact
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::JobStore;
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
+use super::start_keys::{StartKeyName, StartKeyRows};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
     StoreOptions, Tag, forward, to_millis,
@@ -89,6 +90,7 @@ struct Inner {
     items: Arc<Lookups<ItemLookup>>,
     reminders: Arc<Lookups<ReminderLookup>>,
     keys: Arc<Lookups<KeyLookup>>,
+    start_keys: Arc<Lookups<StartKeyLookup>>,
     names: Arc<Lookups<NamesLookup>>,
     due: Arc<Lookups<DueLookup>>,
     queues: Arc<Lookups<QueueLookup>>,
@@ -114,6 +116,7 @@ impl PostgresStore {
             items: Lookups::new(links.clone(), cluster),
             reminders: Lookups::new(links.clone(), cluster),
             keys: Lookups::new(links.clone(), cluster),
+            start_keys: Lookups::new(links.clone(), cluster),
             names: Lookups::new(links.clone(), cluster),
             due: Lookups::new(links.clone(), cluster),
             queues: Lookups::new(links.clone(), cluster),
@@ -186,6 +189,22 @@ impl CommitStore for PostgresStore {
             let found = store.activations.read(actor, ActivationLookup(most)).await?;
             found.first().map_or(Ok((Found::Nothing, None)), rows::found_with_keys)
         })
+    }
+
+    fn read_start_key(&self, name: StartKeyName) -> BoxFuture<'static, Result<StartKeyRows>> {
+        let this = self.clone();
+        self.run(|store| async move {
+            if !store.links.has_functions_for_starts().await? {
+                return name.read_each(&this, &this).await;
+            }
+            let found =
+                store.start_keys.read(name.receiver().clone(), StartKeyLookup::new(name.clone())).await?;
+            rows::start_key(&found, &name)
+        })
+    }
+
+    fn checks_derived_forms(&self) -> bool {
+        self.0.links.has_found_functions_for_starts()
     }
 
     fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {

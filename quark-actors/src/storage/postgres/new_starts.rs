@@ -1,12 +1,19 @@
 //! The argument `starts` of `quark.store_starts_13`. `schema.sql` declares the type whose fields are listed here. No I/O.
 
+use std::time::SystemTime;
+
 use quark_core::postgres::{Parameter, Records};
 
+use crate::storage::jobs::Expiry;
 use crate::storage::new_starts::NewStart;
 use crate::storage::to_millis;
 
 fn with_fields<T>(start: &NewStart, take: impl FnOnce(&[&dyn Parameter]) -> T) -> T {
     let (actor, job_of_key) = (start.id.actor(), start.job_of_key.map(|job| job.0.to_be_bytes()));
+    let (expires_after, expires_at) = match start.expiry {
+        Some(Expiry::At(time)) => (None, Some(to_millis(time))),
+        after => (after.map(|after| to_millis(after.time(SystemTime::UNIX_EPOCH))), None),
+    };
     take(&[
         &&start.id.message().0.to_be_bytes()[..],
         &actor.actor_type.as_str(),
@@ -26,6 +33,8 @@ fn with_fields<T>(start: &NewStart, take: impl FnOnce(&[&dyn Parameter]) -> T) -
         &&start.arguments[..],
         &start.terms.as_deref(),
         &i32::from(actor.partition()),
+        &expires_after,
+        &expires_at,
     ])
 }
 

@@ -5,11 +5,14 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use prost::Message;
 use quark_core::postgres::{FromSql, PostgresError, Row};
-use quark_core::{Result, Text};
+use quark_core::{Error, Result, Text};
 
 use crate::storage::commit::{Found, FoundWithKeys};
 use crate::storage::items::{Generation, ItemPage};
-use crate::storage::queues::{DueMessages, MessageId, Progress, Queue, QueueSummary, StoredMessage};
+use crate::storage::queues::{
+    DueMessages, MessageId, Progress, Queue, QueueSummary, StoredKey, StoredMessage,
+};
+use crate::storage::start_keys::{StartKeyName, StartKeyRows};
 use crate::storage::{ActorKey, Record, Reminder, Tag, from_millis, to_millis};
 
 /// Completes a statement that reads jobs without their values.
@@ -180,4 +183,19 @@ pub(super) fn due_messages(rows: &[Row], now: SystemTime, most_queues: usize) ->
         }
     }
     Ok(page)
+}
+
+/// Reads the answer to a [`StartKeyLookup`](super::lookups::StartKeyLookup).
+pub(super) fn start_key(rows: &[Row], name: &StartKeyName) -> Result<StartKeyRows> {
+    let mut found = StartKeyRows::default();
+    for row in rows {
+        let key = |name| Ok::<_, Error>(Some(StoredKey { name, until: time(row, 1)?, body: bytes(row, 2)? }));
+        match field(row, 0)? {
+            "direct" => found.direct = key(name.direct().clone())?,
+            "sql" => found.sql = key(name.sql())?,
+            "derived key" => found.derived_key = key(name.direct().clone())?,
+            _ => found.has_derived_job = true,
+        }
+    }
+    Ok(found)
 }

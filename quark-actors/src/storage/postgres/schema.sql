@@ -202,10 +202,15 @@ CREATE TYPE quark.job_hold_10 AS (nth int4, type text, id text, job bytea, its_v
 
 -- A start or a message. A task has no `method` and `encoding`, and an `id` only if its caller has chosen one. `job_of_key` is the job that
 -- a transaction on another database would have started for the `key`. `terms` is the field of the body that has the options; the fields
--- from `priority` on repeat what the row of a task needs of them. `delay_until` takes the place of `delay`. A null `part` is computed.
+-- from `priority` on repeat what the row of a task needs of them. `delay_until` takes the place of `delay`. A null `part` is computed,
+-- and an expiry that is not given is read from `terms`.
 CREATE TYPE quark.new_start_13 AS (
     job bytea, type text, id text, is_task bool, method text, encoding text, is_tracked bool, key text, job_of_key bytea, priority int4,
-    delay int8, delay_until int8, needs_admission bool, queue text, fairness_key text, arguments bytea, terms bytea, part int4);
+    delay int8, delay_until int8, needs_admission bool, queue text, fairness_key text, arguments bytea, terms bytea, part int4,
+    expires_after int8, expires_at int8);
+
+-- The job that a transaction on another database would have started for a key, and the `name` of that key's row on its actor, if any.
+CREATE TYPE quark.derived_form_13 AS (type text, id text, job bytea, name bytea);
 
 -- The same as Quark 0.5.0 sends it, at the position `nth` among those of its caller.
 CREATE TYPE quark.new_task_12 AS (
@@ -303,6 +308,22 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 AS $$ BEGIN
     RETURN QUERY SELECT ends, body, a FROM generate_series(1, cardinality(a_id)) a, LATERAL (
         SELECT ends, body FROM quark.answer WHERE cluster = cl AND type = a_type[a] AND id = a_id[a] AND key = quark.key_1(a_name[a])
+        OFFSET 0) found;
+END $$;
+
+-- Returns the rows that the keys of starts have in each form. `a_name` is the name of the direct form.
+CREATE OR REPLACE FUNCTION quark.read_start_keys_13(cl text, a_type text[], a_id text[], a_name bytea[], derived_id text[], derived_job bytea[])
+RETURNS TABLE (form text, its_end int8, its_body bytea, nth int4) LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+AS $$ BEGIN
+    RETURN QUERY SELECT found.*, q.ordinality::int4
+    FROM unnest(a_type, a_id, a_name, derived_id, derived_job) WITH ORDINALITY q (type, id, name, other_id, job), LATERAL (
+        SELECT 'direct', ends, body FROM quark.answer WHERE cluster = cl AND type = q.type AND id = q.id AND key = quark.key_1(q.name)
+        UNION ALL SELECT 'sql', ends, body FROM quark.answer
+        WHERE cluster = cl AND type = q.type AND id = q.id AND key = quark.key_1('quark.sql ' || q.name)
+        UNION ALL SELECT 'derived key', ends, body FROM quark.answer
+        WHERE q.other_id <> q.id AND cluster = cl AND type = q.type AND id = q.other_id AND key = quark.key_1(q.name)
+        UNION ALL SELECT 'derived job', NULL, NULL FROM quark.job WHERE job = q.job AND cluster = cl AND type = q.type AND id = q.other_id
         OFFSET 0) found;
 END $$;
 
@@ -1584,7 +1605,7 @@ END $$;
 -- Each statement parses the conditions anew, so they are short. The shorter ways name no `number`.
 IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'quark.job'::regclass AND tgname = 'set_expiry') THEN
     CREATE TRIGGER set_expiry BEFORE INSERT ON quark.job FOR EACH ROW WHEN (
-        NEW.is_task AND NEW.body LIKE ANY ('{%\\010\\001%H%, %\\010\\001%P%}'))
+        NEW.is_task AND NEW.expires IS NULL AND NEW.body LIKE ANY ('{%\\010\\001%H%, %\\010\\001%P%}'))
     EXECUTE FUNCTION quark.set_expiry_13();
     CREATE TRIGGER move_expiry AFTER UPDATE OF number ON quark.job FOR EACH ROW WHEN (
         NEW.began IS NULL AND position('\x8002'::bytea IN NEW.note) > 0)
@@ -1915,49 +1936,57 @@ CREATE OR REPLACE FUNCTION quark.job_of_answer_13(body bytea) RETURNS bytea LANG
         WHEN substr(body, 19, 2) = '\x1220' AND substr(body, 53, 2) = '\x2001' THEN decode(encode(substr(body, 21, 32), 'escape'), 'hex') END
 $$;
 
--- Claims the key of a start for the actor `a_id`, and returns the id of its job. If that is a new one, it also returns the `field` of the
+-- Claims the key of a start, and returns the id of its job. If that is a new one, it also returns the `field` of the
 -- body by which the job holds its key. `start_key.rs` of the core explains the forms of a key. The row that is added here is the lock of
--- them all: only a transaction or a commit with the same key waits for it. `label` names the key in errors.
-CREATE OR REPLACE FUNCTION quark.claim_key_13(cl text, s quark.new_start_13, a_id text, label text, OUT its_job text, OUT field bytea)
+-- them all: only a transaction or a commit with the same key waits for it. Errors name the `place` of the start, if any, and call
+-- the key `argument`. Setting up a statement costs more than its rows, so these have few parts.
+CREATE OR REPLACE FUNCTION quark.claim_key_13(cl text, s quark.new_start_13, place int8, argument text, OUT its_job text, OUT field bytea)
 LANGUAGE plpgsql AS $$
 DECLARE
     kept CONSTANT int8 := 72 * 3600000; at int8 := quark.now_1();
     direct bytea := convert_to(coalesce(s.method, 'run') || E'\n' || s.key, 'UTF8');
     own bytea := 'quark.sql '::bytea || direct;
+    direct_key bytea := quark.key_1(direct); own_key bytea := quark.key_1(own);
     -- JSON is compared in one spelling.
     digest bytea := sha256(s.is_tracked::text::bytea || coalesce(convert_to(quark.json_1(s.arguments)::text, 'UTF8'), s.arguments));
+    own_ends int8 := CASE WHEN s.is_task THEN 221845392000000 ELSE at + kept END; own_body bytea := s.job || digest;
+    a_id text := coalesce(s.id, '~' || left(md5(s.key), 16));
     derived_id text := coalesce(s.id, '~' || left(encode(s.job_of_key, 'hex'), 16));
     known bytea; first bytea; first_ends int8; is_other bool := false;
 BEGIN
-    DELETE FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = quark.key_1(own) AND ends + 0 < at;
-    INSERT INTO quark.answer
-    VALUES (CASE WHEN s.is_task THEN 221845392000000 ELSE at + kept END, cl, s.type, a_id, quark.key_1(own), own, s.job || digest)
-    ON CONFLICT DO NOTHING;
-    IF NOT FOUND THEN
-        SELECT body INTO STRICT known FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = quark.key_1(own);
+    LOOP
+        INSERT INTO quark.answer VALUES (own_ends, cl, s.type, a_id, own_key, own, own_body) ON CONFLICT DO NOTHING;
+        EXIT WHEN FOUND;
+        -- `+ 0` hides the index of `ends`.
+        SELECT body INTO known FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = own_key AND ends + 0 >= at;
+        EXIT WHEN FOUND;
+        DELETE FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = own_key AND ends + 0 < at;
+    END LOOP;
+    IF known IS NOT NULL THEN
         first := substr(known, 1, 16); is_other := substr(known, 17) <> digest;
     ELSE
-        -- One statement, which stops at the first form that it finds. `+ 0` hides the index of `ends`.
-        SELECT * INTO first, first_ends FROM (
-            SELECT quark.job_of_answer_13(body), ends FROM quark.answer
-            WHERE cluster = cl AND type = s.type AND id = a_id AND key = quark.key_1(direct) AND ends + 0 >= at
-            UNION ALL SELECT quark.job_of_answer_13(body), ends FROM quark.answer
-            WHERE derived_id <> a_id AND cluster = cl AND type = s.type AND id = derived_id AND key = quark.key_1(direct) AND ends + 0 >= at
-            UNION ALL SELECT job, ended + kept FROM quark.job
+        -- One statement, which stops at the first form that it finds.
+        SELECT * INTO known, first, first_ends FROM (
+            SELECT body, NULL::bytea, ends FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = direct_key AND ends + 0 >= at
+            UNION ALL SELECT body, NULL, ends FROM quark.answer
+            WHERE cluster = cl AND type = s.type AND id = derived_id AND key = direct_key AND ends + 0 >= at
+            UNION ALL SELECT NULL, job, ended + kept FROM quark.job
             WHERE job = s.job_of_key AND cluster = cl AND type = s.type AND id = derived_id AND (ended + kept < at) IS NOT TRUE
             LIMIT 1) forms;
+        IF known IS NOT NULL THEN first := quark.job_of_answer_13(known); END IF;
         IF first IS NULL THEN
             -- A job keeps its key while it has not ended, and then for the 72 hours in the third field.
-            field := quark.field_6(13, quark.field_6(1, own) || quark.field_6(2, s.job || digest) || '\x1880a8cc7b'::bytea);
+            field := quark.field_6(13, quark.field_6(1, own) || quark.field_6(2, own_body) || '\x1880a8cc7b'::bytea);
             its_job := quark.job_id_6(s.type, a_id, s.job);
             RETURN;
         END IF;
         is_other := first = '' AND s.is_tracked; first := coalesce(nullif(first, ''), s.job);
         UPDATE quark.answer SET ends = least(first_ends, at + kept), body = first || digest
-        WHERE cluster = cl AND type = s.type AND id = a_id AND key = quark.key_1(own);
+        WHERE cluster = cl AND type = s.type AND id = a_id AND key = own_key;
     END IF;
     IF is_other THEN
-        RAISE invalid_parameter_value USING MESSAGE = format('%s: was used for %s with other arguments%s', label, coalesce(s.method, s.type),
+        RAISE invalid_parameter_value USING MESSAGE = format('%s%s=%s: was used for %s with other arguments%s', 'starts[' || place || ']: ',
+            argument, CASE argument WHEN 'key' THEN quote_literal(s.key) ELSE to_json(s.key)::text END, coalesce(s.method, s.type),
             CASE WHEN NOT s.is_task THEN ', or once for enqueue and once for start' END);
     END IF;
     IF derived_id <> a_id AND EXISTS (SELECT FROM quark.job WHERE job = first AND cluster = cl AND type = s.type AND id = derived_id) THEN
@@ -2000,7 +2029,7 @@ END $$;
 CREATE OR REPLACE FUNCTION quark.rows_of_tasks_13(cl text, starts quark.new_start_13[], key_fields bytea[], trace bytea, at int8,
     is_in_transaction bool) RETURNS TABLE (job bytea, cluster text, type text, id text, part int4, sender text, sent int8, method text,
     encoding text, priority int4, is_task bool, queue text, fairness_key text, arguments bytea, body bytea, is_first bool, is_delayed bool,
-    stage text, wakes int8) LANGUAGE sql STABLE AS $$
+    stage text, wakes int8, expires int8) LANGUAGE sql STABLE AS $$
     SELECT t.job, cl, t.type, a.id,
         -- The fourth byte of the hash, and then two bits of the third. The product has these two bytes twice in a row.
         coalesce(t.part, (((('x' || substr(md5(convert_to(t.type || ':' || a.id, 'UTF8')), 5, 4))::bit(16)::int8 * 65537) >> 14) & 1023)::int4),
@@ -2010,7 +2039,7 @@ CREATE OR REPLACE FUNCTION quark.rows_of_tasks_13(cl text, starts quark.new_star
         trace || '\x5001'::bytea || coalesce(key_fields[t.ordinality], '') || int4send(
             (114 << 24) | (((a.size & 127) | 128) << 16) | ((((a.size >> 7) & 127) | 128) << 8) | (a.size >> 14)) || t.terms,
         b.is_alone, NOT b.is_alone, CASE WHEN b.is_alone THEN 'ordered' ELSE 'delayed' END,
-        CASE WHEN a.due > at AND NOT t.needs_admission THEN a.due ELSE 0 END
+        CASE WHEN a.due > at AND NOT t.needs_admission THEN a.due ELSE 0 END, coalesce(t.expires_at, at + t.expires_after)
     FROM unnest(starts) WITH ORDINALITY t,
         LATERAL (SELECT coalesce(t.id, '~' || left(coalesce(md5(t.key), encode(t.job, 'hex')), 16)), octet_length(t.terms),
             coalesce(t.delay_until, at + t.delay)) a (id, size, due),
@@ -2021,15 +2050,15 @@ $$;
 -- Stores starts and messages, and returns the ids of the jobs for those with keys, one on each line. A job that is there stays as it is.
 -- Errors count the starts from `first_place` if there is one, and call a key `key_argument`. A client that is in no transaction of the
 -- application gives `direct_at`, the time of the starts. The function builds each body itself, so that no caller can pose as an actor.
--- The rights of a `caller` are checked. The checks are a loop, because the setup of a query would cost a single start more than its row.
+-- The rights of a `caller` are checked. The checks are a loop and assignments, because setting up a query costs a start more than its row.
 CREATE OR REPLACE FUNCTION quark.store_starts_13(cl text, starts quark.new_start_13[], correlation_id text, traceparent text, tracestate text,
     max_payload int8, first_place int8, key_argument text, direct_at int8 DEFAULT NULL, caller name DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
 DECLARE
     at int8 := coalesce(direct_at, quark.now_1());
     trace bytea := quark.field_6(6, convert_to(nullif(left(traceparent, 256), ''), 'UTF8'));
-    one record; s quark.new_start_13; claimed record; has_keys bool := false; has_others bool; tasks text[] COLLATE "C";
-    jobs text[]; key_fields bytea[];
+    places int4[] := '{1}'; nth int4; s quark.new_start_13; claimed record; has_keys bool := false; has_others bool; tasks text[] COLLATE "C";
+    jobs text[]; key_fields bytea[]; ignored text;
 BEGIN
     IF (octet_length(cl) BETWEEN 1 AND 64 AND cl !~ '[^A-Za-z0-9._-]') IS NOT TRUE THEN
         RAISE invalid_parameter_value USING MESSAGE = format('cluster=%L: must have 1 to 64 of the characters A-Z a-z 0-9 . _ -', cl);
@@ -2039,7 +2068,7 @@ BEGIN
     END IF;
     FOREACH s IN ARRAY starts LOOP
         IF (s.is_task AND s.type = ANY (tasks)) IS NOT TRUE THEN
-            PERFORM quark.check_receiver_13(s, caller);
+            ignored := quark.check_receiver_13(s, caller);
             IF s.is_task THEN tasks := tasks || s.type; ELSE has_others := true; END IF;
         END IF;
         has_keys := has_keys OR s.key IS NOT NULL;
@@ -2060,23 +2089,22 @@ BEGIN
     IF has_keys THEN
         jobs := array_fill(NULL::text, ARRAY[cardinality(starts)]); key_fields := array_fill(NULL::bytea, ARRAY[cardinality(starts)]);
         -- All transactions take their keys in one order, so that two with the same keys do not deadlock.
-        FOR one IN SELECT coalesce(t.id, '~' || left(md5(t.key), 16)) COLLATE "C" AS a_id, t.ordinality::int4 AS nth
-            FROM unnest(starts) WITH ORDINALITY t WHERE t.key IS NOT NULL
-            ORDER BY t.type COLLATE "C", 1, t.method COLLATE "C", t.key COLLATE "C", 2
-        LOOP
-            s := starts[one.nth];
-            claimed := quark.claim_key_13(cl, s, one.a_id, concat('starts[' || (first_place + one.nth - 1) || ']: ', key_argument, '=',
-                CASE key_argument WHEN 'key' THEN quote_literal(s.key) ELSE to_json(s.key)::text END));
-            jobs[one.nth] := claimed.its_job; key_fields[one.nth] := claimed.field;
+        IF cardinality(starts) > 1 THEN
+            places := ARRAY(SELECT t.ordinality FROM unnest(starts) WITH ORDINALITY t WHERE t.key IS NOT NULL
+                ORDER BY t.type COLLATE "C", coalesce(t.id, '~' || left(md5(t.key), 16)) COLLATE "C", t.method COLLATE "C", t.key COLLATE "C", 1);
+        END IF;
+        FOREACH nth IN ARRAY places LOOP
+            claimed := quark.claim_key_13(cl, starts[nth], first_place + nth - 1, key_argument);
+            jobs[nth] := claimed.its_job; key_fields[nth] := claimed.field;
         END LOOP;
     END IF;
 
-    PERFORM quark.check_numbers_11();
+    ignored := quark.check_numbers_11();
     -- An insert that allows for conflicts costs a sixth more, and only a repetition has any. A short list is not worth a subtransaction.
     IF cardinality(starts) >= 1000 THEN
         BEGIN
             INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task,
-                queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes)
+                queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes, expires)
             SELECT nextval('quark.numbers'), nextval('quark.numbers'), *
             FROM quark.rows_of_tasks_13(cl, starts, key_fields, trace, at, direct_at IS NULL);
             tasks := NULL;
@@ -2085,7 +2113,7 @@ BEGIN
     END IF;
     IF tasks IS NOT NULL THEN
         INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task,
-            queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes)
+            queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes, expires)
         SELECT nextval('quark.numbers'), nextval('quark.numbers'), *
         FROM quark.rows_of_tasks_13(cl, starts, key_fields, trace, at, direct_at IS NULL) ON CONFLICT DO NOTHING;
     END IF;
@@ -2127,7 +2155,7 @@ BEGIN
     terms := substr(terms, 3) || more_terms || CASE WHEN is_task AND a_id IS NOT NULL THEN '\xa00101'::bytea ELSE '' END;
     RETURN coalesce(quark.store_starts_13(cl, ARRAY[(job, a_type, a_id, is_task, method, its_encoding, is_tracked, its_key, NULL,
             coalesce(priority, 0), coalesce(ceil(date_part('epoch', delay) * 1000), 0), NULL, has_times OR if_exists <> 'queue',
-            coalesce(queue, ''), coalesce(fairness_key, ''), coalesce(encoded, convert_to(arguments::text, 'UTF8')), terms, NULL
+            coalesce(queue, ''), coalesce(fairness_key, ''), coalesce(encoded, convert_to(arguments::text, 'UTF8')), terms, NULL, NULL, NULL
             )::quark.new_start_13], NULL, traceparent, NULL, 4194304, NULL, 'key'),
         quark.job_id_6(a_type, coalesce(a_id, '~' || left(encode(job, 'hex'), 16)), job));
 END $$;
@@ -2258,44 +2286,58 @@ CREATE OR REPLACE FUNCTION quark.start_tasks_12(cl text, tasks quark.new_task_12
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$ BEGIN
     RETURN quark.store_starts_13(cl, ARRAY(
         SELECT (t.job, t.name, t.id, true, NULL, NULL, true, t.key, NULL, t.priority, t.delay, t.delay_until, t.id IS NOT NULL, t.queue,
-            t.fairness_key, t.arguments, t.terms, NULL)::quark.new_start_13 FROM unnest(tasks) t),
+            t.fairness_key, t.arguments, t.terms, NULL, NULL, NULL)::quark.new_start_13 FROM unnest(tasks) t),
         correlation_id, traceparent, tracestate, 4194304, (tasks[1]).nth, 'key', direct_at);
 END $$;
 
--- Same as `commit_with_jobs_10` for commits that require the keys of starts to be free. It first takes the locks of `claim_key_13`, as rows
--- that have ended. A key that an open transaction has is not free, because the other commits of the batch must not wait for it.
+-- Same as `commit_with_jobs_10` for commits that take the keys of starts, with the three further arguments of `commit_10`. The first `locks`
+-- of the `keys` are the rows that `claim_key_13` also adds, in its order. A key that an open transaction has is not free, because the other
+-- commits of the batch must not wait for it. There is one more verdict:
+--
+--   'derived'   Nothing is stored, because the `nth` of the `derived` forms is there.
 CREATE OR REPLACE FUNCTION quark.commit_with_keys_13(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
     conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
     queues quark.queue_change_4[], job_conditions quark.job_condition_10[], job_changes quark.job_change_10[],
     stepping quark.job_hold_10[], steps quark.job_entry_10[], updated quark.job_hold_10[], states quark.job_state_10[],
-    forgotten quark.job_hold_10[])
-RETURNS text[] LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off SET lock_timeout = '5ms' AS $$
-DECLARE c record; verdicts text[]; has_locks bool := false; other_keys quark.key_change_4[]; other_conditions quark.condition_4[];
+    forgotten quark.job_hold_10[], to_look_up int4, new_keys int4, before int8, locks int4, derived quark.derived_form_13[])
+RETURNS text[] LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET lock_timeout = '5ms' AS $$
+DECLARE c record; verdicts text[]; is_committing bool := false;
 BEGIN
-    -- Nearly always, each such key is free and gets a row, and the batch is stored. Then those rows can be the locks, at two thirds of the
-    -- cost. In any other case, the attempt is rolled back.
-    IF ARRAY(SELECT (t.type, t.id, t.name) FROM unnest(keys) t WHERE substr(t.name, 1, 10) = 'quark.sql '
-            ORDER BY t.name, t.id COLLATE "C", t.type COLLATE "C")
-        = ARRAY(SELECT (t.type, t.id, t.name) FROM unnest(conditions) t WHERE t.kind = 'key is free' AND substr(t.name, 1, 10) = 'quark.sql '
-            ORDER BY t.name, t.id COLLATE "C", t.type COLLATE "C")
-    THEN
-        BEGIN
-            INSERT INTO quark.answer SELECT t.ends, cl, t.type, t.id, quark.key_1(t.name), t.name, t.body FROM unnest(keys) t
-            WHERE substr(t.name, 1, 10) = 'quark.sql ' ORDER BY t.type COLLATE "C", t.id COLLATE "C", t.name;
-            has_locks := true;
-            SELECT ARRAY(SELECT t FROM unnest(keys) t WHERE substr(t.name, 1, 10) <> 'quark.sql '),
-                ARRAY(SELECT t FROM unnest(conditions) t WHERE t.kind <> 'key is free' OR substr(t.name, 1, 10) <> 'quark.sql ')
-            INTO other_keys, other_conditions;
-            verdicts := quark.commit_with_jobs_10(cl, expires, may_be_new, actors, other_conditions, other_keys, reminders, items, queues,
-                job_conditions, job_changes, stepping, steps, updated, states, forgotten);
-            IF verdicts[1] = 'stored' THEN RETURN verdicts; END IF;
-            RAISE SQLSTATE 'QK001';
-        EXCEPTION
-            WHEN SQLSTATE 'QK001' THEN verdicts := NULL;
-            WHEN unique_violation OR lock_not_available THEN IF has_locks THEN RAISE; END IF;
-        END;
+    IF cardinality(derived) > 0 THEN
+        verdicts := ARRAY(SELECT 'derived,' || t.ordinality FROM unnest(derived) WITH ORDINALITY t WHERE coalesce(
+            (SELECT number FROM quark.job WHERE job = t.job AND cluster = cl AND type = t.type AND id = t.id),
+            (SELECT ends FROM quark.answer WHERE cluster = cl AND type = t.type AND id = t.id AND key = quark.key_1(t.name))) IS NOT NULL);
+        IF verdicts <> '{}' THEN RETURN verdicts; END IF;
     END IF;
 
+    -- Nearly always, each new key is free, which adding it shows, and the batch is stored. In any other case, the attempt is rolled back.
+    BEGIN
+        INSERT INTO quark.answer SELECT t.ends, cl, t.type, t.id, quark.key_1(t.name), t.name, t.body FROM unnest(keys[:locks]) t;
+        is_committing := true;
+        verdicts := quark.commit_with_jobs_10(cl, expires, may_be_new, actors, conditions[:to_look_up], keys[new_keys + 1:], reminders,
+            items, queues, job_conditions, job_changes, stepping, steps, updated, states, forgotten);
+        is_committing := false;
+        IF verdicts[1] = 'stored' THEN
+            -- Only now, under the locks of their actors.
+            INSERT INTO quark.answer
+            SELECT t.ends, cl, t.type, t.id, quark.key_1(t.name), t.name, t.body FROM unnest(keys[locks + 1:new_keys]) t;
+            -- After the keys, because the key of an earlier attempt may be swept once that time has passed.
+            IF (quark.now_1() > before) IS NOT TRUE THEN RETURN verdicts; END IF;
+        END IF;
+        RAISE SQLSTATE 'QK001';
+    EXCEPTION
+        WHEN SQLSTATE 'QK001' THEN
+        WHEN unique_violation OR lock_not_available THEN IF is_committing THEN RAISE; END IF;
+    END;
+
+    -- A repeated start needs no lock.
+    SELECT array_agg('unmet,' || t.ordinality) INTO verdicts FROM unnest(conditions) WITH ORDINALITY t
+    WHERE t.kind = 'key is free' AND substr(t.name, 1, 10) = 'quark.sql '
+        AND (SELECT ends >= t.at FROM quark.answer WHERE cluster = cl AND type = t.type AND id = t.id AND key = quark.key_1(t.name));
+    IF verdicts IS NOT NULL THEN RETURN verdicts; END IF;
+
+    -- The locks are now rows that have ended.
     FOR c IN SELECT * FROM unnest(conditions) WITH ORDINALITY t WHERE t.kind = 'key is free' AND substr(t.name, 1, 10) = 'quark.sql '
         ORDER BY t.type COLLATE "C", t.id COLLATE "C", t.name
     LOOP

@@ -9,12 +9,13 @@ use quark_core::{RedisCommand, RedisValue, Result};
 
 use super::job_steps::{self, JobStep};
 use super::script::{Part, Script, Table, flag, text};
-use super::{format, items, mail_format};
+use super::{format, items, job_format, mail_format};
 use crate::storage::commit::{
     Commit, Condition, Head, Outcome, RecordChange, RowChange, StateChange, TOMBSTONE_LIFETIME, expired,
 };
 use crate::storage::items::ItemWrite;
 use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
+use crate::storage::start_keys::StartKeyName;
 use crate::storage::{ActorKey, ReminderChange, to_millis};
 
 /// The commit of most turns, which replaces a record and nothing else. Returns 0 if [`in_full`] must decide. It is short, because
@@ -111,7 +112,21 @@ impl Steps<'_> {
             }
             Condition::Before(end) => self.script.step(Part::Before, "is_before", [millis(*end)]),
             Condition::Job(condition) => job_steps::add_condition(&mut self.script, self.actor, condition),
+            Condition::NoDerivedForm(name) => self.no_derived_form(name),
         }
+    }
+
+    fn no_derived_form(&mut self, name: &StartKeyName) {
+        let mut fields = Vec::new();
+        if let Some(id) = name.derived_job() {
+            let jobs = self.script.table(id.actor().partition(), Table::Jobs);
+            fields.extend([jobs, format!("h:{}", job_format::name(id)).into()]);
+        }
+        if let Some(actor) = name.derived_actor() {
+            let answers = self.script.table(actor.partition(), Table::Answers);
+            fields.extend([answers, format::row_entry(actor, name.direct()).into()]);
+        }
+        self.script.step(Part::Absent, "are_absent", fields);
     }
 
     fn record(&mut self, change: &RecordChange) {

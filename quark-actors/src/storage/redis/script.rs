@@ -55,6 +55,7 @@ parts! {
     Post: "post";
     Confirm: "confirm";
     Before: "before";
+    Absent: "absent";
     Read: "read";
     // A script ends with one of these.
     Commit: "commit" needs Steps;

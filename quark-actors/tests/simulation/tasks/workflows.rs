@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use super::lines::{Order, Term};
 use super::loops::Round;
 use super::races::{Payment, merge};
+use super::routes::on_any_route;
 use super::{Book, Starter, policy};
 use crate::database::LIMIT;
 use crate::event::SiloId;
@@ -321,7 +322,7 @@ impl Starter<'_> {
         let family = lends(Script::Children(vec![Script::Limited(one), second]));
         let follow = async |script: Script, pieces: &[usize]| {
             sleep(up_to(millis(2_000))).await;
-            expect_pieces(&self.start(script.letter()).await?, pieces).await
+            expect_pieces(&self.start(on_any_route(script.letter())).await?, pieces).await
         };
         let (of_family, of_stranger) = ([one, two], [stranger]);
         tokio::try_join!(follow(family, &of_family), follow(Script::Limited(stranger), &of_stranger))?;
@@ -336,7 +337,7 @@ impl Starter<'_> {
         let visit = |piece: usize| Letter::new(("Visit", piece.to_string()), "limited", (piece,));
         self.start(visit(first)).await?;
         sleep(up_to(millis(1_000))).await;
-        let task = self.start(Letter::task("Clerk", (Some(absent),))).await?;
+        let task = self.start(on_any_route(Letter::task("Clerk", (Some(absent),)))).await?;
         sleep(up_to(millis(1_000))).await;
         let has_begun = self.jobs[1].job(task.id().clone()).info().await.is_ok_and(|it| it.began.is_some());
         for _ in 0..3 {

@@ -20,4 +20,7 @@ CREATE INDEX job_timed ON quark.job (cluster, type, priority, coalesce(fairness_
 
 CREATE TYPE quark.new_start_13 AS (
     job bytea, type text, id text, is_task bool, method text, encoding text, is_tracked bool, key text, job_of_key bytea, priority int4,
-    delay int8, delay_until int8, needs_admission bool, queue text, fairness_key text, arguments bytea, terms bytea, part int4);
+    delay int8, delay_until int8, needs_admission bool, queue text, fairness_key text, arguments bytea, terms bytea, part int4,
+    expires_after int8, expires_at int8);
+
+CREATE TYPE quark.derived_form_13 AS (type text, id text, job bytea, name bytea);
