@@ -167,6 +167,24 @@ async fn the_same_holds_in_a_cluster() {
 }
 
 #[tokio::test]
+async fn a_backlog_that_nobody_runs_is_counted_again_only_when_a_further_task_is_due() {
+    let servers = [Server::start(&[]).await];
+    let (store, now) = (store(&servers[0].url()), SystemTime::now());
+    for id in 0..200 {
+        start_task(&*store, id, None).await;
+        start_task(&*store, id, Some(now + HOUR)).await;
+    }
+    let ready = async |time| {
+        let counts = store.commits().unwrap().jobs().unwrap().count_ready(time).await.unwrap();
+        counts.iter().map(|it| it.count).sum::<u64>()
+    };
+    assert_eq!(ready(now).await, 200);
+    let before = reads(&servers).await;
+    assert_eq!((ready(now + HOUR / 2).await, reads(&servers).await), (200, before));
+    assert_eq!([ready(now + HOUR).await, ready(now).await], [400, 200]);
+}
+
+#[tokio::test]
 async fn a_write_is_found_in_a_slot_that_has_moved() {
     let nodes = Nodes::start().await;
     let reader = store(&nodes.url());

@@ -26,6 +26,8 @@ use crate::storage::{ActorKey, MAX_LIST_BYTES, PARTITIONS, from_millis, to_milli
 const MAX_PAGE: usize = 1_000;
 /// So many tasks of each name and rank are read from a partition. Few partitions have more of those that are next.
 const TASKS_OF_PARTITION: usize = 4;
+/// The counts of a partition's ready tasks stay in memory if they have at most so many ranks.
+const MAX_KEPT_RANKS: usize = 64;
 /// In ASCII, the colon follows the digits.
 const AFTER_ALL_AGES: &str = ":";
 
@@ -165,16 +167,30 @@ impl<'a> Jobs<'a> {
             let times = self.connection.answers().strings(list)?;
             Ok(times.first().is_some_and(|time| mail_format::parse(time) <= Some(to_millis(now))))
         };
-        let (mut counts, all) = (Vec::new(), Vec::from_iter(0..PARTITIONS));
-        for partitions in self.cache.select("first ready", &all, earliest, is_due).await?.chunks(MAX_READS) {
-            let lists = self.on_each(partitions, Part::CountReady, &[text(to_millis(now))]).await?;
-            for (partition, list) in partitions.iter().zip(lists) {
-                for values in self.connection.answers().strings(&list)?.chunks(3) {
-                    counts.push(parse(values).ok_or_else(|| self.unreadable(*partition))?);
-                }
+        let all = Vec::from_iter(0..PARTITIONS);
+        let (partitions, now) =
+            (self.cache.select("first ready", &all, earliest, is_due).await?, to_millis(now));
+        let count = |partition| self.script(Part::CountReady, partition, &[text(now)]);
+        let holds = |list: &RedisValue| match self.connection.answers().strings(list).as_deref() {
+            Ok([counts @ .., asked, next_due]) => {
+                counts.len() <= 3 * MAX_KEPT_RANKS
+                    && mail_format::parse(asked).is_some_and(|asked: i64| asked <= now)
+                    && mail_format::parse(next_due).is_none_or(|due: i64| now < due)
             }
-        }
-        Ok(counts)
+            _ => false,
+        };
+        let parse_all = |partition, list: &RedisValue| {
+            let values = self.connection.answers().strings(list)?;
+            let counts: Option<Vec<_>> = values.chunks_exact(3).map(parse).collect();
+            counts.ok_or_else(|| self.unreadable(partition))
+        };
+        Ok(self
+            .cache
+            .read_while("ready", &partitions, count, holds, parse_all)
+            .await?
+            .into_iter()
+            .flatten()
+            .collect())
     }
 
     /// Claims leave the entries `x:` alone, so that they cost no more. This removes those that it finds outdated.

@@ -41,10 +41,26 @@ impl ReadCache {
         command: impl Fn(u16) -> RedisCommand,
         parse: impl Fn(u16, &RedisValue) -> Result<T>,
     ) -> Result<Vec<T>> {
+        self.read_while(question, partitions, command, |_| true, parse).await
+    }
+
+    /// The same for an answer that also depends on the time. It is kept only while `holds` is true for it.
+    pub(super) async fn read_while<T>(
+        &self,
+        question: &str,
+        partitions: &[u16],
+        command: impl Fn(u16) -> RedisCommand,
+        holds: impl Fn(&RedisValue) -> bool,
+        parse: impl Fn(u16, &RedisValue) -> Result<T>,
+    ) -> Result<Vec<T>> {
         let versions = self.versions.of(partitions).await;
         let (mut found, mut unknown) = (HashMap::new(), Vec::new());
         for &partition in partitions {
-            match versions.get(&partition).and_then(|version| self.get(question, partition, *version)) {
+            match versions
+                .get(&partition)
+                .and_then(|version| self.get(question, partition, *version))
+                .filter(&holds)
+            {
                 Some(answer) => _ = found.insert(partition, parse(partition, &answer)?),
                 None => unknown.push(partition),
             }
@@ -53,7 +69,7 @@ impl ReadCache {
             let answers = self.connection.read(some.iter().copied().map(&command).collect()).await?;
             for (&partition, answer) in some.iter().zip(answers) {
                 found.insert(partition, parse(partition, &answer)?);
-                if let Some(version) = versions.get(&partition) {
+                if let Some(version) = versions.get(&partition).filter(|_| holds(&answer)) {
                     self.keep(question, partition, *version, answer);
                 }
             }
