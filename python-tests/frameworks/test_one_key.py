@@ -243,6 +243,19 @@ def test_a_start_waits_for_an_open_transaction_with_its_key_and_holds_up_no_othe
     assert RUNS == ["other", "kept"]
 
 
+def test_a_start_after_a_commit_waits_for_a_table_that_vacuum_has_locked(ways):
+    ways.start("direct", "first", idempotency_key="first")
+    with Session(ways.other_database) as session, psycopg.connect(ways.url) as vacuum, ThreadPoolExecutor(1) as thread:
+        job = quark.sqlalchemy.start(session, one_key.using(idempotency_key="k"), "kept")
+        vacuum.execute("LOCK quark.answer")
+        committed = thread.submit(session.commit)
+        assert not wait([committed], timeout=0.2).done
+        vacuum.rollback()
+        committed.result(LIMIT)
+    with ways.worker():
+        assert one_key.job(job).result(LIMIT) == "kept"
+
+
 def test_an_id_that_was_given_out_before_the_commit_leads_to_the_job_of_its_key(ways):
     keyed = one_key.using(idempotency_key="k")
     with ways.worker():

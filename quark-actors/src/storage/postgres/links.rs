@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quark_core::postgres::{
     Access, Installation, Parameter, PostgresDatabase, PostgresError, PostgresLink, Row,
 };
 use quark_core::{Error, PostgresUrl, Result};
+use tokio::sync::Mutex;
 
 use super::{STORE_PART, rows};
 use crate::storage::{KnownId, StoreOptions, unavailable};
@@ -26,6 +27,8 @@ pub(super) struct Links {
     /// Without the password, for errors.
     url: String,
     has_functions_for_starts: AtomicBool,
+    /// When the server was last asked for those. Locked during the question, so that those who wait share the next one.
+    asked_for_functions: Mutex<Option<Instant>>,
 }
 
 impl Links {
@@ -40,7 +43,13 @@ impl Links {
         let writes =
             [(); WRITERS].map(|()| (PostgresLink::new(Arc::clone(&database), true), AtomicUsize::new(0)));
         let reads = PostgresLink::new(database, false).into();
-        Ok(Self { reads, writes, url: url.to_string(), has_functions_for_starts: AtomicBool::new(false) })
+        Ok(Self {
+            reads,
+            writes,
+            url: url.to_string(),
+            has_functions_for_starts: AtomicBool::new(false),
+            asked_for_functions: Mutex::default(),
+        })
     }
 
     /// Adds the URL to an error.
@@ -62,12 +71,17 @@ impl Links {
     pub(super) async fn has_functions_for_starts(&self) -> Result<bool> {
         const ASK: &str =
             "SELECT has_function_privilege(to_regproc('quark.store_starts_13')::oid, 'EXECUTE') IS TRUE";
-        if !self.has_functions_for_starts.load(Ordering::Relaxed) {
-            let has_them =
-                self.reads.read(ASK, &[]).await?.first().map_or(Ok(false), |row| rows::field(row, 0))?;
-            self.has_functions_for_starts.store(has_them, Ordering::Relaxed);
+        if self.has_found_functions_for_starts() {
+            return Ok(true);
         }
-        Ok(self.has_functions_for_starts.load(Ordering::Relaxed))
+        let (wanted, mut asked) = (Instant::now(), self.asked_for_functions.lock().await);
+        if asked.is_none_or(|asked| asked <= wanted) && !self.has_found_functions_for_starts() {
+            let (began, rows) = (Instant::now(), self.reads.read(ASK, &[]).await?);
+            let has_them = rows.first().map_or(Ok(false), |row| rows::field(row, 0))?;
+            self.has_functions_for_starts.store(has_them, Ordering::Relaxed);
+            *asked = Some(began);
+        }
+        Ok(self.has_found_functions_for_starts())
     }
 
     /// Returns true once [`has_functions_for_starts`](Self::has_functions_for_starts) has.

@@ -2301,8 +2301,8 @@ CREATE OR REPLACE FUNCTION quark.commit_with_keys_13(cl text, expires int8, may_
     stepping quark.job_hold_10[], steps quark.job_entry_10[], updated quark.job_hold_10[], states quark.job_state_10[],
     forgotten quark.job_hold_10[], to_look_up int4, new_keys int4, before int8, locks int4, derived quark.derived_form_13[])
 RETURNS text[] LANGUAGE plpgsql
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET lock_timeout = '5ms' AS $$
-DECLARE c record; verdicts text[]; is_committing bool := false;
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET lock_timeout = '4s' AS $$
+DECLARE c record; verdicts text[]; is_committing bool := false; ignored text;
 BEGIN
     IF cardinality(derived) > 0 THEN
         verdicts := ARRAY(SELECT 'derived,' || t.ordinality FROM unnest(derived) WITH ORDINALITY t WHERE coalesce(
@@ -2311,8 +2311,10 @@ BEGIN
         IF verdicts <> '{}' THEN RETURN verdicts; END IF;
     END IF;
 
-    -- Nearly always, each new key is free, which adding it shows, and the batch is stored. In any other case, the attempt is rolled back.
+    -- Nearly always, each new key is free, which adding it shows, and the batch is stored. In any other case, the attempt is rolled back,
+    -- and so is its setting. Only statements with a handler may have that, because vacuum locks a table for longer.
     BEGIN
+        ignored := set_config('lock_timeout', '5ms', true);
         INSERT INTO quark.answer SELECT t.ends, cl, t.type, t.id, quark.key_1(t.name), t.name, t.body FROM unnest(keys[:locks]) t;
         is_committing := true;
         verdicts := quark.commit_with_jobs_10(cl, expires, may_be_new, actors, conditions[:to_look_up], keys[new_keys + 1:], reminders,
@@ -2338,6 +2340,7 @@ BEGIN
     IF verdicts IS NOT NULL THEN RETURN verdicts; END IF;
 
     -- The locks are now rows that have ended.
+    ignored := set_config('lock_timeout', '5ms', true);
     FOR c IN SELECT * FROM unnest(conditions) WITH ORDINALITY t WHERE t.kind = 'key is free' AND substr(t.name, 1, 10) = 'quark.sql '
         ORDER BY t.type COLLATE "C", t.id COLLATE "C", t.name
     LOOP
