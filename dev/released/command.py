@@ -28,9 +28,14 @@ def parser_of(words: List[str]) -> Any:
         return asked.args[0]
 
 
+def is_required(argument: Any) -> bool:
+    """Says the same on each Python. Only the earlier ones count a positional list without a default as required."""
+    return bool(argument.required or argument.nargs == "*" and not argument.option_strings and argument.default is None)
+
+
 def of_parser(command: str, arguments: List[Any]) -> Iterator[str]:
     """Yields the shortest command line, those with its optional words, and each argument."""
-    needed = [one for one in arguments if one.required]
+    needed = [one for one in arguments if is_required(one)]
     words = [command, *((one.option_strings or [one.metavar])[0] for one in needed)]
     yield " ".join(words)
     for one in (one for one in arguments if one.nargs == "?" and not one.option_strings):
@@ -39,7 +44,7 @@ def of_parser(command: str, arguments: List[Any]) -> Iterator[str]:
     for one in arguments:
         value = "" if one.nargs == 0 else f" {one.metavar}"
         yield from (f"{command} {name}{value}" for name in one.option_strings)
-        if not one.option_strings and not one.required:
+        if not one.option_strings and not is_required(one):
             yield f"{command} [{one.metavar}]"
         yield from (" ".join([command, *one.option_strings[:1], choice]) for choice in one.choices or ())
         if one.default not in (None, False, 0, [], argparse.SUPPRESS):
