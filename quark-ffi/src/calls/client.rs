@@ -60,15 +60,8 @@ pub unsafe extern "C" fn quark_client_stop(
 /// Frees a client like `quark_silo_free`. NULL is allowed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_client_free(client: *mut quark_client_t) {
-    // SAFETY: quark.h requires NULL or a client that is not used again.
-    let taken = || unsafe { pointer::take(client) };
-    boundary::value_or((), || {
-        if let Some(client) = taken() {
-            let quark_client_t { handle, calls, .. } = *client;
-            drop(calls);
-            handle.free();
-        }
-    });
+    // SAFETY: quark.h requires NULL or a client that only its callbacks still use.
+    boundary::value_or((), || unsafe { CoreHandle::free(client, |client| Some(&client.handle)) });
 }
 
 /// As `quark_silo_call`.

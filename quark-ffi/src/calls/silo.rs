@@ -60,13 +60,6 @@ impl quark_silo_t {
         self.handle.as_ref().ok_or_else(|| Error::new(ErrorKind::InvalidArgument, problem))
     }
 
-    /// Blocks until running callbacks have returned.
-    pub(crate) fn free(self) {
-        let Self { handle, calls, .. } = self;
-        drop(calls);
-        handle.into_iter().for_each(CoreHandle::free);
-    }
-
     pub(crate) fn calls(&self) -> &CallOperations {
         &self.calls
     }
@@ -99,16 +92,12 @@ pub unsafe extern "C" fn quark_silo_stop(
 
 /// Frees a silo. Without a previous stop it disappears as in a crash, which the other silos have to detect.
 /// Blocks until running callbacks have returned and the finalizers have run; inside a callback of this silo
-/// it returns at once, and all of this happens after the callback has returned. NULL is allowed.
+/// it returns at once, and all of this happens after the callback has returned. Those callbacks may still use
+/// the silo, whose calls then fail with `QUARK_NOT_RUNNING`. NULL is allowed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_free(silo: *mut quark_silo_t) {
-    // SAFETY: quark.h requires NULL or a silo that is not used again.
-    let taken = || unsafe { pointer::take(silo) };
-    boundary::value_or((), || {
-        if let Some(silo) = taken() {
-            silo.free();
-        }
-    });
+    // SAFETY: quark.h requires NULL or a silo that only its callbacks still use.
+    boundary::value_or((), || unsafe { CoreHandle::free(silo, |silo| silo.handle.as_ref()) });
 }
 
 /// Calls an actor, wherever it lives, and waits for the reply, which you own. Blocks for at most `timeout_ms`

@@ -123,19 +123,13 @@ pub unsafe extern "C" fn quark_membership_stop(
 /// Frees a membership like `quark_silo_free`. NULL is allowed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_membership_free(membership: *mut quark_membership_t) {
-    // SAFETY: quark.h requires NULL or a membership that is not used again.
-    let taken = || unsafe { pointer::take(membership) };
-    boundary::value_or((), || {
-        if let Some(membership) = taken() {
-            membership.handle.free();
-        }
-    });
+    // SAFETY: quark.h requires NULL or a membership that only its callbacks still use.
+    boundary::value_or((), || unsafe { CoreHandle::free(membership, |membership| Some(&membership.handle)) });
 }
 
 impl quark_membership_t {
     pub(crate) fn core(&self) -> Result<Arc<Membership>> {
-        host::check_fork()?;
-        Ok(self.handle.core())
+        self.handle.core()
     }
 }
 

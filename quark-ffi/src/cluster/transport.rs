@@ -72,8 +72,7 @@ fn new(config: &quark_config_t) -> Result<quark_transport_t> {
 
 impl quark_transport_t {
     fn core(&self) -> Result<Arc<Transport>> {
-        host::check_fork()?;
-        Ok(self.handle.core())
+        self.handle.core()
     }
 }
 
@@ -114,13 +113,8 @@ pub unsafe extern "C" fn quark_transport_stop(
 /// Frees a transport like `quark_silo_free`. NULL is allowed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_transport_free(transport: *mut quark_transport_t) {
-    // SAFETY: quark.h requires NULL or a transport that is not used again.
-    let taken = || unsafe { pointer::take(transport) };
-    boundary::value_or((), || {
-        if let Some(transport) = taken() {
-            transport.handle.free();
-        }
-    });
+    // SAFETY: quark.h requires NULL or a transport that only its callbacks still use.
+    boundary::value_or((), || unsafe { CoreHandle::free(transport, |transport| Some(&transport.handle)) });
 }
 
 /// Registers a silo's endpoint (`host:port`) and links to it. The silo is assumed to support the same
@@ -224,7 +218,7 @@ pub unsafe extern "C" fn quark_transport_local_endpoint(
     boundary::value_or(ptr::null(), || {
         // SAFETY: quark.h requires NULL or a live transport.
         let Some(transport) = (unsafe { transport.as_ref() }) else { return ptr::null() };
-        match transport.handle.core().local_endpoint() {
+        match transport.core().ok().and_then(|core| core.local_endpoint()) {
             Some(endpoint) => transport.endpoint.get_or_init(|| c_string(&endpoint.to_string())).as_ptr(),
             None => ptr::null(),
         }

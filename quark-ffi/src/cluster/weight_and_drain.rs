@@ -22,7 +22,7 @@ pub unsafe extern "C" fn quark_silo_set_virtual_nodes(
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe {
         boundary::status_and_error(error, || {
-            let core = pointer::borrow(silo, "silo")?.handle()?.core();
+            let core = pointer::borrow(silo, "silo")?.handle()?.core()?;
             host::run(async move { core.set_virtual_nodes(virtual_nodes).await })
         })
     }
@@ -46,7 +46,7 @@ pub unsafe extern "C" fn quark_silo_drain(
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe {
         boundary::status_and_error(error, || {
-            let core = pointer::borrow(silo, "silo")?.handle()?.core();
+            let core = pointer::borrow(silo, "silo")?.handle()?.core()?;
             host::run(async move { core.drain().await })
         })
     }
@@ -64,7 +64,7 @@ pub unsafe extern "C" fn quark_silo_resume(
     // SAFETY: quark.h requires NULL or valid pointers.
     unsafe {
         boundary::status_and_error(error, || {
-            let core = pointer::borrow(silo, "silo")?.handle()?.core();
+            let core = pointer::borrow(silo, "silo")?.handle()?.core()?;
             host::run(async move { core.resume().await })
         })
     }

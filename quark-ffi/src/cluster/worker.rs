@@ -6,6 +6,7 @@ use quark_core::{Result, host};
 use crate::actors::tasks::TaskFunction;
 use crate::base::{boundary, pointer};
 use crate::callbacks::log;
+use crate::calls::silo::quark_silo_free;
 use crate::cluster::silo_start::start;
 use crate::settings::config::{duration, quark_config_t};
 
@@ -46,12 +47,13 @@ fn live(config: &mut quark_config_t, drain_ms: u64) -> Result<()> {
         WorkerLife::begin(&settings, &Vec::from_iter(config.tasks.values().map(TaskFunction::settings)))?;
     let (silo, tasks, open) = start(config)?;
     open();
-    let serving = life.serve(silo.handle()?.core(), tasks.expect("a worker has tasks"));
+    let serving = life.serve(silo.handle()?.core()?, tasks.expect("a worker has tasks"));
     let (done, stopped) = host::result_channel();
     host::handle()?.spawn(async move {
         serving.await;
         done.send(Ok(()));
     });
     silo.calls().host.wait(stopped)?;
-    life.end(|| silo.free())
+    // SAFETY: nothing else has this pointer.
+    life.end(|| unsafe { quark_silo_free(Box::into_raw(Box::new(silo))) })
 }

@@ -2,7 +2,7 @@
 #include "check.h"
 
 static quark_silo_t *self;
-static int finalized, cancelled, stopped, held;
+static int finalized, cancelled, stopped, held, lingering;
 
 /* FAULTS.md row 8. "outer" calls its own actor and waits for the reply, with a single callback thread. */
 static void nested(void *user_data, quark_request_t *request) {
@@ -18,6 +18,15 @@ static void nested(void *user_data, quark_request_t *request) {
         CHECK(quark_silo_stop(self, 1000, NULL) == QUARK_OK);
         quark_request_reply(request, QUARK_BYTES("stopping"));
         count(&stopped);
+    } else if (strcmp(method, "linger") == 0) {
+        quark_bytes_t *reply = NULL;
+        count(&lingering);
+        while (quark_silo_call(self, "T", "2", "inner", QUARK_BYTES(""), 20000, &reply, NULL) != QUARK_NOT_RUNNING) {
+            quark_bytes_free(reply);
+        }
+        CHECK(strcmp(quark_silo_id(self), "two") == 0 && quark_silo_stop(self, 0, NULL) == QUARK_OK);
+        quark_request_free(request);
+        count(&lingering);
     } else if (strcmp(method, "never") == 0) {
         quark_request_t **slot = user_data;
         *slot = request;
@@ -80,6 +89,17 @@ int main(void) {
         quark_request_free(waiting);
     }
     quark_silo_free(self);
+
+    /* A running callback may use its silo while another thread frees that. */
+    config = quark_config_new("two");
+    quark_config_set_membership(config, "memory://life");
+    quark_config_set_handler(config, nested, NULL, NULL);
+    OK(quark_silo_start(config, &self, &error));
+    quark_config_free(config);
+    OK(quark_silo_notify(self, "T", "1", "linger", QUARK_BYTES(""), 20000, &error));
+    wait_for(&lingering, 1);
+    quark_silo_free(self);
+    CHECK(lingering == 2);
 
     /* FAULTS.md row 32. Each of 20 silos runs its finalizer exactly once. */
     for (int i = 0; i < 20; i++) {
