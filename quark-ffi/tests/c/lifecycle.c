@@ -4,6 +4,10 @@
 static quark_silo_t *self;
 static int finalized, cancelled, stopped, held, lingering;
 
+/* The sanitizer does not check the library's own accesses. With this, the library crashes if it uses what it has freed. */
+const char *__asan_default_options(void);
+const char *__asan_default_options(void) { return "max_free_fill_size=65536"; }
+
 /* FAULTS.md row 8. "outer" calls its own actor and waits for the reply, with a single callback thread. */
 static void nested(void *user_data, quark_request_t *request) {
     (void)user_data;
