@@ -2466,7 +2466,7 @@ quark_status_t quark_silo_stop(quark_silo_t *silo, uint64_t drain_ms, quark_erro
  * Frees a silo. Without a previous stop it disappears as in a crash, which the other silos have to detect.
  * Blocks until running callbacks have returned and the finalizers have run; inside a callback of this silo
  * it returns at once, and all of this happens after the callback has returned. Those callbacks may still use
- * the silo, whose calls then fail with `QUARK_NOT_RUNNING`. NULL is allowed.
+ * the silo, but its calls may fail with `QUARK_NOT_RUNNING`. NULL is allowed.
  */
 void quark_silo_free(quark_silo_t *silo);
 

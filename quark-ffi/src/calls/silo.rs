@@ -93,7 +93,7 @@ pub unsafe extern "C" fn quark_silo_stop(
 /// Frees a silo. Without a previous stop it disappears as in a crash, which the other silos have to detect.
 /// Blocks until running callbacks have returned and the finalizers have run; inside a callback of this silo
 /// it returns at once, and all of this happens after the callback has returned. Those callbacks may still use
-/// the silo, whose calls then fail with `QUARK_NOT_RUNNING`. NULL is allowed.
+/// the silo, but its calls may fail with `QUARK_NOT_RUNNING`. NULL is allowed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quark_silo_free(silo: *mut quark_silo_t) {
     // SAFETY: quark.h requires NULL or a silo that only its callbacks still use.

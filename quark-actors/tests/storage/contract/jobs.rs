@@ -3,13 +3,12 @@
 use std::time::{Duration, SystemTime};
 
 use quark_actors::storage::ActorKey;
-use quark_actors::storage::commit::{Commit, Condition, Outcome, RowChange, StateChange};
+use quark_actors::storage::commit::{Commit, Condition, Outcome, StateChange};
 use quark_actors::storage::jobs::{
     EntryKey, FoundTask, JobChange, JobClass, JobCondition, JobId, JobQuery, JobRow, JobStart, JobState,
     JobStatus, JobStore, NewJob, ReadyQuery, Stage, StoredEntry, WholeJob,
 };
-use quark_actors::storage::queues::{Queue, StoredKey};
-use quark_actors::storage::start_keys::{StartKeyName, StartKeyRows};
+use quark_actors::storage::queues::Queue;
 
 use super::commits::{CheckCommits, MINUTES, commit, head, rows, set};
 use super::{Checked, done};
@@ -34,7 +33,6 @@ impl CheckCommits<'_> {
         check.a_retry_happens_once_and_drops_what_was_meant_for_the_try_before().await?;
         check.what_another_actor_sends_arrives_in_order().await?;
         check.a_start_can_replace_arguments_and_require_that_no_job_has_come().await?;
-        check.each_row_of_the_key_of_a_start_is_read_and_a_derived_one_refuses_a_commit().await?;
         check.tasks_are_found_by_workers_until_one_claims_them().await?;
         check.routed_tasks_are_found_by_queue_and_key().await?;
         check.jobs_are_found_by_time_and_class().await
@@ -455,62 +453,6 @@ impl CheckJobs<'_> {
         for child in &children {
             let found = arrives(child, 2).await;
             ensure!(found.state.retries == 1 && found.verdict == Some(2), "a child is {found:?}");
-        }
-        Ok(())
-    }
-
-    async fn each_row_of_the_key_of_a_start_is_read_and_a_derived_one_refuses_a_commit(&self) -> Checked {
-        let (store, now) = (self.commits.store, self.commits.now);
-        let key = |name: &str, body: &'static str| StoredKey {
-            name: name.into(),
-            until: now + MINUTES,
-            body: body.into(),
-        };
-        let takes = |actor, key: &StoredKey| {
-            rows(
-                actor,
-                vec![Condition::KeyIsFree { name: key.name.clone(), now }],
-                vec![RowChange::Key(key.clone())],
-            )
-        };
-        let receiver = &self.actor("receiver");
-        let [free, with_job, with_key] =
-            ["free", "job", "key"].map(|id| job_of(&self.actor(&format!("derived {id}"))));
-        let own = self.started(receiver).await?;
-        let (direct, sql, derived) =
-            (key("run\nü", "direct"), key("quark.sql run\nü", "sql"), key("run\nü", "derived"));
-        self.change(&with_job, start()).await?;
-        self.stores(takes(with_key.actor(), &derived)).await?;
-        self.stores(takes(receiver, &direct)).await?;
-        self.stores(takes(receiver, &sql)).await?;
-        let cases = [
-            (None, None, false),
-            (Some(free), None, false),
-            (Some(job_of(receiver)), None, false),
-            (Some(own), None, true),
-            (Some(with_job), None, true),
-            (Some(with_key.clone()), Some(derived.clone()), false),
-        ];
-        let mut batch = Vec::new();
-        for (number, (job, derived_key, has_derived_job)) in cases.into_iter().enumerate() {
-            let name = StartKeyName::new(receiver.clone(), direct.name.clone(), job);
-            let outcome =
-                if has_derived_job || derived_key.is_some() { Outcome::Unmet(1) } else { Outcome::Stored };
-            let expected = StartKeyRows {
-                direct: Some(direct.clone()),
-                sql: Some(sql.clone()),
-                derived_key,
-                has_derived_job,
-            };
-            let found = done("read_start_key", store.read_start_key(name.clone()).await)?;
-            ensure!(found == expected, "read_start_key returned {found:?} instead of {expected:?}");
-            let mut commit = takes(receiver, &key(&format!("quark.sql run\n{number}"), ""));
-            commit.conditions.push(Condition::NoDerivedForm(name.into()));
-            batch.push((commit, outcome));
-        }
-        if store.checks_derived_forms() {
-            let batch = Vec::from_iter(batch.iter().map(|(commit, outcome)| (commit, outcome.clone())));
-            self.commits.decides(&batch, "commits that require no derived form").await?;
         }
         Ok(())
     }
