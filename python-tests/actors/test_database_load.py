@@ -249,7 +249,7 @@ async def test_a_read_of_a_backlog_fills_one_window_however_many_names_take_turn
 def entries_of_a_read(server, queues=()):
     """Returns the number of entries in indexes and tables that the server passes for one read of a worker."""
     passed = "SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE relname ~ '^job'"
-    values = "%s, '{load_0}', '{16}', '{-100}', quark.now_1(), '{}', %s, %s, '{}', '{}', '{}'"
+    values = "%s, '{load_0}', '{16}', '{-100}', quark.now_ms(), '{}', %s, %s, '{}', '{}', '{}'"
     read = f"SELECT count(*) FROM quark.{READY}({values})"
     with server._connection.transaction():
         before = server.value(passed)
@@ -305,7 +305,7 @@ async def test_the_backlog_of_one_tenant_neither_holds_up_another_nor_costs_more
 
 def test_a_read_passes_over_no_other_queues_and_no_keys_that_sleep(server):
     add_routed(server, 300, queue="'other'")
-    add_routed(server, 300, queue="'big'", key="n", wakes="quark.now_1() + 3600000")
+    add_routed(server, 300, queue="'big'", key="n", wakes="quark.now_ms() + 3600000")
     add_routed(server, 300, key="n")
     server.start(300)
     assert entries_of_a_read(server, ["big"]) < 15
@@ -320,7 +320,7 @@ def test_a_read_of_all_queues_costs_no_more_among_many(server):
 
 def test_a_read_finds_a_tenant_behind_a_backlog_that_was_due_at_a_time_and_passes_over_none_of_it(server):
     add_routed(server, 1_000, key="CASE WHEN n < 1000 THEN 'big' ELSE 'small' END", wakes="n")
-    values = "%s, '{load_0}', '{16}', '{-100}', quark.now_1(), '{}', 1, '{}', '{}', '{}', '{}'"
+    values = "%s, '{load_0}', '{16}', '{-100}', quark.now_ms(), '{}', 1, '{}', '{}', '{}', '{}'"
     keys = server.value(f"SELECT array_agg(fairness_key) FROM quark.{READY}({values})", server.cluster)
     assert keys == ["big", "small", *["big"] * 14]
     assert entries_of_a_read(server) < 80
@@ -375,13 +375,13 @@ async def test_behind_a_backup_a_read_costs_few_more_buffers_with_fairness_keys_
 @pytest.mark.parametrize("queues", [[], ["q"]])
 def test_a_guess_of_the_front_changes_nothing_that_a_read_finds(server, queues):
     columns = {"key": "mod(n, 7)", "queue": "CASE WHEN mod(n, 3) = 0 THEN 'q' END"}
-    due = "CASE mod(n, 11) WHEN 0 THEN n WHEN 1 THEN quark.now_1() + 3600000 ELSE 0 END"
+    due = "CASE mod(n, 11) WHEN 0 THEN n WHEN 1 THEN quark.now_ms() + 3600000 ELSE 0 END"
     with behind_a_backup(server, 100, 3_300, **columns, wakes=due):
         ours = "WHERE cluster = %s"
         raised = "CASE WHEN wakes > 0 THEN 2 * mod(number / 2, 2) ELSE (mod(number, 500) < 2)::int4 END"
         server._connection.execute(f"UPDATE quark.job SET priority = {raised} {ours}", [server.cluster])
         first = server.value(f"SELECT min(number) FROM quark.job {ours}", server.cluster)
-        values = "%s, '{load_0}', '{200}', '{-100}', quark.now_1(), '{}', 1, %s, '{}', '{}', '{}', %s"
+        values = "%s, '{load_0}', '{200}', '{-100}', quark.now_ms(), '{}', 1, %s, '{}', '{}', '{}', %s"
         plain, *guessed = [
             server.value(f"SELECT array_agg(number) FROM quark.{READY}({values})", server.cluster, queues, front)
             for front in (None, 0, first, first + 500, 2**63 - 1)
@@ -390,12 +390,12 @@ def test_a_guess_of_the_front_changes_nothing_that_a_read_finds(server, queues):
 
 
 def test_a_read_of_a_backlog_that_was_due_at_a_time_costs_no_more_if_tenants_have_many_sleeping_tasks(server):
-    values = "%s, '{load_0}', '{16}', '{-100}', quark.now_1(), '{}', 1, '{}', '{}', '{}', '{}'"
+    values = "%s, '{load_0}', '{16}', '{-100}', quark.now_ms(), '{}', 1, '{}', '{}', '{}', '{}'"
     read, pages = f"SELECT array_agg(fairness_key) FROM quark.{READY}({values})", []
     fetched = "SELECT pg_stat_get_xact_blocks_fetched('quark.job_timed'::regclass)"
     add_routed(server, 41, key="CASE WHEN n <= 40 THEN 3 ELSE 7 END", wakes="n")
     for sleeping in (1_000, 10_000):
-        add_routed(server, sleeping, key="mod(n, 10)", wakes="quark.now_1() + 3600000")
+        add_routed(server, sleeping, key="mod(n, 10)", wakes="quark.now_ms() + 3600000")
         with server._connection.transaction():
             before = server.value(fetched)
             assert server.value(read, server.cluster)[:16] == ["3", "7", *["3"] * 14]

@@ -155,7 +155,7 @@ async def without_job(values):
 async def test_a_job_that_has_not_arrived_is_queued_and_can_be_cancelled(database, driver):
     async with database.silo(Inbox) as silo:
         with psycopg.connect(database.url) as other_silo:
-            other_silo.execute("SELECT pg_advisory_xact_lock(quark.intake_6(%s))", [database.cluster])
+            other_silo.execute("SELECT pg_advisory_xact_lock(quark.intake(%s))", [database.cluster])
             job = silo.job(await driver.send("start", database.ref(Inbox, "ann").double, 1, 3600))
             assert (await job.info())[1:3] == ("double", "queued")
             cancelled, result = asyncio.ensure_future(job.cancel()), asyncio.ensure_future(job.result())
@@ -188,12 +188,12 @@ def test_a_role_needs_only_the_function_and_has_nothing_without_it(database):
     database.rows("CREATE ROLE web; GRANT USAGE ON SCHEMA quark TO web")
     with psycopg.connect(database.url, autocommit=True) as web:
         web.execute("SET ROLE web")
-        for refused in ("quark.enqueue('Inbox', 'ann', 'put')", "quark.start_one_13('c', false, false, 'T', 'i', 'm', 'json', '[]', NULL, NULL, NULL)"):
+        for refused in ("quark.enqueue('Inbox', 'ann', 'put')", "quark.start_one('c', false, false, 'T', 'i', 'm', 'json', '[]', NULL, NULL, NULL)"):
             with pytest.raises(psycopg.errors.InsufficientPrivilege):
                 web.execute(f"SELECT {refused}")
         database.rows("GRANT EXECUTE ON FUNCTION quark.enqueue TO web")
         enqueue(database, "ann", "put", "[1]", web, key="key")
-    assert database.rows("SELECT quark.has_intake_6(%s)", database.cluster) == [(True,)]
+    assert database.rows("SELECT quark.has_intake(%s)", database.cluster) == [(True,)]
 
 
 @one_driver
@@ -315,7 +315,7 @@ def test_no_driver_is_imported_unasked():
 async def test_a_bulk_for_one_type_does_not_hold_up_a_message_for_another(database):
     database.rows("SELECT count(quark.enqueue('Bulk', n::text, 'put', cluster => %s)) FROM generate_series(1, 2000) n", database.cluster)
     enqueue(database, "ann", "put", "[1]")
-    admitted = database.rows("SELECT DISTINCT a_type FROM quark.admit_10(%s, NULL, NULL) ORDER BY 1", database.cluster)
+    admitted = database.rows("SELECT DISTINCT a_type FROM quark.admit(%s, NULL, NULL) ORDER BY 1", database.cluster)
     assert admitted == [("Bulk",), ("Inbox",)]
 
 

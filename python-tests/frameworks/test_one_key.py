@@ -299,7 +299,7 @@ def test_forgetting_a_job_frees_its_key_in_all_forms(ways):
             one_key.job(job := ways.start(way, way, idempotency_key=way)).result(LIMIT)
             assert Admin(ways.url, ways.cluster).forget(job).keys == 1
         with ways.transaction() as connection:
-            live = "SELECT name FROM quark.answer WHERE cluster = %s AND ends > quark.now_1()"
+            live = "SELECT name FROM quark.answer WHERE cluster = %s AND ends > quark.now_ms()"
             assert connection.execute(live, (ways.cluster,)).fetchall() == []
 
 

@@ -62,7 +62,7 @@ async def test_a_committed_signal_beats_the_timeout_although_no_silo_has_taken_i
         await eventually(job.steps)
         # The silo's regular look waits for this lock.
         with psycopg.connect(db.url) as holder:
-            holder.execute("SELECT pg_advisory_xact_lock(quark.intake_6(%s))", (db.cluster,))
+            holder.execute("SELECT pg_advisory_xact_lock(quark.intake(%s))", (db.cluster,))
             with psycopg.connect(db.url) as connection:
                 quark.sql.signal(connection, job, "paid", "in time")
             assert await job.result(LIMIT) == ["in time", None]
@@ -327,7 +327,7 @@ async def test_a_damaged_signal_is_logged_and_holds_up_no_other(db, caplog):
     job = await seats.using(id=7).astart(LIMIT)
     with psycopg.connect(db.url) as connection:
         quark.sql.signal(connection, job, "paid", "lost")
-        damage = "UPDATE quark.message SET body = '\\xff' WHERE queue = quark.intake_6(%s)"
+        damage = "UPDATE quark.message SET body = '\\xff' WHERE queue = quark.intake(%s)"
         connection.execute(damage, (f"{db.cluster} signals",))
         for value in "ab":
             quark.sql.signal(connection, job, "paid", value)

@@ -41,7 +41,7 @@ use crate::api::messages::ListedMessage;
 use crate::engine::job_census;
 pub use crate::engine::jobs::forgetting::Erasure;
 use crate::engine::jobs::lines::{self, Applied};
-use crate::engine::jobs::{conversion, reads};
+use crate::engine::jobs::{reads};
 pub use crate::engine::limits::usage::LimitUsage;
 use crate::engine::wakeup::Wakeup;
 use crate::persist::StoreLink;
@@ -184,9 +184,6 @@ impl Catalog {
         if let Some(counts) = counts.as_ref().filter(|counts| began < counts.until) {
             return Ok(counts.jobs.clone());
         }
-        if counts.is_none() {
-            conversion::check_is_done(&self.link).await?;
-        }
         let last = counts.as_ref().filter(|counts| began < counts.ended_until);
         let mut jobs = self.link.count_jobs(last.is_none()).await?;
         let reused = |factor| Instant::now() + FRESH.max(factor * began.elapsed());
@@ -258,7 +255,6 @@ impl Catalog {
 
     /// Ends the alarm about a job that has failed or left an undo in doubt.
     pub async fn dismiss(&self, id: &JobId) -> Result<()> {
-        conversion::check_is_done(&self.link).await?;
         if let Some(job) = reads::load_known(&self.link, id).await?
             && lines::apply(&self.link, &job, Change::Dismiss, &|_, _| ()).await? == Applied::Stored
         {

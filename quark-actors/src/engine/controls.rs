@@ -24,7 +24,7 @@ use crate::storage::{ActorKey, Tag, to_millis};
 use crate::values::typed_calls::JSON;
 
 /// The actor type of the records. It is stored, so it is frozen, as are their ids and forms.
-const CONTROLS: &str = "quark.control";
+pub(crate) const CONTROLS: &str = "quark.control";
 /// The pause between two reads of a silo with jobs, and that of any other.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 const LONG_INTERVAL: Duration = Duration::from_secs(10);

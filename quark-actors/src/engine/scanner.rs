@@ -22,7 +22,7 @@ use super::handles::book::{self, ASK, Question, Topic};
 use super::handles::route;
 use super::handles::store_client::StoreClient;
 use super::job_census::CHANGED;
-use super::jobs::conversion;
+use super::jobs::migration;
 use super::jobs::expiries::ExpiryWatch;
 use super::jobs::start_writer::StartWriter;
 use super::limits::keeper;
@@ -81,7 +81,7 @@ pub(crate) fn add_to(silo: SiloBuilder, context: &TypeContext) -> SiloBuilder {
             silo = silo.internal_actors(MESSAGES, |silo| silo.actors(MESSAGES, handler(true)));
             silo = keeper::add_to(silo, link, &clock);
             let link = link.clone();
-            silo = silo.before_joining(move |lookout| Box::pin(conversion::before_joining(link, lookout)));
+            silo = silo.before_joining(move |lookout| Box::pin(migration::before_joining(link, lookout)));
         }
         silo.before_requests(move |caller| {
             let _ = shared.silo.set((caller.clone(), Handle::current()));

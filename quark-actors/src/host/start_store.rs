@@ -19,9 +19,7 @@ impl StartStore {
     /// # Errors
     /// Those of that function.
     pub fn open(url: &StorageUrl, config: &mut SiloConfig) -> Result<Self> {
-        // Only a silo with actors updates the format.
-        let options = StoreOptions { may_update: false, ..StoreOptions::default() };
-        let store = open_with_credentials(url, options, config)?;
+        let store = open_with_credentials(url, StoreOptions::default(), config)?;
         let simulated = if let StorageUrl::Memory(name) = url { SimulatedNetwork::named(name) } else { None };
         let clock = simulated.map(|simulated| simulated.clock).unwrap_or_default();
         Ok(Self(Arc::new(StoreClient::new(StoreLink::for_tool(&store).on_clock(clock), None))))

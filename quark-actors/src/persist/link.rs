@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use quark_core::hints::Listener;
 use quark_core::{Delivered, Result, Text};
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Mutex, MutexGuard, OnceCell};
 use tokio::time::Instant;
 
 use super::writer::Draft;
@@ -23,7 +23,6 @@ use crate::storage::new_starts::NewStarts;
 use crate::storage::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueSummary, StoredKey, StoredMessage,
 };
-use crate::storage::start_keys::{StartKeyName, StartKeyRows};
 use crate::storage::{ActorKey, Committer, Reminder, ReminderChange, Store, Tag, whole_millis};
 use crate::values::reminder::ReminderOp;
 
@@ -57,11 +56,12 @@ pub(crate) struct StoreLink {
     clock: Clock,
     encoding: Text,
     turnstiles: Arc<[Mutex<()>; TURNSTILES]>,
+    has_jobs_as_keys: Arc<OnceCell<bool>>,
 }
 
 impl StoreLink {
     pub(crate) fn new(committer: Committer, store: Arc<dyn Store>, clock: Clock, encoding: Text) -> Self {
-        Self { committer, store, clock, encoding, turnstiles: Arc::default() }
+        Self { committer, store, clock, encoding, turnstiles: Arc::default(), has_jobs_as_keys: Arc::default() }
     }
 
     /// For a program that runs no actors.
@@ -214,7 +214,7 @@ impl StoreLink {
     }
 
     /// See [`Committer::start_tasks`].
-    pub(crate) async fn start_tasks(&self, tasks: NewStarts, sent: SystemTime) -> Result<bool> {
+    pub(crate) async fn start_tasks(&self, tasks: NewStarts, sent: SystemTime) -> Result<()> {
         self.committer.start_tasks(tasks, sent).await
     }
 
@@ -247,17 +247,17 @@ impl StoreLink {
         self.committer.lane(partition)
     }
 
+    /// Remembers whether a migration has left jobs whose rows stand for their keys.
+    pub(crate) fn has_jobs_as_keys(&self) -> &OnceCell<bool> {
+        &self.has_jobs_as_keys
+    }
+
+    pub(crate) async fn list_keys(&self, after: Option<(ActorKey, StoredKey)>, most: usize) -> Result<Vec<(ActorKey, StoredKey)>> {
+        self.store.queues().expect("a store with jobs has keys").list_keys(after, most).await
+    }
+
     pub(crate) async fn load_key(&self, actor: ActorKey, name: Text) -> Result<Option<StoredKey>> {
         self.committer.read_rows("load_key", |store| store.load_key(actor, name)).await
-    }
-
-    pub(crate) async fn read_start_key(&self, name: StartKeyName) -> Result<StartKeyRows> {
-        self.committer.read_start_key(name).await
-    }
-
-    /// See [`Committer::checks_derived_forms`].
-    pub(crate) fn checks_derived_forms(&self) -> bool {
-        self.committer.checks_derived_forms()
     }
 
     /// A store without reminders has none.

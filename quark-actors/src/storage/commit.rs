@@ -23,7 +23,6 @@ use super::jobs::{Effect, JobChange, JobCondition, JobId, JobStore};
 use super::new_starts::NewStarts;
 use super::options::check_length;
 use super::queues::{MessageId, Progress, Queue, QueueStore, StoredKey, StoredMessage, no_queues};
-use super::start_keys::{StartKeyName, StartKeyRows};
 use super::transactions::{HandedSignal, Transaction};
 use super::{ActorKey, Record, ReminderChange, Tag};
 
@@ -186,9 +185,6 @@ pub enum Condition {
     Before(SystemTime),
     /// A condition on its jobs.
     Job(JobCondition),
-    /// The key of a start has neither a derived job nor a derived key. These may belong to another actor, so the condition is only as
-    /// certain as a read just before the commit. Only for a store that [checks it](CommitStore::checks_derived_forms).
-    NoDerivedForm(Box<StartKeyName>),
 }
 
 /// A change of a row of the actor.
@@ -367,19 +363,6 @@ pub trait CommitStore: Send + Sync + 'static {
         Box::pin(async move { Ok((read.await?, None)) })
     }
 
-    /// Reads all rows that the key of a start may have.
-    fn read_start_key(&self, name: StartKeyName) -> BoxFuture<'static, Result<StartKeyRows>> {
-        match self.queues().zip(self.jobs()) {
-            Some((keys, jobs)) => name.read_each(keys, jobs),
-            None => Box::pin(std::future::ready(Err(no_queues()))),
-        }
-    }
-
-    /// Returns true if commits may have [`Condition::NoDerivedForm`]. Once it is true, it stays so.
-    fn checks_derived_forms(&self) -> bool {
-        false
-    }
-
     /// Decides about each commit by itself, in order, and returns a result for each. Sends nothing twice.
     ///
     /// After `expires` on the store's clock, the commits fail. If `delivered` of an error is not `no`, that commit may be stored,
@@ -475,8 +458,8 @@ pub trait TransactionStore: Send + Sync {
     /// Removes them.
     fn remove_signals(&self, signals: Vec<HandedSignal>) -> BoxFuture<'static, Result<()>>;
 
-    /// Adds tasks without keys as a transaction would, as of this time. Returns false if the store's format is too old for that.
-    fn start_tasks(&self, tasks: NewStarts, sent: SystemTime) -> BoxFuture<'static, Result<bool>>;
+    /// Adds tasks without keys as a transaction would, as of this time.
+    fn start_tasks(&self, tasks: NewStarts, sent: SystemTime) -> BoxFuture<'static, Result<()>>;
 
     /// Has a commit join a transaction. Returns false if the store has refused it. Errors are those of
     /// [`CommitStore::commit`].

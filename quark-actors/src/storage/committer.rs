@@ -24,7 +24,6 @@ use super::items::{ItemPage, Span};
 use super::jobs::JobStore;
 use super::new_starts::NewStarts;
 use super::queues::{QueueStore, no_queues};
-use super::start_keys::{StartKeyName, StartKeyRows};
 use super::transactions::Transaction;
 use super::{ActorKey, Store, hints, whole_millis};
 
@@ -114,16 +113,6 @@ impl Committer {
             .measured(operation, Delivered::No, read)
             .await
             .map_err(|error| error.with_delivered(Delivered::No))
-    }
-
-    /// See [`CommitStore::read_start_key`].
-    pub(crate) async fn read_start_key(&self, name: StartKeyName) -> Result<StartKeyRows> {
-        self.read_rows("load_key", |_| self.0.store.read_start_key(name)).await
-    }
-
-    /// See [`CommitStore::checks_derived_forms`].
-    pub(crate) fn checks_derived_forms(&self) -> bool {
-        self.0.store.checks_derived_forms()
     }
 
     /// Returns the part of the store that keeps jobs.
@@ -235,17 +224,14 @@ impl Committer {
         self.0.store.transactions()
     }
 
-    /// See [`TransactionStore::start_tasks`]. Returns false for a store without that.
-    pub(crate) async fn start_tasks(&self, new: NewStarts, sent: SystemTime) -> Result<bool> {
-        let Some(store) = self.transactions() else { return Ok(false) };
+    /// See [`TransactionStore::start_tasks`]. Only for a store with transactions.
+    pub(crate) async fn start_tasks(&self, new: NewStarts, sent: SystemTime) -> Result<()> {
+        let store = self.transactions().expect("the caller has checked it");
         let names: BTreeSet<_> = new.starts.iter().map(|task| &task.id.actor().actor_type).collect();
         let hints = names.into_iter().map(|name| hints::task(name)).collect();
-        let is_stored =
-            self.0.measured("update_messages", Delivered::Unknown, store.start_tasks(new, sent)).await?;
-        if is_stored {
-            self.0.send_hints(hints);
-        }
-        Ok(is_stored)
+        self.0.measured("update_messages", Delivered::Unknown, store.start_tasks(new, sent)).await?;
+        self.0.send_hints(hints);
+        Ok(())
     }
 
     /// Same as [`commit`](Self::commit), within a transaction of the application. That is the program's own, so its troubles are not

@@ -58,8 +58,6 @@ mod reminders;
 #[cfg(feature = "sqlite")]
 mod sqlite;
 #[doc(hidden)]
-pub mod start_keys;
-#[doc(hidden)]
 pub mod transactions;
 mod url;
 

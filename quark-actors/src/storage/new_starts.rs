@@ -30,7 +30,7 @@ pub struct NewStart {
     pub is_tracked: bool,
     /// Its idempotency key. Only the transactions of applications give one.
     pub key: Option<Text>,
-    /// The job that a transaction on another database would have started for that key.
+    /// The job whose row may stand for that key after a migration.
     pub job_of_key: Option<MessageId>,
     /// Its priority.
     pub priority: i16,

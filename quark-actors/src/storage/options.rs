@@ -17,9 +17,6 @@ pub struct StoreOptions {
     pub redis_credentials: Option<RedisCredentials>,
     /// Supplies the credentials for PostgreSQL if the URL has no password. Default none.
     pub postgres_credentials: Option<PostgresCredentials>,
-    /// Lets [`Store::id`](super::Store::id) and writes update a PostgreSQL that has an earlier format. Otherwise they fail there.
-    /// Default true.
-    pub may_update: bool,
     /// The membership ends at this process, so no other one should run silos on the store. A SQLite store then reports such a
     /// process. Default false.
     pub is_alone: bool,
@@ -31,7 +28,6 @@ impl Default for StoreOptions {
             max_state: 3 << 20,
             redis_credentials: None,
             postgres_credentials: None,
-            may_update: true,
             is_alone: false,
         }
     }

@@ -209,18 +209,28 @@ impl Default for Progress {
     }
 }
 
-/// The remembered answer of a call with a key.
+/// The remembered answer of a call or a start with a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredKey {
     /// Unique for the actor: the method, a line break and the key.
     pub name: Text,
     /// The time up to which it is kept, in whole milliseconds.
     pub until: SystemTime,
-    /// The answer. Opaque to the store.
+    /// The answer. Opaque to the store, apart from its first byte.
     pub body: Bytes,
 }
 
 impl StoredKey {
+    /// Begins the body for a start whose caller has given the key. The transaction of an application may take the same.
+    pub(crate) const GIVEN_TO_START: u8 = 0;
+    /// Begins the body for a start whose key Quark has made. That for a call is protobuf, which begins with neither.
+    pub(crate) const MADE_FOR_START: u8 = 1;
+
+    /// Returns true for the key of a start or a message. Signals and calls have other names or bodies.
+    pub(crate) fn is_of_start(&self) -> bool {
+        !self.name.starts_with("quark.") && matches!(self.body.first(), Some(&(Self::GIVEN_TO_START | Self::MADE_FOR_START)))
+    }
+
     /// Returns true for the key of a job that has not ended. The job writes it, and nobody else must.
     #[must_use]
     pub fn is_held_by_job(&self) -> bool {

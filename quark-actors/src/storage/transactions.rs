@@ -12,11 +12,7 @@ use tokio::sync::oneshot;
 
 use super::ActorKey;
 
-/// Begins the name of the row that a transaction writes for the key of a start. A commit that requires such a key to be free also fails
-/// while an open transaction has it.
-pub(crate) const SQL_KEY: &str = "quark.sql ";
-
-/// A signal that a transaction has handed in. It waits in an intake of its own, which silos of Quark 0.3.0 do not read.
+/// A signal that a transaction has handed in. It waits in an intake of its own.
 pub struct HandedSignal {
     actor: ActorKey,
     place: i64,
@@ -50,7 +46,7 @@ pub struct SqlError {
     pub message: String,
 }
 
-/// What a host is to do: pass a text to `quark.join_turn_6`, commit, and say how that has ended.
+/// What a host is to do: pass a text to `quark.join_turn`, commit, and say how that has ended.
 pub struct JoinedCommit {
     text: String,
     ended: oneshot::Sender<Option<SqlError>>,

@@ -435,6 +435,16 @@ impl Body {
         self.terms.as_ref().is_some_and(|terms| terms.is_task)
     }
 
+    /// See [`Terms::is_own_key`].
+    pub(crate) fn is_own_key(&self) -> bool {
+        self.terms.as_ref().is_some_and(|terms| terms.is_own_key)
+    }
+
+    /// Returns false for what the function `quark.enqueue` of PostgreSQL can send.
+    pub(crate) fn is_start(&self) -> bool {
+        self.is_tracked || self.terms.is_some()
+    }
+
     /// Returns true if the caller has chosen the id of its task, so that other jobs may have that too. For a job of an earlier release,
     /// only the form of the id can tell.
     pub(crate) fn has_chosen_id(&self, task: &ActorKey) -> bool {

@@ -112,9 +112,9 @@ async fn applications_take_new_numbers_on_a_server_that_lacks_the_sequence_and_h
 async fn no_range_of_numbers_is_begun_twice_by_commits_that_wait_for_each_other_and_roll_back() {
     let server = Postgres::start("").unwrap();
     server.sql(&postgres_schema()).unwrap();
-    let mut first = open_transaction(&server, "SELECT quark.begin_numbers_4('new')");
+    let mut first = open_transaction(&server, "SELECT quark.begin_numbers('new')");
     let attempt =
-        "BEGIN; SELECT FROM quark.begin_numbers_4('new'); SELECT nextval('quark.numbers'); ROLLBACK";
+        "BEGIN; SELECT FROM quark.begin_numbers('new'); SELECT nextval('quark.numbers'); ROLLBACK";
     let later = [(); 2].map(|()| server.psql().args(["-c", attempt]).stdout(Stdio::piped()).spawn().unwrap());
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
     until("both wait", async || server.sql(waiting).unwrap() == "2").await;
@@ -181,7 +181,7 @@ async fn the_sweep_needs_no_view_of_the_server_and_says_if_it_lacks_a_right() {
     .await;
     assert_eq!(sessions(), before);
 
-    server.sql("REVOKE EXECUTE ON FUNCTION quark.sweep_4 FROM PUBLIC, shop").unwrap();
+    server.sql("REVOKE EXECUTE ON FUNCTION quark.sweep FROM PUBLIC, shop").unwrap();
     until("it is named", async || {
         upkeep(&*store).await.is_some_and(|said| said.contains("cannot be deleted"))
     })
@@ -276,7 +276,7 @@ async fn plans_that_were_made_for_empty_tables_read_no_rows_of_other_actors() {
         live_through(&*store, &format!("new-{round}")).await;
         let of_actor = blocks(&server, "");
         server.sql("INSERT INTO quark.cleared VALUES (1, 1)").unwrap();
-        let swept = server.sql("EXPLAIN (ANALYZE, BUFFERS, FORMAT YAML) SELECT quark.sweep_4(); SELECT pg_stat_statements_reset()");
+        let swept = server.sql("EXPLAIN (ANALYZE, BUFFERS, FORMAT YAML) SELECT quark.sweep(); SELECT pg_stat_statements_reset()");
         let swept = swept
             .unwrap()
             .lines()

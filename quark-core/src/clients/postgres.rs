@@ -22,7 +22,7 @@ pub use self::database::{PostgresDatabase, PostgresLink};
 pub(crate) use self::error::Cause;
 pub use self::error::PostgresError;
 pub use self::hints::PostgresHints;
-pub use self::installation::Installation;
+pub use self::installation::{Installation, Installed, Updates};
 pub use self::parameter::{Parameter, Records, record_literal};
 pub use self::part::PostgresPart;
 #[cfg(any(test, quark_fuzzing))]

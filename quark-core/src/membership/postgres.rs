@@ -10,9 +10,9 @@ use crate::clients::postgres::PostgresPart;
 pub static MEMBERSHIP_PART: PostgresPart = PostgresPart {
     name: "membership",
     schema: include_str!("postgres/membership.sql"),
-    migrations: &[(2, include_str!("postgres/to_format_2.sql"))],
-    precaution: "",
-    oldest: 1,
-    oldest_for_commands: 2,
+    format: 2,
+    found_format: "greatest(format, CASE WHEN to_regclass('quark.link') IS NOT NULL THEN 2 END)",
+    migration: include_str!("postgres/to_format_2.sql"),
+    newest_table: 1,
     oldest_server: 13,
 };

@@ -35,10 +35,7 @@ impl Lookout {
     ///
     /// # Errors
     /// `MEMBERSHIP_UNAVAILABLE`.
-    pub async fn living_silos_of_store(
-        &self,
-        matches: impl Fn(&SiloInfo) -> bool,
-    ) -> Result<Vec<Arc<SiloInfo>>> {
+    pub async fn living_silos_of_store(&self) -> Result<Vec<Arc<SiloInfo>>> {
         let mut builder = Client::from_config(self.config.clone());
         builder.0.network.clone_from(&self.network);
         let client = match builder.start().await {
@@ -50,7 +47,7 @@ impl Lookout {
         };
         let is_other = |silo: &SiloInfo| silo.storage == self.own.storage && !self.own.has_address_of(silo);
         let silos: Vec<_> =
-            client.view().silos().filter(|silo| is_other(silo) && matches(silo)).cloned().collect();
+            client.view().silos().filter(|silo| is_other(silo)).cloned().collect();
         let probes = silos.iter().map(|silo| {
             let call = client.call((inspection::TYPE, silo.silo_id.as_str()), "probe", Bytes::new());
             call.to_silo(silo.silo_id.clone()).timeout(PATIENCE).into_future()

@@ -117,12 +117,10 @@ pub(crate) fn open_for_program(
     cluster: &str,
 ) -> PyResult<(Arc<dyn storage::Store>, Clock)> {
     interpreter_state::check_fork().or_raise(py)?;
-    let (url, mut options) = (url.parse().or_raise(py)?, StoreOptions::default());
-    // Only silos update the format.
-    options.may_update = false;
+    let url = url.parse().or_raise(py)?;
     let simulated = if let StorageUrl::Memory(name) = &url { SimulatedNetwork::named(name) } else { None };
     let clock = simulated.map(|simulated| simulated.clock).unwrap_or_default();
-    Ok((storage::open_with(&url, cluster, options).or_raise(py)?, clock))
+    Ok((storage::open(&url, cluster).or_raise(py)?, clock))
 }
 
 /// The jobs of a cluster.

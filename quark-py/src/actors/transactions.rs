@@ -27,7 +27,7 @@ impl Transaction {
 
 #[pymethods]
 impl Transaction {
-    /// Waits for the end of the turn. Returns the text for `quark.join_turn_6`; None if the transaction is to be rolled back.
+    /// Waits for the end of the turn. Returns the text for `quark.join_turn`; None if the transaction is to be rolled back.
     #[pyo3(signature = (bridge))]
     fn wait<'py>(&self, py: Python<'py>, bridge: Option<&Bound<'py, Bridge>>) -> PyResult<Bound<'py, PyAny>> {
         let (coming, kept) = (self.coming.lock().expect("no panic while locked").take(), self.commit.clone());

@@ -113,7 +113,6 @@ impl Store {
         // Only silos limit the size of states.
         let mut options = StoreOptions::default();
         options.max_state = usize::MAX;
-        options.may_update = false;
         storage::open_with(&url, cluster, options).or_raise(py).map(Self)
     }
 

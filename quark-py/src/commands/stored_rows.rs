@@ -239,6 +239,7 @@ impl Rows {
         let mut by_actor = BTreeMap::<_, Vec<_>>::new();
         for message in messages {
             let (to, queue, message) = to_message(py, message)?;
+            let message = StoredJobs::converted_message(&to, message);
             by_actor.entry(to.clone()).or_default().push(RowChange::Append { to, queue, message });
         }
         let commit = |(actor, rows)| Commit { actor, record: None, conditions: Vec::new(), rows };
@@ -271,7 +272,7 @@ impl Rows {
         Store::run(py, async move { stored.import(jobs).await })
     }
 
-    /// Returns true for a queue in which releases up to 0.2.0 kept jobs.
+    /// Returns true for a queue in which an old export has jobs.
     #[staticmethod]
     fn has_old_jobs(actor: Actor, queue: &str) -> bool {
         StoredJobs::is_old(&to_actor(actor), &Queue::named(queue))
@@ -282,6 +283,12 @@ impl Rows {
         let (stored, rows) =
             (self.jobs.clone(), rows.into_iter().map(|row| to_message(py, row)).collect::<PyResult<_>>()?);
         Store::run(py, async move { stored.import_old(rows).await })
+    }
+
+    /// Converts the rows of a store whose layout the script of the schema has updated.
+    fn complete_update(&self, py: Python<'_>) -> PyResult<()> {
+        let stored = self.jobs.clone();
+        Store::run(py, async move { stored.complete_update().await })
     }
 
     /// Each comes with true if a job holds it.
@@ -298,17 +305,20 @@ impl Rows {
 
     /// Returns the number of keys that were written.
     fn import_keys(&self, py: Python<'_>, keys: Vec<(Actor, Key)>, replace: bool) -> PyResult<usize> {
-        let commit = |(actor, key)| {
-            let key = to_key(py, key);
+        let commit = |(actor, key): (_, StoredKey)| {
             let is_free =
                 (!replace).then(|| Condition::KeyIsFree { name: key.name.clone(), now: SystemTime::now() });
             Commit {
-                actor: to_actor(actor),
+                actor,
                 record: None,
                 conditions: is_free.into_iter().collect(),
                 rows: vec![RowChange::Key(key)],
             }
         };
-        self.commit(py, keys.into_iter().map(commit).collect())
+        let lines = keys.len();
+        let keys = StoredJobs::converted_keys(keys.into_iter().map(|(actor, key)| (to_actor(actor), to_key(py, key))).collect());
+        // Several lines may have become one key.
+        let joined = lines - keys.len();
+        Ok(joined + self.commit(py, keys.into_iter().map(commit).collect())?)
     }
 }

@@ -18,7 +18,7 @@ use crate::api::jobs::{JobId, JobInfo};
 use crate::base::clock::Clock;
 use crate::engine::controls::{self, Orders, Secrets};
 use crate::engine::jobs::forgetting::{self, Erasure};
-use crate::engine::jobs::{conversion, pauses, reads};
+use crate::engine::jobs::{pauses, reads};
 use crate::engine::limits::usage::LimitUsage;
 use crate::engine::tasks::task_queues::TaskQueues;
 use crate::persist::StoreLink;
@@ -61,15 +61,9 @@ impl Admin {
         Self { store: store.clone(), link: StoreLink::for_tool(store).on_clock(clock) }
     }
 
-    async fn link(&self) -> Result<&StoreLink> {
-        conversion::check_is_done(&self.link).await.map(|()| &self.link)
-    }
-
     /// Returns the types and tasks that have jobs.
     pub async fn types(&self) -> Result<BTreeSet<String>> {
-        Ok(self
-            .link()
-            .await?
+        Ok(self.link
             .count_jobs(true)
             .await?
             .into_iter()
@@ -79,12 +73,12 @@ impl Admin {
 
     /// Begins to check the unfinished and failed jobs against a program that has these types and tasks.
     pub async fn check(&self, types: BTreeSet<String>) -> Result<Check> {
-        Ok(Check::new(self.store.clone(), self.link().await?.clone(), types))
+        Ok(Check::new(self.store.clone(), self.link.clone(), types))
     }
 
     /// Counts the jobs that wait for a worker or at a limit.
     pub async fn backlog(&self) -> Result<Backlog> {
-        Backlog::read(self.link().await?).await
+        Backlog::read(&self.link).await
     }
 
     /// Returns the newest running jobs. Those of a silo that has crashed stay so until another silo takes them.
@@ -92,7 +86,7 @@ impl Admin {
     /// Also returns the `suspects` of a crash that have not succeeded since, because they may have to wait for their turn.
     pub async fn claims(&self, suspects: &[JobId]) -> Result<Vec<Claim>> {
         let query = JobQuery::Newest { class: JobClass::Status(JobStatus::Running), actor_type: None };
-        let running = self.link().await?.find_jobs(query, None, MAX_CLAIMS).await?;
+        let running = self.link.find_jobs(query, None, MAX_CLAIMS).await?;
         let mut jobs = Vec::from_iter(running.into_iter().map(StoredJob::listed));
         let others = suspects.iter().filter(|id| jobs.iter().all(|job| job.row().id != **id));
         for some in Vec::from_iter(others.take(MAX_SUSPECTS)).chunks(ARGUMENTS_AT_ONCE) {
@@ -155,7 +149,7 @@ impl Admin {
         jobs: &[(JobId, Option<u32>)],
         options: ActionOptions,
     ) -> Result<Vec<Option<String>>> {
-        Batch::new(self.link().await?, action, options).apply(jobs).await
+        Batch::new(&self.link, action, options).apply(jobs).await
     }
 
     /// Has the silos with jobs look for changes within a second.
@@ -166,7 +160,7 @@ impl Admin {
     /// Pauses or resumes a type or a task. Returns when the silos that reach the store know it; with false if it changes nothing.
     pub async fn set_type_paused(&self, actor_type: &str, is_paused: bool) -> Result<bool> {
         host::check_call(actor_type, "any", "")?;
-        let now = to_millis(self.link().await?.now().await?.shown);
+        let now = to_millis(self.link.now().await?.shown);
         let change = |orders: &mut Orders| match is_paused {
             true if orders.paused.contains_key(actor_type) => false,
             true => orders.paused.insert(actor_type.to_owned(), now).is_none(),
@@ -179,7 +173,7 @@ impl Admin {
 
     /// The same for one job. A step that runs goes on to its end.
     pub async fn set_job_paused(&self, job: &JobId, is_paused: bool) -> Result<bool> {
-        let is_changed = pauses::set(self.link().await?, job, is_paused).await?;
+        let is_changed = pauses::set(&self.link, job, is_paused).await?;
         self.announce().await?;
         tokio::time::sleep(controls::INTERVAL + READING).await;
         Ok(is_changed)
@@ -187,42 +181,42 @@ impl Admin {
 
     /// Returns the paused types with the times of their pauses in Unix milliseconds, and the paused jobs.
     pub async fn paused(&self) -> Result<(BTreeMap<String, i64>, Vec<JobInfo>)> {
-        let jobs = pauses::all(self.link().await?).await?;
+        let jobs = pauses::all(&self.link).await?;
         let infos = jobs.iter().map(|job| JobInfo::of(&job.record())).collect();
         Ok((controls::read::<Orders>(&self.link).await?.paused, infos))
     }
 
     /// Ends the time for which a job waits. Returns the name of the wait.
     pub async fn end_wait(&self, job: &JobId, step: Option<&str>) -> Result<String> {
-        let name = pauses::end_wait(self.link().await?, job, step).await?;
+        let name = pauses::end_wait(&self.link, job, step).await?;
         self.announce().await.map(|()| name)
     }
 
     /// Returns up to `most` reminders that repeat.
     pub async fn schedules(&self, actor_type: Option<Text>, most: usize) -> Result<Vec<Schedule>> {
-        schedules::all(&*self.store, self.link().await?, actor_type, most).await
+        schedules::all(&*self.store, &self.link, actor_type, most).await
     }
 
     /// Makes one of those due now.
     pub async fn run_now(&self, actor: &ActorKey, name: &str) -> Result<()> {
-        schedules::run_now(&*self.store, self.link().await?, actor, name).await?;
+        schedules::run_now(&*self.store, &self.link, actor, name).await?;
         self.announce().await
     }
 
     /// Returns up to `most` keys of limits that are in use.
     pub async fn limits(&self, most: usize) -> Result<Vec<LimitUsage>> {
-        schedules::limits(&*self.store, self.link().await?, most).await
+        schedules::limits(&*self.store, &self.link, most).await
     }
 
     /// Erases an actor, unless it `only_looks`. Its jobs are left to [`finish_erasure`](Self::finish_erasure).
     pub async fn forget_actor(&self, actor: &ActorKey, only_looks: bool) -> Result<Erasure> {
         host::check_call(&actor.actor_type, &actor.actor_id, "")?;
-        forgetting::actor(self.link().await?, actor, only_looks).await
+        forgetting::actor(&self.link, actor, only_looks).await
     }
 
     /// The same for a job.
     pub async fn forget_job(&self, job: &JobId, only_looks: bool) -> Result<Erasure> {
-        forgetting::job(self.link().await?, job, only_looks).await
+        forgetting::job(&self.link, job, only_looks).await
     }
 
     /// Erases the jobs of an erasure. Returns those that are left for now, because they run.

@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 use quark_core::{Result, Text};
 
 use crate::api::jobs::{JobId, JobInfo, JobStatus};
-use crate::engine::jobs::{conversion, reads};
+use crate::engine::jobs::{reads};
 use crate::engine::tasks::task_queues::DEFAULT_QUEUE;
 use crate::persist::{JobPages, StoreLink};
 use crate::rules::jobs::StoredJob;
@@ -144,21 +144,16 @@ pub struct Selection {
     link: StoreLink,
     filter: Filter,
     queries: VecDeque<(JobQuery, Option<JobCursor>)>,
-    is_checked: bool,
 }
 
 impl Selection {
     pub(super) fn new(link: StoreLink, filter: Filter) -> Self {
-        Self { link, queries: filter.queries(), filter, is_checked: false }
+        Self { link, queries: filter.queries(), filter, }
     }
 
     /// Reads the next rows, and returns those that fit; `None` at the end.
     pub async fn next(&mut self) -> Result<Option<Vec<Selected>>> {
         let (link, filter) = (&self.link, &self.filter);
-        if !self.is_checked {
-            conversion::check_is_done(link).await?;
-            self.is_checked = true;
-        }
         let Some((query, after)) = self.queries.front_mut() else { return Ok(None) };
         let page =
             JobPages::of(link, query.clone()).after(after.clone()).next(PAGE.0).await?.unwrap_or_default();

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -10,11 +11,12 @@ use prost::Message as _;
 use quark_core::{Error, Result, Text};
 
 use super::{JobId, JobStatus};
-use crate::engine::jobs::{conversion, reads};
+use crate::engine::jobs::{migration, reads, restoring};
 use crate::persist::{JobPages, StoreLink};
-use crate::rules::jobs::{Move, OldQueues, PortableJob};
-use crate::storage::jobs::{JobCursor, JobQuery, JobRow};
-use crate::storage::queues::{Queue, StoredMessage};
+use crate::rules::jobs::PortableJob;
+use crate::rules::jobs::migration::{Move, OldQueues, convert_message};
+use crate::storage::jobs::{Conversion, JobCursor, JobQuery, JobRow};
+use crate::storage::queues::{Queue, StoredKey, StoredMessage};
 use crate::storage::{ActorKey, Store};
 
 /// The number of jobs that are read at once, and are in memory together.
@@ -45,19 +47,33 @@ impl StoredJobs {
         Self { link: StoreLink::for_tool(store) }
     }
 
-    /// Fails while silos of an earlier release can use the store. They would not see the jobs that are imported.
-    async fn check_format(&self) -> Result<()> {
-        if reads::has_rows(&self.link).await? { Ok(()) } else { conversion::check_is_done(&self.link).await }
+    /// Completes the update of a store whose layout a script has changed.
+    pub async fn complete_update(&self) -> Result<()> {
+        let is_begun = self.link.job_store()?.conversion().await? == Conversion::Begun;
+        if is_begun { migration::update(&self.link).await } else { Ok(()) }
+    }
+
+    /// Returns the keys of an export as they are to be stored. Those of an earlier release have other forms.
+    #[must_use]
+    pub fn converted_keys(keys: Vec<(ActorKey, StoredKey)>) -> Vec<(ActorKey, StoredKey)> {
+        migration::keys_of_export(keys)
+    }
+
+    /// The same for a message.
+    #[must_use]
+    pub fn converted_message(to: &ActorKey, mut message: StoredMessage) -> StoredMessage {
+        convert_message(to, &mut message, SystemTime::now());
+        message
     }
 
     /// Returns the next jobs of a type, or of all if that is empty, and where the next page begins. The jobs of an actor come in their
-    /// order. Those that an earlier release has stored are among the messages.
+    /// order.
     pub async fn export(
         &self,
         actor_type: Text,
         after: Option<JobCursor>,
     ) -> Result<(Vec<ExportedJob>, Option<JobCursor>)> {
-        if after.is_none() && !reads::has_rows(&self.link).await? {
+        if !self.link.has_queues() {
             return Ok((Vec::new(), None));
         }
         let query = JobQuery::OfActors { actor_type, id_prefix: Text::default() };
@@ -69,7 +85,6 @@ impl StoredJobs {
     /// Stores jobs of an export, those of one actor in this order. Returns the number of those that the store had already. They stay
     /// as they are, because their steps have taken effect.
     pub async fn import(&self, jobs: Vec<(JobId, Bytes)>) -> Result<usize> {
-        self.check_format().await?;
         let mut by_actor = BTreeMap::<_, Vec<_>>::new();
         for (id, data) in jobs {
             let job = PortableJob::decode(data).ok().filter(PortableJob::has_method);
@@ -83,7 +98,7 @@ impl StoredJobs {
         self.restore(by_actor).await
     }
 
-    /// Returns true for a queue in which releases up to 0.2.0 kept jobs. Its rows are imported by [`import_old`](Self::import_old).
+    /// Returns true for a queue in which an old export has jobs. Its rows are imported by [`import_old`](Self::import_old).
     #[must_use]
     pub fn is_old(actor: &ActorKey, queue: &Queue) -> bool {
         OldQueues::has(actor, queue)
@@ -97,7 +112,6 @@ impl StoredJobs {
             by_actor.entry(actor.clone()).or_insert_with(|| OldQueues::new(actor)).add(queue, row);
         }
         by_actor.values().try_for_each(OldQueues::check_is_whole)?;
-        self.check_format().await?;
         self.restore(by_actor.into_iter().map(|(actor, old)| (actor, old.into_moves())).collect()).await
     }
 
@@ -107,7 +121,7 @@ impl StoredJobs {
             for Move { job, sends, .. } in moves {
                 match job {
                     Some((id, job))
-                        if conversion::restore(&self.link, &id, &job, sends.clone().into()).await? => {}
+                        if restoring::restore(&self.link, &id, job.clone(), sends.clone().into()).await? => {}
                     Some((id, job)) => {
                         self.free_places(&id, &job).await?;
                         kept += 1;
@@ -133,7 +147,7 @@ impl StoredJobs {
 
     /// Has a job look again that waits for another state of this actor, because a tool has changed that.
     pub async fn wake_watcher(&self, actor: ActorKey) -> Result<()> {
-        if reads::has_rows(&self.link).await?
+        if self.link.has_queues()
             && let Some(wake) = reads::end_of_watch(&self.link, &actor).await?
         {
             self.link.commit_rows(actor, vec![wake].into()).await?;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use quark_core::{Caller, Result, Text};
 
-use crate::engine::jobs::{conversion, reads};
+use crate::engine::jobs::{reads};
 use crate::engine::wakeup::Wakeup;
 use crate::persist::rows::Rows;
 use crate::persist::{JobPages, StoreLink};
@@ -269,9 +269,6 @@ impl Listing {
             return Ok(false);
         }
         let (partitions, after) = (self.selection.partitions(), self.last.clone());
-        if after.is_none() && self.store.has_queues() {
-            conversion::check_is_done(&self.store).await?;
-        }
         let page = self.store.list_queues(partitions, after, PAGE).await?;
         self.has_more_queues = page.len() == PAGE;
         self.last = page.last().map(|last| (last.actor.clone(), last.queue.clone()));

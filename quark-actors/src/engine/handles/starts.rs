@@ -15,7 +15,7 @@ use quark_core::{Error, ErrorKind, Result, TransportConfig};
 
 use super::store_client::StoreClient;
 use crate::engine::jobs::start_writer::{KeyWas, StartWriter, for_function};
-use crate::rules::jobs::{Among, Committed, JobId, Start};
+use crate::rules::jobs::{Among, JobId, Start};
 use crate::storage::new_starts::NewStarts;
 use crate::storage::queues::MessageId;
 use crate::values::letter::Letter;
@@ -53,13 +53,6 @@ enum Kind {
     Committed,
 }
 
-/// What the store has for the key of a start.
-enum KeyState {
-    /// With the id that a new job can have.
-    Free(JobId),
-    Used(Option<JobId>),
-}
-
 #[expect(clippy::missing_errors_doc, reason = "each has those of a letter that could never be handled")]
 impl Starts {
     /// Returns one start or message. With `has_handle`, its sender gets the id of the job.
@@ -78,18 +71,18 @@ impl Starts {
         Ok(())
     }
 
-    /// Adds a start or message of a transaction that has committed on another database. `id` is from [`Self::ids_before_commit`], and
+    /// Adds a start or message of a transaction that has committed on another database. `id` is from [`Self::ids`] or a look-up, and
     /// with `has_handle`, the program has got it.
     pub fn add_committed(
         &mut self,
         letter: Letter,
         key: Option<String>,
-        id: JobId,
+        id: &JobId,
         has_handle: bool,
     ) -> Result<()> {
         let start = Start::new(letter, key.map(CallKey::given), id.message(), None)?;
         let start = if has_handle { start.with_handle() } else { start };
-        self.all.push(start.after(Committed { id, has_handle }));
+        self.all.push(start.after_commit());
         self.kind = Kind::Committed;
         Ok(())
     }
@@ -100,14 +93,9 @@ impl Starts {
         fastrand::seed(fastrand::u64(..) ^ time ^ (u64::from(std::process::id()) << 40));
     }
 
-    /// Iterates over the ids that the jobs get, unless their starts have keys.
+    /// Iterates over the ids that the jobs get, unless their keys are in use. A transaction on another database gives them out.
     pub fn ids(&self) -> impl Iterator<Item = &JobId> {
         self.all.iter().map(Start::id)
-    }
-
-    /// Iterates over the ids that a transaction on another database gives out if it cannot ask the store.
-    pub fn ids_before_commit(&self) -> impl Iterator<Item = JobId> {
-        self.all.iter().map(|start| start.id_of_key().unwrap_or_else(|| start.id().clone()))
     }
 
     /// Iterates over the statements with which a transaction of PostgreSQL stores them, each with the position that errors give to its
@@ -126,11 +114,9 @@ impl Starts {
         let wake = &|to, wakeup| client.wake(to, wakeup);
         let writer = StartWriter::new(client.link(), wake, None);
         let keys = client.through_outage(Some(Duration::ZERO), |_| self.check_keys(&writer)).await?;
-        let mut ids: Vec<_> = self.ids_before_commit().collect();
-        for (position, state) in keys {
-            if let KeyState::Free(id) | KeyState::Used(Some(id)) = state {
-                ids[position] = id;
-            }
+        let mut ids = Vec::from_iter(self.ids().cloned());
+        for (position, job) in keys {
+            job.into_iter().for_each(|job| ids[position] = job);
         }
         Ok(ids)
     }
@@ -148,11 +134,7 @@ impl Starts {
             keys = client.through_outage(None, |_| self.check_keys(writer)).await?;
         }
         let store_keyed = |position: &usize| {
-            let was = match keys.get(position) {
-                Some(KeyState::Free(_)) => KeyWas::Free,
-                Some(KeyState::Used(_)) => KeyWas::Used,
-                None => KeyWas::Unknown,
-            };
+            let was = if keys.contains_key(position) { KeyWas::Used } else { KeyWas::Unknown };
             let start = &self.all[*position];
             client.through_outage(timeout, move |_| writer.store(start, time_for_key(), was))
         };
@@ -214,35 +196,32 @@ impl Starts {
         starts.iter().position(must_wait).unwrap_or(starts.len())
     }
 
-    /// Returns the state of each key, by the position of its start.
+    /// Returns the positions of the starts whose keys are in use, each with the first job if that has a handle.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` for a key that the store or an earlier start has with other arguments.
-    async fn check_keys(&self, writer: &StartWriter<'_>) -> Result<HashMap<usize, KeyState>> {
+    async fn check_keys(&self, writer: &StartWriter<'_>) -> Result<HashMap<usize, Option<JobId>>> {
         let mut keyed = Vec::new();
         for (position, start) in self.all.iter().enumerate() {
             if let Some(key) = start.key() {
-                keyed.push((position, start, writer.forms(start, key, time_for_key()).await?));
+                keyed.push((position, start, writer.keyed(start, key, time_for_key()).await?));
             }
         }
-        let (mut states, mut earlier) = (HashMap::new(), HashMap::new());
-        let read = |index: usize| writer.read(keyed[index].1, &keyed[index].2);
+        let (mut used, mut earlier) = (HashMap::new(), HashMap::new());
+        let read = |index: usize| writer.first(keyed[index].1, &keyed[index].2);
         // Twice as many, so that the store answers some while the others are checked.
         let (mut found, mut left) =
             (stream::iter(0..keyed.len()).map(read).buffered(2 * KEYS_AT_ONCE), keyed.iter());
-        while let Some((stored, (position, start, forms))) = found.next().await.transpose()?.zip(left.next())
-        {
-            let before = earlier.insert((start.actor(), forms.direct().name()), forms);
-            let checked = before.map_or(Ok(()), |before| forms.check_repeats(before));
-            let first = checked.and_then(|()| forms.first(&stored));
-            let free = || forms.derived().filter(|_| !stored.rows.has_derived_job).unwrap_or(start.id());
-            let state = match first.map_err(|error| self.at(*position, error))? {
-                Some(first) => KeyState::Used(first.job),
-                None => KeyState::Free(free().clone()),
-            };
-            states.insert(*position, state);
+        while let Some((first, (position, start, keyed))) = found.next().await.zip(left.next()) {
+            let before = earlier.insert((start.actor(), keyed.attempt().name()), keyed.digests());
+            let checked = before.map_or(Ok(()), |before| keyed.check_repeats(before));
+            match checked.and(first) {
+                Ok(first) => used.extend(first.map(|(job, _)| (*position, job))),
+                Err(error) if error.kind() == ErrorKind::InvalidArgument => return Err(self.at(*position, error)),
+                Err(error) => return Err(error),
+            }
         }
-        Ok(states)
+        Ok(used)
     }
 
     /// Adds the position to the error about a start of a list.

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::book::{self, Answer, Question, Topic};
 use crate::base::clock::WorkGuard;
 use crate::engine::jobs::start_writer::{KeyWas, StartWriter};
-use crate::engine::jobs::{conversion, endings, lines, signals};
+use crate::engine::jobs::{endings, lines, signals};
 use crate::engine::messages::intake;
 use crate::engine::reminders::task_schedules::{self, TaskSchedule};
 use crate::engine::runs::journal_store::STORE_PAUSES;
@@ -27,14 +27,14 @@ use crate::storage::ActorKey;
 pub(crate) struct StoreClient {
     link: StoreLink,
     /// Set once all jobs are known to be rows.
-    is_converted: Arc<OnceCell<()>>,
+    has_answered: Arc<OnceCell<()>>,
     /// Tells the cluster of changes at once.
     caller: Option<Caller>,
 }
 
 impl StoreClient {
     pub(crate) fn new(link: StoreLink, caller: Option<Caller>) -> Self {
-        Self { link, is_converted: Arc::default(), caller }
+        Self { link, has_answered: Arc::default(), caller }
     }
 
     /// Returns it with a silo or a client that tells the cluster of changes.
@@ -55,7 +55,7 @@ impl StoreClient {
     }
 
     pub(crate) async fn ask(&self, actor: &ActorKey, question: &Question) -> Result<Answer> {
-        self.check_format().await?;
+        self.reach().await?;
         let answer = book::answer(&self.link, actor, question, &|to, wakeup| self.wake(to, wakeup)).await?;
         match (question.topic(), answer.jobs.first()) {
             (Topic::Cancel, Some(job)) => {
@@ -116,7 +116,7 @@ impl StoreClient {
         let end = Instant::now() + timeout.unwrap_or_else(|| TransportConfig::default().default_timeout);
         let (mut pause, mut may_be_stored) = (STORE_PAUSES.0, false);
         loop {
-            let written = match self.check_format().await {
+            let written = match self.reach().await {
                 Ok(()) => write(end).await,
                 Err(error) => Err(error),
             };
@@ -124,7 +124,7 @@ impl StoreClient {
                 Err(error) if error.kind() == ErrorKind::StorageUnavailable => {
                     may_be_stored |= error.delivered() != Delivered::No;
                     // A store that has never answered is more likely to be the wrong one than to be away.
-                    if Instant::now() + pause >= end || !self.is_converted.initialized() {
+                    if Instant::now() + pause >= end || !self.has_answered.initialized() {
                         return Err(if may_be_stored {
                             error.with_delivered(Delivered::Unknown)
                         } else {
@@ -150,8 +150,8 @@ impl StoreClient {
         Ok((job.body().arguments.clone(), job.row().start.priority))
     }
 
-    async fn check_format(&self) -> Result<()> {
-        self.is_converted.get_or_try_init(|| conversion::check_is_done(&self.link)).await.copied()
+    async fn reach(&self) -> Result<()> {
+        self.has_answered.get_or_try_init(|| async { self.link.job_store()?.conversion().await.map(drop) }).await.copied()
     }
 
     pub(super) fn wake(&self, to: ActorKey, wakeup: Wakeup) {

@@ -13,15 +13,13 @@ use crate::engine::wakeup::Wake;
 use crate::persist::rows::Rows;
 use crate::persist::type_context::TypeContext;
 use crate::persist::{Pages, StoreLink};
-use crate::rules::jobs::{Change, JobId, ON_JOB_END, StoredJob, rows_of_key};
+use crate::rules::jobs::{Change, FirstStart, JobId, ON_JOB_END, StoredJob};
 use crate::rules::runs::QueuedMessage;
-use crate::rules::runs::keys;
-use crate::rules::workflows::{Dismissal, Entry, EntryKind};
+use crate::rules::workflows::{Dismissal, Entry, EntryKind, job_of_signal_key};
 use crate::storage::commit::{RowChange, StateChange};
 use crate::storage::items::{ItemWrite, MAX_ITEM_KEY, Span};
-use crate::storage::jobs::{JobChange, JobRow, Stage};
-use crate::storage::queues::{Queue, StoredKey};
-use crate::storage::transactions::SQL_KEY;
+use crate::storage::jobs::{JobRow, Stage};
+use crate::storage::queues::Queue;
 use crate::storage::{ActorKey, Tag};
 
 /// The number of messages or items that one commit removes.
@@ -136,26 +134,18 @@ pub(crate) async fn job(link: &StoreLink, id: &JobId, only_looks: bool) -> Resul
     }
     add_families(link, vec![id.clone()], &mut HashSet::new(), &mut erasure.jobs).await?;
     let keys = keys_of(link, &job).await?;
-    erasure.keys =
-        HashSet::<&str>::from_iter(keys.iter().map(|(_, name)| name.trim_start_matches(SQL_KEY))).len();
+    erasure.keys = keys.len();
     if !only_looks {
-        let (own, others): (Vec<_>, Vec<_>) = keys.into_iter().partition(|(actor, _)| actor == job.actor());
-        // A job whose id a transaction has given out may have its key on another actor, beside an alias.
-        for (actor, name) in others {
-            let alias = RowChange::job(&JobId::new(actor.clone(), id.message()), JobChange::Forget);
-            link.commit_rows(actor, vec![RowChange::Key(StoredKey::removed(name)), alias].into()).await?;
-        }
-        let keys = Vec::from_iter(own.into_iter().map(|(_, name)| name));
         lines::apply(link, &job, Change::Erase(&keys), NOBODY).await?;
         controls::announce(link).await?;
     }
     Ok(erasure)
 }
 
-/// Returns the actors and names of the keys that lead to a job, or to an alias of it. An actor has too many other keys to read them all.
-async fn keys_of(link: &StoreLink, job: &StoredJob) -> Result<Vec<(ActorKey, Text)>> {
+/// Returns the names of the keys that lead to a job, or to an alias of it. An actor has too many other keys to read them all.
+async fn keys_of(link: &StoreLink, job: &StoredJob) -> Result<Vec<Text>> {
     let (actor, mut ids) = (job.actor(), vec![job.id().message()]);
-    let mut names = rows_of_key(job);
+    let mut names = Vec::from_iter(job.body().key.as_ref().map(|key| key.held().name));
     if job.may_meet_arrivals() {
         let ended = reads::rows_of(link, actor, Stage::Ended).await?.into_iter().map(StoredJob::listed);
         ids.extend(
@@ -163,15 +153,13 @@ async fn keys_of(link: &StoreLink, job: &StoredJob) -> Result<Vec<(ActorKey, Tex
                 .filter(|row| row.replaced_by().as_ref() == Some(job.id()))
                 .map(|alias| alias.id().message()),
         );
-        names = link.all_key_names(actor).await?.into_iter().map(|name| (actor.clone(), name)).collect();
+        names = link.all_key_names(actor).await?;
     }
     let mut found = Vec::new();
-    for (actor, name) in names {
-        let key = link.load_key(actor.clone(), name).await?;
-        found.extend(
-            key.filter(|key| keys::job_of(key).is_some_and(|id| ids.contains(&id)))
-                .map(|key| (actor, key.name)),
-        );
+    for name in names {
+        let Some(key) = link.load_key(actor.clone(), name).await? else { continue };
+        let job = FirstStart::of(&key).map_or_else(|| job_of_signal_key(&key), |first| Some(first.job?.message()));
+        found.extend(job.filter(|job| ids.contains(job)).map(|_| key.name));
     }
     Ok(found)
 }

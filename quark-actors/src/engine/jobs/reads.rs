@@ -11,7 +11,7 @@ use crate::rules::jobs::{JobId, StoredJob};
 use crate::rules::workflows::{Entries, Entry, EntryKind, StepPath};
 use crate::storage::ActorKey;
 use crate::storage::commit::{Commit, RecordChange, RowChange};
-use crate::storage::jobs::{Conversion, JobChange, JobQuery, JobRow, Stage};
+use crate::storage::jobs::{JobChange, JobQuery, JobRow, Stage};
 
 /// The number of entries that are read at a time.
 const PAGE: usize = 1_000;
@@ -82,7 +82,7 @@ pub(crate) async fn end_of_watch(link: &StoreLink, actor: &ActorKey) -> Result<O
 pub(crate) async fn wake_watchers(link: &StoreLink, commits: &mut [Commit]) -> Result<()> {
     // A job that watches a state has left a tag. If it does so after this look, the commit is refused.
     let has_tag = |commit: &Commit| matches!(commit.record, Some(RecordChange { expects: Some(_), .. }));
-    if commits.iter().any(has_tag) && has_rows(link).await? {
+    if commits.iter().any(has_tag) && link.has_queues() {
         let wake = async |commit: &mut Commit| {
             end_of_watch(link, &commit.actor).await.map(|wake| commit.rows.extend(wake))
         };
@@ -90,12 +90,6 @@ pub(crate) async fn wake_watchers(link: &StoreLink, commits: &mut [Commit]) -> R
             .await?;
     }
     Ok(())
-}
-
-/// Returns false for a store of an earlier format, which may lack the tables of jobs.
-pub(crate) async fn has_rows(link: &StoreLink) -> Result<bool> {
-    let Ok(store) = link.job_store() else { return Ok(false) };
-    Ok(store.conversion().await? != Conversion::NotBegun)
 }
 
 /// Passes on the entries after a position, each with its time. Returns the position of the last.

@@ -10,12 +10,11 @@ use prost::Message as _;
 use quark_core::{Error, ErrorKind, Result};
 
 use super::lines::{self, Applied, Found};
-use super::{expiries, order, reads};
+use super::{expiries, reads};
 use crate::engine::wakeup::Wake;
 use crate::persist::StoreLink;
 use crate::rules::jobs::{Change, JobId, KnownSignals, Skipped, StoredJob};
-use crate::rules::runs::{QueuedMessage, keys};
-use crate::rules::workflows::{Entries, MAX_UNREAD, Signal, SignalTally};
+use crate::rules::workflows::{Entries, MAX_UNREAD, Signal, SignalTally, job_of_signal_key};
 use crate::storage::ActorKey;
 use crate::storage::transactions::HandedSignal;
 
@@ -127,7 +126,7 @@ pub(crate) async fn first_receiver(
     let Some(name) = signal.key_of_line() else { return Ok(None) };
     let (key, now) = (link.load_key(line.clone(), name).await?, link.now().await?.shown);
     Ok(key.filter(|key| key.until >= now).and_then(|key| {
-        Some((JobId::new(line.clone(), keys::job_of(&key)?), key.body.ends_with(&signal.digest())))
+        Some((JobId::new(line.clone(), job_of_signal_key(&key)?), key.body.ends_with(&signal.digest())))
     }))
 }
 
@@ -186,17 +185,6 @@ async fn store_in_order(link: &StoreLink, signals: Vec<&HandedSignal>, wake: Wak
 
 /// Returns the oldest job of a task and an id that has neither ended nor expired, and has no verdict.
 pub(crate) async fn oldest(link: &StoreLink, actor: &ActorKey, wake: Wake<'_>) -> Result<Option<StoredJob>> {
-    // A turn of Quark 0.3.0 has started a task by a message, which its owner may not have read yet.
-    for listed in
-        link.queues_of(actor, usize::MAX).await?.into_iter().filter(|listed| listed.queue.is_for_turns())
-    {
-        if let Some(message) = link.first_message(actor.clone(), listed.queue.clone()).await? {
-            let message = QueuedMessage::new(actor.clone(), listed.queue, message);
-            if message.body().is_task() {
-                lines::commit(link, actor, order::moved(link, &message, wake).await?, None, wake).await?;
-            }
-        }
-    }
     lines::take_in(link, actor, wake).await?;
     let mut open = reads::open_rows(link, actor).await?;
     if open.is_empty() {

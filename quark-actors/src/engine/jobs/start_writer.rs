@@ -1,10 +1,10 @@
-//! Stores [starts](Start) from outside of turns, in any store. Within a transaction of an application, `store_starts_13` in the schema of
+//! Stores [starts](Start) from outside of turns, in any store. Within a transaction of an application, `store_starts` in the schema of
 //! PostgreSQL does the same.
 //!
 //! 1. **A single start reads its line** if it must, and so learns which job runs for it.
 //! 2. **Several starts without keys share a commit, and read nothing.** They get the rows that the starts of a turn get.
 //! 3. **A start with a key has a commit of its own.** It waits for an open transaction that has the same key.
-//! 4. **It reads its key only if that commit is refused**, unless the store cannot check all forms of the key in a commit.
+//! 4. **It reads its key only if that commit is refused**, or if the key is known to be in use.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -17,18 +17,16 @@ use quark_core::{Error, ErrorKind, Result};
 use tokio::time::{Instant, sleep};
 
 use super::new_job::NewJob;
-use super::{lines, reads};
+use super::{lines, migration, reads};
 use crate::engine::wakeup::{Wake, Wakeup};
 use crate::persist::rows::Rows;
 use crate::persist::settings::OperationOptions;
 use crate::persist::{Decision, StoreLink};
-use crate::rules::jobs::{Among, JobId, Start, StartKeyForms, StoreKind, StoredForms, StoredJob};
+use crate::rules::jobs::{Among, JobId, Start, KeyedStart, StoredJob};
 use crate::storage::ActorKey;
-use crate::storage::commit::{Condition, Outcome, RowChange};
-use crate::storage::jobs::JobCondition;
+use crate::storage::commit::{Outcome, RowChange};
 use crate::storage::new_starts::NewStarts;
 use crate::storage::queues::{MessageId, Queue, StoredMessage};
-use crate::storage::start_keys::StartKeyRows;
 use crate::values::letter::Body;
 use crate::values::start_options::IfExists;
 
@@ -49,7 +47,6 @@ pub(crate) struct OwnType<'a> {
 /// What a look at the store has just found for the key of a start.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyWas {
-    Free,
     Used,
     Unknown,
 }
@@ -90,17 +87,17 @@ impl<'a> StartWriter<'a> {
         let may_meet = start.body().if_exists() != IfExists::Queue;
         loop {
             let turn = if may_meet { Some(self.link.take_turn(start.actor()).await) } else { None };
-            let forms = self.forms(start, key, end.saturating_duration_since(Instant::now())).await?;
-            if let Attempt::Stored(job) = Box::pin(self.store_with_key(start, &forms, was)).await? {
+            let keyed = self.keyed(start, key, end.saturating_duration_since(Instant::now())).await?;
+            if let Attempt::Stored(job) = Box::pin(self.store_with_key(start, &keyed, was)).await? {
                 return Ok(job);
             }
             drop(turn);
             // The jobs that it has met have changed, the store's clock is further than it seemed, or a transaction has the key.
-            let may_be_locked = self.store_kind() == StoreKind::WithTransactions && !key.is_made();
+            let may_be_locked = self.link.transactions().is_some() && !key.is_made();
             let may_repeat =
-                may_meet || may_be_locked || forms.direct().needs_renewal(self.link.now().await?);
+                may_meet || may_be_locked || keyed.attempt().needs_renewal(self.link.now().await?);
             if may_be_locked && Instant::now() + pause >= end {
-                return Err(forms.locked());
+                return Err(keyed.locked());
             } else if !may_repeat || Instant::now() >= end {
                 let message = "the message reached the store too late, and is not stored";
                 return Err(Error::new(ErrorKind::Conflict, message));
@@ -116,9 +113,11 @@ impl<'a> StartWriter<'a> {
         let (link, Some(first)) = (self.link, starts.first()) else { return Ok(()) };
         let (now, are_tasks) = (link.now().await?.shown, starts.iter().all(|start| start.body().is_task()));
         let fits_function = are_tasks
-            && self.store_kind() == StoreKind::WithTransactions
+            && self.link.transactions().is_some()
             && starts.iter().all(|start| start.trace() == first.trace());
-        if !fits_function || !link.start_tasks(for_function(starts, Among::Others), now).await? {
+        if fits_function {
+            link.start_tasks(for_function(starts, Among::Others), now).await?;
+        } else {
             let rows = Rows::from(Vec::from_iter(starts.iter().flat_map(|start| unseen(start, now))));
             if are_tasks {
                 link.commit_rows(first.actor().clone(), rows).await?;
@@ -135,7 +134,7 @@ impl<'a> StartWriter<'a> {
         }
         // No silo may be there to take in the arrivals of a transaction, and operators should see what they have come to.
         let is_arrival = |start: &&&Start| {
-            start.committed().is_some() && start.is_job().is_some() && start.has_chosen_id()
+            start.is_committed() && start.is_job().is_some() && start.has_chosen_id()
         };
         let arrived: BTreeSet<_> = starts.iter().filter(is_arrival).map(|start| start.actor()).collect();
         for some in Vec::from_iter(arrived).chunks(LINES_AT_ONCE) {
@@ -145,124 +144,80 @@ impl<'a> StartWriter<'a> {
         Ok(())
     }
 
-    /// Returns the key of a start as of now.
-    pub(crate) async fn forms<'b>(
+    /// Returns an attempt at a start as of now.
+    pub(crate) async fn keyed<'b>(
         &self,
         start: &'b Start,
         key: &CallKey,
         time_left: Duration,
-    ) -> Result<StartKeyForms<'b>> {
-        Ok(StartKeyForms::new(
-            start,
-            key,
-            self.options(),
-            time_left,
-            self.store_kind(),
-            self.link.now().await?,
-        ))
+    ) -> Result<KeyedStart<'b>> {
+        Ok(KeyedStart::new(start, key, self.options(), time_left, self.link.now().await?))
     }
 
-    /// Reads all forms of a key.
-    pub(crate) async fn read(&self, start: &Start, forms: &StartKeyForms<'_>) -> Result<StoredForms> {
-        let Some(name) = forms.name() else {
-            let direct = self.link.load_key(start.actor().clone(), forms.direct().name().clone()).await?;
-            return Ok(StoredForms {
-                rows: StartKeyRows { direct, ..StartKeyRows::default() },
-                derived_job: None,
-            });
-        };
-        let rows = self.link.read_start_key(name).await?;
-        let derived_job = match forms.job_to_read(&rows) {
-            Some(id) => Box::pin(reads::load(self.link, id)).await?,
-            None => None,
-        };
-        Ok(StoredForms { rows, derived_job })
-    }
-
-    async fn store_with_key(
-        &self,
-        start: &Start,
-        forms: &StartKeyForms<'_>,
-        mut was: KeyWas,
-    ) -> Result<Attempt> {
-        if was == KeyWas::Unknown && forms.derived().is_none() {
-            // The commit finds all forms that such a key has.
-            was = KeyWas::Free;
+    /// Reads the key of a start, and returns what [`KeyedStart::first`] does.
+    pub(crate) async fn first(&self, start: &Start, keyed: &KeyedStart<'_>) -> Result<Option<(Option<JobId>, Rows)>> {
+        let stored = self.link.load_key(start.actor().clone(), keyed.attempt().name().clone()).await?;
+        match keyed.first(stored)? {
+            None => Box::pin(migration::first_without_row(self.link, start, keyed, self.options())).await,
+            first => Ok(first),
         }
-        let mut may_add = was == KeyWas::Free || was == KeyWas::Unknown && self.link.checks_derived_forms();
-        let (job, until) = loop {
+    }
+
+    async fn store_with_key(&self, start: &Start, keyed: &KeyedStart<'_>, was: KeyWas) -> Result<Attempt> {
+        let mut may_add = was == KeyWas::Unknown && !migration::has_jobs_as_keys(self.link).await?;
+        let job = loop {
             if may_add {
-                let stored = self.add(start, forms, was).await;
-                self.note_use(forms);
+                let stored = self.add(start, keyed).await;
+                self.note_use(keyed);
                 if let Some(job) = stored? {
-                    break (Some(job), forms.direct().until());
+                    break Some(job);
                 }
             }
-            match forms.first(&self.read(start, forms).await?)? {
-                Some(first) => {
-                    let stored = self.link.commit_rows(start.actor().clone(), first.rows).await;
-                    self.note_use(forms);
+            match self.first(start, keyed).await? {
+                Some((job, rows)) => {
+                    let stored = self.link.commit_rows(start.actor().clone(), rows).await;
+                    self.note_use(keyed);
                     stored?;
-                    let actor = first.job.as_ref().map_or(start.actor(), JobId::actor).clone();
+                    let actor = job.as_ref().map_or(start.actor(), JobId::actor).clone();
                     (self.wake)(
                         actor,
                         if start.is_job() == Some(true) { Wakeup::Jobs } else { Wakeup::Messages },
                     );
-                    break (first.job, first.until);
+                    break job;
                 }
-                None if was == KeyWas::Free => return Ok(Attempt::Refused),
-                // A derived form that is there has ended.
-                None => (was, may_add) = (KeyWas::Free, true),
+                None if may_add => return Ok(Attempt::Refused),
+                None => may_add = true,
             }
         };
-        for (actor, rows) in job.as_ref().map(|job| forms.after_transaction(job, until)).unwrap_or_default() {
-            self.link.commit_rows(actor, rows).await?;
+        if let Some(alias) = job.as_ref().and_then(|job| keyed.alias_for(job)) {
+            self.link.commit_rows(start.actor().clone(), alias).await?;
         }
         Ok(Attempt::Stored(job))
     }
 
-    fn note_use(&self, forms: &StartKeyForms<'_>) {
-        if let Some(own) = self.own_type.filter(|_| !forms.direct().key().is_made()) {
-            (own.uses_key)(forms.direct().name());
+    fn note_use(&self, keyed: &KeyedStart<'_>) {
+        if let Some(own) = self.own_type.filter(|_| !keyed.attempt().key().is_made()) {
+            (own.uses_key)(keyed.attempt().name());
         }
     }
 
     /// Commits a start with its key, and returns the job that runs for it; `None` if the commit is refused.
-    async fn add(&self, start: &Start, forms: &StartKeyForms<'_>, was: KeyWas) -> Result<Option<JobId>> {
+    async fn add(&self, start: &Start, keyed: &KeyedStart<'_>) -> Result<Option<JobId>> {
         let (link, to, wake) = (self.link, start.actor(), self.wake);
-        let mut id = JobId::new(to.clone(), MessageId::random());
-        if let Some(given) = start.committed().filter(|_| start.body().is_tracked).map(|it| &it.id) {
-            // A job with that id may have outlived its key, or a process of an earlier release may just have stored it.
-            let stored =
-                StoredForms { derived_job: reads::load(link, given).await?, ..StoredForms::default() };
-            if stored.derived_job.is_none() {
-                id = given.clone();
-            } else if forms.derived() == Some(given) && forms.first(&stored)?.is_some() {
-                return Ok(None);
-            }
-        }
-        let taken_by = |job: &JobId| {
-            let mut rows = forms.taken_by(job);
-            if was != KeyWas::Free
-                && let Some(condition) = forms.no_derived_form()
-            {
-                rows.require(condition);
-            }
-            rows
-        };
-        let body = Body { key: forms.held_by(id.message()), ..start.body().clone() };
+        // A job with the id that a transaction has given out may have outlived its key.
+        let keeps_id = start.is_committed() && start.body().is_tracked && reads::load(link, start.id()).await?.is_none();
+        let id = if keeps_id { start.id().clone() } else { JobId::new(to.clone(), MessageId::random()) };
+        let body = Body { key: keyed.held_by(&id), ..start.body().clone() };
         let (work, runs): (Rows, _) = if start.is_job() != Some(true) {
             let message = StoredMessage::with_id(id.message(), Queue::OUTSIDE, body.encode_to_vec().into());
             (vec![RowChange::Append { to: to.clone(), queue: Queue::OUTSIDE, message }].into(), id)
-        } else if id.actor() != to {
-            (vec![body.requested(&id, Queue::OUTSIDE)].into(), id)
         } else {
             let job = StoredJob::new(id, Queue::OUTSIDE, link.now().await?.shown, body);
             if let Some(OwnType { options, offer, .. }) = self.own_type
                 && job.body().terms.is_none()
                 && !options.job_timeouts.contains_key(job.method())
                 && let Some(decision) =
-                    NewJob::through(|job| offer(to, job), job.clone(), taken_by(job.id())).await
+                    NewJob::through(|job| offer(to, job), job.clone(), keyed.taken_by(job.id())).await
             {
                 let Decision { outcome, .. } = decision?;
                 if outcome.is_stored() && outcome != Outcome::StoredAtFront {
@@ -270,14 +225,9 @@ impl<'a> StartWriter<'a> {
                 }
                 return Ok(outcome.is_stored().then(|| job.id().clone()));
             }
-            let (mut work, runs) = lines::plan_start(link, &job, false, wake).await?;
-            if start.committed().is_some() {
-                // A process of an earlier release may store the same id, and no key.
-                work.require(Condition::Job(JobCondition::IsAbsent(job.id().message())));
-            }
-            (work, runs)
+            lines::plan_start(link, &job, false, wake).await?
         };
-        let mut rows = taken_by(&runs);
+        let mut rows = keyed.taken_by(&runs);
         rows.append(work);
         Ok(lines::commit(link, to, rows, None, wake).await?.then_some(runs))
     }
@@ -287,9 +237,6 @@ impl<'a> StartWriter<'a> {
         self.own_type.map_or(&DEFAULTS, |own| own.options)
     }
 
-    fn store_kind(&self) -> StoreKind {
-        if self.link.transactions().is_some() { StoreKind::WithTransactions } else { StoreKind::Plain }
-    }
 }
 
 /// Returns starts for one call of the function of PostgreSQL. They have the trace of the first.

@@ -15,10 +15,9 @@ use tokio::time::Instant;
 use super::census::{Census, DueCount};
 use crate::base::clock::{Clock, WorkGuard};
 use crate::engine::job_census::{self, JobCensus};
-use crate::engine::jobs::{conversion, due, erasures};
+use crate::engine::jobs::{due, erasures};
 use crate::engine::wakeup::Wakeup;
 use crate::persist::StoreLink;
-use crate::rules::jobs::OldQueues;
 use crate::rules::runs::QueuedMessage;
 use crate::storage::queues::{Queue, QueueSummary};
 use crate::storage::{ActorKey, Store};
@@ -120,7 +119,6 @@ impl DueQueues {
             let mut page = self.link.due_queues(partitions.clone(), until, after, PAGE).await?;
             wake(caller, &page).await;
             page.iter().for_each(|listed| due.add(listed, now));
-            self.convert_among(&page).await?;
             for listed in page.iter().filter(|listed| listed.queue == Queue::ERASURES) {
                 let wake = |to, wakeup: Wakeup| wakeup.send(caller, to, WorkGuard::default());
                 erasures::carry_out(&self.link, &listed.actor, &wake).await?;
@@ -150,7 +148,6 @@ impl DueQueues {
             join_all(page.iter().filter(is_suspect).map(|queue| self.end_stale_pause(caller, queue, now)))
                 .await;
             self.census.add(lane, &page, page.len() < PAGE, now);
-            self.convert_among(&page).await?;
             self.look_at_lines(caller, &page).await;
             if page.len() < PAGE {
                 break;
@@ -179,11 +176,6 @@ impl DueQueues {
 
     fn distrusts(&self, time: Instant) -> bool {
         self.trusted_from.lock().expect("no panic while locked").is_some_and(|trusted| time < trusted)
-    }
-
-    async fn convert_among(&self, queues: &[QueueSummary]) -> Result<()> {
-        let old = queues.iter().filter(|listed| OldQueues::has(&listed.actor, &listed.queue));
-        conversion::convert_all(&self.link, old.map(|listed| listed.actor.clone()).collect()).await.map(drop)
     }
 
     /// A new view may have brought another program, in which the steps that wait for a limit have other numbers, or no limit.
@@ -219,9 +211,7 @@ impl DueQueues {
 
 /// Wakes the receivers of queues.
 async fn wake(caller: &Caller, queues: &[QueueSummary]) {
-    let is_wanted = |listed: &&QueueSummary| {
-        listed.queue != Queue::ERASURES && !OldQueues::has(&listed.actor, &listed.queue)
-    };
+    let is_wanted = |listed: &&QueueSummary| listed.queue != Queue::ERASURES;
     let mut receivers: Vec<_> =
         queues.iter().filter(is_wanted).map(|listed| (&listed.actor, Wakeup::of(&listed.queue))).collect();
     receivers.sort_by_key(|(actor, _)| *actor);

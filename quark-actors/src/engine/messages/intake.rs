@@ -11,7 +11,7 @@ use quark_core::host::{self, CallKey, Reason};
 use quark_core::{Actor, Caller, Delivered, Error, ErrorKind, Request, Result};
 
 use crate::engine::jobs::start_writer::{KeyWas, StartWriter};
-use crate::rules::jobs::{JobId, Start, derived_id};
+use crate::rules::jobs::{JobId, Start};
 use crate::storage::ActorKey;
 use crate::storage::queues::MessageId;
 use crate::values::letter::{Body, OutgoingMessage};
@@ -59,9 +59,7 @@ pub(crate) async fn start(
     letter.body.is_tracked = true;
     let method = if letter.body.terms.is_some() { SCHEDULE } else { START };
     let reply = hand(caller, method, &letter, key.clone(), timeout).await?;
-    let number = String::from_utf8_lossy(&reply).parse().map_err(|_| without_handle(&letter.body, &key))?;
-    let of_key = derived_id(&letter.to(), &letter.body, &key).filter(|id| id.message() == number);
-    Ok(of_key.unwrap_or_else(|| JobId::new(letter.to(), number)))
+    String::from_utf8_lossy(&reply).parse().map_err(|_| without_handle(&letter.body, &key))
 }
 
 /// Returns the error of a start whose key has had a message.
@@ -136,5 +134,5 @@ pub(crate) async fn take_in(
     }
     let start = Start::of_sealed(letter, Some(key), MessageId::random()).with_kind(is_job);
     let job = writer.store(&start, request.time_left(), KeyWas::Unknown).await?;
-    Ok(job.filter(|_| is_tracked).map(|job| job.message().to_string().into()).unwrap_or_default())
+    Ok(job.filter(|_| is_tracked).map(|job| job.to_string().into()).unwrap_or_default())
 }

@@ -215,7 +215,7 @@ fn signalled(
         Some(_) if signal.job().is_none() => return Err(Skipped::IsFull),
         _ => {}
     }
-    let mut rows = job.rows(job.journal().signalled(signal).into());
+    let mut rows = job.rows(vec![job.journal().signalled(signal)]);
     let until = whole_millis(now + KEY_LIFETIME);
     rows.extend(known.tally.as_ref().map(|tally| RowChange::Key(tally.key(job.id(), signal, until))));
     if signal.has_key() {
@@ -250,7 +250,7 @@ fn run_again(job: &StoredJob, entries: Option<&Entries>, now: SystemTime) -> Row
         job.replaced(&JobProgress { run_again_as: new.id().to_string(), ..job.progress().dismissed(now) });
     rows.extend(new.started());
     if let Some((entries, cause)) = entries.zip(job.record().cause()) {
-        rows.extend(entries.signals().all().flat_map(|signal| new.journal().signalled(signal)));
+        rows.extend(entries.signals().all().map(|signal| new.journal().signalled(signal)));
         let retrial = Retrial::new(entries, &cause);
         let remarks = retrial.misfits().map(|(_, signal)| Entry::of_misfit(signal, Misfit::Retried));
         rows.extend(remarks.map(|remark| new.journal().news(&remark)));

@@ -277,10 +277,9 @@ impl JobEnd<'_> {
         progress.is_problem = is_alarming && body.parent.is_none() || !progress.doubts.is_empty();
 
         let after = |time: Duration| Some(to_millis((now + time + Duration::from_secs(1)).min(*NEVER)));
-        let is_own_key = body.terms.as_ref().is_some_and(|terms| terms.is_own_key);
         // While its key holds, a start with that key gives out its handle. A task has no setting that could shorten that time.
         let key = job.key().filter(|_| body.is_task()).map(StartKey::kept);
-        let kept = options.keep_jobs.max(key.or(is_own_key.then_some(options.keep_keys)).unwrap_or_default());
+        let kept = options.keep_jobs.max(key.or(body.is_own_key().then_some(options.keep_keys)).unwrap_or_default());
         let known = if body.is_task() { kept } else { options.keep_jobs };
         (progress.wakes, progress.kept_until) = (after(kept), after(known));
         if progress.is_problem && policy.retention == Retention::UntilDismissed {

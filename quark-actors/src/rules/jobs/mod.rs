@@ -10,11 +10,10 @@
 
 mod cause;
 mod command;
-mod derived_id;
 mod ending;
 mod gathering;
 mod line;
-mod old_queues;
+pub(crate) mod migration;
 mod place_event;
 mod places;
 mod portable;
@@ -28,17 +27,15 @@ pub(crate) mod verdicts;
 
 pub(crate) use self::cause::cause_of;
 pub(crate) use self::command::{Change, Command, KnownSignals, Skipped};
-pub(crate) use self::derived_id::derived_id;
 pub(crate) use self::ending::{JobEnd, ON_JOB_END, is_remembered, places_freed, undos_for_one_commit};
 pub(crate) use self::line::Line;
-pub(crate) use self::old_queues::{Move, OldQueues};
 pub(crate) use self::place_event::{PlaceEvent, PlaceEventKind, Standing};
 pub(crate) use self::places::Places;
 pub(crate) use self::portable::PortableJob;
 pub(crate) use self::progress::JobProgress;
 pub(crate) use self::record::JobRecord;
 pub(crate) use self::reported::Reported;
-pub(crate) use self::start::{Among, Committed, Start};
-pub(crate) use self::start_key::{StartKeyForms, StoreKind, StoredForms, rows_of_key};
+pub(crate) use self::start::{Among, Start};
+pub(crate) use self::start_key::{FirstStart, KeyedStart, json_digest};
 pub(crate) use self::stored::{Phase, StoredJob};
 pub use crate::storage::jobs::{JobId, JobStatus};

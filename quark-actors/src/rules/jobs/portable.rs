@@ -1,4 +1,4 @@
-//! A job with its entries, outside of a store: in an export, or on its way from the queues of an earlier release. Exports keep it, so its
+//! A job with its entries, outside of a store: in an export, or in a migration. Exports keep it, so its
 //! form is frozen.
 
 use std::time::SystemTime;
@@ -75,6 +75,10 @@ impl PortableJob {
     /// Lets the job's timeout count from its next run.
     pub(crate) fn restart_timeout(&mut self) {
         self.progress.history.began = None;
+    }
+
+    pub(crate) fn body_mut(&mut self) -> &mut Body {
+        &mut self.body
     }
 
     pub(crate) fn has_method(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The record of one start from outside of turns, checked. Hosts fill it in, and the writers store it. No I/O or clocks.
 //!
 //! 1. **A record that exists is valid.** So bad input fails in the same way, whichever writer would have stored it.
-//! 2. **It has the id of its job in advance**, so the repetition of a commit adds nothing. With a key, the [key](super::StartKeyForms)
+//! 2. **It has the id of its job in advance**, so the repetition of a commit adds nothing. With a key, the [key](super::KeyedStart)
 //!    decides instead.
 //! 3. **A message from outside is such a record too.** It only gets no row of its own.
 
@@ -11,7 +11,7 @@ use prost::Message as _;
 use quark_core::host::CallKey;
 use quark_core::{Caller, Result, TransportConfig, View};
 
-use super::derived_id::derived_id;
+use super::migration::derived_id;
 use crate::storage::ActorKey;
 use crate::storage::jobs::JobId;
 use crate::storage::new_starts::NewStart;
@@ -27,16 +27,8 @@ pub(crate) struct Start {
     key: Option<CallKey>,
     /// `None` if that is left to a silo of the receiver's type.
     is_job: Option<bool>,
-    committed: Option<Committed>,
-}
-
-/// What a transaction on another database has done with a start before its commit.
-#[derive(Clone)]
-pub(crate) struct Committed {
-    /// The id that it has chosen for the job.
-    pub(crate) id: JobId,
-    /// Its program has got that id.
-    pub(crate) has_handle: bool,
+    /// A transaction on another database has committed it, and may have given out its id.
+    is_committed: bool,
 }
 
 impl Start {
@@ -64,8 +56,8 @@ impl Start {
     /// Takes a letter and a key that are checked already.
     pub(crate) fn of_sealed(letter: OutgoingMessage, key: Option<CallKey>, number: MessageId) -> Self {
         let (id, body) = (JobId::new(letter.to(), number), *letter.body);
-        let is_job = (body.is_tracked || body.terms.is_some()).then_some(true);
-        Self { id, body, key, is_job, committed: None }
+        let is_job = body.is_start().then_some(true);
+        Self { id, body, key, is_job, is_committed: false }
     }
 
     /// Returns it as the start of a job that is remembered, so that a handle can ask for it.
@@ -91,8 +83,8 @@ impl Start {
         (Self { key: Some(key.clone()), ..self }, key)
     }
 
-    pub(crate) fn after(self, committed: Committed) -> Self {
-        Self { committed: Some(committed), ..self }
+    pub(crate) fn after_commit(self) -> Self {
+        Self { is_committed: true, ..self }
     }
 
     pub(crate) fn take_trace_of(&mut self, other: &Self) {
@@ -126,8 +118,8 @@ impl Start {
         self.is_job
     }
 
-    pub(crate) fn committed(&self) -> Option<&Committed> {
-        self.committed.as_ref()
+    pub(crate) fn is_committed(&self) -> bool {
+        self.is_committed
     }
 
     /// Returns false only for a task whose id Quark has made.
@@ -135,19 +127,9 @@ impl Start {
         !self.body.is_task() || self.body.has_chosen_id(self.actor())
     }
 
-    /// Returns false for what the function `quark.enqueue` of PostgreSQL can send.
-    pub(super) fn is_tracked_in_sql(&self) -> bool {
-        self.body.is_tracked || self.body.terms.is_some()
-    }
-
     /// Returns the correlation id, `traceparent` and `tracestate`.
     pub(crate) fn trace(&self) -> [&str; 3] {
         [&self.body.correlation_id, &self.body.traceparent, &self.body.tracestate]
-    }
-
-    /// Returns the id that its key stands for in a transaction on another database, if it has one.
-    pub(crate) fn id_of_key(&self) -> Option<JobId> {
-        derived_id(self.actor(), &self.body, self.key()?)
     }
 
     /// Returns it for the function of PostgreSQL. Among other starts, each with a chosen id is an arrival, which keeps their order.
@@ -160,9 +142,9 @@ impl Start {
             id: self.id.clone(),
             has_chosen_id,
             method: (!body.is_task()).then(|| (body.method.clone(), body.encoding.clone())),
-            is_tracked: self.is_tracked_in_sql(),
+            is_tracked: body.is_start(),
             key: self.key.as_ref().map(|key| key.text().into()),
-            job_of_key: self.id_of_key().map(|id| id.message()),
+            job_of_key: derived_id(self).map(|id| id.message()),
             priority: body.priority(),
             delay: if body.has_delay() { body.delay_from(SystemTime::now()) } else { Duration::ZERO },
             delay_until: terms.and_then(Terms::end_of_delay),

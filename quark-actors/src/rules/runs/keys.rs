@@ -9,15 +9,13 @@ use prost::Message;
 use quark_core::host::CallKey;
 use quark_core::{Error, Request, Result, Text};
 
-use super::spelling;
+use super::spelling::spelt_digest;
 use crate::persist::Moment;
 use crate::persist::rows::Rows;
 use crate::persist::settings::OperationOptions;
 use crate::persist::type_context::TypeContext;
-use crate::rules::workflows::SIGNAL_KEY;
 use crate::storage::commit::{Condition, RowChange};
-use crate::storage::queues::{MessageId, StoredKey};
-use crate::storage::transactions::SQL_KEY;
+use crate::storage::queues::StoredKey;
 use crate::storage::whole_millis;
 use crate::values::letter::StoredError;
 
@@ -33,42 +31,32 @@ pub(crate) struct KeyUse<'a> {
     pub(crate) arguments: &'a [u8],
     pub(crate) encoding: &'a str,
     pub(crate) options: &'a OperationOptions,
-    pub(crate) is_message: bool,
     /// The time until its caller gives up.
     pub(crate) time_left: Duration,
     /// The longest time until its commit.
     pub(crate) may_take: Duration,
 }
 
-/// One attempt of a call with a key.
+/// One attempt of a call or a start with a key.
 pub(crate) struct KeyedAttempt {
     key: CallKey,
     name: Text,
-    remembered: Remembered,
+    arguments: [u8; 16],
     now: SystemTime,
     expires: SystemTime,
     until: SystemTime,
 }
 
-/// The [body](StoredKey::body) of a key.
+/// The [body](StoredKey::body) of the key of a call.
 #[derive(Clone, PartialEq, Message)]
 struct Remembered {
-    /// The rough digest of the arguments, which earlier releases compare.
-    #[prost(bytes = "vec", tag = "1")]
-    arguments: Vec<u8>,
     #[prost(bytes = "bytes", tag = "2")]
     reply: Bytes,
     #[prost(message, optional, tag = "3")]
     error: Option<StoredError>,
-    /// The key has enqueued a message.
-    #[prost(bool, tag = "4")]
-    is_message: bool,
-    /// Their exact digest; empty in a key that an earlier release has stored.
+    /// The digest of the arguments. A key without one fits any.
     #[prost(bytes = "vec", tag = "5")]
-    exact_arguments: Vec<u8>,
-    /// For a message, their exact digest without what the receiver's type knows of them: a silo without that type may store it.
-    #[prost(bytes = "vec", tag = "6")]
-    plain_arguments: Vec<u8>,
+    arguments: Vec<u8>,
 }
 
 impl KeyedAttempt {
@@ -79,7 +67,6 @@ impl KeyedAttempt {
             arguments: request.payload(),
             encoding: &context.options().encoding,
             options: context.operations(),
-            is_message: false,
             time_left: request.time_left(),
             may_take: context.options().turn_timeout,
         };
@@ -98,22 +85,10 @@ impl KeyedAttempt {
             let life = usage.may_take + SLACK;
             (life, usage.options.keep_keys.max(2 * life + SLACK))
         };
-        let [arguments, exact_arguments] =
-            spelling::digests(usage.options, usage.method, usage.encoding, usage.arguments);
-        let plain =
-            || spelling::digests(&OperationOptions::default(), usage.method, usage.encoding, usage.arguments);
-        let [_, plain_arguments] =
-            if usage.is_message && !key.is_made() { plain() } else { Default::default() };
         Self {
             name: row_name(usage.method, &key),
             key,
-            remembered: Remembered {
-                arguments,
-                exact_arguments,
-                plain_arguments,
-                is_message: usage.is_message,
-                ..Remembered::default()
-            },
+            arguments: spelt_digest(usage.options, usage.method, usage.encoding, usage.arguments),
             now: now.shown,
             expires: whole_millis(now.real + life),
             until: whole_millis(now.shown + kept),
@@ -129,9 +104,9 @@ impl KeyedAttempt {
         &self.name
     }
 
-    /// Returns the end of the row.
-    pub(crate) fn until(&self) -> SystemTime {
-        self.until
+    /// Returns the digest of its arguments.
+    pub(crate) fn arguments(&self) -> [u8; 16] {
+        self.arguments
     }
 
     /// Returns false if no earlier attempt can have written the row.
@@ -144,101 +119,61 @@ impl KeyedAttempt {
         now.real > self.expires && !self.key.is_made()
     }
 
-    /// Returns the row with an answer.
-    pub(crate) fn row(&self, answer: &Result<Bytes>) -> StoredKey {
-        let (reply, error) =
-            (answer.as_ref().cloned().unwrap_or_default(), answer.as_ref().err().map(StoredError::from));
-        let body = Remembered { reply, error, ..self.remembered.clone() }.encode_to_vec().into();
+    /// Returns the row with this body.
+    pub(crate) fn row(&self, body: Bytes) -> StoredKey {
         StoredKey { name: self.name.clone(), until: self.until, body }
     }
 
-    /// Returns the rows that remember an answer.
-    pub(crate) fn remember(&self, answer: &Result<Bytes>) -> Rows {
+    /// Returns the rows that take a free key.
+    pub(crate) fn take(&self, body: Bytes) -> Rows {
         let is_free = Condition::KeyIsFree { name: self.name.clone(), now: self.now };
-        Rows::new(vec![is_free, Condition::Before(self.expires)], vec![RowChange::Key(self.row(answer))])
+        Rows::new(vec![is_free, Condition::Before(self.expires)], vec![RowChange::Key(self.row(body))])
     }
 
-    /// Returns the answer in a stored key, and the rows to write before it is given: they wait for the store's replicas, which
-    /// the first attempt may not have done.
+    /// Returns the rows that remember the answer of a call.
+    pub(crate) fn remember(&self, answer: &Result<Bytes>) -> Rows {
+        let (reply, error) =
+            (answer.as_ref().cloned().unwrap_or_default(), answer.as_ref().err().map(StoredError::from));
+        self.take(Remembered { reply, error, arguments: self.arguments.into() }.encode_to_vec().into())
+    }
+
+    /// Returns a stored key unless its time is over.
+    pub(crate) fn in_force(&self, stored: Option<StoredKey>) -> Option<StoredKey> {
+        stored.filter(|stored| stored.until >= self.now)
+    }
+
+    /// Returns the answer in a stored key, and the [rows](confirmation) to write before it is given.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` if the key was used for something else.
     pub(crate) fn recall(&self, stored: Option<StoredKey>) -> Result<Option<(Result<Bytes>, Rows)>> {
-        self.recall_for(self.name.split('\n').next().unwrap_or_default(), stored)
-    }
-
-    /// The same with the name that errors give to the method, such as that of its task.
-    pub(crate) fn recall_for(
-        &self,
-        method: &str,
-        stored: Option<StoredKey>,
-    ) -> Result<Option<(Result<Bytes>, Rows)>> {
-        let Some(stored) = stored.filter(|stored| stored.until >= self.now) else { return Ok(None) };
-        let refuse = |problem: &str| {
-            Error::invalid("idempotency_key", self.key.text(), &format!("was used for {method} {problem}"))
-        };
-        let first = Remembered::decode(stored.body.clone()).map_err(|_| refuse("and cannot be read"))?;
-        if first.is_message != self.remembered.is_message {
-            return Err(refuse(if first.is_message { "as a message" } else { "as a call" }));
+        let Some(stored) = self.in_force(stored) else { return Ok(None) };
+        let refuse = |problem| self.refusal(self.name.split('\n').next().unwrap_or_default(), problem);
+        if stored.is_of_start() {
+            return Err(refuse("as a message"));
         }
-        let is_same = match first.exact_arguments.is_empty() {
-            true => first.arguments == self.remembered.arguments,
-            false => first.exact_arguments == self.remembered.exact_arguments,
-        };
-        let is_spelt_alike =
-            !first.plain_arguments.is_empty() && first.plain_arguments == self.remembered.plain_arguments;
-        if !is_same && !is_spelt_alike {
+        let first = Remembered::decode(stored.body.clone()).map_err(|_| refuse("and cannot be read"))?;
+        if !first.arguments.is_empty() && first.arguments != self.arguments {
             return Err(refuse("with other arguments"));
         }
         let answer = first.error.map_or(Ok(first.reply), |error| Err(error.into()));
-        // Any write does. That of a key which a job holds could come after the job's end, and hold it for ever.
-        let again = if stored.is_held_by_job() { StoredKey::removed("quark.\n".into()) } else { stored };
-        Ok(Some((answer, vec![RowChange::Key(again)].into())))
+        Ok(Some((answer, confirmation(stored))))
+    }
+
+    /// Returns the error for a key that a method or a task has had in another way.
+    pub(crate) fn refusal(&self, subject: &str, problem: &str) -> Error {
+        Error::invalid("idempotency_key", self.key.text(), &format!("was used for {subject} {problem}"))
     }
 }
 
-/// Returns the job that the start or signal with this key has led to. The keys of signals and of transactions have its id at their
-/// beginning.
-pub(crate) fn job_of(key: &StoredKey) -> Option<MessageId> {
-    if key.name.starts_with(SQL_KEY) || key.name.starts_with(SIGNAL_KEY) {
-        return Some(MessageId(u128::from_be_bytes(*key.body.first_chunk()?)));
-    }
-    let remembered = Remembered::decode(key.body.clone()).ok().filter(|remembered| remembered.is_message)?;
-    std::str::from_utf8(&remembered.reply).ok()?.parse().ok()
+/// Returns the rows that a repetition writes before it is answered. They wait for the store's replicas, which the first attempt may
+/// not have done.
+pub(crate) fn confirmation(stored: StoredKey) -> Rows {
+    // Any write does. That of a key which a job holds could come after the job's end, and hold it for ever.
+    let again = if stored.is_held_by_job() { StoredKey::removed("quark.\n".into()) } else { stored };
+    vec![RowChange::Key(again)].into()
 }
 
 pub(crate) fn row_name(method: &str, key: &CallKey) -> Text {
     format!("{method}\n{}", key.text()).into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::rules::runs::digest;
-
-    #[test]
-    fn a_key_without_an_exact_digest_is_compared_as_it_was_written() {
-        let (options, now) = (OperationOptions::default(), SystemTime::now());
-        let recall = |arguments: &str| {
-            let usage = KeyUse {
-                method: "pay",
-                arguments: arguments.as_bytes(),
-                encoding: "json",
-                options: &options,
-                is_message: false,
-                time_left: SLACK,
-                may_take: SLACK,
-            };
-            let attempt = KeyedAttempt::new(CallKey::given("k"), &usage, Moment { real: now, shown: now });
-            let first = Remembered {
-                arguments: digest(b"0=1e-05,1=100").to_be_bytes().into(),
-                ..Remembered::default()
-            };
-            let stored =
-                StoredKey { name: attempt.name.clone(), until: now, body: first.encode_to_vec().into() };
-            attempt.recall(Some(stored)).map(|remembered| remembered.is_some())
-        };
-        assert_eq!(recall("[1e-05, 100.0]"), Ok(true));
-        assert!(recall("[1e-05, 101]").is_err());
-    }
 }

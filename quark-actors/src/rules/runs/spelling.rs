@@ -13,21 +13,15 @@ use crate::values::sets::Sets;
 /// Values that are nested deeper are compared as they are written.
 const MAX_DEPTH: usize = 32;
 
-/// Returns the rough digest of arguments and the exact one. The rough one sorts all lists within a parameter that has sets, and
-/// tells `1e2` from `100`.
-pub(super) fn digests(
-    options: &OperationOptions,
-    method: &str,
-    encoding: &str,
-    arguments: &[u8],
-) -> [Vec<u8>; 2] {
+/// Returns the digest of arguments in that spelling.
+pub(crate) fn spelt_digest(options: &OperationOptions, method: &str, encoding: &str, arguments: &[u8]) -> [u8; 16] {
     let json = (encoding == "msgpack").then(|| msgpack::as_json(arguments, MAX_DEPTH)).flatten();
     let arguments = json.as_ref().map_or(arguments, String::as_bytes);
-    [false, true].map(|is_exact| digest(&spell(options, method, arguments, is_exact)).to_be_bytes().to_vec())
+    digest(&spell(options, method, arguments)).to_be_bytes()
 }
 
 /// Spells arguments by their positions, without those that have their defaults.
-fn spell(options: &OperationOptions, method: &str, arguments: &[u8], is_exact: bool) -> Vec<u8> {
+fn spell(options: &OperationOptions, method: &str, arguments: &[u8]) -> Vec<u8> {
     type List<'a> = Option<Vec<&'a RawValue>>;
     let split = || {
         if let Ok(positional) =
@@ -50,9 +44,9 @@ fn spell(options: &OperationOptions, method: &str, arguments: &[u8], is_exact: b
         let index = place.as_ref().ok().copied();
         let parameter = index.and_then(|index| parameters.get(index));
         let spell = |json: &str| {
-            let sets = index.filter(|_| is_exact).and_then(|index| options.sets_in(method, index, json));
+            let sets = index.and_then(|index| options.sets_in(method, index, json));
             let sorts_all = sets.is_none() && parameter.is_some_and(|parameter| parameter.has_sets);
-            Style { is_exact, sorts_all }.value(json, sets.as_deref(), MAX_DEPTH)
+            Style { sorts_all }.value(json, sets.as_deref(), MAX_DEPTH)
         };
         let (value, default) =
             (spell(value.get()), parameter.and_then(|parameter| parameter.default.as_deref()));
@@ -66,7 +60,6 @@ fn spell(options: &OperationOptions, method: &str, arguments: &[u8], is_exact: b
 
 #[derive(Clone, Copy)]
 struct Style {
-    is_exact: bool,
     sorts_all: bool,
 }
 
@@ -94,8 +87,8 @@ impl Style {
                 };
                 format!("{{{}}}", fields.into_iter().map(field).collect::<Vec<_>>().join(","))
             }),
-            Some(b'-' | b'0'..=b'9') if self.is_exact => number(json),
-            _ => json.strip_suffix(".0").map(String::from),
+            Some(b'-' | b'0'..=b'9') => number(json),
+            _ => None,
         };
         spelt.unwrap_or_else(|| json.to_owned())
     }
@@ -136,7 +129,7 @@ mod tests {
     use super::*;
     use crate::persist::settings::Parameter;
 
-    fn spelt(arguments: &str, is_exact: bool) -> String {
+    fn spelt(arguments: &str) -> String {
         let mut options = OperationOptions::default();
         let parameters = vec![
             Parameter { name: "to".into(), ..Parameter::default() },
@@ -144,21 +137,18 @@ mod tests {
         ];
         options.parameters.push(("tag".into(), parameters));
         options.sets.entry("tag".into()).or_default().add(["1"]);
-        String::from_utf8(spell(&options, "tag", arguments.as_bytes(), is_exact)).unwrap()
+        String::from_utf8(spell(&options, "tag", arguments.as_bytes())).unwrap()
     }
 
     #[test]
     fn the_same_values_in_another_spelling_are_the_same_arguments() {
         for other in [r#"[{"b":"\u00e4", "a":5.0}, [2,1]]"#, r#"{"tags":[1,2],"":[{"a":5,"b":"ä"}]}"#] {
-            assert_eq!(spelt(other, false), r#"0={"a":5,"b":"ä"},1=[1,2]"#);
-            assert_eq!(spelt(other, true), r#"0={"a":5e0,"b":"ä"},1=[1e0,2e0]"#);
+            assert_eq!(spelt(other), r#"0={"a":5e0,"b":"ä"},1=[1e0,2e0]"#);
         }
-        for is_exact in [false, true] {
-            assert_eq!(spelt(r#"{"to":1}"#, is_exact), spelt("[1,[]]", is_exact));
-            assert_eq!(spelt("", is_exact), spelt("[]", is_exact));
-        }
+            assert_eq!(spelt(r#"{"to":1}"#), spelt("[1,[]]"));
+            assert_eq!(spelt(""), spelt("[]"));
         let numbers = "[0.00001, 100, -0.0, -1.50, 0.1, 10000000000000000]";
-        assert_eq!(spelt(numbers, true), spelt("[1e-05, 1E+2, 0, -15e-1, 0.10000000000000001, 1e16]", true));
+        assert_eq!(spelt(numbers), spelt("[1e-05, 1E+2, 0, -15e-1, 0.10000000000000001, 1e16]"));
     }
 
     #[test]
@@ -179,9 +169,7 @@ mod tests {
             r#"["1",2]"#,
             "x",
         ];
-        for is_exact in [false, true] {
-            assert_eq!(all.iter().map(|one| spelt(one, is_exact)).collect::<HashSet<_>>().len(), all.len());
-        }
-        assert_ne!(spelt("[1,[[1,50]]]", true), spelt("[1,[[50,1]]]", true));
+            assert_eq!(all.iter().map(|one| spelt(one)).collect::<HashSet<_>>().len(), all.len());
+        assert_ne!(spelt("[1,[[1,50]]]"), spelt("[1,[[50,1]]]"));
     }
 }

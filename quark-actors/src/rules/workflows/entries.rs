@@ -239,18 +239,17 @@ impl Entry {
         Self { count, ..Self::with_outcome(&StepPath::default(), EntryKind::Verdict, Err(error)) }
     }
 
-    pub(super) fn of_signal(signal: &Signal) -> [Self; 2] {
-        [signal.id(), signal.name().to_owned()].map(|path| Self {
+    pub(super) fn of_signal(signal: &Signal) -> Self {
+        Self {
             value: signal.value().clone(),
             other: signal.request().to_owned(),
             route: signal.route() as i32,
-            ..Self::new(&StepPath::stored(path), EntryKind::Signal, Some(signal.sent()))
-        })
+            ..Self::new(&StepPath::stored(signal.id()), EntryKind::Signal, Some(signal.sent()))
+        }
     }
 
     pub(super) fn of_passed_signal(signal: &Signal) -> Self {
-        let [entry, _] = Self::of_signal(signal);
-        Self { route: Route::Predecessor as i32, ..entry }
+        Self { route: Route::Predecessor as i32, ..Self::of_signal(signal) }
     }
 
     pub(crate) fn of_misfit(signal: &Signal, misfit: Misfit) -> Self {

@@ -40,8 +40,8 @@ impl<'a> JournalRows<'a> {
         RowChange::job(self.0, JobChange::Tell { entry: entry.stored(), retries: None })
     }
 
-    pub(crate) fn signalled(self, signal: &Signal) -> [RowChange; 2] {
-        Entry::of_signal(signal).map(|entry| self.news(&entry))
+    pub(crate) fn signalled(self, signal: &Signal) -> RowChange {
+        self.news(&Entry::of_signal(signal))
     }
 
     /// Adds a signal that the job's predecessor has left unread.

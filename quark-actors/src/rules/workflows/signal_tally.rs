@@ -61,7 +61,7 @@ impl SignalTally {
         let id = entry.path();
         self.position = position;
         match entry.kind() {
-            // Neither the copy of a first signal nor a remark has the two lines of an id.
+            // The id of a signal has two lines, and a remark about it has three.
             EntryKind::Signal if id.depth() == 2 => {
                 self.expected.take_if(|expected| *expected == hash(id.as_str()));
                 self.counts[index(name_in(id.as_str()))] += 1;
@@ -97,14 +97,14 @@ mod tests {
     fn a_stored_tally_follows_the_signals_and_waits_behind_it() {
         let (job, mut entries) = (JobId::new(ActorKey::new("task", "7"), MessageId(1)), Entries::default());
         let signal = || Signal::new("event", "1".into(), None);
-        (1..MAX_UNREAD).flat_map(|_| Entry::of_signal(&signal())).for_each(|entry| entries.add(entry));
+        (1..MAX_UNREAD).map(|_| Entry::of_signal(&signal())).for_each(|entry| entries.add(entry));
         let (last, rooms) =
             (signal(), |tally: &SignalTally| ["event", "stop"].map(|name| tally.has_room_for(name)));
         let mut tally =
             SignalTally::of_key(&SignalTally::of(&entries, 1).key(&job, &last, SystemTime::UNIX_EPOCH))
                 .unwrap();
         assert_eq!(rooms(&tally), [false, false], "its position may be that of another store");
-        Entry::of_signal(&last).iter().for_each(|entry| tally.add(2, entry));
+        tally.add(2, &Entry::of_signal(&last));
         assert_eq!(rooms(&tally), [false, true]);
         tally.add(
             3,

@@ -18,7 +18,7 @@ use quark_core::Text;
 use serde_json::Value;
 
 use super::StepPath;
-use crate::storage::queues::MessageId;
+use crate::storage::queues::{MessageId, StoredKey};
 use crate::storage::{from_millis, to_millis};
 
 /// The most signals of one name that a job keeps unread.
@@ -27,9 +27,9 @@ pub(crate) const MAX_UNREAD: usize = 1_000;
 const KEYED: &str = "key-";
 
 /// Begins the name of a [key of a line](Signal::key_of_line), whose body begins with the id of the job that has got the signal.
-pub(crate) const SIGNAL_KEY: &str = "quark.signal\n";
+pub(super) const SIGNAL_KEY: &str = "quark.signal\n";
 
-/// Silos exchange it, and `signal_11` in the schema of PostgreSQL writes it, so its form is frozen.
+/// Silos exchange it, and `hand_in_signal` in the schema of PostgreSQL writes it, so its form is frozen.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Signal {
     #[prost(string, tag = "1")]
@@ -55,7 +55,7 @@ pub(crate) struct Signal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(super) enum Route {
-    /// By the id of the job, or from Quark 0.4.0, which does not say.
+    /// By the id of the job.
     Job = 0,
     /// By a task and an id.
     Line = 1,
@@ -303,6 +303,11 @@ impl Signals {
         };
         self.by_name.iter().filter(has_unread).map(|(name, _)| name)
     }
+}
+
+/// Returns the job that has got the signal with this key; `None` for any other key.
+pub(crate) fn job_of_signal_key(key: &StoredKey) -> Option<MessageId> {
+    key.body.first_chunk().filter(|_| key.name.starts_with(SIGNAL_KEY)).map(|id| MessageId(u128::from_be_bytes(*id)))
 }
 
 /// Returns the name within the [id](Signal::id) of a signal.

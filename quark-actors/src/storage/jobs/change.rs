@@ -57,8 +57,7 @@ pub enum JobChange {
     UpdateIfFirst(JobState),
     /// Replaces the arguments.
     Replace(Bytes),
-    /// Replaces the time under which it is in the index of expiries. Only the job's own actor commits this. PostgreSQL takes that time
-    /// from the note of the job's state instead.
+    /// Replaces the time under which it is in the index of expiries. Only the job's own actor commits this.
     SetExpiry(Option<SystemTime>),
     /// Counts news without an entry.
     Wake,
@@ -116,7 +115,7 @@ pub struct NewJob {
     pub body: Bytes,
     /// It stays outside of the order, and is due at this time to join it.
     pub delayed_until: Option<SystemTime>,
-    /// For the index of expiries. PostgreSQL takes it from the body instead, as it does for the starts of its own functions.
+    /// For the index of expiries.
     pub expiry: Option<Expiry>,
 }
 

@@ -130,7 +130,7 @@ impl KeyCursor {
     }
 
     /// Returns the `most` jobs of a priority whose turns are next: one of each key, and then equal shares of the room that is left.
-    /// `tasks_by_key_13` in the schema of PostgreSQL takes the same steps.
+    /// `tasks_by_key` in the schema of PostgreSQL takes the same steps.
     pub(crate) fn select<T: JobsByKey>(
         &self,
         priority: i16,

@@ -13,7 +13,7 @@
 //! 8. A task that nobody runs is in the index of [workers](JobQuery::Ready), and not in that of [scanners](JobQuery::Due). So a backlog
 //!    costs nothing while it waits.
 //! 9. A task whose start names a queue or a fairness key is [routed](JobStart::is_routed). Such tasks have an index of their own, so no
-//!    read passes over the backlog of another queue or key, and all other tasks cost no more. Workers of 0.4.0 do not find them.
+//!    read passes over the backlog of another queue or key, and all other tasks cost no more.
 //! 10. A task with an expiry is in a [further index](JobStore::expiring_jobs) while it [may expire](JobRow::may_expire), whatever its stage
 //!     and its queue.
 
@@ -32,6 +32,7 @@ mod tables;
 use std::ops::Range;
 use std::time::SystemTime;
 
+use bytes::Bytes;
 use quark_core::{BoxFuture, Result};
 
 pub use self::change::{JobChange, JobCondition, NewJob};
@@ -50,7 +51,7 @@ pub use self::row::{FoundTask, JobRow, JobStart, JobState, Stage, WholeJob};
 pub use self::status::JobStatus;
 pub(super) use self::tables::{Effect, JobTables};
 use super::ActorKey;
-use super::queues::MessageId;
+use super::queues::{MessageId, Queue};
 
 /// In milliseconds.
 pub(crate) const MINUTE: i64 = 60_000;
@@ -130,30 +131,49 @@ pub trait JobStore: Send + Sync {
         Box::pin(std::future::ready(Ok(None)))
     }
 
-    /// Returns how far the store is with the jobs of earlier releases. It changes nothing.
+    /// Returns how far the store is with the update to its format. It changes nothing.
     fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {
         Box::pin(std::future::ready(Ok(Conversion::Done)))
     }
 
-    /// Raises the format. When it returns, silos that keep jobs in queues commit no more, and all that they have sent is in its queue.
+    /// Shuts out the programs of earlier formats, and changes the layout. From then on, this handle may convert the rows.
     fn fence(&self) -> BoxFuture<'static, Result<()>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// Records that no queue has jobs any more, in a store that cannot find that out cheaply.
+    /// Replaces bodies during that conversion. They never change otherwise.
+    fn replace_bodies(&self, _bodies: Vec<NewBody>) -> BoxFuture<'static, Result<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Records that the rows of the cluster are converted.
     fn end_conversion(&self) -> BoxFuture<'static, Result<()>> {
         Box::pin(std::future::ready(Ok(())))
     }
 }
 
-/// Releases up to 0.2.0 kept jobs in queues. This is how far a store has left that behind.
+/// How far a store is with the update from an earlier format. Until it is done, all operations fail, except on the handle that has
+/// [fenced](JobStore::fence) it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Conversion {
-    /// Their silos can still use it.
+    /// It has the earlier format.
     NotBegun,
-    /// They are [fenced](JobStore::fence) off, and the cluster may have jobs in queues.
+    /// It has the new layout, and the rows of the cluster are yet to be converted.
     Begun,
-    /// All jobs are rows. That includes a store which does not exist yet.
+    /// That includes a store which does not exist yet.
     #[default]
     Done,
+}
+
+/// The converted body of a job or a message.
+#[derive(Clone, Debug)]
+pub struct NewBody {
+    /// The receiver.
+    pub actor: ActorKey,
+    /// The queue of a message; `None` for a job.
+    pub queue: Option<Queue>,
+    /// The id of the job or the message.
+    pub id: MessageId,
+    /// Opaque to the store.
+    pub body: Bytes,
 }

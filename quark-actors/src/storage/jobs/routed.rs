@@ -1,4 +1,4 @@
-//! Reads the [routed](super::JobStart::is_routed) tasks. `ready_tasks_13` in the schema of PostgreSQL takes the same steps.
+//! Reads the [routed](super::JobStart::is_routed) tasks. `routed_tasks` in the schema of PostgreSQL takes the same steps.
 //!
 //! 1. **A read has one [lane](Lane) for each queue of its worker.** If the worker takes all queues, the named ones are one lane together.
 //!    So a read costs no more among many queues, and passes over the backlog of no other.

@@ -118,10 +118,6 @@ impl Tables {
             }
             Condition::Before(end) => time <= *end,
             Condition::Job(condition) => self.jobs.holds(actor, condition) == Ok(true),
-            Condition::NoDerivedForm(name) => {
-                name.derived_actor().is_none_or(|actor| self.queues.key(actor, name.direct()).is_none())
-                    && name.derived_job().is_none_or(|id| self.jobs.row(id) == Ok(None))
-            }
         }
     }
 
@@ -286,10 +282,6 @@ impl CommitStore for MemoryStore {
             };
             batch.into_iter().map(decide).collect()
         })
-    }
-
-    fn checks_derived_forms(&self) -> bool {
-        true
     }
 
     fn batches_at_once(&self) -> Option<usize> {

@@ -1,4 +1,4 @@
-//! Turns commits into the arguments of `quark.commit_10` or `quark.commit_with_jobs_10`, and the verdicts into outcomes.
+//! Turns commits into the arguments of `quark.commit_batch` or `quark.commit_with_jobs`, and the verdicts into outcomes.
 //! `schema.sql` declares the types whose fields are listed here. No I/O.
 
 use std::collections::BTreeMap;
@@ -12,14 +12,12 @@ use super::rows::{field, reminder_body};
 use crate::storage::commit::{Commit, Condition, Findings, Head, Outcome, RowChange, StateChange, expired};
 use crate::storage::items::{Generation, ItemWrite};
 use crate::storage::queues::{Queue, StoredKey};
-use crate::storage::start_keys::StartKeyName;
-use crate::storage::transactions::SQL_KEY;
 use crate::storage::{ActorKey, ReminderChange, Tag, to_millis};
 
 const COMMIT_WITH_JOBS: &str =
-    "quark.commit_with_jobs_10($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16)";
-const COMMIT_WITH_KEYS: &str = "quark.commit_with_keys_13($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21)";
-const COMMIT: &str = "quark.commit_10($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)";
+    "quark.commit_with_jobs($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16)";
+const COMMIT_WITH_KEYS: &str = "quark.commit_with_keys($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20)";
+const COMMIT: &str = "quark.commit_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)";
 
 /// What of an actor a commit compares or changes.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -40,7 +38,7 @@ pub(super) fn decidable(commits: &[&Commit]) -> usize {
             Condition::ReminderDue { .. } => Some(Part::Record),
             Condition::KeyIsFree { name, .. } => Some(Part::Key(name)),
             Condition::Message { queue, .. } => Some(Part::Queue(queue)),
-            Condition::Before(_) | Condition::Job(_) | Condition::NoDerivedForm(_) => None,
+            Condition::Before(_) | Condition::Job(_) => None,
         });
         let compared = compared.chain(JobPart::compared_by(commit).map(Part::Jobs));
         // Another actor's messages are concurrent with the receiver's commits.
@@ -87,15 +85,14 @@ fn is_implied(commit: &Commit, condition: &Condition) -> bool {
         }
         Condition::ReminderDue { .. }
         | Condition::Message { .. }
-        | Condition::Job(_)
-        | Condition::NoDerivedForm(_) => false,
+        | Condition::Job(_) => false,
     }
 }
 
 /// The groups of a batch's keys, in the order in which the server takes them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum KeyGroup {
-    /// A new key that is the SQL form of a start's key, and so the lock of all forms.
+    /// A new key of a start, which the transaction of an application may have taken too.
     Lock,
     /// It must be free, and so is usually new.
     New,
@@ -107,7 +104,7 @@ impl KeyGroup {
         let requires_it =
             |it: &Condition| matches!(it, Condition::KeyIsFree { name, .. } if *name == key.name);
         match commit.conditions.iter().any(requires_it) {
-            true if key.name.starts_with(SQL_KEY) => Self::Lock,
+            true if key.is_of_start() && key.body[0] == StoredKey::GIVEN_TO_START => Self::Lock,
             true => Self::New,
             false => Self::Other,
         }
@@ -154,9 +151,6 @@ pub(super) struct Batch<'a> {
     /// The number of leading keys that are such locks, and of those that are locks or [new](KeyGroup::New).
     locks: i32,
     new_keys: i32,
-    derived_forms: Records,
-    /// For each of these, the place of its commit, and that of its condition there.
-    origin_of_derived_form: Vec<(usize, usize)>,
     /// The earliest time among the conditions.
     before: Option<i64>,
     /// For each actor, the place of the commit that changes its record.
@@ -235,9 +229,9 @@ impl<'a> Batch<'a> {
         (function, [&self.common_values(cluster, expires)[..], more].concat())
     }
 
-    /// Returns true if it takes a key that a transaction of an application may have, or checks the derived forms of one.
+    /// Returns true if it takes a key that a transaction of an application may have.
     pub(super) fn has_keys_of_starts(&self) -> bool {
-        self.locks > 0 || !self.origin_of_derived_form.is_empty()
+        self.locks > 0
     }
 
     /// Same as [`call`](Self::call) with the locks of those keys.
@@ -246,8 +240,7 @@ impl<'a> Batch<'a> {
         cluster: &'b &str,
         expires: &'b i64,
     ) -> (&'static str, Vec<&'b dyn Parameter>) {
-        let of_keys: [&dyn Parameter; 5] =
-            [&self.to_look_up, &self.new_keys, &self.before, &self.locks, &self.derived_forms];
+        let of_keys: [&dyn Parameter; 4] = [&self.to_look_up, &self.new_keys, &self.before, &self.locks];
         (
             COMMIT_WITH_KEYS,
             [&self.common_values(cluster, expires)[..], &self.jobs.values(), &of_keys].concat(),
@@ -308,7 +301,6 @@ impl<'a> Batch<'a> {
         }
         let (kind, name, at, message) = match condition {
             Condition::Job(_) => return,
-            Condition::NoDerivedForm(name) => return self.add_derived_form(name, (commit, place)),
             Condition::Before(end) => ("before", "", Some(*end), None),
             Condition::ReminderDue { name, due } => ("reminder is due", name.as_str(), Some(*due), None),
             Condition::KeyIsFree { name, now } => ("key is free", name.as_str(), Some(*now), None),
@@ -327,17 +319,6 @@ impl<'a> Batch<'a> {
             &at.map(to_millis),
             &message.as_ref().map(|(id, _)| &id[..]),
             &message.map(|(_, version)| version),
-        ]);
-    }
-
-    fn add_derived_form(&mut self, name: &StartKeyName, origin: (usize, usize)) {
-        let Some(job) = name.derived_job() else { return };
-        self.origin_of_derived_form.push(origin);
-        self.derived_forms.push(&[
-            &job.actor().actor_type.as_str(),
-            &job.actor().actor_id.as_str(),
-            &&job.message().0.to_be_bytes()[..],
-            &name.derived_actor().map(|_| name.direct().as_bytes()),
         ]);
     }
 
@@ -422,13 +403,8 @@ impl<'a> Batch<'a> {
                     outcomes[of_actor()?] = Some(Outcome::OtherTag(head));
                 }
                 // These come after the verdicts about tags, which count more. Of a commit's conditions, the first counts.
-                kind @ ("unmet" | "derived") => {
-                    let origins = if kind == "unmet" {
-                        &self.origin_of_condition
-                    } else {
-                        &self.origin_of_derived_form
-                    };
-                    let (at, place) = *origins.get(nth).ok_or_else(unreadable)?;
+                "unmet" => {
+                    let (at, place) = *self.origin_of_condition.get(nth).ok_or_else(unreadable)?;
                     if let Outcome::Unmet(first) = outcomes[at].get_or_insert(Outcome::Unmet(place)) {
                         *first = place.min(*first);
                     }

@@ -87,9 +87,7 @@ impl Commits {
             }
             // The shorter way may decide nothing, so it is tried once.
             let (batch, cluster) = (Batch::new(&sent, std::mem::take(&mut is_first)), self.cluster.as_str());
-            let locks_keys =
-                batch.has_keys_of_starts() && self.links.has_functions_for_starts().await.unwrap_or(true);
-            let (function, values) = if locks_keys {
+            let (function, values) = if batch.has_keys_of_starts() {
                 batch.call_with_keys(&cluster, &expires)
             } else {
                 batch.call(&cluster, &expires)

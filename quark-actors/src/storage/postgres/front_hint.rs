@@ -1,4 +1,4 @@
-//! Decides which reads of tasks get the argument `front` of `ready_tasks_13`. No I/O or clocks.
+//! Decides which reads of tasks get the argument `front` of `routed_tasks`. No I/O or clocks.
 //!
 //! While an old snapshot is open, a read by fairness keys visits a page of the table for each task that has run since. With a hint of where
 //! those tasks end, it visits each page once. The hint never changes what a read finds.

@@ -1,4 +1,4 @@
-//! The arguments of `quark.commit_with_jobs_10` that have to do with jobs. `schema.sql` declares the types whose fields are listed here. No I/O.
+//! The arguments of `quark.commit_with_jobs` that have to do with jobs. `schema.sql` declares the types whose fields are listed here. No I/O.
 
 use std::borrow::Cow;
 
@@ -22,7 +22,7 @@ fn conditions(commit: &Commit) -> impl Iterator<Item = (usize, &JobCondition)> {
 /// Leaves out the changes of expiries, which the trigger `move_expiry` makes.
 fn changes(commit: &Commit) -> impl Iterator<Item = (&JobId, &JobChange)> {
     commit.rows.iter().filter_map(|row| match row {
-        RowChange::Job(id, change) if !matches!(**change, JobChange::SetExpiry(_)) => Some((id, &**change)),
+        RowChange::Job(id, change) => Some((id, &**change)),
         _ => None,
     })
 }
@@ -258,7 +258,7 @@ fn add_condition(all: &mut Records, actor: &ActorKey, condition: &JobCondition) 
     ]);
 }
 
-/// What a `quark.job_change_10` has beside the name of its job.
+/// What a `quark.job_change` has beside the name of its job.
 #[derive(Default)]
 struct Fields {
     action: &'static str,
@@ -309,7 +309,10 @@ impl Fields {
                 this.key = Some(arguments.clone());
                 "replace"
             }
-            JobChange::SetExpiry(_) => unreachable!("`changes` leaves it out"),
+            JobChange::SetExpiry(time) => {
+                this.number = time.map(|time| to_millis(time).cast_unsigned());
+                "set expiry"
+            }
             JobChange::Forget => "forget",
         };
         this
@@ -343,22 +346,12 @@ fn add_start(all: &mut Records, actor: &ActorKey, job: &NewJob) {
         &i32::from(start.priority),
         &start.is_task,
         &&job.arguments[..],
-        &&body_with_route(job)[..],
+        &&job.body[..],
         &job.delayed_until.map(to_millis),
+        &text_or_null(&start.queue).as_deref(),
+        &text_or_null(&start.fairness_key).as_deref(),
+        &job.expires().map(to_millis),
     ]);
-}
-
-/// `quark.job_start_10` has no queue and no fairness key, and silos of 0.4.0 need it as it is. So these travel before the body, and the
-/// trigger `route_job` moves them to their columns. In an earlier format they stay there, as a field that all readers skip.
-fn body_with_route(job: &NewJob) -> Cow<'_, [u8]> {
-    /// The field 55 of Protocol Buffers, with a length.
-    const FIELD: [u8; 2] = [0xba, 0x03];
-    if !job.start.is_routed() {
-        return Cow::Borrowed(&job.body[..]);
-    }
-    let route = format!("{}\n{}", job.start.queue, job.start.fairness_key);
-    let length = [(route.len() & 0x7f) as u8 | 0x80, (route.len() >> 7) as u8];
-    [&FIELD[..], &length, route.as_bytes(), &job.body[..]].concat().into()
 }
 
 fn add_state(all: &mut Records, state: &JobState, result: Option<&Bytes>) {

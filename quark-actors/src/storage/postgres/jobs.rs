@@ -5,44 +5,39 @@ use std::ops::Range;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use quark_core::postgres::{Access, FromSql, PostgresError, Row};
+use quark_core::postgres::{FromSql, PostgresError, Row};
 use quark_core::{BoxFuture, Result, Text};
 
-use super::formats::in_any_format;
 use super::lookups::{EntryLookup, JobLookup, StageLookup};
 use super::rows::select;
-use super::{Inner, PostgresStore, rows, signed};
+use super::{Inner, PostgresStore, migration, rows, signed};
 use crate::storage::jobs::{
-    Conversion, EntryKey, ExpiringJob, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow,
+    Conversion, NewBody, EntryKey, ExpiringJob, FoundTask, JobClass, JobCount, JobCursor, JobId, JobQuery, JobRow,
     JobStart, JobState, JobStatus, JobStore, KeyCount, MinuteCounts, ReadyCount, ReadyQuery, StoredEntry,
     WholeJob, end_of_prefix,
 };
 use crate::storage::queues::{MessageId, Queue};
 use crate::storage::{ActorKey, from_millis, to_millis};
 
-const OF_ACTORS: &str = select!("quark.jobs_of_actors_10($1, $2, $3, $4, $5, $6, $7)");
-const DUE: &str = select!("quark.due_jobs_10($1, $2, $3, $4, $5, $6, $7)");
-const EXPIRING: &str = "SELECT * FROM quark.expiring_jobs_13($1, $2, $3, $4)";
+const OF_ACTORS: &str = select!("quark.jobs_of_actors($1, $2, $3, $4, $5, $6, $7)");
+const DUE: &str = select!("quark.due_jobs($1, $2, $3, $4, $5, $6, $7)");
+const EXPIRING: &str = "SELECT * FROM quark.expiring_jobs($1, $2, $3, $4)";
 const NEWEST: &str = select!(
-    "quark.newest_jobs_10($1, $2, $3, $4, $5, $6) ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT $6"
+    "quark.newest_jobs($1, $2, $3, $4, $5, $6) ORDER BY coalesce(ended, sent) DESC, number DESC LIMIT $6"
 );
 const COUNT: &str = "SELECT type, status AS class, count(*) FROM quark.job
         WHERE status <> '' AND status = ANY (string_to_array($2, ' ')) AND cluster = $1 GROUP BY status, type
     UNION ALL SELECT type, 'problem', count(*) FROM quark.job WHERE is_problem AND cluster = $1 GROUP BY type";
 /// Each part has the condition of one index.
-const COUNT_READY: &str = in_any_format!(
-    "SELECT type, queue, count(*), min(greatest(due, sent)) FILTER (WHERE due > 0 OR NOT was_claimed) AS since FROM (
+const COUNT_READY: &str = "SELECT type, queue, count(*), min(greatest(due, sent)) FILTER (WHERE due > 0 OR NOT was_claimed) AS since FROM (
         SELECT type, queue, due, sent, was_claimed FROM quark.job
         WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL
         UNION ALL SELECT type, queue, due, sent, was_claimed FROM quark.job
         WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL)
-    ) ready GROUP BY type, queue"
-);
-const COUNT_KEYS: &str = in_any_format!(
-    "SELECT type, fairness_key, count(*), min(greatest(due, sent)) FILTER (WHERE due > 0 OR NOT was_claimed) AS since FROM quark.job
+    ) ready GROUP BY type, queue";
+const COUNT_KEYS: &str = "SELECT type, fairness_key, count(*), min(greatest(due, sent)) FILTER (WHERE due > 0 OR NOT was_claimed) AS since FROM quark.job
     WHERE cluster = $1 AND due <= $2 AND is_task AND status IN ('queued', 'waiting') AND fairness_key IS NOT NULL
-    GROUP BY 1, 2 ORDER BY 3 DESC LIMIT $3"
-);
+    GROUP BY 1, 2 ORDER BY 3 DESC LIMIT $3";
 /// The index has the time behind the type, so this goes from type to type.
 const COUNT_BY_MINUTE: &str = "WITH RECURSIVE types (name) AS (
         (SELECT type FROM quark.job WHERE status <> '' AND status = $2 AND cluster = $1 ORDER BY type LIMIT 1)
@@ -51,9 +46,6 @@ const COUNT_BY_MINUTE: &str = "WITH RECURSIVE types (name) AS (
     SELECT minute, count FROM types, LATERAL (SELECT coalesce(ended, sent) / 60000 * 60000 AS minute, count(*) FROM quark.job
         WHERE status <> '' AND status = $2 AND cluster = $1 AND type = name AND coalesce(ended, sent) >= $3 AND coalesce(ended, sent) < $4
         GROUP BY 1) counts";
-const CONVERSION: &str = r"SELECT format >= 10, EXISTS (SELECT FROM quark.queue WHERE cluster = $1 AND (
-        name = 'jobs' OR name = 'events' AND type <> 'quark.limit' OR (name LIKE 'journal-%' OR name LIKE 'ended-%') AND name NOT LIKE '%/%'))
-    FROM quark.format WHERE part = 'store'";
 
 impl JobStore for PostgresStore {
     fn load_job(
@@ -165,25 +157,19 @@ impl JobStore for PostgresStore {
     }
 
     fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {
-        self.run(|store| async move {
-            let found = store.read(CONVERSION, &[]).await?;
-            let Some(row) = found.first() else { return Ok(Conversion::Done) };
-            Ok(match (rows::field(row, 0)?, rows::field(row, 1)?) {
-                (false, _) => Conversion::NotBegun,
-                (true, true) => Conversion::Begun,
-                (true, false) => Conversion::Done,
-            })
-        })
+        self.run(|store| async move { migration::stage(&store).await })
     }
 
     fn fence(&self) -> BoxFuture<'static, Result<()>> {
-        self.run(|store| async move {
-            // The second call waits for the commits that have waited for the first.
-            for _ in 0..2 {
-                store.links.write(Access::DurableWrite, "SELECT quark.fence_12()", &[]).await?;
-            }
-            Ok(())
-        })
+        self.run(|store| async move { Ok(store.links.update().await?) })
+    }
+
+    fn replace_bodies(&self, bodies: Vec<NewBody>) -> BoxFuture<'static, Result<()>> {
+        self.run(|store| async move { migration::replace_bodies(&store, bodies).await })
+    }
+
+    fn end_conversion(&self) -> BoxFuture<'static, Result<()>> {
+        self.run(|store| async move { migration::end(&store).await })
     }
 }
 

@@ -2,16 +2,15 @@
 //! the other waits for the disk.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use quark_core::postgres::{
-    Access, Installation, Parameter, PostgresDatabase, PostgresError, PostgresLink, Row,
+    Access, Installation, Parameter, PostgresDatabase, PostgresError, PostgresLink, Row, Updates,
 };
-use quark_core::{Error, PostgresUrl, Result};
-use tokio::sync::Mutex;
+use quark_core::{Error, ErrorKind, PostgresUrl, Result};
 
-use super::{STORE_PART, rows};
+use super::STORE_PART;
 use crate::storage::{KnownId, StoreOptions, unavailable};
 
 /// The time limit of a statement. Above the 4 s for which a commit waits for a lock, and so low that a commit can be sent twice.
@@ -26,19 +25,16 @@ pub(super) struct Links {
     writes: [(PostgresLink, AtomicUsize); WRITERS],
     /// Without the password, for errors.
     url: String,
-    has_functions_for_starts: AtomicBool,
-    /// When the server was last asked for those. Locked during the question, so that those who wait share the next one.
-    asked_for_functions: Mutex<Option<Instant>>,
 }
 
 impl Links {
-    pub(super) fn new(url: &PostgresUrl, options: StoreOptions) -> Result<Self> {
+    pub(super) fn new(url: &PostgresUrl, cluster: &str, options: StoreOptions) -> Result<Self> {
         let known = KnownId::default();
         let check_id = Box::new(move |id: Option<&str>| match id {
             Some(id) => known.check(id),
             None => known.get().map_or(Ok(()), |_| Err(EMPTIED.to_owned())),
         });
-        let installation = Installation::new(&STORE_PART, ANSWER_LIMIT, check_id, options.may_update);
+        let installation = Installation::new(&STORE_PART, ANSWER_LIMIT, check_id, Updates::OnRequest { cluster: cluster.to_owned() });
         let database = PostgresDatabase::new("storage", url, options.postgres_credentials, installation)?;
         let writes =
             [(); WRITERS].map(|()| (PostgresLink::new(Arc::clone(&database), true), AtomicUsize::new(0)));
@@ -47,14 +43,13 @@ impl Links {
             reads,
             writes,
             url: url.to_string(),
-            has_functions_for_starts: AtomicBool::new(false),
-            asked_for_functions: Mutex::default(),
         })
     }
 
     /// Adds the URL to an error.
     pub(super) fn named(&self, error: &Error) -> Error {
-        self.unavailable(error.message())
+        let kind = if error.kind() == ErrorKind::Incompatible { error.kind() } else { ErrorKind::StorageUnavailable };
+        Error::new(kind, self.unavailable(error.message()).message())
             .with_delivered(error.delivered())
             .with_retryable(error.is_retryable())
     }
@@ -67,31 +62,14 @@ impl Links {
         &self.reads
     }
 
-    /// Returns false before format 13, which a program without a silo may meet, and for a role that may not call those functions.
-    pub(super) async fn has_functions_for_starts(&self) -> Result<bool> {
-        const ASK: &str =
-            "SELECT has_function_privilege(to_regproc('quark.store_starts_13')::oid, 'EXECUTE') IS TRUE";
-        if self.has_found_functions_for_starts() {
-            return Ok(true);
-        }
-        let (wanted, mut asked) = (Instant::now(), self.asked_for_functions.lock().await);
-        if asked.is_none_or(|asked| asked <= wanted) && !self.has_found_functions_for_starts() {
-            let (began, rows) = (Instant::now(), self.reads.read(ASK, &[]).await?);
-            let has_them = rows.first().map_or(Ok(false), |row| rows::field(row, 0))?;
-            self.has_functions_for_starts.store(has_them, Ordering::Relaxed);
-            *asked = Some(began);
-        }
-        Ok(self.has_found_functions_for_starts())
-    }
-
-    /// Returns true once [`has_functions_for_starts`](Self::has_functions_for_starts) has.
-    pub(super) fn has_found_functions_for_starts(&self) -> bool {
-        self.has_functions_for_starts.load(Ordering::Relaxed)
-    }
-
     /// Creates the store if there is none, and returns its id.
     pub(super) async fn prepare(&self) -> std::result::Result<String, PostgresError> {
         self.writes[0].0.prepare().await
+    }
+
+    /// See [`PostgresLink::update`].
+    pub(super) async fn update(&self) -> std::result::Result<(), PostgresError> {
+        self.writes[0].0.update().await
     }
 
     /// Sends a statement once, on the connection that has less to do.

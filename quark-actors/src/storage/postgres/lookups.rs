@@ -14,7 +14,6 @@ use crate::storage::batches::Batches;
 use crate::storage::items::{PAGE_BYTES, Span};
 use crate::storage::jobs::Stage;
 use crate::storage::queues::{PageSize, Queue};
-use crate::storage::start_keys::StartKeyName;
 use crate::storage::{ActorKey, MAX_LIST_BYTES, to_millis};
 
 /// An array with one value for each question of a batch.
@@ -36,7 +35,7 @@ pub(super) struct ActorLookup;
 impl Lookup for ActorLookup {
     const SQL: &str =
         "SELECT a.type, a.id, tag, silo, data, encoding, schema, written, life, collections, nth::int4
-        FROM unnest($2, $3) WITH ORDINALITY q (type, id, nth), quark.read_actor_1($1, q.type, q.id) a";
+        FROM unnest($2, $3) WITH ORDINALITY q (type, id, nth), quark.read_actor($1, q.type, q.id) a";
 
     fn columns(_: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
         Vec::new()
@@ -47,7 +46,7 @@ impl Lookup for ActorLookup {
 pub(super) struct ActivationLookup(pub(super) usize);
 
 impl Lookup for ActivationLookup {
-    const SQL: &str = "SELECT * FROM quark.read_actors_10($1, $2, $3, $4)";
+    const SQL: &str = "SELECT * FROM quark.read_actors($1, $2, $3, $4)";
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
         vec![column(batch, |(_, Self(most))| signed(*most))]
@@ -59,7 +58,7 @@ pub(super) struct ItemLookup(pub(super) Span);
 impl Lookup for ItemLookup {
     const SQL: &str = "SELECT page.*, nth::int4
         FROM unnest($2, $3, $4, $5, $6, $7, $8) WITH ORDINALITY q (type, id, low, high, is_reversed, most, room, nth),
-        quark.read_items_1($1, type, id, low, high, is_reversed, most, room) page";
+        quark.read_items($1, type, id, low, high, is_reversed, most, room) page";
     const BYTES: usize = PAGE_BYTES / 16;
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
@@ -79,7 +78,7 @@ impl Lookup for ReminderLookup {
     const SQL: &str =
         "SELECT found.*, nth::int4 FROM unnest($2, $3, $4) WITH ORDINALITY q (type, id, name, nth), LATERAL (
         SELECT type, id, name, due, body FROM quark.reminder
-        WHERE cluster = $1 AND type = q.type AND id = q.id AND key = quark.key_1(q.name) OFFSET 0) found";
+        WHERE cluster = $1 AND type = q.type AND id = q.id AND key = quark.index_key(q.name) OFFSET 0) found";
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
         vec![column(batch, |(_, Self(name))| name.as_bytes())]
@@ -89,34 +88,10 @@ impl Lookup for ReminderLookup {
 pub(super) struct KeyLookup(pub(super) Text);
 
 impl Lookup for KeyLookup {
-    const SQL: &str = "SELECT * FROM quark.read_keys_2($1, $2, $3, $4)";
+    const SQL: &str = "SELECT * FROM quark.read_keys($1, $2, $3, $4)";
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
         vec![column(batch, |(_, Self(name))| name.as_bytes())]
-    }
-}
-
-/// Asks for the rows of a start's key, of which the actor is the receiver. The first column is the form.
-pub(super) struct StartKeyLookup {
-    name: StartKeyName,
-    derived_job: Option<[u8; 16]>,
-}
-
-impl StartKeyLookup {
-    pub(super) fn new(name: StartKeyName) -> Self {
-        Self { derived_job: name.derived_job().map(|id| id.message().0.to_be_bytes()), name }
-    }
-}
-
-impl Lookup for StartKeyLookup {
-    const SQL: &str = "SELECT * FROM quark.read_start_keys_13($1, $2, $3, $4, $5, $6)";
-
-    fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
-        vec![
-            column(batch, |(_, lookup)| lookup.name.direct().as_bytes()),
-            column(batch, |(actor, lookup)| lookup.name.derived_actor().unwrap_or(actor).actor_id.as_str()),
-            column(batch, |(_, lookup)| lookup.derived_job.as_ref().map_or(&[][..], |job| job)),
-        ]
     }
 }
 
@@ -124,7 +99,7 @@ impl Lookup for StartKeyLookup {
 pub(super) struct NamesLookup(pub(super) usize);
 
 impl Lookup for NamesLookup {
-    const SQL: &str = "SELECT * FROM quark.read_key_names_3($1, $2, $3, $4)";
+    const SQL: &str = "SELECT * FROM quark.read_key_names($1, $2, $3, $4)";
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
         vec![column(batch, |(_, Self(most))| signed(*most))]
@@ -134,7 +109,7 @@ impl Lookup for NamesLookup {
 pub(super) struct DueLookup(pub(super) SystemTime, pub(super) PageSize);
 
 impl Lookup for DueLookup {
-    const SQL: &str = "SELECT * FROM quark.read_due_2($1, $2, $3, $4, $5, $6, $7)";
+    const SQL: &str = "SELECT * FROM quark.read_due($1, $2, $3, $4, $5, $6, $7)";
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
         vec![
@@ -155,7 +130,7 @@ pub(super) struct QueueLookup {
 impl Lookup for QueueLookup {
     const SQL: &str = "SELECT page.*, nth::int4
         FROM unnest($2, $3, $4, $5, $6, $7, $8) WITH ORDINALITY q (type, id, part, name, after, most, room, nth),
-        quark.read_queue_1($1, type, id, part, name, after, most, room) page";
+        quark.read_queue($1, type, id, part, name, after, most, room) page";
     const BYTES: usize = PAGE_BYTES / 16;
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {
@@ -176,7 +151,7 @@ pub(super) struct JobLookup(pub(super) Vec<u8>);
 
 impl Lookup for JobLookup {
     const SQL: &str = select!(
-        "unnest($2, $3, $4) WITH ORDINALITY q (a_type, a_id, its_id, nth), quark.read_job_10($1, a_type, a_id, its_id)",
+        "unnest($2, $3, $4) WITH ORDINALITY q (a_type, a_id, its_id, nth), quark.read_job($1, a_type, a_id, its_id)",
         ", arguments, body, result, nth::int4"
     );
     const BYTES: usize = PAGE_BYTES / 16;
@@ -196,7 +171,7 @@ pub(super) struct StageLookup {
 impl Lookup for StageLookup {
     const SQL: &str = select!(
         "unnest($2, $3, $4, $5, $6) WITH ORDINALITY q (a_type, a_id, its_stage, after, most, nth),
-        quark.jobs_of_actor_10($1, a_type, a_id, its_stage, after, most)",
+        quark.jobs_of_actor($1, a_type, a_id, its_stage, after, most)",
         ", nth::int4"
     );
 
@@ -218,7 +193,7 @@ pub(super) struct EntryLookup {
 impl Lookup for EntryLookup {
     const SQL: &str = "SELECT page.*, nth::int4
         FROM unnest($2, $3, $4, $5, $6, $7) WITH ORDINALITY q (type, id, job, after, most, room, nth),
-        quark.read_entries_10($1, type, id, job, after, most, room) page";
+        quark.read_entries($1, type, id, job, after, most, room) page";
     const BYTES: usize = PAGE_BYTES / 16;
 
     fn columns(batch: &[(ActorKey, Self)]) -> Vec<Column<'_>> {

@@ -2,12 +2,12 @@
 
 mod batch;
 mod commits;
-mod formats;
 mod front_hint;
 mod job_batch;
 mod jobs;
 mod links;
 mod lookups;
+mod migration;
 mod new_starts;
 mod ready_tasks;
 mod rows;
@@ -25,7 +25,7 @@ use self::commits::Commits;
 use self::links::{Links, WRITERS};
 use self::lookups::{
     ActivationLookup, ActorLookup, DueLookup, EntryLookup, ItemLookup, JobLookup, KeyLookup, Lookups,
-    NamesLookup, QueueLookup, ReminderLookup, StageLookup, StartKeyLookup,
+    NamesLookup, QueueLookup, ReminderLookup, StageLookup,
 };
 pub use self::new_starts::postgres_starts;
 use self::ready_tasks::ReadyTasks;
@@ -35,7 +35,6 @@ use super::commit::{Commit, CommitStore, Found, FoundWithKeys, Outcome, Transact
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::JobStore;
 use super::queues::{DueMessages, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage};
-use super::start_keys::{StartKeyName, StartKeyRows};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
     StoreOptions, Tag, forward, to_millis,
@@ -45,16 +44,10 @@ use super::{
 pub(super) static STORE_PART: PostgresPart = PostgresPart {
     name: "store",
     schema: include_str!("schema.sql"),
-    migrations: &[
-        (9, include_str!("migrations/3_to_9.sql")),
-        (10, include_str!("migrations/9_to_10.sql")),
-        (11, include_str!("migrations/10_to_11.sql")),
-        (12, include_str!("migrations/11_to_12.sql")),
-        (13, include_str!("migrations/12_to_13.sql")),
-    ],
-    precaution: include_str!("migrations/before_13.sql"),
-    oldest: 10,
-    oldest_for_commands: 10,
+    format: 14,
+    found_format: migration::FOUND_FORMAT,
+    migration: include_str!("migration.sql"),
+    newest_table: 10,
     oldest_server: 14,
 };
 
@@ -68,16 +61,16 @@ const LIST: &str = "SELECT * FROM (
 const LIST_KEYS: &str = "SELECT * FROM (
     SELECT type, id, name, ends, body, key,
         sum(octet_length(body)) OVER (ORDER BY type, id, key ROWS UNBOUNDED PRECEDING) - octet_length(body) AS before
-    FROM quark.answer WHERE cluster = $1 AND (type, id, key) > ($2, $3, quark.key_1($4))
+    FROM quark.answer WHERE cluster = $1 AND (type, id, key) > ($2, $3, quark.index_key($4))
     ORDER BY type, id, key LIMIT $5) page WHERE before < $6 ORDER BY type, id, key";
-const NEXT_REMINDERS: &str = "SELECT * FROM quark.next_reminders_1($1, $2, $3)";
+const NEXT_REMINDERS: &str = "SELECT * FROM quark.next_reminders($1, $2, $3)";
 const LIST_REMINDERS: &str = "SELECT type, id, name, due, body FROM quark.reminder
-    WHERE cluster = $1 AND (type, id, key) > ($3, $4, quark.key_1($5)) AND ($2 = '' OR type <= $2)
+    WHERE cluster = $1 AND (type, id, key) > ($3, $4, quark.index_key($5)) AND ($2 = '' OR type <= $2)
     ORDER BY type, id, key LIMIT $6";
 const DUE_QUEUES: &str =
-    "SELECT type, id, name, length, sent, due FROM quark.due_queues_5($1, $2, $3, $4, $5, $6, $7, $8, $9)";
+    "SELECT type, id, name, length, sent, due FROM quark.due_queues($1, $2, $3, $4, $5, $6, $7, $8, $9)";
 const LIST_QUEUES: &str =
-    "SELECT type, id, name, length, sent, due FROM quark.list_queues_1($1, $2, $3, $4, $5, $6, $7)";
+    "SELECT type, id, name, length, sent, due FROM quark.list_queues($1, $2, $3, $4, $5, $6, $7)";
 
 #[derive(Clone)]
 pub(super) struct PostgresStore(Arc<Inner>);
@@ -90,7 +83,6 @@ struct Inner {
     items: Arc<Lookups<ItemLookup>>,
     reminders: Arc<Lookups<ReminderLookup>>,
     keys: Arc<Lookups<KeyLookup>>,
-    start_keys: Arc<Lookups<StartKeyLookup>>,
     names: Arc<Lookups<NamesLookup>>,
     due: Arc<Lookups<DueLookup>>,
     queues: Arc<Lookups<QueueLookup>>,
@@ -108,7 +100,7 @@ struct Inner {
 
 impl PostgresStore {
     pub(super) fn new(url: &PostgresUrl, cluster: &str, options: StoreOptions) -> Result<Self> {
-        let (max_state, links) = (options.max_state, Arc::new(Links::new(url, options)?));
+        let (max_state, links) = (options.max_state, Arc::new(Links::new(url, cluster, options)?));
         Ok(Self(Arc::new(Inner {
             commits: Commits::new(links.clone(), cluster),
             actors: Lookups::new(links.clone(), cluster),
@@ -116,7 +108,6 @@ impl PostgresStore {
             items: Lookups::new(links.clone(), cluster),
             reminders: Lookups::new(links.clone(), cluster),
             keys: Lookups::new(links.clone(), cluster),
-            start_keys: Lookups::new(links.clone(), cluster),
             names: Lookups::new(links.clone(), cluster),
             due: Lookups::new(links.clone(), cluster),
             queues: Lookups::new(links.clone(), cluster),
@@ -155,7 +146,7 @@ impl Inner {
 
 /// See [`ask_postgres`](super::ask_postgres).
 pub(super) async fn ask(url: &PostgresUrl, query: &str) -> Result<Option<String>> {
-    let links = Links::new(url, StoreOptions::default())?;
+    let links = Links::new(url, "", StoreOptions::default())?;
     links.reads().read_text(query).await.map_err(|error| links.named(&error.into()))
 }
 
@@ -189,22 +180,6 @@ impl CommitStore for PostgresStore {
             let found = store.activations.read(actor, ActivationLookup(most)).await?;
             found.first().map_or(Ok((Found::Nothing, None)), rows::found_with_keys)
         })
-    }
-
-    fn read_start_key(&self, name: StartKeyName) -> BoxFuture<'static, Result<StartKeyRows>> {
-        let this = self.clone();
-        self.run(|store| async move {
-            if !store.links.has_functions_for_starts().await? {
-                return name.read_each(&this, &this).await;
-            }
-            let found =
-                store.start_keys.read(name.receiver().clone(), StartKeyLookup::new(name.clone())).await?;
-            rows::start_key(&found, &name)
-        })
-    }
-
-    fn checks_derived_forms(&self) -> bool {
-        self.0.links.has_found_functions_for_starts()
     }
 
     fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {

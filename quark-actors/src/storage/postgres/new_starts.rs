@@ -1,4 +1,4 @@
-//! The argument `starts` of `quark.store_starts_13`. `schema.sql` declares the type whose fields are listed here. No I/O.
+//! The argument `starts` of `quark.store_starts`. `schema.sql` declares the type whose fields are listed here. No I/O.
 
 use std::time::SystemTime;
 

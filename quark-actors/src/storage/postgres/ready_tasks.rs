@@ -26,10 +26,10 @@ const READ: &str = select!(
     "(SELECT indexes, (SELECT sum(pg_stat_get_xact_tuples_returned(one))::int8 FROM unnest(indexes) one),
             pg_stat_get_xact_blocks_fetched('quark.job'::regclass) + pg_stat_get_xact_blocks_fetched(indexes[2])
                 + pg_stat_get_xact_blocks_fetched(indexes[3]),
-            pg_sequence_last_value('quark.numbers'), CASE WHEN $7 THEN quark.has_intake_6($1) OR quark.has_intake_6($1 || ' signals') END
+            pg_sequence_last_value('quark.numbers'), CASE WHEN $7 THEN quark.has_intake($1) OR quark.has_intake($1 || ' signals') END
         FROM CAST('{quark.job_ready,quark.job_routed,quark.job_queued,quark.job_timed}' AS regclass[]) indexes OFFSET 0
     ) start (indexes, before, buffers_before, last_number, has_intake)
-    LEFT JOIN quark.ready_tasks_13($1, $2, $3, $4, $5, $6, $8, $9, $10, $11, $12, $13) ON true,
+    LEFT JOIN quark.routed_tasks($1, $2, $3, $4, $5, $6, $8, $9, $10, $11, $12, $13) ON true,
     LATERAL (SELECT result IS NULL AND octet_length(arguments) + octet_length(body) <= 2048) size (is_small)",
     ", CASE WHEN is_small THEN arguments END AS arguments, CASE WHEN is_small THEN body END AS body,
     pg_stat_get_xact_tuples_returned(indexes[1]) + pg_stat_get_xact_tuples_returned(indexes[2])
@@ -37,7 +37,7 @@ const READ: &str = select!(
     pg_stat_get_xact_blocks_fetched('quark.job'::regclass) + pg_stat_get_xact_blocks_fetched(indexes[2])
         + pg_stat_get_xact_blocks_fetched(indexes[3]) - buffers_before AS buffers, last_number, has_intake"
 );
-const HAS_NEW: &str = "SELECT quark.has_new_tasks_11($1, $2, $3), pg_sequence_last_value('quark.numbers')";
+const HAS_NEW: &str = "SELECT quark.has_new_tasks($1, $2, $3), pg_sequence_last_value('quark.numbers')";
 /// A read is slow if it passes over this many entries of the index for nothing.
 const MANY: usize = 5_000;
 /// A read is [dear](crate::storage::jobs::JobStore::has_dear_reads) if it passes over this many.

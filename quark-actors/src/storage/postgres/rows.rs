@@ -12,13 +12,12 @@ use crate::storage::items::{Generation, ItemPage};
 use crate::storage::queues::{
     DueMessages, MessageId, Progress, Queue, QueueSummary, StoredKey, StoredMessage,
 };
-use crate::storage::start_keys::{StartKeyName, StartKeyRows};
 use crate::storage::{ActorKey, Record, Reminder, Tag, from_millis, to_millis};
 
 /// Completes a statement that reads jobs without their values.
 macro_rules! select {
     ($rest:literal $(, $values:literal)?) => {
-        $crate::storage::postgres::formats::in_any_format!(
+        concat!(
             "SELECT job, type, id, sender, sent, method, encoding, parent, priority, is_task, queue, fairness_key, version, status, holder,
             was_claimed, is_delayed, has_undos, is_problem, news_read, wakes, retry_at, watched, began, ended, attempts, retries, waits_for,
             error, replaced_by, note, number, is_first, news, verdict",
@@ -99,7 +98,7 @@ fn generation(row: &Row, id: usize, index: usize) -> Result<Option<Generation>> 
     field::<Option<i64>>(row, id)?.map(generation).transpose()
 }
 
-/// Reads the result of `quark.read_items_1`.
+/// Reads the result of `quark.read_items`.
 pub(super) fn items(rows: &[Row], most: usize) -> Result<ItemPage> {
     let Some(generation) = rows.first().map(|row| generation(row, 0, 2)).transpose()?.flatten() else {
         return Ok(ItemPage::default());
@@ -163,7 +162,7 @@ pub(super) fn message(row: &Row, queue: &Queue) -> Result<StoredMessage> {
     })
 }
 
-/// Reads one actor's rows of `quark.read_due_2`.
+/// Reads one actor's rows of `quark.read_due`.
 pub(super) fn due_messages(rows: &[Row], now: SystemTime, most_queues: usize) -> Result<DueMessages> {
     let mut page = DueMessages::default();
     for rows in rows.chunk_by(|one, other| field::<&[u8]>(one, 0).ok() == field(other, 0).ok()) {
@@ -183,19 +182,4 @@ pub(super) fn due_messages(rows: &[Row], now: SystemTime, most_queues: usize) ->
         }
     }
     Ok(page)
-}
-
-/// Reads the answer to a [`StartKeyLookup`](super::lookups::StartKeyLookup).
-pub(super) fn start_key(rows: &[Row], name: &StartKeyName) -> Result<StartKeyRows> {
-    let mut found = StartKeyRows::default();
-    for row in rows {
-        let key = |name| Ok::<_, Error>(Some(StoredKey { name, until: time(row, 1)?, body: bytes(row, 2)? }));
-        match field(row, 0)? {
-            "direct" => found.direct = key(name.direct().clone())?,
-            "sql" => found.sql = key(name.sql())?,
-            "derived key" => found.derived_key = key(name.direct().clone())?,
-            _ => found.has_derived_job = true,
-        }
-    }
-    Ok(found)
 }

@@ -1,26 +1,25 @@
 -- The store of Quark in PostgreSQL: its tables, and then the functions that read and write them.
 --
 -- Each row belongs to an actor, which is named by `cluster`, `type` and `id`. Times are Unix milliseconds. Names of any length are
--- indexed by their `key_1`.
+-- indexed by their `index_key`.
 --
 --   actor      The state, and the `tag` of its last commit. A row without `data` is a mark: the tag of an actor without a state.
 --              `life` tells the logs and maps of this state from those before a deletion, and `items` is their number.
 --   item       An entry of a log or a map, under that number.
 --   reminder   A call that is due at a time.
---   answer     The remembered answer of a call with a key.
+--   answer     What is remembered of a call, a start or a signal with a key.
 --   queue      The messages of one sender to the actor, or those that were set aside. It exists while it has messages.
 --   message    A message, under the `number` of its queue, in the order of `place`.
 --   job        A job, from its start until it is forgotten.
 --   entry      What a step of a job has stored, or others have told the job, under the number of its `journal`.
---   cleared, discarded   Messages and items that are gone, and that `sweep_4` has yet to delete.
+--   cleared, discarded   Messages and items that are gone, and that `sweep` has yet to delete.
 --   turn       A commit that waits for the end of an application's transaction.
 --
--- Silos write with `commit_10` and `commit_with_jobs_10`. Applications use what has no number in its name: the views `states`, `jobs` and
--- `steps`, and the functions `enqueue`, `start`, `start_job`, `start_task`, `start_task_with`, `signal`, `signal_task` and `state_index`.
+-- Silos write with `commit_batch` and `commit_with_jobs`. Applications use the views `states`, `jobs` and `steps`, and the functions
+-- `enqueue`, `start`, `start_job`, `start_task`, `start_task_with`, `signal`, `signal_task` and `state_index`. All else may change with
+-- the format.
 --
--- The number in a name is the format that has brought it. Silos of two releases share a database, so a function or a type that was
--- released never changes; its successor gets a new name. One exception is `ready_tasks_11`, which has got the new condition of its
--- index, and still finds all tasks that silos of 0.4.0 can start. The other is `start_tasks_12`, which passes its starts on.
+-- A new database gets all of this file. An update changes the tables, drops the old code, and runs the section "Code" again.
 
 ---------------------------------------------------------------- Tables
 
@@ -41,7 +40,7 @@ CREATE TABLE quark.reminder (
 );
 CREATE INDEX reminder_due ON quark.reminder (cluster, part, due) WHERE NOT is_aside;
 
--- The remembered answers of calls with keys.
+-- The keys of calls, starts and signals.
 CREATE TABLE quark.answer (
     ends int8 NOT NULL,
     cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
@@ -76,7 +75,7 @@ CREATE INDEX message_intake ON quark.message (queue, sender, place) WHERE queue 
 -- A task that nobody runs is found by the workers, in `job_ready`. No job waits behind one that `is_first`, unless that `was_followed`.
 -- A task whose start names a `queue` or a `fairness_key` is *routed*, and is found in `job_routed` instead. A worker of all
 -- queues finds those that name one in `job_queued`. `job_timed` has those that are due at a time by their keys.
--- A task whose code must begin by the time `expires` is also in `job_expiry`. Triggers set that column.
+-- A task whose code must begin by the time `expires` is also in `job_expiry`.
 --
 -- Each claim and each end adds to all indexes. That costs least if their columns come first, if they begin with one that differs from row
 -- to row, and if they do not look for duplicates.
@@ -121,7 +120,7 @@ CREATE INDEX job_queued ON quark.job (cluster, type, priority, due, coalesce(fai
 CREATE INDEX job_timed ON quark.job (cluster, type, priority, coalesce(fairness_key, ''), due, number, queue) WITH (deduplicate_items = off)
     WHERE due > 0 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
 
--- `key` is the `key_1` of `kind` and `name`.
+-- `key` is the `index_key` of `kind` and `name`.
 CREATE TABLE quark.entry (
     journal int8 NOT NULL, position int8 NOT NULL, number int8 NOT NULL, sent int8 NOT NULL, due int8,
     key bytea NOT NULL, kind text NOT NULL, name text NOT NULL, error text, note bytea, value bytea,
@@ -139,47 +138,49 @@ CREATE TABLE quark.discarded (items int8 NOT NULL, low bytea NOT NULL, high byte
 -- Gives out the numbers of queues, items, jobs and entries, places and ranks.
 CREATE SEQUENCE quark.numbers;
 
+---------------------------------------------------------------- Code
+
 ---------------------------------------------------------------- The arguments of a commit
 
 -- `action` is 'lock' if only other rows change, or says what becomes of the state: 'keep', 'set' or 'delete'. Fields that are null
 -- stay as they are. `expected_tag` is null if the actor must have none.
-CREATE TYPE quark.actor_change_4 AS (
+CREATE TYPE quark.actor_change AS (
     type text, id text, action text, expected_tag int8, tag int8, silo text, written int8,
     encoding text, schema int8, data bytea, life int8, collections bytea);
 
 -- `name` is that of a reminder, a key or a queue.
-CREATE TYPE quark.condition_4 AS (type text, id text, part int4, kind text, name bytea, at int8, message_id bytea, version int8);
+CREATE TYPE quark.condition AS (type text, id text, part int4, kind text, name bytea, at int8, message_id bytea, version int8);
 
-CREATE TYPE quark.key_change_4 AS (type text, id text, name bytea, ends int8, body bytea);
+CREATE TYPE quark.key_change AS (type text, id text, name bytea, ends int8, body bytea);
 
 -- Without a `body`, it cancels the reminder.
-CREATE TYPE quark.reminder_change_4 AS (type text, id text, part int4, name bytea, due int8, is_aside bool, body bytea);
+CREATE TYPE quark.reminder_change AS (type text, id text, part int4, name bytea, due int8, is_aside bool, body bytea);
 
 -- `action` is 'put', 'remove', or 'discard' for all keys from `key` to before `high`.
-CREATE TYPE quark.item_change_4 AS (type text, id text, action text, key bytea, value bytea, high bytea);
+CREATE TYPE quark.item_change AS (type text, id text, action text, key bytea, value bytea, high bytea);
 
 -- `action` is 'append', 'update', 'remove', or 'clear' for all messages, or for those of a `sender`.
-CREATE TYPE quark.message_change_4 AS (action text, id bytea, sender bytea, sent int8, version int8, due int8, note bytea, body bytea);
+CREATE TYPE quark.message_change AS (action text, id bytea, sender bytea, sent int8, version int8, due int8, note bytea, body bytea);
 
 -- The changes of one queue, in their order. `nth` is its own place among the queues of the batch.
-CREATE TYPE quark.queue_change_4 AS (
-    nth int4, type text, id text, part int4, name bytea, is_for_turns bool, changes quark.message_change_4[]);
+CREATE TYPE quark.queue_change AS (
+    nth int4, type text, id text, part int4, name bytea, is_for_turns bool, changes quark.message_change[]);
 
 -- `kind` is 'version' or 'news', which `job` must have as `number`; 'no entry' with `key` and at least that number; 'no undos'; or
 -- 'none after': no job that has not ended has a higher `number`.
-CREATE TYPE quark.job_condition_10 AS (type text, id text, kind text, job bytea, number int8, key bytea);
+CREATE TYPE quark.job_condition AS (type text, id text, kind text, job bytea, number int8, key bytea);
 
-CREATE TYPE quark.job_start_10 AS (
+CREATE TYPE quark.job_start AS (
     part int4, sender text, sent int8, method text, encoding text, parent text, priority int4, is_task bool, arguments bytea, body bytea,
-    delayed_until int8);
+    delayed_until int8, queue text, fairness_key text, expires int8);
 
 -- Without a `result`, the job keeps its own.
-CREATE TYPE quark.job_state_10 AS (
+CREATE TYPE quark.job_state AS (
     version int8, stage text, status text, holder text, was_claimed bool, is_delayed bool, has_undos bool, is_problem bool, news_read int8,
     wakes int8, retry_at int8, watched bytea, began int8, ended int8, attempts int8, retries int8, waits_for text, error text,
     replaced_by text, note bytea, result bytea);
 
-CREATE TYPE quark.job_entry_10 AS (key bytea, kind text, name text, number int8, sent int8, due int8, error text, note bytea, value bytea);
+CREATE TYPE quark.job_entry AS (key bytea, kind text, name text, number int8, sent int8, due int8, error text, note bytea, value bytea);
 
 -- An `action` has the fields that are named here. An array has one element at most.
 --
@@ -191,55 +192,44 @@ CREATE TYPE quark.job_entry_10 AS (key bytea, kind text, name text, number int8,
 --   'add'                         entries; `number` is the news that the run has read
 --   'remove'                      the `key` of the entry
 --   'replace'                     the new arguments as `key`
+--   'set expiry'                  the time as `number`, if any
 --   'wake', 'forget'
-CREATE TYPE quark.job_change_10 AS (
+CREATE TYPE quark.job_change AS (
     type text, id text, job bytea, action text, number int8, version int8, key bytea,
-    starts quark.job_start_10[], states quark.job_state_10[], entries quark.job_entry_10[]);
+    starts quark.job_start[], states quark.job_state[], entries quark.job_entry[]);
 
 -- The job of the `nth` commit that takes a shorter way. It must have `its_version`. For a step, `its_number` is the news that the run has
 -- read. For an update, the job must have no entry with `its_key` and at least `its_number` or, without a key, that number of news.
-CREATE TYPE quark.job_hold_10 AS (nth int4, type text, id text, job bytea, its_version int8, its_number int8, its_key bytea);
+CREATE TYPE quark.job_hold AS (nth int4, type text, id text, job bytea, its_version int8, its_number int8, its_key bytea);
 
--- A start or a message. A task has no `method` and `encoding`, and an `id` only if its caller has chosen one. `job_of_key` is the job that
--- a transaction on another database would have started for the `key`. `terms` is the field of the body that has the options; the fields
--- from `priority` on repeat what the row of a task needs of them. `delay_until` takes the place of `delay`. A null `part` is computed,
--- and an expiry that is not given is read from `terms`.
-CREATE TYPE quark.new_start_13 AS (
+-- A start or a message. A task has no `method` and `encoding`, and an `id` only if its caller has chosen one. `job_of_key` is the job whose
+-- row may stand for the `key` after a migration. `terms` is the field of the body that has the options; the fields
+-- from `priority` on repeat what the row of a task needs of them. `delay_until` takes the place of `delay`. A null `part` is computed.
+CREATE TYPE quark.new_start AS (
     job bytea, type text, id text, is_task bool, method text, encoding text, is_tracked bool, key text, job_of_key bytea, priority int4,
     delay int8, delay_until int8, needs_admission bool, queue text, fairness_key text, arguments bytea, terms bytea, part int4,
     expires_after int8, expires_at int8);
 
--- The job that a transaction on another database would have started for a key, and the `name` of that key's row on its actor, if any.
-CREATE TYPE quark.derived_form_13 AS (type text, id text, job bytea, name bytea);
-
--- The same as Quark 0.5.0 sends it, at the position `nth` among those of its caller.
-CREATE TYPE quark.new_task_12 AS (
-    nth int8, job bytea, name text, id text, key text, priority int4, delay int8, delay_until int8, queue text, fairness_key text,
-    arguments bytea, terms bytea);
-
 -- The commits of atomic methods. A row lasts only as long as its transaction. One without a `store` keeps the method from committing
 -- by itself. The others have the arguments of a commit, and the id of the store that they are meant for.
 CREATE UNLOGGED TABLE quark.turn (
-    store text, cluster text, expires int8, may_be_new bool, actors quark.actor_change_4[], conditions quark.condition_4[],
-    keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[], queues quark.queue_change_4[],
-    job_conditions quark.job_condition_10[], job_changes quark.job_change_10[]
+    store text, cluster text, expires int8, may_be_new bool, actors quark.actor_change[], conditions quark.condition[],
+    keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[], queues quark.queue_change[],
+    job_conditions quark.job_condition[], job_changes quark.job_change[]
 ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off);
 
----------------------------------------------------------------- Functions
+---------------------------------------------------------------- Helpers
 
--- A new database gets all of this file. One of an earlier format gets its migrations, and then all from here on. So each statement
--- below must also work if its object exists.
-
-CREATE OR REPLACE FUNCTION quark.key_1(name bytea) RETURNS bytea LANGUAGE sql IMMUTABLE AS $$
+CREATE OR REPLACE FUNCTION quark.index_key(name bytea) RETURNS bytea LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE WHEN octet_length(name) < 32 THEN name ELSE sha256(name) END
 $$;
 
-CREATE OR REPLACE FUNCTION quark.now_1() RETURNS int8 LANGUAGE sql AS $$
+CREATE OR REPLACE FUNCTION quark.now_ms() RETURNS int8 LANGUAGE sql AS $$
     SELECT floor(date_part('epoch', clock_timestamp()) * 1000)::int8
 $$;
 
 -- Returns null for what `jsonb` refuses, such as the character NUL.
-CREATE OR REPLACE FUNCTION quark.json_1(data bytea) RETURNS jsonb LANGUAGE plpgsql IMMUTABLE STRICT COST 1000 AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.as_json(data bytea) RETURNS jsonb LANGUAGE plpgsql IMMUTABLE STRICT COST 1000 AS $$ BEGIN
     RETURN convert_from(data, 'UTF8')::jsonb;
 EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
     RETURN NULL;
@@ -250,15 +240,14 @@ END $$;
 -- The frequent reads are functions, because these keep their plans. Each sees one snapshot. Those that take a batch of questions
 -- return the place of each row's question last.
 
--- For commands, which also read databases of earlier formats.
-CREATE OR REPLACE FUNCTION quark.read_actor_1(cl text, a_type text, a_id text) RETURNS SETOF quark.actor LANGUAGE plpgsql STABLE
+CREATE OR REPLACE FUNCTION quark.read_actor(cl text, a_type text, a_id text) RETURNS SETOF quark.actor LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off
 AS $$ BEGIN
     RETURN QUERY SELECT * FROM quark.actor WHERE cluster = cl AND type = a_type AND id = a_id;
 END $$;
 
 -- Returns a row for each actor, whose `tag` is null if it has none, with the names of up to `a_keys` of its keys.
-CREATE OR REPLACE FUNCTION quark.read_actors_10(cl text, a_type text[], a_id text[], a_keys int8[])
+CREATE OR REPLACE FUNCTION quark.read_actors(cl text, a_type text[], a_id text[], a_keys int8[])
 RETURNS TABLE (its_type text, its_id text, its_tag int8, its_silo text, its_data bytea, its_encoding text, its_schema int8, its_written int8,
     its_life int8, its_collections bytea, its_keys bytea[], nth int4) LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
@@ -270,7 +259,7 @@ AS $$ BEGIN
 END $$;
 
 -- Returns the life and its collections, if there is one, and then items from `low` to before `high`.
-CREATE OR REPLACE FUNCTION quark.read_items_1(cl text, a_type text, a_id text, low bytea, high bytea, is_reversed bool, most int8,
+CREATE OR REPLACE FUNCTION quark.read_items(cl text, a_type text, a_id text, low bytea, high bytea, is_reversed bool, most int8,
     room int8) RETURNS TABLE (its_life int8, its_key bytea, its_value bytea) LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$
@@ -293,7 +282,7 @@ BEGIN
 END $$;
 
 -- Returns the next reminders of each of these partitions.
-CREATE OR REPLACE FUNCTION quark.next_reminders_1(cl text, parts int4[], most int8)
+CREATE OR REPLACE FUNCTION quark.next_reminders(cl text, parts int4[], most int8)
 RETURNS TABLE (a_type text, a_id text, its_name bytea, its_due int8) LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
@@ -302,32 +291,16 @@ AS $$ BEGIN
     ORDER BY p.n;
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.read_keys_2(cl text, a_type text[], a_id text[], a_name bytea[])
+CREATE OR REPLACE FUNCTION quark.read_keys(cl text, a_type text[], a_id text[], a_name bytea[])
 RETURNS TABLE (its_end int8, its_body bytea, nth int4) LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 AS $$ BEGIN
     RETURN QUERY SELECT ends, body, a FROM generate_series(1, cardinality(a_id)) a, LATERAL (
-        SELECT ends, body FROM quark.answer WHERE cluster = cl AND type = a_type[a] AND id = a_id[a] AND key = quark.key_1(a_name[a])
+        SELECT ends, body FROM quark.answer WHERE cluster = cl AND type = a_type[a] AND id = a_id[a] AND key = quark.index_key(a_name[a])
         OFFSET 0) found;
 END $$;
 
--- Returns the rows that the keys of starts have in each form. `a_name` is the name of the direct form.
-CREATE OR REPLACE FUNCTION quark.read_start_keys_13(cl text, a_type text[], a_id text[], a_name bytea[], derived_id text[], derived_job bytea[])
-RETURNS TABLE (form text, its_end int8, its_body bytea, nth int4) LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
-AS $$ BEGIN
-    RETURN QUERY SELECT found.*, q.ordinality::int4
-    FROM unnest(a_type, a_id, a_name, derived_id, derived_job) WITH ORDINALITY q (type, id, name, other_id, job), LATERAL (
-        SELECT 'direct', ends, body FROM quark.answer WHERE cluster = cl AND type = q.type AND id = q.id AND key = quark.key_1(q.name)
-        UNION ALL SELECT 'sql', ends, body FROM quark.answer
-        WHERE cluster = cl AND type = q.type AND id = q.id AND key = quark.key_1('quark.sql ' || q.name)
-        UNION ALL SELECT 'derived key', ends, body FROM quark.answer
-        WHERE q.other_id <> q.id AND cluster = cl AND type = q.type AND id = q.other_id AND key = quark.key_1(q.name)
-        UNION ALL SELECT 'derived job', NULL, NULL FROM quark.job WHERE job = q.job AND cluster = cl AND type = q.type AND id = q.other_id
-        OFFSET 0) found;
-END $$;
-
-CREATE OR REPLACE FUNCTION quark.read_key_names_3(cl text, a_type text[], a_id text[], a_most int8[])
+CREATE OR REPLACE FUNCTION quark.read_key_names(cl text, a_type text[], a_id text[], a_most int8[])
 RETURNS TABLE (its_name bytea, nth int4) LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 AS $$ BEGIN
@@ -335,7 +308,7 @@ AS $$ BEGIN
         SELECT name FROM quark.answer WHERE cluster = cl AND type = a_type[a] AND id = a_id[a] LIMIT a_most[a]) found;
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.read_queue_1(cl text, a_type text, a_id text, a_part int4, its_name bytea, after int8, most int8,
+CREATE OR REPLACE FUNCTION quark.read_queue(cl text, a_type text, a_id text, a_part int4, its_name bytea, after int8, most int8,
     room int8) RETURNS TABLE (m_place int8, m_id bytea, m_sender bytea, m_sent int8, m_version int8, m_due int8, m_note bytea, m_body bytea)
 LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
@@ -343,7 +316,7 @@ AS $$
 DECLARE q_number int8; q_front int8;
 BEGIN
     SELECT number, greatest(front, after + 1) INTO q_number, q_front FROM quark.queue
-    WHERE cluster = cl AND part = a_part AND type = a_type AND id = a_id AND key = quark.key_1(its_name);
+    WHERE cluster = cl AND part = a_part AND type = a_type AND id = a_id AND key = quark.index_key(its_name);
     FOR m_place, m_id, m_sender, m_sent, m_version, m_due, m_note, m_body IN
         SELECT place, id, sender, sent, version, due, note, body FROM quark.message
         WHERE queue = q_number AND place >= q_front ORDER BY place LIMIT most
@@ -356,7 +329,7 @@ END $$;
 
 -- Returns the first messages of actors' queues, and a row without a message for each queue that is not due at `a_time`. Retries come
 -- first, because queues that are due at once could keep them waiting for ever. Bodies beyond `a_room` bytes are null.
-CREATE OR REPLACE FUNCTION quark.read_due_2(cl text, a_type text[], a_id text[], a_time int8[], a_queues int8[], a_each int8[],
+CREATE OR REPLACE FUNCTION quark.read_due(cl text, a_type text[], a_id text[], a_time int8[], a_queues int8[], a_each int8[],
     a_room int8[]) RETURNS TABLE (q_name bytea, m_id bytea, m_sender bytea, m_sent int8, m_version int8, m_due int8, m_note bytea,
     m_body bytea,
     q_length int8, q_due int8, nth int4)
@@ -382,42 +355,42 @@ AS $$ BEGIN
 END $$;
 
 -- Returns the queues of these partitions, in the partition `a_part` only those after the one that is named.
-CREATE OR REPLACE FUNCTION quark.list_queues_1(cl text, parts int4[], a_part int4, a_type text, a_id text, its_name bytea, most int8)
+CREATE OR REPLACE FUNCTION quark.list_queues(cl text, parts int4[], a_part int4, a_type text, a_id text, its_name bytea, most int8)
 RETURNS SETOF quark.queue LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
     RETURN QUERY SELECT q.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
         SELECT * FROM quark.queue WHERE cluster = cl AND part = p.part
-            AND (type, id, key) > (CASE WHEN p.part = a_part THEN a_type ELSE '' END, a_id, quark.key_1(its_name))
+            AND (type, id, key) > (CASE WHEN p.part = a_part THEN a_type ELSE '' END, a_id, quark.index_key(its_name))
         ORDER BY type, id, key LIMIT most) q
     ORDER BY p.n LIMIT most;
 END $$;
 
 -- Returns the queues of these partitions that are due by `until`, in the partition `a_part` only those after the one that is named.
-CREATE OR REPLACE FUNCTION quark.due_queues_5(cl text, parts int4[], until int8, a_part int4, a_due int8, a_type text, a_id text,
+CREATE OR REPLACE FUNCTION quark.due_queues(cl text, parts int4[], until int8, a_part int4, a_due int8, a_type text, a_id text,
     its_name bytea, most int8)
 RETURNS SETOF quark.queue LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
     RETURN QUERY SELECT q.* FROM unnest(parts) WITH ORDINALITY p (part, n), LATERAL (
         SELECT * FROM quark.queue WHERE cluster = cl AND part = p.part AND name <> 'aside' AND due <= until
-            AND (due, type, id, key) > (CASE WHEN p.part = a_part THEN a_due ELSE -1 END, a_type, a_id, quark.key_1(its_name))
+            AND (due, type, id, key) > (CASE WHEN p.part = a_part THEN a_due ELSE -1 END, a_type, a_id, quark.index_key(its_name))
         ORDER BY due, type, id, key LIMIT most) q
     ORDER BY p.n LIMIT most;
 END $$;
 
 -- Returns a job of an actor; without `its_id`, the first of its order.
-CREATE OR REPLACE FUNCTION quark.read_job_10(cl text, a_type text, a_id text, its_id bytea) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
+CREATE OR REPLACE FUNCTION quark.read_job(cl text, a_type text, a_id text, its_id bytea) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
     IF its_id = '' THEN
-        RETURN QUERY SELECT * FROM quark.jobs_of_actor_10(cl, a_type, a_id, 'ordered', 0, 1);
+        RETURN QUERY SELECT * FROM quark.jobs_of_actor(cl, a_type, a_id, 'ordered', 0, 1);
     ELSE
         RETURN QUERY SELECT * FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id;
     END IF;
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.jobs_of_actor_10(cl text, a_type text, a_id text, its_stage text, after int8, most int8)
+CREATE OR REPLACE FUNCTION quark.jobs_of_actor(cl text, a_type text, a_id text, its_stage text, after int8, most int8)
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
@@ -426,7 +399,7 @@ AS $$ BEGIN
 END $$;
 
 -- Returns the jobs after the one that is named: those of its type with ids below `end_id` or, without that, those of all types.
-CREATE OR REPLACE FUNCTION quark.jobs_of_actors_10(cl text, a_type text, a_id text, its_stage text, after int8, end_id text, most int8)
+CREATE OR REPLACE FUNCTION quark.jobs_of_actors(cl text, a_type text, a_id text, its_stage text, after int8, end_id text, most int8)
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
@@ -442,7 +415,7 @@ AS $$ BEGIN
 END $$;
 
 -- Returns the jobs of these partitions that are due by `until`, in the partition `a_part` only those after the one that is named.
-CREATE OR REPLACE FUNCTION quark.due_jobs_10(cl text, parts int4[], until int8, a_part int4, its_due int8, its_number int8, most int8)
+CREATE OR REPLACE FUNCTION quark.due_jobs(cl text, parts int4[], until int8, a_part int4, its_due int8, its_number int8, most int8)
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
@@ -454,7 +427,7 @@ AS $$ BEGIN
 END $$;
 
 -- Returns the tasks of these partitions that expire by `until`, the earliest first.
-CREATE OR REPLACE FUNCTION quark.expiring_jobs_13(cl text, parts int4[], until int8, most int8)
+CREATE OR REPLACE FUNCTION quark.expiring_jobs(cl text, parts int4[], until int8, most int8)
 RETURNS TABLE (job bytea, type text, id text, expires int8) LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
@@ -466,7 +439,7 @@ END $$;
 -- Returns up to `mosts` tasks of each name that wait for a worker, are due by `until`, and have at least the priority in `lowests`: by
 -- priority, and first those that were due at a time. It adds the next one to become due, among the priorities that it reaches. The tasks
 -- whose numbers are `taken` are left out, and so are the routed ones.
-CREATE OR REPLACE FUNCTION quark.ready_tasks_11(cl text, names text[], mosts int8[], lowests int4[], until int8, taken int8[])
+CREATE OR REPLACE FUNCTION quark.ready_tasks(cl text, names text[], mosts int8[], lowests int4[], until int8, taken int8[])
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$
@@ -524,12 +497,12 @@ BEGIN
 END $$;
 
 -- The rows of `job_routed`. The planner puts this in the place of each call.
-CREATE OR REPLACE FUNCTION quark.routed_12(cl text) RETURNS SETOF quark.job LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION quark.routed(cl text) RETURNS SETOF quark.job LANGUAGE sql STABLE AS $$
     SELECT * FROM quark.job
     WHERE cluster = cl AND due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL)
 $$;
 
--- Returns what `ready_tasks_11` does, and the routed tasks on top of that, for each lane by itself. A *lane* has the tasks without a queue,
+-- Returns what `ready_tasks` does, and the routed tasks on top of that, for each lane by itself. A *lane* has the tasks without a queue,
 -- those of one queue or, if `its_queue` is null, all that have one. Of a priority, it returns the tasks that were due at a time, as many that
 -- are due at once, and the next one to become due.
 --
@@ -539,106 +512,106 @@ $$;
 --              task has come after the time at that place in `closed` waits for the next round.
 --   front      A guess that few routed tasks with lower numbers still wait. It changes no result, but spares a visit to the table for each
 --              task that has run while an old snapshot is open. In return, the read passes over the whole index of each lane.
-CREATE OR REPLACE FUNCTION quark.ready_tasks_13(cl text, names text[], mosts int8[], lowests int4[], until int8, taken int8[], owned int4,
+CREATE OR REPLACE FUNCTION quark.routed_tasks(cl text, names text[], mosts int8[], lowests int4[], until int8, taken int8[], owned int4,
     queues text[], rounds text[], last_keys text[], closed int8[], front int8 DEFAULT NULL) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
     lane record; its_priority int4; room int8; timed int8; at_once int8; round int4; by_time quark.job[]; oldest int8 := 0;
 BEGIN
-    RETURN QUERY SELECT * FROM quark.ready_tasks_11(cl, names[:owned], mosts[:owned], lowests[:owned], until, taken);
+    RETURN QUERY SELECT * FROM quark.ready_tasks(cl, names[:owned], mosts[:owned], lowests[:owned], until, taken);
     -- Backwards, because the entries of tasks that have run are at the front.
     IF front IS NULL THEN
-        PERFORM FROM quark.routed_12(cl) ORDER BY type DESC, coalesce(queue, '') DESC LIMIT 1;
+        PERFORM FROM quark.routed(cl) ORDER BY type DESC, coalesce(queue, '') DESC LIMIT 1;
         IF NOT FOUND THEN RETURN; END IF;
     END IF;
     FOR lane IN
         SELECT w.*, q.queue FROM unnest(names, mosts, lowests) WITH ORDINALITY w (name, most, low, nth),
             LATERAL (SELECT WHERE front IS NOT NULL
-                UNION ALL (SELECT FROM quark.routed_12(cl) WHERE type = w.name ORDER BY coalesce(queue, '') DESC LIMIT 1) LIMIT 1) any_task,
+                UNION ALL (SELECT FROM quark.routed(cl) WHERE type = w.name ORDER BY coalesce(queue, '') DESC LIMIT 1) LIMIT 1) any_task,
             unnest(ARRAY[''] || CASE WHEN queues = '{}' THEN '{NULL}' ELSE queues END) q (queue)
         WHERE q.queue IS DISTINCT FROM '' OR w.nth <= owned
     LOOP
         its_priority := 32768; room := lane.most;
-        IF front IS NOT NULL THEN oldest := quark.oldest_task_13(cl, lane.name, lane.queue, front); END IF;
+        IF front IS NOT NULL THEN oldest := quark.oldest_task(cl, lane.name, lane.queue, front); END IF;
         WHILE room > 0 LOOP
             IF front IS NOT NULL THEN
-                SELECT priority INTO its_priority FROM quark.next_priority_13(cl, lane.name, lane.queue, its_priority, lane.low, oldest) priority
+                SELECT priority INTO its_priority FROM quark.next_priority(cl, lane.name, lane.queue, its_priority, lane.low, oldest) priority
                 WHERE priority IS NOT NULL;
             ELSIF lane.queue IS NULL THEN
-                SELECT priority INTO its_priority FROM quark.routed_12(cl)
+                SELECT priority INTO its_priority FROM quark.routed(cl)
                 WHERE type = lane.name AND queue IS NOT NULL AND priority < its_priority AND priority >= lane.low ORDER BY priority DESC LIMIT 1;
             ELSE
-                SELECT priority INTO its_priority FROM quark.routed_12(cl)
+                SELECT priority INTO its_priority FROM quark.routed(cl)
                 WHERE type = lane.name AND coalesce(queue, '') = lane.queue AND priority < its_priority AND priority >= lane.low
                 ORDER BY priority DESC LIMIT 1;
             END IF;
             EXIT WHEN NOT FOUND;
             round := array_position(rounds, its_priority || ' ' || lane.name);
-            by_time := ARRAY(SELECT task FROM quark.tasks_by_time_13(cl, lane.name, lane.queue, its_priority, 1, '', 0, until, room + 1, taken) task);
+            by_time := ARRAY(SELECT task FROM quark.tasks_by_time(cl, lane.name, lane.queue, its_priority, 1, '', 0, until, room + 1, taken) task);
             IF cardinality(by_time) <= room THEN
                 RETURN QUERY SELECT * FROM unnest(by_time);
             ELSE
-                RETURN QUERY SELECT * FROM quark.tasks_by_key_13(cl, lane.name, lane.queue, its_priority, until,
+                RETURN QUERY SELECT * FROM quark.tasks_by_key(cl, lane.name, lane.queue, its_priority, until,
                     coalesce(last_keys[round], ''), closed[round], room, taken);
             END IF;
             GET DIAGNOSTICS timed = ROW_COUNT;
-            RETURN QUERY SELECT * FROM quark.tasks_by_key_13(cl, lane.name, lane.queue, its_priority, 0,
+            RETURN QUERY SELECT * FROM quark.tasks_by_key(cl, lane.name, lane.queue, its_priority, 0,
                 coalesce(last_keys[round], ''), closed[round], room, taken, oldest);
             GET DIAGNOSTICS at_once = ROW_COUNT;
             room := room - timed - at_once;
-            RETURN QUERY SELECT * FROM quark.tasks_by_time_13(cl, lane.name, lane.queue, its_priority, until + 1, '', 0, 9223372036854775807, 1, '{}');
+            RETURN QUERY SELECT * FROM quark.tasks_by_time(cl, lane.name, lane.queue, its_priority, until + 1, '', 0, 9223372036854775807, 1, '{}');
         END LOOP;
     END LOOP;
 END $$;
 
 -- Returns a number up to `front`, below which no task of a lane is due at once. Its bitmap scan visits each page of the table only once.
 -- It gives up and returns 0 if the guess is far off.
-CREATE OR REPLACE FUNCTION quark.oldest_task_13(cl text, a_type text, its_queue text, front int8) RETURNS int8 LANGUAGE plpgsql STABLE
+CREATE OR REPLACE FUNCTION quark.oldest_task(cl text, a_type text, its_queue text, front int8) RETURNS int8 LANGUAGE plpgsql STABLE
 SET enable_bitmapscan = on SET enable_indexscan = off SET max_parallel_workers_per_gather = 0 AS $$
 DECLARE most CONSTANT int4 := 2000; numbers int8[];
 BEGIN
     IF its_queue IS NULL THEN
-        numbers := ARRAY(SELECT number FROM quark.routed_12(cl) WHERE type = a_type AND queue IS NOT NULL AND due = 0 AND number < front LIMIT most);
+        numbers := ARRAY(SELECT number FROM quark.routed(cl) WHERE type = a_type AND queue IS NOT NULL AND due = 0 AND number < front LIMIT most);
     ELSE
-        numbers := ARRAY(SELECT number FROM quark.routed_12(cl)
+        numbers := ARRAY(SELECT number FROM quark.routed(cl)
             WHERE type = a_type AND coalesce(queue, '') = its_queue AND due = 0 AND number < front LIMIT most);
     END IF;
     RETURN CASE WHEN cardinality(numbers) = most THEN 0 ELSE (SELECT coalesce(min(number), front) FROM unnest(numbers) number) END;
 END $$;
 
 -- Returns the highest priority of a lane from `low` to below `high`, or null. No task below the number `oldest` is due at once.
-CREATE OR REPLACE FUNCTION quark.next_priority_13(cl text, a_type text, its_queue text, high int4, low int4, oldest int8) RETURNS int4
+CREATE OR REPLACE FUNCTION quark.next_priority(cl text, a_type text, its_queue text, high int4, low int4, oldest int8) RETURNS int4
 LANGUAGE plpgsql STABLE AS $$
 DECLARE at_once int4;
 BEGIN
     IF oldest = 9223372036854775807 THEN
         NULL;
     ELSIF its_queue IS NULL THEN
-        SELECT priority INTO at_once FROM quark.routed_12(cl) WHERE type = a_type AND queue IS NOT NULL
+        SELECT priority INTO at_once FROM quark.routed(cl) WHERE type = a_type AND queue IS NOT NULL
             AND priority < high AND priority >= low AND due = 0 AND number >= oldest ORDER BY priority DESC LIMIT 1;
     ELSE
-        SELECT priority INTO at_once FROM quark.routed_12(cl) WHERE type = a_type AND coalesce(queue, '') = its_queue
+        SELECT priority INTO at_once FROM quark.routed(cl) WHERE type = a_type AND coalesce(queue, '') = its_queue
             AND priority < high AND priority >= low AND due = 0 AND number >= oldest ORDER BY priority DESC LIMIT 1;
     END IF;
-    RETURN greatest(at_once, (SELECT priority FROM quark.routed_12(cl)
+    RETURN greatest(at_once, (SELECT priority FROM quark.routed(cl)
         WHERE type = a_type AND priority < high AND priority >= low AND due > 0 AND coalesce(coalesce(queue, '') = its_queue, queue IS NOT NULL)
         ORDER BY priority DESC, coalesce(fairness_key, '') DESC LIMIT 1));
 END $$;
 
 -- Returns up to `most` tasks of a lane that are due by `until`, in the order of due times, keys and numbers, after the given ones.
 -- It leaves out those below the number `oldest`.
-CREATE OR REPLACE FUNCTION quark.tasks_by_time_13(cl text, a_type text, its_queue text, its_priority int4, its_due int8, its_key text,
+CREATE OR REPLACE FUNCTION quark.tasks_by_time(cl text, a_type text, its_queue text, its_priority int4, its_due int8, its_key text,
     its_number int8, until int8, most int8, taken int8[], oldest int8 DEFAULT 0) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF its_queue IS NULL THEN
-        RETURN QUERY SELECT * FROM quark.routed_12(cl)
+        RETURN QUERY SELECT * FROM quark.routed(cl)
         WHERE type = a_type AND queue IS NOT NULL AND priority = its_priority
             AND (due, coalesce(fairness_key, ''), number) > (its_due, its_key, its_number) AND due <= until
             AND number >= oldest AND number <> ALL (taken)
         ORDER BY due, coalesce(fairness_key, ''), number LIMIT most;
     ELSE
-        RETURN QUERY SELECT * FROM quark.routed_12(cl)
+        RETURN QUERY SELECT * FROM quark.routed(cl)
         WHERE type = a_type AND coalesce(queue, '') = its_queue AND priority = its_priority
             AND (due, coalesce(fairness_key, ''), number) > (its_due, its_key, its_number) AND due <= until
             AND number >= oldest AND number <> ALL (taken)
@@ -648,18 +621,18 @@ END $$;
 
 -- The same in the order of keys, due times and numbers. If `until` is 0, it returns the tasks that are due at once, and otherwise the others.
 -- After a task, which has a number, it need not return those of further keys.
-CREATE OR REPLACE FUNCTION quark.tasks_from_key_13(cl text, a_type text, its_queue text, its_priority int4, its_due int8, its_key text,
+CREATE OR REPLACE FUNCTION quark.tasks_from_key(cl text, a_type text, its_queue text, its_priority int4, its_due int8, its_key text,
     its_number int8, until int8, most int8, taken int8[], oldest int8 DEFAULT 0) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF until = 0 THEN
-        RETURN QUERY SELECT * FROM quark.tasks_by_time_13(cl, a_type, its_queue, its_priority, 0, its_key, its_number, 0, most, taken, oldest);
+        RETURN QUERY SELECT * FROM quark.tasks_by_time(cl, a_type, its_queue, its_priority, 0, its_key, its_number, 0, most, taken, oldest);
     ELSIF its_number > 0 THEN
-        RETURN QUERY SELECT * FROM quark.routed_12(cl)
+        RETURN QUERY SELECT * FROM quark.routed(cl)
         WHERE type = a_type AND priority = its_priority AND coalesce(fairness_key, '') = its_key AND (due, number) > (its_due, its_number)
             AND due > 0 AND due <= until AND coalesce(coalesce(queue, '') = its_queue, queue IS NOT NULL) AND number <> ALL (taken)
         ORDER BY due, number LIMIT most;
     ELSE
-        RETURN QUERY SELECT * FROM quark.routed_12(cl)
+        RETURN QUERY SELECT * FROM quark.routed(cl)
         WHERE type = a_type AND priority = its_priority AND (coalesce(fairness_key, ''), due, number) > (its_key, its_due, its_number)
             AND due > 0 AND due <= until AND coalesce(coalesce(queue, '') = its_queue, queue IS NOT NULL) AND number <> ALL (taken)
         ORDER BY coalesce(fairness_key, ''), due, number LIMIT most;
@@ -667,7 +640,7 @@ BEGIN
 END $$;
 
 -- Returns up to `room` of those tasks: one of each fairness key, beginning after `last_key`, and then equal shares of the room that is left.
-CREATE OR REPLACE FUNCTION quark.tasks_by_key_13(cl text, a_type text, its_queue text, its_priority int4, until int8, last_key text,
+CREATE OR REPLACE FUNCTION quark.tasks_by_key(cl text, a_type text, its_queue text, its_priority int4, until int8, last_key text,
     closed int8, room int8, taken int8[], oldest int8 DEFAULT 0) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
 DECLARE
     task quark.job; last quark.job; low text := last_key || chr(1); has_wrapped bool := false; share int8; n int8;
@@ -677,7 +650,7 @@ DECLARE
     skips int4 := CASE WHEN until > 0 THEN 64 ELSE 0 END;
 BEGIN
     WHILE cardinality(lasts) < room LOOP
-        SELECT * INTO task FROM quark.tasks_from_key_13(cl, a_type, its_queue, its_priority, 0, low, 0,
+        SELECT * INTO task FROM quark.tasks_from_key(cl, a_type, its_queue, its_priority, 0, low, 0,
             CASE WHEN skips > 0 THEN 9223372036854775807 ELSE until END, 1, taken, oldest);
         EXIT WHEN has_wrapped AND (NOT FOUND OR coalesce(task.fairness_key, '') > last_key COLLATE "C");
         IF NOT FOUND THEN
@@ -700,7 +673,7 @@ BEGIN
         FOREACH last IN ARRAY lasts LOOP
             EXIT WHEN room = 0;
             n := 0;
-            FOR task IN SELECT * FROM quark.tasks_from_key_13(cl, a_type, its_queue, its_priority, last.due, coalesce(last.fairness_key, ''),
+            FOR task IN SELECT * FROM quark.tasks_from_key(cl, a_type, its_queue, its_priority, last.due, coalesce(last.fairness_key, ''),
                 last.number, until, share, taken, oldest)
             LOOP
                 EXIT WHEN task.fairness_key IS DISTINCT FROM last.fairness_key;
@@ -714,91 +687,8 @@ BEGIN
     END LOOP;
 END $$;
 
--- The predecessor of `ready_tasks_13`, for silos of Quark 0.5.0.
-CREATE OR REPLACE FUNCTION quark.ready_tasks_12(cl text, names text[], mosts int8[], lowests int4[], until int8, taken int8[], owned int4,
-    queues text[], rounds text[], last_keys text[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
-AS $$
-DECLARE asked record; its_queue text; its_priority int4; room int8; timed int8; at_once int8;
-BEGIN
-    RETURN QUERY SELECT * FROM quark.ready_tasks_11(cl, names[:owned], mosts[:owned], lowests[:owned], until, taken);
-    PERFORM FROM quark.routed_12(cl) ORDER BY type, coalesce(queue, '') LIMIT 1;
-    IF NOT FOUND THEN RETURN; END IF;
-    FOR asked IN
-        SELECT w.*, first.queue FROM unnest(names, mosts, lowests) WITH ORDINALITY w (name, most, low, nth), LATERAL (
-            SELECT coalesce(queue, '') AS queue FROM quark.routed_12(cl) WHERE type = w.name ORDER BY 1 LIMIT 1) first
-    LOOP
-        its_queue := asked.queue;
-        WHILE its_queue IS NOT NULL LOOP
-            its_priority := 32768;
-            room := CASE WHEN its_queue = '' AND asked.nth <= owned THEN asked.most
-                WHEN its_queue <> '' AND (queues = '{}' OR its_queue = ANY (queues)) THEN asked.most ELSE 0 END;
-            WHILE room > 0 LOOP
-                SELECT priority INTO its_priority FROM quark.routed_12(cl)
-                WHERE type = asked.name AND coalesce(queue, '') = its_queue AND priority < its_priority AND priority >= asked.low
-                ORDER BY priority DESC LIMIT 1;
-                EXIT WHEN NOT FOUND;
-                RETURN QUERY SELECT * FROM quark.routed_12(cl)
-                WHERE type = asked.name AND coalesce(queue, '') = its_queue AND priority = its_priority AND due BETWEEN 1 AND until
-                    AND number NOT IN (SELECT unnest(taken))
-                ORDER BY due, coalesce(fairness_key, ''), number LIMIT room;
-                GET DIAGNOSTICS timed = ROW_COUNT;
-                RETURN QUERY SELECT * FROM quark.tasks_by_key_12(cl, asked.name, its_queue, its_priority,
-                    coalesce(last_keys[array_position(rounds, its_priority || ' ' || asked.name)], ''), room, taken);
-                GET DIAGNOSTICS at_once = ROW_COUNT;
-                room := room - timed - at_once;
-                RETURN QUERY SELECT * FROM quark.routed_12(cl)
-                WHERE type = asked.name AND coalesce(queue, '') = its_queue AND priority = its_priority AND due > until ORDER BY due LIMIT 1;
-            END LOOP;
-            SELECT coalesce(queue, '') INTO its_queue FROM quark.routed_12(cl)
-            WHERE type = asked.name AND coalesce(queue, '') > its_queue ORDER BY 1 LIMIT 1;
-        END LOOP;
-    END LOOP;
-END $$;
-
--- The predecessor of `tasks_by_key_13`.
-CREATE OR REPLACE FUNCTION quark.tasks_by_key_12(cl text, a_type text, its_queue text, its_priority int4, last_key text, room int8,
-    taken int8[]) RETURNS SETOF quark.job LANGUAGE plpgsql STABLE AS $$
-DECLARE
-    task quark.job; low text := last_key || chr(1); has_wrapped bool := false; share int8; n int8; one record;
-    -- The keys that may have more, each with the number of the task that was returned last.
-    keys text[] := '{}'; numbers int8[] := '{}'; next_keys text[]; next_numbers int8[];
-BEGIN
-    WHILE room > 0 LOOP
-        SELECT * INTO task FROM quark.routed_12(cl)
-        WHERE type = a_type AND coalesce(queue, '') = its_queue AND priority = its_priority AND due = 0 AND coalesce(fairness_key, '') >= low
-            AND number <> ALL (taken)
-        ORDER BY coalesce(fairness_key, ''), number LIMIT 1;
-        EXIT WHEN has_wrapped AND (NOT FOUND OR coalesce(task.fairness_key, '') > last_key COLLATE "C");
-        IF FOUND THEN
-            RETURN NEXT task;
-            keys := keys || coalesce(task.fairness_key, ''); numbers := numbers || task.number; room := room - 1;
-            low := coalesce(task.fairness_key, '') || chr(1);
-        ELSE
-            low := ''; has_wrapped := true;
-        END IF;
-    END LOOP;
-    WHILE room > 0 AND cardinality(keys) > 0 LOOP
-        share := greatest(room / cardinality(keys), 1); next_keys := '{}'; next_numbers := '{}';
-        FOR one IN SELECT * FROM unnest(keys, numbers) k (key, after) LIMIT room LOOP
-            n := 0;
-            FOR task IN SELECT * FROM quark.routed_12(cl)
-                WHERE type = a_type AND coalesce(queue, '') = its_queue AND priority = its_priority AND due = 0
-                    AND coalesce(fairness_key, '') = one.key AND number > one.after AND number <> ALL (taken)
-                ORDER BY number LIMIT share
-            LOOP
-                RETURN NEXT task;
-                n := n + 1;
-            END LOOP;
-            room := room - n;
-            IF n = share THEN next_keys := next_keys || one.key; next_numbers := next_numbers || task.number; END IF;
-        END LOOP;
-        keys := next_keys; numbers := next_numbers;
-    END LOOP;
-END $$;
-
 -- Returns true if a task with one of these names is queued, and was started after `since`. It passes over no older ones.
-CREATE OR REPLACE FUNCTION quark.has_new_tasks_11(cl text, names text[], since int8) RETURNS bool LANGUAGE plpgsql STABLE
+CREATE OR REPLACE FUNCTION quark.has_new_tasks(cl text, names text[], since int8) RETURNS bool LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
     RETURN EXISTS (SELECT FROM unnest(names) name, LATERAL (
@@ -806,35 +696,8 @@ AS $$ BEGIN
         ORDER BY coalesce(ended, sent) DESC LIMIT 1) new_one);
 END $$;
 
--- The predecessor of `ready_tasks_11`, for silos of Quark 0.3.0.
-CREATE OR REPLACE FUNCTION quark.ready_tasks_10(cl text, names text, until int8, most int8, taken int8[]) RETURNS SETOF quark.job
-LANGUAGE plpgsql STABLE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
-AS $$
-DECLARE
-    name text; its_priority int4; room int8; times int8[]; n int8;
-BEGIN
-    FOREACH name IN ARRAY string_to_array(names, E'\n') LOOP
-        its_priority := 32768; room := most;
-        WHILE room > 0 LOOP
-            SELECT priority INTO its_priority FROM quark.job
-            WHERE cluster = cl AND type = name AND priority < its_priority AND due IS NOT NULL AND is_task AND status IN ('queued', 'waiting')
-            ORDER BY priority DESC LIMIT 1;
-            EXIT WHEN NOT FOUND;
-            FOREACH times SLICE 1 IN ARRAY ARRAY[[1, until], [0, 0], [until + 1, 9223372036854775807]] LOOP
-                RETURN QUERY SELECT * FROM quark.job
-                WHERE cluster = cl AND type = name AND priority = its_priority AND due BETWEEN times[1] AND times[2]
-                    AND is_task AND status IN ('queued', 'waiting') AND number NOT IN (SELECT unnest(taken))
-                ORDER BY due, number LIMIT CASE WHEN times[1] > until THEN 1 ELSE room END;
-                GET DIAGNOSTICS n = ROW_COUNT;
-                IF times[1] <= until THEN room := room - n; END IF;
-            END LOOP;
-        END LOOP;
-    END LOOP;
-END $$;
-
 -- Returns the newest jobs of each type, or of one, before the one that is named. `class` is a status, or 'problem'.
-CREATE OR REPLACE FUNCTION quark.newest_jobs_10(cl text, class text, only_type text, since int8, its_number int8, most int8)
+CREATE OR REPLACE FUNCTION quark.newest_jobs(cl text, class text, only_type text, since int8, its_number int8, most int8)
 RETURNS SETOF quark.job LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$
@@ -858,7 +721,7 @@ BEGIN
     END LOOP;
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.read_entries_10(cl text, a_type text, a_id text, its_id bytea, after int8, most int8, room int8)
+CREATE OR REPLACE FUNCTION quark.read_entries(cl text, a_type text, a_id text, its_id bytea, after int8, most int8, room int8)
 RETURNS SETOF quark.entry LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$
@@ -880,9 +743,9 @@ END $$;
 --   2. They compare the tags and check the conditions. If one fails, they change nothing, and the caller sends the others again.
 --   3. They write each kind of row with the function for that kind. The last of them locks the queues.
 --
--- `commit_in_full_10` does just that. `commit_10` takes shorter ways while all is as expected; otherwise it undoes them, and `commit_in_full_10` decides.
+-- `commit_in_full` does just that. `commit_batch` takes shorter ways while all is as expected; otherwise it undoes them, and `commit_in_full` decides.
 --
--- Callers sort the actors and the queues, and all formats lock them in that order, so there is no deadlock.
+-- Callers sort the actors and the queues, and all functions lock them in that order, so there is no deadlock.
 --
 -- A statement costs more than a row, so each step is one statement for the whole batch, and loops do only what is rare.
 --
@@ -900,28 +763,28 @@ END $$;
 --   'unmet'           Nothing is stored, because the `nth` condition does not hold.
 --
 -- `may_be_new` is false if each actor is expected to have a tag, and so a row. The settings also hold in the functions that it calls.
-CREATE OR REPLACE FUNCTION quark.commit_in_full_10(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
-    conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
-    queues quark.queue_change_4[])
+CREATE OR REPLACE FUNCTION quark.commit_in_full(cl text, expires int8, may_be_new bool, actors quark.actor_change[],
+    conditions quark.condition[], keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[],
+    queues quark.queue_change[])
 RETURNS TABLE (verdict text, nth int4, found_tag int8, found_silo text, has_state bool) LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 SET lock_timeout = '4s'
 AS $$
-DECLARE has_blanks bool := false; mismatched int4[]; unmet int4[] := '{}'; q quark.queue_change_4;
+DECLARE has_blanks bool := false; mismatched int4[]; unmet int4[] := '{}'; q quark.queue_change;
 BEGIN
-    PERFORM quark.prepare_transaction_4();
-    IF quark.now_1() > expires THEN
+    PERFORM quark.prepare_transaction();
+    IF quark.now_ms() > expires THEN
         verdict := 'expired';
         RETURN NEXT;
         RETURN;
     END IF;
 
-    IF may_be_new THEN has_blanks := quark.add_blanks_4(cl, actors); END IF;
-    mismatched := quark.lock_actors_4(cl, actors);
-    IF cardinality(conditions) > 0 THEN unmet := quark.check_conditions_4(cl, conditions); END IF;
+    IF may_be_new THEN has_blanks := quark.add_blanks(cl, actors); END IF;
+    mismatched := quark.lock_actors(cl, actors);
+    IF cardinality(conditions) > 0 THEN unmet := quark.check_conditions(cl, conditions); END IF;
 
     IF cardinality(mismatched) + cardinality(unmet) > 0 THEN
-        IF has_blanks THEN PERFORM quark.remove_blanks_4(cl, actors); END IF;
+        IF has_blanks THEN PERFORM quark.remove_blanks(cl, actors); END IF;
         RETURN QUERY
             SELECT CASE WHEN a.tag = c.tag THEN 'stored before' ELSE 'other tag' END, c.ordinality::int4, a.tag, a.silo, a.data IS NOT NULL
             FROM unnest(actors) WITH ORDINALITY c
@@ -931,16 +794,16 @@ BEGIN
         RETURN;
     END IF;
 
-    PERFORM quark.write_actors_4(cl, actors);
-    IF has_blanks THEN PERFORM quark.remove_blanks_4(cl, actors); END IF;
-    IF cardinality(keys) > 0 THEN PERFORM quark.write_keys_4(cl, keys); END IF;
-    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders_4(cl, reminders); END IF;
-    IF cardinality(items) > 0 THEN PERFORM quark.write_items_4(cl, items); END IF;
+    PERFORM quark.write_actors(cl, actors);
+    IF has_blanks THEN PERFORM quark.remove_blanks(cl, actors); END IF;
+    IF cardinality(keys) > 0 THEN PERFORM quark.write_keys(cl, keys); END IF;
+    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders(cl, reminders); END IF;
+    IF cardinality(items) > 0 THEN PERFORM quark.write_items(cl, items); END IF;
     -- Most queues get their first message or lose their last one, which these two do for all at once.
-    IF cardinality(queues) > 0 THEN queues := quark.open_queues_4(cl, queues); END IF;
-    IF cardinality(queues) > 0 THEN queues := quark.close_queues_4(cl, queues); END IF;
+    IF cardinality(queues) > 0 THEN queues := quark.open_queues(cl, queues); END IF;
+    IF cardinality(queues) > 0 THEN queues := quark.close_queues(cl, queues); END IF;
     FOREACH q IN ARRAY queues LOOP
-        PERFORM quark.write_queue_4(cl, q);
+        PERFORM quark.write_queue(cl, q);
         verdict := 'behind'; nth := q.nth;
         RETURN NEXT;
     END LOOP;
@@ -948,35 +811,35 @@ BEGIN
     RETURN NEXT;
 END $$;
 
--- The commit of silos. It takes the arguments of `commit_in_full_10`, and these:
+-- The commit of silos. It takes the arguments of `commit_in_full`, and these:
 --
 --   to_look_up   The conditions after so many are about the time, or require that one of the first `new_keys` is free.
 --   before       The earliest time of those conditions.
 --
 -- Verdicts are texts `verdict,nth,found_tag,has_state,found_silo` that end before their first null. A function that returns rows would
 -- take the server longer to plan and to call.
-CREATE OR REPLACE FUNCTION quark.commit_10(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
-    conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
-    queues quark.queue_change_4[], to_look_up int4, new_keys int4, before int8)
+CREATE OR REPLACE FUNCTION quark.commit_batch(cl text, expires int8, may_be_new bool, actors quark.actor_change[],
+    conditions quark.condition[], keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[],
+    queues quark.queue_change[], to_look_up int4, new_keys int4, before int8)
 RETURNS text[] LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 SET lock_timeout = '4s'
 AS $$
-DECLARE is_usual bool := quark.now_1() <= expires; verdicts text[] := '{stored}'; n int4;
+DECLARE is_usual bool := quark.now_ms() <= expires; verdicts text[] := '{stored}'; n int4;
 BEGIN
-    PERFORM quark.prepare_transaction_4();
+    PERFORM quark.prepare_transaction();
     IF is_usual AND cardinality(actors) > 0 THEN
-        is_usual := quark.write_actors_8(cl, may_be_new, actors, conditions[:to_look_up], before, keys[:new_keys]);
+        is_usual := quark.try_actors_with_keys(cl, may_be_new, actors, conditions[:to_look_up], before, keys[:new_keys]);
     END IF;
     IF NOT is_usual THEN
         RETURN ARRAY(SELECT concat_ws(',', verdict, nth, found_tag, CASE WHEN found_tag IS NOT NULL THEN has_state END, found_silo)
-            FROM quark.commit_in_full_10(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues));
+            FROM quark.commit_in_full(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues));
     END IF;
-    IF cardinality(keys) > new_keys THEN PERFORM quark.write_keys_4(cl, keys[new_keys + 1:]); END IF;
-    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders_4(cl, reminders); END IF;
-    IF cardinality(items) > 0 THEN PERFORM quark.write_items_4(cl, items); END IF;
+    IF cardinality(keys) > new_keys THEN PERFORM quark.write_keys(cl, keys[new_keys + 1:]); END IF;
+    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders(cl, reminders); END IF;
+    IF cardinality(items) > 0 THEN PERFORM quark.write_items(cl, items); END IF;
     IF cardinality(queues) > 0 THEN
-        FOREACH n IN ARRAY quark.write_queues_7(cl, queues) LOOP
+        FOREACH n IN ARRAY quark.write_queues(cl, queues) LOOP
             verdicts := array_append(verdicts, concat('behind,', n));
         END LOOP;
     END IF;
@@ -984,7 +847,7 @@ BEGIN
 END $$;
 
 -- Runs in each commit, because behind a pooler the server can change while the connection stays.
-CREATE OR REPLACE FUNCTION quark.prepare_transaction_4() RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.prepare_transaction() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     server text := extract(epoch FROM pg_postmaster_start_time())::text || ' ' || pg_relation_filenode('quark.numbers')::text;
     ignored text;
@@ -999,7 +862,7 @@ BEGIN
     ignored := set_config('client_min_messages', 'warning', true);
     PERFORM FROM quark.format WHERE part = 'numbers' AND id = server;
     IF NOT FOUND THEN
-        PERFORM quark.begin_numbers_4(server);
+        PERFORM quark.begin_numbers(server);
     END IF;
 END $$;
 
@@ -1008,14 +871,14 @@ END $$;
 -- Logical replication copies no sequences, and a standby may lack the last numbers. So the row 'numbers' of `quark.format` names the
 -- server that gives out numbers, and its range. Ranges follow the minutes of the clock, so they also differ if that row is lost.
 -- The function has its owner's rights, so that a silo needs no right to set a sequence.
-CREATE OR REPLACE FUNCTION quark.begin_numbers_4(server text) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
+CREATE OR REPLACE FUNCTION quark.begin_numbers(server text) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp AS $$
 DECLARE size CONSTANT int8 := 1e10; its_range int4;
 BEGIN
     INSERT INTO quark.format AS f VALUES ('numbers', 0, server) ON CONFLICT (part) DO UPDATE SET id = server WHERE f.id <> server;
     IF FOUND THEN
         -- Only under the lock of the row: one who held it before may have set the sequence, which its rollback has not undone.
-        UPDATE quark.format SET format = greatest(format + 1, quark.now_1() / 60000, nextval('quark.numbers') / size + 1)
+        UPDATE quark.format SET format = greatest(format + 1, quark.now_ms() / 60000, nextval('quark.numbers') / size + 1)
         WHERE part = 'numbers' RETURNING format INTO its_range;
         PERFORM setval('quark.numbers', its_range * size);
     END IF;
@@ -1025,7 +888,7 @@ END $$;
 --
 -- The transaction may last long, and commits would wait for its lock of the row 'numbers'. So the change of the row is rolled back, and
 -- only the sequence stays moved. Until a commit writes the row, a range above the row's and from this server's time shows that.
-CREATE OR REPLACE FUNCTION quark.check_numbers_11() RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.check_numbers() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     size CONSTANT int8 := 1e10;
     started numeric := extract(epoch FROM pg_postmaster_start_time());
@@ -1036,7 +899,7 @@ BEGIN
     IF known.id = server THEN RETURN; END IF;
     IF nextval('quark.numbers') / size >= greatest(known.format + 1, floor(started / 60)) THEN RETURN; END IF;
     BEGIN
-        PERFORM quark.begin_numbers_4(server);
+        PERFORM quark.begin_numbers(server);
         RAISE SQLSTATE 'QK001';
     EXCEPTION WHEN SQLSTATE 'QK001' THEN
     END;
@@ -1045,13 +908,13 @@ END $$;
 ---------------------------------------------------------------- The commit: actors and conditions
 
 -- Gives each actor that has no row a blank one, whose `written` is -1, and locks all. Returns true if it has added any.
-CREATE OR REPLACE FUNCTION quark.add_blanks_4(cl text, changes quark.actor_change_4[]) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.add_blanks(cl text, changes quark.actor_change[]) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
     INSERT INTO quark.actor (tag, written, cluster, type, id, silo) SELECT 0, -1, cl, c.type, c.id, '' FROM unnest(changes) c
     ON CONFLICT (cluster, type, id) DO UPDATE SET tag = 0 WHERE false;
     RETURN FOUND;
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.remove_blanks_4(cl text, changes quark.actor_change_4[]) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.remove_blanks(cl text, changes quark.actor_change[]) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
     DELETE FROM quark.actor WHERE ctid = ANY (ARRAY(
         SELECT (SELECT ctid FROM quark.actor WHERE cluster = cl AND type = c.type AND id = c.id AND written = -1)
         FROM unnest(changes) c));
@@ -1059,14 +922,14 @@ END $$;
 
 -- Locks the actors, and returns the places of those that do not have the expected tag. The lock is written to the log, so a commit
 -- that turns out to be stored already also waits for the disk and the standbys.
-CREATE OR REPLACE FUNCTION quark.lock_actors_4(cl text, changes quark.actor_change_4[]) RETURNS int4[] LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.lock_actors(cl text, changes quark.actor_change[]) RETURNS int4[] LANGUAGE plpgsql AS $$ BEGIN
     RETURN ARRAY(SELECT c.ordinality FROM unnest(changes) WITH ORDINALITY c WHERE (
         SELECT c.action = 'lock' OR CASE WHEN written = -1 THEN c.expected_tag IS NULL ELSE tag = c.expected_tag END
         FROM quark.actor WHERE cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE) IS NOT TRUE);
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.write_actors_4(cl text, changes quark.actor_change_4[]) RETURNS void LANGUAGE plpgsql AS $$
-DECLARE end_of_marks int8 := quark.now_1() + 3600000; one record;
+CREATE OR REPLACE FUNCTION quark.write_actors(cl text, changes quark.actor_change[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE end_of_marks int8 := quark.now_ms() + 3600000; one record;
 BEGIN
     -- The loop is for the actors that are deleted, or begin a life.
     FOR one IN
@@ -1096,25 +959,25 @@ BEGIN
 END $$;
 
 -- Returns the places of the conditions that do not hold.
-CREATE OR REPLACE FUNCTION quark.check_conditions_4(cl text, conditions quark.condition_4[]) RETURNS int4[] LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.check_conditions(cl text, conditions quark.condition[]) RETURNS int4[] LANGUAGE plpgsql AS $$ BEGIN
     RETURN ARRAY(SELECT c.ordinality FROM unnest(conditions) WITH ORDINALITY c WHERE CASE c.kind
-        WHEN 'before' THEN quark.now_1() <= c.at
+        WHEN 'before' THEN quark.now_ms() <= c.at
         WHEN 'reminder is due' THEN (
-            SELECT due = c.at FROM quark.reminder WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.key_1(c.name))
+            SELECT due = c.at FROM quark.reminder WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.index_key(c.name))
         WHEN 'key is free' THEN (
-            SELECT ends < c.at FROM quark.answer WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.key_1(c.name)
+            SELECT ends < c.at FROM quark.answer WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.index_key(c.name)
         ) IS NOT FALSE
         -- 'message is there' or 'message is first'
         ELSE (
             SELECT (SELECT m.version = c.version AND (c.kind = 'message is there' OR m.place = q.front) FROM quark.message m
                 WHERE m.id = c.message_id AND m.queue + 0 = q.number)
-            FROM quark.queue q WHERE cluster = cl AND part = c.part AND type = c.type AND id = c.id AND key = quark.key_1(c.name))
+            FROM quark.queue q WHERE cluster = cl AND part = c.part AND type = c.type AND id = c.id AND key = quark.index_key(c.name))
         END IS NOT TRUE);
 END $$;
 
 -- Writes the actors that have a state and the expected tag, and keep their life. Returns true if those were all. The write is also the
 -- lock, which saves a quarter of the server's time.
-CREATE OR REPLACE FUNCTION quark.replace_states_5(cl text, changes quark.actor_change_4[]) RETURNS bool LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.replace_states(cl text, changes quark.actor_change[]) RETURNS bool LANGUAGE plpgsql AS $$
 DECLARE written_rows int4;
 BEGIN
     UPDATE quark.actor a SET tag = c.tag, silo = coalesce(c.silo, a.silo), written = coalesce(c.written, a.written),
@@ -1129,14 +992,14 @@ BEGIN
 END $$;
 
 -- Locks and writes the actors, unless a tag or a condition is not as expected. Returns true if it has.
-CREATE OR REPLACE FUNCTION quark.write_actors_7(cl text, may_be_new bool, actors quark.actor_change_4[], conditions quark.condition_4[])
+CREATE OR REPLACE FUNCTION quark.try_actors(cl text, may_be_new bool, actors quark.actor_change[], conditions quark.condition[])
 RETURNS bool LANGUAGE plpgsql AS $$
-DECLARE a quark.actor_change_4; changed quark.actor_change_4[]; has_blanks bool; is_expected bool := true;
+DECLARE a quark.actor_change; changed quark.actor_change[]; has_blanks bool; is_expected bool := true;
 BEGIN
     IF NOT may_be_new THEN
         BEGIN
-            is_expected := quark.replace_states_5(cl, actors);
-            IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions_4(cl, conditions) = '{}'; END IF;
+            is_expected := quark.replace_states(cl, actors);
+            IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions(cl, conditions) = '{}'; END IF;
             IF NOT is_expected THEN RAISE SQLSTATE 'QK001'; END IF;
         EXCEPTION WHEN SQLSTATE 'QK001' THEN
         END;
@@ -1146,32 +1009,32 @@ BEGIN
     FOREACH a IN ARRAY actors LOOP
         IF a.action <> 'lock' OR a.life IS NOT NULL THEN changed := changed || a; END IF;
     END LOOP;
-    has_blanks := quark.add_blanks_4(cl, actors);
-    IF cardinality(changed) > 0 THEN is_expected := quark.lock_actors_4(cl, changed) = '{}'; END IF;
-    IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions_4(cl, conditions) = '{}'; END IF;
-    IF is_expected AND cardinality(changed) > 0 THEN PERFORM quark.write_actors_4(cl, changed); END IF;
-    IF has_blanks THEN PERFORM quark.remove_blanks_4(cl, actors); END IF;
+    has_blanks := quark.add_blanks(cl, actors);
+    IF cardinality(changed) > 0 THEN is_expected := quark.lock_actors(cl, changed) = '{}'; END IF;
+    IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions(cl, conditions) = '{}'; END IF;
+    IF is_expected AND cardinality(changed) > 0 THEN PERFORM quark.write_actors(cl, changed); END IF;
+    IF has_blanks THEN PERFORM quark.remove_blanks(cl, actors); END IF;
     RETURN is_expected;
 END $$;
 
 -- Locks and writes the actors, and adds new keys, unless anything is not as expected. Returns true if it has.
 --
 -- Adding a key shows that it was free. `conditions` are the others, and `before` is the earliest of those about the time.
-CREATE OR REPLACE FUNCTION quark.write_actors_8(cl text, may_be_new bool, actors quark.actor_change_4[], conditions quark.condition_4[],
-    before int8, keys quark.key_change_4[]) RETURNS bool LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.try_actors_with_keys(cl text, may_be_new bool, actors quark.actor_change[], conditions quark.condition[],
+    before int8, keys quark.key_change[]) RETURNS bool LANGUAGE plpgsql AS $$
 DECLARE is_expected bool;
 BEGIN
     IF may_be_new THEN
-        is_expected := quark.write_actors_7(cl, true, actors, conditions);
+        is_expected := quark.try_actors(cl, true, actors, conditions);
     ELSE
-        is_expected := quark.replace_states_5(cl, actors);
-        IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions_4(cl, conditions) = '{}'; END IF;
+        is_expected := quark.replace_states(cl, actors);
+        IF is_expected AND cardinality(conditions) > 0 THEN is_expected := quark.check_conditions(cl, conditions) = '{}'; END IF;
     END IF;
     IF is_expected AND cardinality(keys) > 0 THEN
-        INSERT INTO quark.answer SELECT c.ends, cl, c.type, c.id, quark.key_1(c.name), c.name, c.body FROM unnest(keys) c;
+        INSERT INTO quark.answer SELECT c.ends, cl, c.type, c.id, quark.index_key(c.name), c.name, c.body FROM unnest(keys) c;
     END IF;
     -- After the keys, because the key of an earlier attempt may be swept once that time has passed.
-    IF NOT is_expected OR quark.now_1() > before THEN RAISE SQLSTATE 'QK001'; END IF;
+    IF NOT is_expected OR quark.now_ms() > before THEN RAISE SQLSTATE 'QK001'; END IF;
     RETURN true;
 EXCEPTION WHEN SQLSTATE 'QK001' OR unique_violation THEN
     RETURN false;
@@ -1179,25 +1042,25 @@ END $$;
 
 ---------------------------------------------------------------- The commit: keys, reminders and items
 
-CREATE OR REPLACE FUNCTION quark.write_keys_4(cl text, changes quark.key_change_4[]) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
-    INSERT INTO quark.answer SELECT c.ends, cl, c.type, c.id, quark.key_1(c.name), c.name, c.body FROM unnest(changes) c
+CREATE OR REPLACE FUNCTION quark.write_keys(cl text, changes quark.key_change[]) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+    INSERT INTO quark.answer SELECT c.ends, cl, c.type, c.id, quark.index_key(c.name), c.name, c.body FROM unnest(changes) c
     ON CONFLICT (cluster, type, id, key) DO UPDATE SET ends = excluded.ends, body = excluded.body;
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.write_reminders_4(cl text, changes quark.reminder_change_4[]) RETURNS void LANGUAGE plpgsql AS $$
-DECLARE c quark.reminder_change_4;
+CREATE OR REPLACE FUNCTION quark.write_reminders(cl text, changes quark.reminder_change[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE c quark.reminder_change;
 BEGIN
     FOREACH c IN ARRAY changes LOOP
         IF c.body IS NULL THEN
-            DELETE FROM quark.reminder WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.key_1(c.name);
+            DELETE FROM quark.reminder WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.index_key(c.name);
         ELSE
-            INSERT INTO quark.reminder VALUES (c.due, c.part, c.is_aside, cl, c.type, c.id, quark.key_1(c.name), c.name, c.body)
+            INSERT INTO quark.reminder VALUES (c.due, c.part, c.is_aside, cl, c.type, c.id, quark.index_key(c.name), c.name, c.body)
             ON CONFLICT (cluster, type, id, key) DO UPDATE SET due = excluded.due, is_aside = excluded.is_aside, body = excluded.body;
         END IF;
     END LOOP;
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.write_items_4(cl text, changes quark.item_change_4[]) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.write_items(cl text, changes quark.item_change[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE one record;
 BEGIN
     FOR one IN
@@ -1223,8 +1086,8 @@ END $$;
 
 -- Locks the queues, and creates the missing ones: with their message if that is their only change, or else empty. Returns the
 -- queues that still need their changes.
-CREATE OR REPLACE FUNCTION quark.open_queues_4(cl text, queues quark.queue_change_4[])
-RETURNS quark.queue_change_4[] LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.open_queues(cl text, queues quark.queue_change[])
+RETURNS quark.queue_change[] LANGUAGE plpgsql AS $$ BEGIN
     WITH wanted AS (
         SELECT q, nextval('quark.numbers') AS number, q.changes[1] AS m,
             cardinality(q.changes) = 1 AND (q.changes[1]).action = 'append' AS only_appends
@@ -1232,7 +1095,7 @@ RETURNS quark.queue_change_4[] LANGUAGE plpgsql AS $$ BEGIN
     ), created AS (
         INSERT INTO quark.queue
         SELECT number, only_appends::int4, number, coalesce((m).sent, 0), coalesce((m).due, 0), CASE WHEN (q).is_for_turns THEN number END,
-            (q).part, cl, (q).type, (q).id, quark.key_1((q).name), (q).name
+            (q).part, cl, (q).type, (q).id, quark.index_key((q).name), (q).name
         FROM wanted
         ON CONFLICT (cluster, part, type, id, key) DO UPDATE SET length = 0 WHERE false
         RETURNING number, length
@@ -1247,15 +1110,15 @@ RETURNS quark.queue_change_4[] LANGUAGE plpgsql AS $$ BEGIN
 END $$;
 
 -- Deletes the queues whose only change removes their only message. Returns the others.
-CREATE OR REPLACE FUNCTION quark.close_queues_4(cl text, queues quark.queue_change_4[])
-RETURNS quark.queue_change_4[] LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.close_queues(cl text, queues quark.queue_change[])
+RETURNS quark.queue_change[] LANGUAGE plpgsql AS $$ BEGIN
     WITH found AS (
         SELECT q, stored.* FROM unnest(queues) q LEFT JOIN LATERAL (
             SELECT s.ctid AS queue_row,
                 (SELECT ctid FROM quark.message WHERE id = (q.changes[1]).id AND queue + 0 = s.number) AS message_row
             FROM quark.queue s
             WHERE cardinality(q.changes) = 1 AND (q.changes[1]).action = 'remove' AND length = 1
-                AND cluster = cl AND part = q.part AND type = q.type AND id = q.id AND key = quark.key_1(q.name)
+                AND cluster = cl AND part = q.part AND type = q.type AND id = q.id AND key = quark.index_key(q.name)
             OFFSET 0) stored ON true
     ), removed AS (
         DELETE FROM quark.message WHERE ctid = ANY (ARRAY(SELECT message_row FROM found))
@@ -1266,12 +1129,12 @@ RETURNS quark.queue_change_4[] LANGUAGE plpgsql AS $$ BEGIN
 END $$;
 
 -- Applies the changes of a queue that is locked.
-CREATE OR REPLACE FUNCTION quark.write_queue_4(cl text, q quark.queue_change_4) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.write_queue(cl text, q quark.queue_change) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    stored record; m quark.message_change_4; its_number int8; its_length int8; its_place int8; has_new_front bool; n int8;
+    stored record; m quark.message_change; its_number int8; its_length int8; its_place int8; has_new_front bool; n int8;
 BEGIN
     SELECT ctid AS its_row, number, length, front, due INTO STRICT stored FROM quark.queue
-    WHERE cluster = cl AND part = q.part AND type = q.type AND id = q.id AND key = quark.key_1(q.name);
+    WHERE cluster = cl AND part = q.part AND type = q.type AND id = q.id AND key = quark.index_key(q.name);
     its_number := stored.number; its_length := stored.length; has_new_front := stored.length = 0;
 
     FOREACH m IN ARRAY q.changes LOOP
@@ -1316,14 +1179,14 @@ BEGIN
     END IF;
 END $$;
 
--- The shorter way of `commit_10`. Most commits of a job append to one queue or update one message, and those take one statement for the
+-- The shorter way of `commit_batch`. Most commits of a job append to one queue or update one message, and those take one statement for the
 -- whole batch. Returns the places of the queues in which an appended message may not be the first.
-CREATE OR REPLACE FUNCTION quark.write_queues_7(cl text, queues quark.queue_change_4[]) RETURNS int4[] LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.write_queues(cl text, queues quark.queue_change[]) RETURNS int4[] LANGUAGE plpgsql AS $$
 DECLARE
-    q quark.queue_change_4; appends quark.queue_change_4[]; updates quark.queue_change_4[]; others quark.queue_change_4[] := '{}';
+    q quark.queue_change; appends quark.queue_change[]; updates quark.queue_change[]; others quark.queue_change[] := '{}';
     behind int4[] := '{}';
 BEGIN
-    PERFORM quark.lock_queues_7(cl, queues);
+    PERFORM quark.lock_queues(cl, queues);
     FOREACH q IN ARRAY queues LOOP
         CASE (CASE WHEN cardinality(q.changes) = 1 THEN (q.changes[1]).action END)
             WHEN 'append' THEN appends := appends || q;
@@ -1331,27 +1194,27 @@ BEGIN
             ELSE others := others || q;
         END CASE;
     END LOOP;
-    IF cardinality(appends) > 0 THEN behind := quark.append_messages_7(cl, appends); END IF;
-    IF cardinality(others) > 0 THEN others := quark.close_queues_4(cl, others); END IF;
-    IF cardinality(updates) > 0 THEN others := others || quark.update_messages_7(cl, updates); END IF;
+    IF cardinality(appends) > 0 THEN behind := quark.append_messages(cl, appends); END IF;
+    IF cardinality(others) > 0 THEN others := quark.close_queues(cl, others); END IF;
+    IF cardinality(updates) > 0 THEN others := others || quark.update_messages(cl, updates); END IF;
     FOREACH q IN ARRAY others LOOP
-        PERFORM quark.write_queue_4(cl, q);
+        PERFORM quark.write_queue(cl, q);
         behind := behind || q.nth;
     END LOOP;
     RETURN behind;
 END $$;
 
 -- Locks the queues, and creates the missing ones. The length counts a message whose append is the only change.
-CREATE OR REPLACE FUNCTION quark.lock_queues_7(cl text, queues quark.queue_change_4[]) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.lock_queues(cl text, queues quark.queue_change[]) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
     INSERT INTO quark.queue AS s
     SELECT number, (cardinality(changes) = 1 AND (changes[1]).action = 'append')::int4, number, coalesce((changes[1]).sent, 0),
-        coalesce((changes[1]).due, 0), CASE WHEN is_for_turns THEN number END, part, cl, type, id, quark.key_1(name), name
+        coalesce((changes[1]).due, 0), CASE WHEN is_for_turns THEN number END, part, cl, type, id, quark.index_key(name), name
     FROM (SELECT *, nextval('quark.numbers') AS number FROM unnest(queues)) q
     ON CONFLICT (cluster, part, type, id, key) DO UPDATE SET length = s.length + 1 WHERE excluded.length = 1;
 END $$;
 
 -- Appends those messages. Returns the places of the queues that had others.
-CREATE OR REPLACE FUNCTION quark.append_messages_7(cl text, queues quark.queue_change_4[]) RETURNS int4[] LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.append_messages(cl text, queues quark.queue_change[]) RETURNS int4[] LANGUAGE plpgsql AS $$
 DECLARE behind int4[]; overcounted tid[];
 BEGIN
     WITH found AS (
@@ -1359,7 +1222,7 @@ BEGIN
             s.length > 1 AND EXISTS (SELECT FROM quark.message WHERE id = (q.changes[1]).id AND queue + 0 = s.number OFFSET 0) AS is_there
         FROM unnest(queues) q, LATERAL (
             SELECT ctid AS its_row, number, length FROM quark.queue
-            WHERE cluster = cl AND part = q.part AND type = q.type AND id = q.id AND key = quark.key_1(q.name) OFFSET 0) s
+            WHERE cluster = cl AND part = q.part AND type = q.type AND id = q.id AND key = quark.index_key(q.name) OFFSET 0) s
     ), appended AS (
         -- Places are given out under the lock, so they become visible in order.
         INSERT INTO quark.message
@@ -1374,12 +1237,12 @@ BEGIN
 END $$;
 
 -- Updates one message of each queue. Returns the queues that are empty.
-CREATE OR REPLACE FUNCTION quark.update_messages_7(cl text, queues quark.queue_change_4[])
-RETURNS quark.queue_change_4[] LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.update_messages(cl text, queues quark.queue_change[])
+RETURNS quark.queue_change[] LANGUAGE plpgsql AS $$ BEGIN
     WITH found AS (
         SELECT q, q.changes[1] AS m, s.* FROM unnest(queues) q, LATERAL (
             SELECT ctid AS its_row, number, length, front, due FROM quark.queue
-            WHERE cluster = cl AND part = q.part AND type = q.type AND id = q.id AND key = quark.key_1(q.name) OFFSET 0) s
+            WHERE cluster = cl AND part = q.part AND type = q.type AND id = q.id AND key = quark.index_key(q.name) OFFSET 0) s
     ), updated AS (
         UPDATE quark.message stored SET version = (m).version, due = (m).due, note = (m).note FROM found
         WHERE stored.ctid = (SELECT ctid FROM quark.message WHERE id = (m).id AND queue + 0 = number)
@@ -1393,7 +1256,7 @@ END $$;
 
 ---------------------------------------------------------------- The commit: jobs
 
--- The commit with jobs. It takes the arguments of `commit_in_full_10`, whose `actors` also have each actor whose jobs change, and these:
+-- The commit with jobs. It takes the arguments of `commit_in_full`, whose `actors` also have each actor whose jobs change, and these:
 --
 --   job_conditions   They are counted after `conditions`.
 --   job_changes      They are applied in their order.
@@ -1401,7 +1264,7 @@ END $$;
 --   updated, states  Those that only update such a job, and its new states.
 --   forgotten        Those that only forget it. All three are *shortened*.
 --
--- It returns what `commit_10` does. With 'stored', there may be more verdicts:
+-- It returns what `commit_batch` does. With 'stored', there may be more verdicts:
 --
 --   'left'          The `nth` shortened commit is not stored. The caller sends it again among the `job_changes`, which tells why.
 --   'job behind'    The `nth` of the `job_changes` is a start that has not made its job first.
@@ -1409,34 +1272,34 @@ END $$;
 --   'entry news'    The same for the `nth` shortened commit.
 --
 -- Jobs are locked only under the lock of their actor, or without waiting. So their order cannot cause a deadlock.
-CREATE OR REPLACE FUNCTION quark.commit_with_jobs_10(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
-    conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
-    queues quark.queue_change_4[], job_conditions quark.job_condition_10[], job_changes quark.job_change_10[],
-    stepping quark.job_hold_10[], steps quark.job_entry_10[], updated quark.job_hold_10[], states quark.job_state_10[],
-    forgotten quark.job_hold_10[])
+CREATE OR REPLACE FUNCTION quark.commit_with_jobs(cl text, expires int8, may_be_new bool, actors quark.actor_change[],
+    conditions quark.condition[], keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[],
+    queues quark.queue_change[], job_conditions quark.job_condition[], job_changes quark.job_change[],
+    stepping quark.job_hold[], steps quark.job_entry[], updated quark.job_hold[], states quark.job_state[],
+    forgotten quark.job_hold[])
 RETURNS text[] LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 SET lock_timeout = '4s'
 AS $$
 DECLARE
-    a quark.actor_change_4; changed quark.actor_change_4[] := '{}'; has_blanks bool := false; mismatched int4[] := '{}';
+    a quark.actor_change; changed quark.actor_change[] := '{}'; has_blanks bool := false; mismatched int4[] := '{}';
     unmet int4[] := '{}'; verdicts text[] := '{stored}'; n int4;
 BEGIN
-    PERFORM quark.prepare_transaction_4();
-    IF quark.now_1() > expires THEN
+    PERFORM quark.prepare_transaction();
+    IF quark.now_ms() > expires THEN
         RETURN '{expired}';
     END IF;
 
     FOREACH a IN ARRAY actors LOOP
         IF a.action <> 'lock' OR a.life IS NOT NULL THEN changed := changed || a; END IF;
     END LOOP;
-    IF may_be_new THEN has_blanks := quark.add_blanks_4(cl, actors); END IF;
-    IF cardinality(changed) > 0 THEN mismatched := quark.lock_actors_4(cl, actors); END IF;
-    IF cardinality(conditions) > 0 THEN unmet := quark.check_conditions_4(cl, conditions); END IF;
-    IF cardinality(job_conditions) > 0 THEN unmet := unmet || quark.check_jobs_10(cl, job_conditions, cardinality(conditions)); END IF;
+    IF may_be_new THEN has_blanks := quark.add_blanks(cl, actors); END IF;
+    IF cardinality(changed) > 0 THEN mismatched := quark.lock_actors(cl, actors); END IF;
+    IF cardinality(conditions) > 0 THEN unmet := quark.check_conditions(cl, conditions); END IF;
+    IF cardinality(job_conditions) > 0 THEN unmet := unmet || quark.check_jobs(cl, job_conditions, cardinality(conditions)); END IF;
 
     IF cardinality(mismatched) + cardinality(unmet) > 0 THEN
-        IF has_blanks THEN PERFORM quark.remove_blanks_4(cl, actors); END IF;
+        IF has_blanks THEN PERFORM quark.remove_blanks(cl, actors); END IF;
         RETURN ARRAY(
             SELECT concat_ws(',', CASE WHEN s.tag = c.tag THEN 'stored before' ELSE 'other tag' END, c.ordinality, s.tag,
                 CASE WHEN s.tag IS NOT NULL THEN s.data IS NOT NULL END, s.silo)
@@ -1446,27 +1309,27 @@ BEGIN
             UNION ALL SELECT concat('unmet,', unnest(unmet)));
     END IF;
 
-    IF cardinality(changed) > 0 THEN PERFORM quark.write_actors_4(cl, changed); END IF;
-    IF has_blanks THEN PERFORM quark.remove_blanks_4(cl, actors); END IF;
-    IF cardinality(keys) > 0 THEN PERFORM quark.write_keys_4(cl, keys); END IF;
-    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders_4(cl, reminders); END IF;
-    IF cardinality(items) > 0 THEN PERFORM quark.write_items_4(cl, items); END IF;
-    IF cardinality(job_changes) > 0 THEN verdicts := verdicts || quark.write_jobs_10(cl, job_changes); END IF;
+    IF cardinality(changed) > 0 THEN PERFORM quark.write_actors(cl, changed); END IF;
+    IF has_blanks THEN PERFORM quark.remove_blanks(cl, actors); END IF;
+    IF cardinality(keys) > 0 THEN PERFORM quark.write_keys(cl, keys); END IF;
+    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders(cl, reminders); END IF;
+    IF cardinality(items) > 0 THEN PERFORM quark.write_items(cl, items); END IF;
+    IF cardinality(job_changes) > 0 THEN verdicts := verdicts || quark.write_jobs(cl, job_changes); END IF;
     IF cardinality(queues) > 0 THEN
-        FOREACH n IN ARRAY quark.write_queues_7(cl, queues) LOOP
+        FOREACH n IN ARRAY quark.write_queues(cl, queues) LOOP
             verdicts := array_append(verdicts, concat('behind,', n));
         END LOOP;
     END IF;
     -- Last, because no lock may be waited for after theirs.
-    IF cardinality(stepping) > 0 THEN verdicts := verdicts || quark.add_entries_10(cl, stepping, steps); END IF;
-    IF cardinality(updated) > 0 THEN verdicts := verdicts || quark.update_jobs_10(cl, updated, states); END IF;
-    IF cardinality(forgotten) > 0 THEN verdicts := verdicts || quark.forget_jobs_10(cl, forgotten); END IF;
+    IF cardinality(stepping) > 0 THEN verdicts := verdicts || quark.add_entries(cl, stepping, steps); END IF;
+    IF cardinality(updated) > 0 THEN verdicts := verdicts || quark.update_jobs(cl, updated, states); END IF;
+    IF cardinality(forgotten) > 0 THEN verdicts := verdicts || quark.forget_jobs(cl, forgotten); END IF;
     RETURN verdicts;
 END $$;
 
 -- Locks the jobs, and returns the places of the conditions that do not hold, counted from `before` on.
-CREATE OR REPLACE FUNCTION quark.check_jobs_10(cl text, conditions quark.job_condition_10[], before int4) RETURNS int4[] LANGUAGE plpgsql AS $$
-DECLARE c quark.job_condition_10; j record; holds bool; unmet int4[] := '{}';
+CREATE OR REPLACE FUNCTION quark.check_jobs(cl text, conditions quark.job_condition[], before int4) RETURNS int4[] LANGUAGE plpgsql AS $$
+DECLARE c quark.job_condition; j record; holds bool; unmet int4[] := '{}';
 BEGIN
     FOR n IN 1..cardinality(conditions) LOOP
         c := conditions[n];
@@ -1480,7 +1343,7 @@ BEGIN
             SELECT journal, version, news INTO j FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id FOR NO KEY UPDATE;
             IF c.kind = 'no entry' THEN
                 -- A statement of its own, which sees what was added while the lock was waited for.
-                holds := NOT EXISTS (SELECT FROM quark.entry WHERE key = quark.key_1(c.key) AND journal = j.journal AND number >= c.number);
+                holds := NOT EXISTS (SELECT FROM quark.entry WHERE key = quark.index_key(c.key) AND journal = j.journal AND number >= c.number);
             ELSIF c.kind = 'is absent' THEN
                 holds := NOT FOUND;
             ELSE
@@ -1493,8 +1356,8 @@ BEGIN
 END $$;
 
 -- Prepares an actor's order for a job that joins it, or has left its front: the job with the lowest number is first, and may be followed.
--- Returns false if there is none. It locks that job, so that `update_jobs_10` does not end it while another joins behind it.
-CREATE OR REPLACE FUNCTION quark.hold_front_10(cl text, a_type text, a_id text) RETURNS bool LANGUAGE plpgsql AS $$
+-- Returns false if there is none. It locks that job, so that `update_jobs` does not end it while another joins behind it.
+CREATE OR REPLACE FUNCTION quark.hold_front(cl text, a_type text, a_id text) RETURNS bool LANGUAGE plpgsql AS $$
 DECLARE front record;
 BEGIN
     SELECT job, is_first AND was_followed AS is_marked INTO front FROM quark.job
@@ -1506,7 +1369,7 @@ BEGIN
 END $$;
 
 -- Adds the new jobs that have a state and come first, in one statement. Returns for each change whether it is done.
-CREATE OR REPLACE FUNCTION quark.start_jobs_10(cl text, changes quark.job_change_10[]) RETURNS bool[] LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.start_jobs(cl text, changes quark.job_change[]) RETURNS bool[] LANGUAGE plpgsql AS $$
 DECLARE is_done bool[];
 BEGIN
     WITH given AS MATERIALIZED (
@@ -1517,112 +1380,20 @@ BEGIN
         FROM unnest(changes) c
     ), added AS (
         INSERT INTO quark.job (journal, number, job, cluster, type, id, is_first, part, sender, sent, method, encoding, parent, priority,
-            is_task, arguments, body, version, stage, status, holder, was_claimed, is_delayed, has_undos, is_problem, news_read, wakes,
-            retry_at, watched, began, ended, attempts, retries, waits_for, error, replaced_by, note, result)
+            is_task, arguments, body, queue, fairness_key, expires, version, stage, status, holder, was_claimed, is_delayed, has_undos,
+            is_problem, news_read, wakes, retry_at, watched, began, ended, attempts, retries, waits_for, error, replaced_by, note, result)
         SELECT nextval('quark.numbers'), nextval('quark.numbers'), c.job, cl, c.type, c.id, true, b.part, b.sender, b.sent, b.method,
-            b.encoding, b.parent, b.priority, b.is_task, b.arguments, b.body, s.*
+            b.encoding, b.parent, b.priority, b.is_task, b.arguments, b.body, b.queue, b.fairness_key, b.expires, s.*
         FROM given c, unnest(c.starts) b, unnest(c.states) s WHERE c.is_new)
     SELECT ARRAY(SELECT is_new FROM given) INTO is_done;
     RETURN is_done;
 END $$;
 
--- `job_start_10` has no queue and no fairness key. So the body of a routed task arrives behind a field 55 of Protocol Buffers, whose length
--- takes two bytes, and which has both with a line feed between them. This takes that apart.
-CREATE OR REPLACE FUNCTION quark.split_route_12(given bytea, OUT queue text, OUT fairness_key text, OUT body bytea)
-LANGUAGE plpgsql IMMUTABLE AS $$
-DECLARE size int4 := (get_byte(given, 2) & 127) + (get_byte(given, 3) << 7); route text := convert_from(substr(given, 5, size), 'UTF8');
-BEGIN
-    queue := nullif(split_part(route, E'\n', 1), ''); fairness_key := nullif(split_part(route, E'\n', 2), ''); body := substr(given, 5 + size);
-END $$;
-
-CREATE OR REPLACE FUNCTION quark.route_job_12() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-    SELECT * INTO NEW.queue, NEW.fairness_key, NEW.body FROM quark.split_route_12(NEW.body);
-    RETURN NEW;
-END $$;
-
-IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'quark.job'::regclass AND tgname = 'route_job') THEN
-    CREATE TRIGGER route_job BEFORE INSERT ON quark.job FOR EACH ROW WHEN (substr(NEW.body, 1, 2) = '\xba03')
-    EXECUTE FUNCTION quark.route_job_12();
-    ALTER TABLE quark.job ENABLE ALWAYS TRIGGER route_job;
-    -- A deploy may update a program that starts tasks before the first silo.
-    UPDATE quark.job SET (queue, fairness_key, body) = (SELECT * FROM quark.split_route_12(body))
-    WHERE status IN ('queued', 'waiting', 'running') AND substr(body, 1, 2) = '\xba03';
-END IF;
-
--- Returns the numbers in a Protocol Buffers message, each at the place of its field. With `within`, it reads the message in that field.
-CREATE OR REPLACE FUNCTION quark.read_numbers_13(message bytea, within int4) RETURNS int8[] LANGUAGE plpgsql IMMUTABLE AS $$
-DECLARE size int4 := octet_length(message); at int4 := 0; inner_end int4 := 0; tag int8; value int8; byte int4; shift int4; numbers int8[];
-BEGIN
-    WHILE at < size LOOP
-        value := 0; shift := 0;
-        LOOP
-            byte := get_byte(message, at); at := at + 1; value := value | ((byte & 127)::int8 << shift); shift := shift + 7;
-            EXIT WHEN byte < 128 OR at = size;
-        END LOOP;
-        IF tag IS NULL THEN
-            tag := value;
-            CONTINUE;
-        ELSIF tag & 7 = 0 THEN
-            IF tag BETWEEN 8 AND 511 AND (within IS NULL OR at <= inner_end) THEN numbers[(tag >> 3)::int4] := value; END IF;
-        ELSIF tag & 7 <> 2 OR value NOT BETWEEN 0 AND size - at THEN
-            EXIT;
-        ELSIF tag >> 3 = within AND at > inner_end THEN
-            inner_end := at + value;
-        ELSE
-            at := at + value;
-        END IF;
-        tag := NULL;
-    END LOOP;
-    RETURN numbers;
-END $$;
-
--- Returns when a task expires. Its terms, the field 14 of its body, have a duration in their field 9 or a time in 10. Once a start has
--- replaced its arguments, which the field 32 of its note says, the field 33 counts instead.
-CREATE OR REPLACE FUNCTION quark.expiry_13(sent int8, body bytea, note bytea) RETURNS int8 LANGUAGE plpgsql IMMUTABLE AS $$
-DECLARE numbers int8[] := quark.read_numbers_13(note, NULL);
-BEGIN
-    IF numbers[32] IS NOT NULL THEN RETURN numbers[33]; END IF;
-    numbers := quark.read_numbers_13(body, 14);
-    RETURN coalesce(numbers[10], CASE WHEN numbers[9] BETWEEN 0 AND 1::int8 << 60 THEN sent + numbers[9] END);
-END $$;
-
-CREATE OR REPLACE FUNCTION quark.set_expiry_13() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-    NEW.expires := quark.expiry_13(NEW.sent, NEW.body, NEW.note);
-    RETURN NEW;
-END $$;
-
-CREATE OR REPLACE FUNCTION quark.move_expiry_13() RETURNS trigger LANGUAGE plpgsql AS $$
-DECLARE moved int8 := quark.expiry_13(NEW.sent, NEW.body, NEW.note);
-BEGIN
-    IF moved IS DISTINCT FROM NEW.expires THEN
-        UPDATE quark.job SET expires = moved WHERE job = NEW.job AND cluster = NEW.cluster AND type = NEW.type AND id = NEW.id;
-    END IF;
-    RETURN NULL;
-END $$;
-
--- The triggers cover all ways to start and replace a task, also those of Quark 0.5.0. Their conditions look for the tags of those fields,
--- and so spare nearly all jobs without an expiry the call. The terms of a task begin with \x0801, and the tags are the letters H and P.
--- Each statement parses the conditions anew, so they are short. The shorter ways name no `number`.
-IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'quark.job'::regclass AND tgname = 'set_expiry') THEN
-    CREATE TRIGGER set_expiry BEFORE INSERT ON quark.job FOR EACH ROW WHEN (
-        NEW.is_task AND NEW.expires IS NULL AND NEW.body LIKE ANY ('{%\\010\\001%H%, %\\010\\001%P%}'))
-    EXECUTE FUNCTION quark.set_expiry_13();
-    CREATE TRIGGER move_expiry AFTER UPDATE OF number ON quark.job FOR EACH ROW WHEN (
-        NEW.began IS NULL AND position('\x8002'::bytea IN NEW.note) > 0)
-    EXECUTE FUNCTION quark.move_expiry_13();
-    ALTER TABLE quark.job ENABLE ALWAYS TRIGGER set_expiry, ENABLE ALWAYS TRIGGER move_expiry;
-    -- The table is locked, so this looks at a limited number of tasks. The others expire when a worker, a handle or a signal finds them.
-    UPDATE quark.job j SET expires = waiting.expires FROM (
-        SELECT ctid, quark.expiry_13(sent, body, note) AS expires FROM quark.job
-        WHERE status <> '' AND status = 'queued' AND is_task AND began IS NULL LIMIT 5000) waiting
-    WHERE j.ctid = waiting.ctid AND waiting.expires IS NOT NULL;
-END IF;
-
 -- Adds an entry to a job that is locked, unless it has the key with at least that number. Returns true if it has added it.
-CREATE OR REPLACE FUNCTION quark.add_entry_10(its_journal int8, e quark.job_entry_10) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.add_entry(its_journal int8, e quark.job_entry) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
     -- Positions are given out under the lock, so they become visible in order.
     INSERT INTO quark.entry AS old
-    VALUES (its_journal, nextval('quark.numbers'), e.number, e.sent, e.due, quark.key_1(e.key), e.kind, e.name, e.error, e.note, e.value)
+    VALUES (its_journal, nextval('quark.numbers'), e.number, e.sent, e.due, quark.index_key(e.key), e.kind, e.name, e.error, e.note, e.value)
     ON CONFLICT (key, journal) DO UPDATE SET (position, number, sent, due, error, note, value) =
         (excluded.position, e.number, e.sent, e.due, e.error, e.note, e.value)
     WHERE old.number < e.number;
@@ -1630,22 +1401,22 @@ CREATE OR REPLACE FUNCTION quark.add_entry_10(its_journal int8, e quark.job_entr
 END $$;
 
 -- Applies the changes of jobs whose actors are locked. Returns the verdicts about them.
-CREATE OR REPLACE FUNCTION quark.write_jobs_10(cl text, changes quark.job_change_10[]) RETURNS text[] LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.write_jobs(cl text, changes quark.job_change[]) RETURNS text[] LANGUAGE plpgsql AS $$
 DECLARE
-    c quark.job_change_10; b quark.job_start_10; s quark.job_state_10; e quark.job_entry_10; j record;
+    c quark.job_change; b quark.job_start; s quark.job_state; e quark.job_entry; j record;
     n int4 := 0; is_front bool; joins bool; verdicts text[] := '{}'; is_started bool[];
 BEGIN
     FOREACH c IN ARRAY changes LOOP
         n := n + 1;
         IF c.action IN ('start', 'start and claim') THEN
-            IF is_started IS NULL AND cardinality(c.states) > 0 THEN is_started := quark.start_jobs_10(cl, changes); END IF;
+            IF is_started IS NULL AND cardinality(c.states) > 0 THEN is_started := quark.start_jobs(cl, changes); END IF;
             CONTINUE WHEN is_started[n];
             b := c.starts[1];
-            is_front := b.delayed_until IS NULL AND NOT quark.hold_front_10(cl, c.type, c.id);
+            is_front := b.delayed_until IS NULL AND NOT quark.hold_front(cl, c.type, c.id);
             INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, parent, priority, is_task,
-                arguments, body, is_first, is_delayed, stage, wakes)
+                arguments, body, queue, fairness_key, expires, is_first, is_delayed, stage, wakes)
             VALUES (nextval('quark.numbers'), nextval('quark.numbers'), c.job, cl, c.type, c.id, b.part, b.sender, b.sent, b.method, b.encoding,
-                b.parent, b.priority, b.is_task, b.arguments, b.body, is_front, b.delayed_until IS NOT NULL,
+                b.parent, b.priority, b.is_task, b.arguments, b.body, b.queue, b.fairness_key, b.expires, is_front, b.delayed_until IS NOT NULL,
                 CASE WHEN b.delayed_until IS NULL THEN 'ordered' ELSE 'delayed' END, coalesce(b.delayed_until, 0))
             ON CONFLICT DO NOTHING;
             IF NOT (FOUND AND is_front) THEN verdicts := array_append(verdicts, concat('job behind,', n)); END IF;
@@ -1659,7 +1430,7 @@ BEGIN
         CASE c.action
         WHEN 'update', 'update if first' THEN
             joins := s.stage = 'ordered' AND j.stage <> 'ordered';
-            is_front := CASE WHEN joins THEN NOT quark.hold_front_10(cl, c.type, c.id) ELSE j.is_first AND s.stage = 'ordered' END;
+            is_front := CASE WHEN joins THEN NOT quark.hold_front(cl, c.type, c.id) ELSE j.is_first AND s.stage = 'ordered' END;
             UPDATE quark.job SET is_first = is_front, number = CASE WHEN joins THEN nextval('quark.numbers') ELSE number END,
                 version = s.version, stage = s.stage, status = s.status, holder = s.holder, was_claimed = s.was_claimed,
                 is_delayed = s.is_delayed, has_undos = s.has_undos, is_problem = s.is_problem, news_read = s.news_read, wakes = s.wakes,
@@ -1668,28 +1439,30 @@ BEGIN
             WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'add' THEN
             IF j.news > c.number THEN verdicts := array_append(verdicts, concat('job news,', n)); END IF;
-            IF quark.add_entry_10(j.journal, e) AND e.key = 'verdict ' THEN
+            IF quark.add_entry(j.journal, e) AND e.key = 'verdict ' THEN
                 UPDATE quark.job SET verdict = 0 WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
             END IF;
         WHEN 'tell' THEN
             CONTINUE WHEN j.stage = 'ended' AND e.kind <> 'child' OR c.number <> j.retries;
-            CONTINUE WHEN NOT quark.add_entry_10(j.journal, e);
+            CONTINUE WHEN NOT quark.add_entry(j.journal, e);
             UPDATE quark.job SET news = news + 1, verdict = CASE WHEN e.key = 'verdict ' THEN news + 1 ELSE verdict END
             WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'replace' THEN
             UPDATE quark.job SET arguments = c.key WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
+        WHEN 'set expiry' THEN
+            UPDATE quark.job SET expires = c.number WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'wake' THEN
             UPDATE quark.job SET news = news + 1 WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'retry' THEN
             CONTINUE WHEN j.stage <> 'ended' OR c.number <> j.retries;
             DELETE FROM quark.entry WHERE key = 'verdict ' AND journal = j.journal;
-            is_front := NOT quark.hold_front_10(cl, c.type, c.id);
+            is_front := NOT quark.hold_front(cl, c.type, c.id);
             UPDATE quark.job SET is_first = is_front, number = nextval('quark.numbers'), version = c.version, stage = 'ordered',
                 status = 'queued', is_delayed = false, is_problem = false, verdict = NULL, wakes = 0, retry_at = NULL, ended = NULL,
                 retries = retries + 1
             WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
         WHEN 'remove' THEN
-            DELETE FROM quark.entry WHERE key = quark.key_1(c.key) AND journal = j.journal AND c.key <> 'verdict ';
+            DELETE FROM quark.entry WHERE key = quark.index_key(c.key) AND journal = j.journal AND c.key <> 'verdict ';
         WHEN 'forget' THEN
             DELETE FROM quark.job WHERE job = c.job AND cluster = cl AND type = c.type AND id = c.id;
             -- The order picks the index. No entry changes while its job is locked.
@@ -1698,7 +1471,7 @@ BEGIN
         END CASE;
 
         IF j.is_first AND (c.action = 'forget' OR s.stage <> 'ordered') THEN
-            PERFORM quark.hold_front_10(cl, c.type, c.id);
+            PERFORM quark.hold_front(cl, c.type, c.id);
         END IF;
     END LOOP;
     RETURN verdicts;
@@ -1708,7 +1481,7 @@ END $$;
 -- of a job locks that job. A commit whose job is locked, or is not as expected, gets the verdict 'left'.
 
 -- The commits of steps.
-CREATE OR REPLACE FUNCTION quark.add_entries_10(cl text, jobs quark.job_hold_10[], entries quark.job_entry_10[]) RETURNS text[]
+CREATE OR REPLACE FUNCTION quark.add_entries(cl text, jobs quark.job_hold[], entries quark.job_entry[]) RETURNS text[]
 LANGUAGE plpgsql AS $$
 DECLARE verdicts text[];
 BEGIN
@@ -1719,7 +1492,7 @@ BEGIN
             FOR NO KEY UPDATE SKIP LOCKED) j ON true
     ), added AS (
         INSERT INTO quark.entry AS old
-        SELECT journal, nextval('quark.numbers'), number, sent, due, quark.key_1(key), kind, name, error, note, value
+        SELECT journal, nextval('quark.numbers'), number, sent, due, quark.index_key(key), kind, name, error, note, value
         FROM held WHERE journal IS NOT NULL
         ON CONFLICT (key, journal) DO UPDATE SET (position, number, sent, due, error, note, value) =
             (excluded.position, excluded.number, excluded.sent, excluded.due, excluded.error, excluded.note, excluded.value)
@@ -1731,7 +1504,7 @@ END $$;
 
 -- Claims, suspensions and ends. The job must be first, and must leave its place only if no other waits for that. Its `has_undos` must
 -- stay, because the condition 'no undos' locks only the actor.
-CREATE OR REPLACE FUNCTION quark.update_jobs_10(cl text, jobs quark.job_hold_10[], states quark.job_state_10[]) RETURNS text[]
+CREATE OR REPLACE FUNCTION quark.update_jobs(cl text, jobs quark.job_hold[], states quark.job_state[]) RETURNS text[]
 LANGUAGE plpgsql AS $$
 DECLARE held tid[]; done int4[];
 BEGIN
@@ -1747,7 +1520,7 @@ BEGIN
         FROM unnest(held, jobs, states) c (its_row)
         WHERE j.ctid = c.its_row AND j.is_first AND j.has_undos = c.has_undos
             AND CASE WHEN c.its_key IS NULL THEN coalesce(j.news = c.its_number, true)
-                ELSE (SELECT number >= c.its_number FROM quark.entry WHERE key = quark.key_1(c.its_key) AND journal = j.journal) IS NOT TRUE END
+                ELSE (SELECT number >= c.its_number FROM quark.entry WHERE key = quark.index_key(c.its_key) AND journal = j.journal) IS NOT TRUE END
             AND (c.stage = 'ordered' OR NOT j.was_followed OR (
                 SELECT number FROM quark.job WHERE cluster = cl AND type = c.type AND id = c.id AND stage = 'ordered' AND number > 0
                     AND number > j.number ORDER BY number LIMIT 1) IS NULL)
@@ -1760,7 +1533,7 @@ BEGIN
 END $$;
 
 -- Jobs that have ended, and whose time is over.
-CREATE OR REPLACE FUNCTION quark.forget_jobs_10(cl text, jobs quark.job_hold_10[]) RETURNS text[] LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.forget_jobs(cl text, jobs quark.job_hold[]) RETURNS text[] LANGUAGE plpgsql AS $$
 DECLARE held tid[]; journals int8[]; verdicts text[];
 BEGIN
     SELECT array_agg(j.ctid), array_agg(j.journal), array_agg(concat('left,', c.nth)) FILTER (WHERE j.ctid IS NULL)
@@ -1778,11 +1551,11 @@ END $$;
 ---------------------------------------------------------------- The sweep
 
 -- Deletes some of the marks and keys that have ended, and of the messages and items that are gone. Returns true if more may be left.
-CREATE OR REPLACE FUNCTION quark.sweep_4() RETURNS bool LANGUAGE plpgsql
+CREATE OR REPLACE FUNCTION quark.sweep() RETURNS bool LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 SET lock_timeout = '1s'
 AS $$
-DECLARE at int8 := quark.now_1(); room int8 := 1000; old record; n int8; next_place int8; next_key bytea; top bytea;
+DECLARE at int8 := quark.now_ms(); room int8 := 1000; old record; n int8; next_place int8; next_key bytea; top bytea;
 BEGIN
     IF NOT pg_try_advisory_xact_lock(1903518066, 1) THEN
         RETURN false;
@@ -1827,16 +1600,16 @@ END $$;
 
 -- Such a transaction may stay open for long, so it must lock no queue. It only adds a row to the *intake* of its cluster: the rows of
 -- `quark.message` under a negative number, which no queue has. There, `sender` is the receiver's type and `note` its id. A silo moves
--- them to the receivers' queues. Their keys are rows of `quark.answer` whose names begin with 'quark.sql '.
+-- them to the receivers' queues.
 --
--- `store_starts_13` stores all starts and messages. The functions that applications call only check their arguments, and pass them on.
+-- `store_starts` stores all starts and messages. The functions that applications call only check their arguments, and pass them on.
 
-CREATE OR REPLACE FUNCTION quark.intake_6(cl text) RETURNS int8 LANGUAGE sql IMMUTABLE AS $$
+CREATE OR REPLACE FUNCTION quark.intake(cl text) RETURNS int8 LANGUAGE sql IMMUTABLE AS $$
     SELECT -1 - ('x' || left(encode(sha256(convert_to(cl, 'UTF8')), 'hex'), 15))::bit(60)::int8
 $$;
 
 -- Returns a field of a Protocol Buffers message.
-CREATE OR REPLACE FUNCTION quark.field_6(number int4, value bytea) RETURNS bytea LANGUAGE plpgsql IMMUTABLE AS $$
+CREATE OR REPLACE FUNCTION quark.bytes_field(number int4, value bytea) RETURNS bytea LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE head bytea := set_byte('\x00', 0, number << 3 | 2); size int4 := octet_length(value);
 BEGIN
     WHILE size > 127 LOOP
@@ -1845,19 +1618,19 @@ BEGIN
     RETURN coalesce(head || set_byte('\x00', 0, size) || value, '');
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.check_name_6(argument text, value text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.check_name(argument text, value text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
     IF value IS NULL OR octet_length(value) NOT BETWEEN 1 AND 1024 OR value ~ '[\u0001-\u001f\u007f-\u009f]' THEN
         RAISE invalid_parameter_value USING MESSAGE = format(
             '%s=%s: must have 1 to 1024 bytes, and no control characters', argument, coalesce(to_json(left(value, 80)), 'null'));
     END IF;
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.job_id_6(a_type text, a_id text, message bytea) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+CREATE OR REPLACE FUNCTION quark.job_id(a_type text, a_id text, message bytea) RETURNS text LANGUAGE sql IMMUTABLE AS $$
     SELECT replace(replace(a_type, '%', '%25'), ':', '%3A') || ':' || a_id || ':' || encode(message, 'hex')
 $$;
 
 -- Returns a field of a Protocol Buffers message that is a number.
-CREATE OR REPLACE FUNCTION quark.number_field_10(number int4, value int8) RETURNS bytea LANGUAGE plpgsql IMMUTABLE AS $$
+CREATE OR REPLACE FUNCTION quark.number_field(number int4, value int8) RETURNS bytea LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
     field bytea := set_byte('\x00', 0, number << 3);
 BEGIN
@@ -1866,7 +1639,7 @@ BEGIN
 END $$;
 
 -- Checks the terms of a job, and returns them as a field of its body.
-CREATE OR REPLACE FUNCTION quark.terms_10(is_task bool, delay interval, priority int4, if_exists text) RETURNS bytea LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.terms_field(is_task bool, delay interval, priority int4, if_exists text) RETURNS bytea LANGUAGE plpgsql AS $$
 DECLARE
     way int4 := array_position('{queue,skip,replace}', if_exists) - 1;
 BEGIN
@@ -1877,134 +1650,70 @@ BEGIN
     ELSIF way IS NULL THEN
         RAISE invalid_parameter_value USING MESSAGE = format('if_exists=%L: must be queue, skip or replace', if_exists);
     END IF;
-    RETURN quark.field_6(14, quark.number_field_10(1, is_task::int4)
-        || quark.number_field_10(2, CASE WHEN priority < 0 THEN -2 * priority - 1 ELSE 2 * priority END)
-        || quark.number_field_10(3, ceil(date_part('epoch', delay) * 1000)::int8) || quark.number_field_10(4, way));
+    RETURN quark.bytes_field(14, quark.number_field(1, is_task::int4)
+        || quark.number_field(2, CASE WHEN priority < 0 THEN -2 * priority - 1 ELSE 2 * priority END)
+        || quark.number_field(3, ceil(date_part('epoch', delay) * 1000)::int8) || quark.number_field(4, way));
 END $$;
 
--- Checks a message and claims its key. Returns its id, its arguments, and the rest of its body but the method and the encoding. If the
--- key has had a message, it returns only the id of that. The key ends at `key_ends`, by default in 72 hours.
--- Format 13 does not call it. It stays for the calls that are under way during an update.
-CREATE OR REPLACE FUNCTION quark.seal_10(is_tracked bool, cl text, a_type text, a_id text, method text, arguments jsonb, its_key text,
-    encoded bytea, its_encoding text, traceparent text, key_ends int8, OUT its_id bytea, OUT payload bytea, OUT rest bytea)
+-- Claims the key of a start, and returns the id of its job. If that is a new one, it also returns the `field` of the body by which the
+-- job holds its key. `start_key.rs` of the core has the same rules. Only a transaction or a commit with the same key waits for the row.
+-- Its body is a zero, 32 bytes of a digest of the arguments, 16 bytes that only the core reads, and the id of the job, if any.
+-- Errors name the `place` of the start, if any, and call the key `argument`.
+CREATE OR REPLACE FUNCTION quark.claim_key(cl text, s quark.new_start, place int8, argument text, OUT its_job text, OUT field bytea)
 LANGUAGE plpgsql AS $$
 DECLARE
-    its_name bytea := convert_to('quark.sql ' || method || E'\n' || its_key, 'UTF8');
-    digest bytea; known bytea; key_field bytea := '';
-BEGIN
-    its_id := uuid_send(gen_random_uuid()); payload := coalesce(encoded, convert_to(arguments::text, 'UTF8'));
-    PERFORM quark.check_name_6('type', a_type), quark.check_name_6('id', a_id), quark.check_name_6('method', method),
-        quark.check_name_6('encoding', its_encoding), quark.check_name_6('key', coalesce(its_key, '-'));
-    IF (cl ~ '^[A-Za-z0-9._-]{1,64}$') IS NOT TRUE THEN
-        RAISE invalid_parameter_value USING MESSAGE = format('cluster=%L: must have 1 to 64 of the characters A-Z a-z 0-9 . _ -', cl);
-    ELSIF left(method, 1) = '_' OR starts_with(method, 'quark.') OR starts_with(a_type, 'quark.') THEN
-        RAISE invalid_parameter_value USING MESSAGE = format('method=%L: is private, or reserved for Quark', a_type || '.' || method);
-    ELSIF encoded IS NULL AND (jsonb_typeof(arguments) IN ('array', 'object')) IS NOT TRUE THEN
-        RAISE invalid_parameter_value USING MESSAGE = format(
-            'arguments: must be an array, as in ''[7, "tea"]'', or an object with names, not %s', coalesce(jsonb_typeof(arguments), 'NULL'));
-    ELSIF octet_length(payload) > 4194304 THEN
-        RAISE program_limit_exceeded USING MESSAGE = format(
-            'the arguments of %s have %s bytes, the limit is 4194304', method, octet_length(payload));
-    END IF;
-
-    IF its_key IS NOT NULL THEN
-        -- JSON is compared in one spelling. Only a transaction with the same key waits here.
-        digest := sha256(is_tracked::text::bytea || coalesce(convert_to(quark.json_1(payload)::text, 'UTF8'), payload));
-        DELETE FROM quark.answer WHERE cluster = cl AND type = a_type AND id = a_id AND key = quark.key_1(its_name) AND ends < quark.now_1();
-        INSERT INTO quark.answer
-        VALUES (coalesce(key_ends, quark.now_1() + 72 * 3600000), cl, a_type, a_id, quark.key_1(its_name), its_name, its_id || digest)
-        ON CONFLICT DO NOTHING;
-        IF NOT FOUND THEN
-            SELECT body INTO STRICT known FROM quark.answer WHERE cluster = cl AND type = a_type AND id = a_id AND key = quark.key_1(its_name);
-            IF substr(known, 17) <> digest THEN
-                RAISE invalid_parameter_value USING MESSAGE = format(
-                    'key=%L: was used for %s with other arguments, or once for enqueue and once for start', its_key, method);
-            END IF;
-            its_id := substr(known, 1, 16);
-            RETURN;
-        END IF;
-        -- A job keeps its key while it has not ended, and then for the 72 hours in the third field.
-        key_field := quark.field_6(13, quark.field_6(1, its_name) || quark.field_6(2, its_id || digest) || '\x1880a8cc7b'::bytea);
-    END IF;
-
-    rest := quark.field_6(6, convert_to(left(traceparent, 256), 'UTF8')) || CASE WHEN is_tracked THEN '\x5001'::bytea ELSE '' END || key_field;
-END $$;
-
--- Reads the row of a key that the core has written. Returns the id of its job, no bytes for a message without a handle, and null for a call.
-CREATE OR REPLACE FUNCTION quark.job_of_answer_13(body bytea) RETURNS bytea LANGUAGE sql IMMUTABLE AS $$
-    SELECT CASE WHEN substr(body, 19, 2) = '\x2001' THEN ''::bytea
-        WHEN substr(body, 19, 2) = '\x1220' AND substr(body, 53, 2) = '\x2001' THEN decode(encode(substr(body, 21, 32), 'escape'), 'hex') END
-$$;
-
--- Claims the key of a start, and returns the id of its job. If that is a new one, it also returns the `field` of the
--- body by which the job holds its key. `start_key.rs` of the core explains the forms of a key. The row that is added here is the lock of
--- them all: only a transaction or a commit with the same key waits for it. Errors name the `place` of the start, if any, and call
--- the key `argument`. Setting up a statement costs more than its rows, so these have few parts.
-CREATE OR REPLACE FUNCTION quark.claim_key_13(cl text, s quark.new_start_13, place int8, argument text, OUT its_job text, OUT field bytea)
-LANGUAGE plpgsql AS $$
-DECLARE
-    kept CONSTANT int8 := 72 * 3600000; at int8 := quark.now_1();
-    direct bytea := convert_to(coalesce(s.method, 'run') || E'\n' || s.key, 'UTF8');
-    own bytea := 'quark.sql '::bytea || direct;
-    direct_key bytea := quark.key_1(direct); own_key bytea := quark.key_1(own);
-    -- JSON is compared in one spelling.
-    digest bytea := sha256(s.is_tracked::text::bytea || coalesce(convert_to(quark.json_1(s.arguments)::text, 'UTF8'), s.arguments));
-    own_ends int8 := CASE WHEN s.is_task THEN 221845392000000 ELSE at + kept END; own_body bytea := s.job || digest;
+    kept CONSTANT int8 := 72 * 3600000; unknown CONSTANT bytea := decode(repeat('00', 32), 'hex'); at int8 := quark.now_ms();
     a_id text := coalesce(s.id, '~' || left(md5(s.key), 16));
-    derived_id text := coalesce(s.id, '~' || left(encode(s.job_of_key, 'hex'), 16));
-    known bytea; first bytea; first_ends int8; is_other bool := false;
+    its_name bytea := convert_to(coalesce(s.method, 'run') || E'\n' || s.key, 'UTF8'); its_key bytea := quark.index_key(its_name);
+    -- JSON is compared in one spelling.
+    digest bytea := sha256(s.is_tracked::text::bytea || coalesce(convert_to(quark.as_json(s.arguments)::text, 'UTF8'), s.arguments));
+    head bytea := '\x00'::bytea || digest || substr(unknown, 1, 16);
+    own bytea; known bytea; migrated record;
 BEGIN
+    its_job := quark.job_id(s.type, a_id, s.job);
+    own := head || convert_to(CASE WHEN s.is_tracked THEN its_job ELSE '' END, 'UTF8');
     LOOP
-        INSERT INTO quark.answer VALUES (own_ends, cl, s.type, a_id, own_key, own, own_body) ON CONFLICT DO NOTHING;
+        INSERT INTO quark.answer VALUES (CASE WHEN s.is_task THEN 221845392000000 ELSE at + kept END, cl, s.type, a_id, its_key, its_name, own)
+        ON CONFLICT DO NOTHING;
         EXIT WHEN FOUND;
         -- `+ 0` hides the index of `ends`.
-        SELECT body INTO known FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = own_key AND ends + 0 >= at;
+        SELECT body INTO known FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = its_key AND ends + 0 >= at;
         EXIT WHEN FOUND;
-        DELETE FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = own_key AND ends + 0 < at;
+        DELETE FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = its_key AND ends + 0 < at;
     END LOOP;
-    IF known IS NOT NULL THEN
-        first := substr(known, 1, 16); is_other := substr(known, 17) <> digest;
-    ELSE
-        -- One statement, which stops at the first form that it finds.
-        SELECT * INTO known, first, first_ends FROM (
-            SELECT body, NULL::bytea, ends FROM quark.answer WHERE cluster = cl AND type = s.type AND id = a_id AND key = direct_key AND ends + 0 >= at
-            UNION ALL SELECT body, NULL, ends FROM quark.answer
-            WHERE cluster = cl AND type = s.type AND id = derived_id AND key = direct_key AND ends + 0 >= at
-            UNION ALL SELECT NULL, job, ended + kept FROM quark.job
-            WHERE job = s.job_of_key AND cluster = cl AND type = s.type AND id = derived_id AND (ended + kept < at) IS NOT TRUE
-            LIMIT 1) forms;
-        IF known IS NOT NULL THEN first := quark.job_of_answer_13(known); END IF;
-        IF first IS NULL THEN
+    IF known IS NULL THEN
+        SELECT id, ended INTO migrated FROM quark.job WHERE job = s.job_of_key AND cluster = cl AND type = s.type
+            AND id = coalesce(s.id, '~' || left(encode(s.job_of_key, 'hex'), 16)) AND (ended + kept < at) IS NOT TRUE;
+        IF FOUND THEN
+            its_job := quark.job_id(s.type, migrated.id, s.job_of_key);
+            UPDATE quark.answer SET ends = least(migrated.ended, at) + kept, body = head || convert_to(its_job, 'UTF8')
+            WHERE cluster = cl AND type = s.type AND id = a_id AND key = its_key;
+        ELSE
             -- A job keeps its key while it has not ended, and then for the 72 hours in the third field.
-            field := quark.field_6(13, quark.field_6(1, own) || quark.field_6(2, own_body) || '\x1880a8cc7b'::bytea);
-            its_job := quark.job_id_6(s.type, a_id, s.job);
-            RETURN;
+            field := quark.bytes_field(13, quark.bytes_field(1, its_name) || quark.bytes_field(2, own) || '\x1880a8cc7b'::bytea);
         END IF;
-        is_other := first = '' AND s.is_tracked; first := coalesce(nullif(first, ''), s.job);
-        UPDATE quark.answer SET ends = least(first_ends, at + kept), body = first || digest
-        WHERE cluster = cl AND type = s.type AND id = a_id AND key = own_key;
-    END IF;
-    IF is_other THEN
-        RAISE invalid_parameter_value USING MESSAGE = format('%s%s=%s: was used for %s with other arguments%s', 'starts[' || place || ']: ',
+    ELSIF substr(known, 1, 33) = substr(head, 1, 33)
+        OR substr(known, 1, 33) = '\x00'::bytea || unknown AND (octet_length(known) > 49 OR NOT s.is_tracked)
+    THEN
+        its_job := coalesce(nullif(convert_from(substr(known, 50), 'UTF8'), ''), its_job);
+    ELSE
+        RAISE invalid_parameter_value USING MESSAGE = format('%s%s=%s: was used for %s %s', 'starts[' || place || ']: ',
             argument, CASE argument WHEN 'key' THEN quote_literal(s.key) ELSE to_json(s.key)::text END, coalesce(s.method, s.type),
-            CASE WHEN NOT s.is_task THEN ', or once for enqueue and once for start' END);
+            CASE WHEN substr(known, 1, 1) <> '\x00' THEN 'as a call' WHEN s.is_task THEN 'with other arguments'
+                ELSE 'with other arguments, or once for enqueue and once for start' END);
     END IF;
-    IF derived_id <> a_id AND EXISTS (SELECT FROM quark.job WHERE job = first AND cluster = cl AND type = s.type AND id = derived_id) THEN
-        a_id := derived_id;
-    END IF;
-    its_job := quark.job_id_6(s.type, a_id, first);
 END $$;
 
--- Returns whether `check_name_6` takes the value, at a small part of its cost.
-CREATE OR REPLACE FUNCTION quark.is_name_13(value text) RETURNS bool LANGUAGE sql IMMUTABLE AS $$
+-- Returns whether `check_name` takes the value, at a small part of its cost.
+CREATE OR REPLACE FUNCTION quark.is_name(value text) RETURNS bool LANGUAGE sql IMMUTABLE AS $$
     SELECT octet_length(value) BETWEEN 1 AND 1024 AND value !~ '[\u0001-\u001f\u007f-\u009f]'
 $$;
 
--- Checks the names of a start's receiver. A `caller` must have the right to call one of the released functions that can make the start.
-CREATE OR REPLACE FUNCTION quark.check_receiver_13(s quark.new_start_13, caller name) RETURNS void LANGUAGE plpgsql AS $$
+-- Checks the names of a start's receiver. A `caller` must have the right to call one of the documented functions that can make the start.
+CREATE OR REPLACE FUNCTION quark.check_receiver(s quark.new_start, caller name) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE needed text[]; one text; is_allowed bool := caller IS NULL;
 BEGIN
-    needed := CASE WHEN s.is_task THEN '{start_task,start_task_with,start_tasks_12}'::text[]
+    needed := CASE WHEN s.is_task THEN '{start_task,start_task_with}'::text[]
         WHEN s.terms IS NOT NULL THEN '{start_job}' WHEN s.is_tracked THEN '{start,start_job}' ELSE '{enqueue}' END;
     FOREACH one IN ARRAY needed LOOP
         EXIT WHEN is_allowed;
@@ -2013,8 +1722,8 @@ BEGIN
     IF is_allowed IS NOT TRUE THEN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for function %s', needed[1]);
     END IF;
-    IF (s.is_task AND quark.is_name_13(s.type)) IS NOT TRUE THEN
-        PERFORM quark.check_name_6('type', s.type), quark.check_name_6('method', s.method), quark.check_name_6('encoding', s.encoding);
+    IF (s.is_task AND quark.is_name(s.type)) IS NOT TRUE THEN
+        PERFORM quark.check_name('type', s.type), quark.check_name('method', s.method), quark.check_name('encoding', s.encoding);
     END IF;
     IF left(s.method, 1) = '_' OR starts_with(s.method, 'quark.') OR starts_with(s.type, 'quark.') THEN
         RAISE invalid_parameter_value USING MESSAGE = format(
@@ -2022,11 +1731,11 @@ BEGIN
     END IF;
 END $$;
 
--- Returns the rows of the tasks among some starts, but none for a key without a field from `claim_key_13`. The planner inlines it.
+-- Returns the rows of the tasks among some starts, but none for a key without a field from `claim_key`. The planner inlines it.
 --
 -- A task gets its row at once, so that no bulk holds it up. Only under the lock of its actor can a job join the order of others. So one
 -- with an id is delayed, and a worker lets it join. If it `wakes` at 0, that worker first applies its delay, its `if_exists` and its expiry.
-CREATE OR REPLACE FUNCTION quark.rows_of_tasks_13(cl text, starts quark.new_start_13[], key_fields bytea[], trace bytea, at int8,
+CREATE OR REPLACE FUNCTION quark.rows_of_tasks(cl text, starts quark.new_start[], key_fields bytea[], trace bytea, at int8,
     is_in_transaction bool) RETURNS TABLE (job bytea, cluster text, type text, id text, part int4, sender text, sent int8, method text,
     encoding text, priority int4, is_task bool, queue text, fairness_key text, arguments bytea, body bytea, is_first bool, is_delayed bool,
     stage text, wakes int8, expires int8) LANGUAGE sql STABLE AS $$
@@ -2051,34 +1760,34 @@ $$;
 -- Errors count the starts from `first_place` if there is one, and call a key `key_argument`. A client that is in no transaction of the
 -- application gives `direct_at`, the time of the starts. The function builds each body itself, so that no caller can pose as an actor.
 -- The rights of a `caller` are checked. The checks are a loop and assignments, because setting up a query costs a start more than its row.
-CREATE OR REPLACE FUNCTION quark.store_starts_13(cl text, starts quark.new_start_13[], correlation_id text, traceparent text, tracestate text,
+CREATE OR REPLACE FUNCTION quark.store_starts(cl text, starts quark.new_start[], correlation_id text, traceparent text, tracestate text,
     max_payload int8, first_place int8, key_argument text, direct_at int8 DEFAULT NULL, caller name DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
 DECLARE
-    at int8 := coalesce(direct_at, quark.now_1());
-    trace bytea := quark.field_6(6, convert_to(nullif(left(traceparent, 256), ''), 'UTF8'));
-    places int4[] := '{1}'; nth int4; s quark.new_start_13; claimed record; has_keys bool := false; has_others bool; tasks text[] COLLATE "C";
+    at int8 := coalesce(direct_at, quark.now_ms());
+    trace bytea := quark.bytes_field(6, convert_to(nullif(left(traceparent, 256), ''), 'UTF8'));
+    places int4[] := '{1}'; nth int4; s quark.new_start; claimed record; has_keys bool := false; has_others bool; tasks text[] COLLATE "C";
     jobs text[]; key_fields bytea[]; ignored text;
 BEGIN
     IF (octet_length(cl) BETWEEN 1 AND 64 AND cl !~ '[^A-Za-z0-9._-]') IS NOT TRUE THEN
         RAISE invalid_parameter_value USING MESSAGE = format('cluster=%L: must have 1 to 64 of the characters A-Z a-z 0-9 . _ -', cl);
     ELSIF correlation_id <> '' OR tracestate <> '' THEN
-        trace := quark.field_6(5, convert_to(nullif(left(correlation_id, 1024), ''), 'UTF8')) || trace
-            || quark.field_6(7, convert_to(nullif(left(tracestate, 1024), ''), 'UTF8'));
+        trace := quark.bytes_field(5, convert_to(nullif(left(correlation_id, 1024), ''), 'UTF8')) || trace
+            || quark.bytes_field(7, convert_to(nullif(left(tracestate, 1024), ''), 'UTF8'));
     END IF;
     FOREACH s IN ARRAY starts LOOP
         IF (s.is_task AND s.type = ANY (tasks)) IS NOT TRUE THEN
-            ignored := quark.check_receiver_13(s, caller);
+            ignored := quark.check_receiver(s, caller);
             IF s.is_task THEN tasks := tasks || s.type; ELSE has_others := true; END IF;
         END IF;
         has_keys := has_keys OR s.key IS NOT NULL;
         CONTINUE WHEN octet_length(s.job) = 16 AND s.priority BETWEEN -100 AND 100 AND coalesce(s.part, 0) BETWEEN 0 AND 1023
             AND octet_length(s.arguments) <= coalesce(max_payload, 1 << 30)
             AND coalesce(octet_length(s.terms), 0) <= 65536 AND octet_length(s.queue) <= 255 AND octet_length(s.fairness_key) <= 255
-            AND (s.id IS NULL AND s.is_task OR quark.is_name_13(s.id)) AND (s.key IS NULL OR quark.is_name_13(s.key))
+            AND (s.id IS NULL AND s.is_task OR quark.is_name(s.id)) AND (s.key IS NULL OR quark.is_name(s.key))
             AND CASE WHEN s.is_task THEN s.is_tracked AND s.method IS NULL AND s.terms IS NOT NULL ELSE s.is_task IS NOT NULL END;
-        PERFORM quark.check_name_6('id', CASE WHEN s.is_task THEN coalesce(s.id, '-') ELSE s.id END),
-            quark.check_name_6(coalesce(key_argument, 'key'), coalesce(s.key, '-'));
+        PERFORM quark.check_name('id', CASE WHEN s.is_task THEN coalesce(s.id, '-') ELSE s.id END),
+            quark.check_name(coalesce(key_argument, 'key'), coalesce(s.key, '-'));
         IF octet_length(s.arguments) > max_payload THEN
             RAISE program_limit_exceeded USING MESSAGE = format('the arguments of %s have %s bytes, the limit is %s',
                 coalesce(s.method, s.type), octet_length(s.arguments), max_payload);
@@ -2087,6 +1796,9 @@ BEGIN
     END LOOP;
 
     IF has_keys THEN
+        IF EXISTS (SELECT FROM quark.format WHERE part = 'update of ' || cl) THEN
+            RAISE object_not_in_prerequisite_state USING MESSAGE = 'the update of the schema quark has not ended; a worker completes it';
+        END IF;
         jobs := array_fill(NULL::text, ARRAY[cardinality(starts)]); key_fields := array_fill(NULL::bytea, ARRAY[cardinality(starts)]);
         -- All transactions take their keys in one order, so that two with the same keys do not deadlock.
         IF cardinality(starts) > 1 THEN
@@ -2094,19 +1806,19 @@ BEGIN
                 ORDER BY t.type COLLATE "C", coalesce(t.id, '~' || left(md5(t.key), 16)) COLLATE "C", t.method COLLATE "C", t.key COLLATE "C", 1);
         END IF;
         FOREACH nth IN ARRAY places LOOP
-            claimed := quark.claim_key_13(cl, starts[nth], first_place + nth - 1, key_argument);
+            claimed := quark.claim_key(cl, starts[nth], first_place + nth - 1, key_argument);
             jobs[nth] := claimed.its_job; key_fields[nth] := claimed.field;
         END LOOP;
     END IF;
 
-    ignored := quark.check_numbers_11();
+    ignored := quark.check_numbers();
     -- An insert that allows for conflicts costs a sixth more, and only a repetition has any. A short list is not worth a subtransaction.
     IF cardinality(starts) >= 1000 THEN
         BEGIN
             INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task,
                 queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes, expires)
             SELECT nextval('quark.numbers'), nextval('quark.numbers'), *
-            FROM quark.rows_of_tasks_13(cl, starts, key_fields, trace, at, direct_at IS NULL);
+            FROM quark.rows_of_tasks(cl, starts, key_fields, trace, at, direct_at IS NULL);
             tasks := NULL;
         EXCEPTION WHEN unique_violation THEN
         END;
@@ -2115,36 +1827,37 @@ BEGIN
         INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task,
             queue, fairness_key, arguments, body, is_first, is_delayed, stage, wakes, expires)
         SELECT nextval('quark.numbers'), nextval('quark.numbers'), *
-        FROM quark.rows_of_tasks_13(cl, starts, key_fields, trace, at, direct_at IS NULL) ON CONFLICT DO NOTHING;
+        FROM quark.rows_of_tasks(cl, starts, key_fields, trace, at, direct_at IS NULL) ON CONFLICT DO NOTHING;
     END IF;
     IF has_others THEN
         INSERT INTO quark.message
-        SELECT quark.intake_6(cl), nextval('quark.numbers'), at, 0, 0, t.job, convert_to(t.type, 'UTF8'), convert_to(t.id, 'UTF8'),
-            quark.field_6(1, convert_to(t.method, 'UTF8')) || quark.field_6(2, t.arguments) || quark.field_6(3, convert_to(t.encoding, 'UTF8'))
+        SELECT quark.intake(cl), nextval('quark.numbers'), at, 0, 0, t.job, convert_to(t.type, 'UTF8'), convert_to(t.id, 'UTF8'),
+            quark.bytes_field(1, convert_to(t.method, 'UTF8')) || quark.bytes_field(2, t.arguments) || quark.bytes_field(3, convert_to(t.encoding, 'UTF8'))
             || trace || CASE WHEN t.is_tracked THEN '\x5001'::bytea ELSE '' END || coalesce(key_fields[t.ordinality], '')
-            || quark.field_6(14, t.terms)
+            || quark.bytes_field(14, t.terms)
         FROM unnest(starts) WITH ORDINALITY t WHERE NOT t.is_task AND (t.key IS NULL OR key_fields[t.ordinality] IS NOT NULL);
     END IF;
     RETURN array_to_string(jobs, E'\n');
 END $$;
 
--- Takes the starts that a client of Quark has checked. All may call it, and it lets a role do what the released functions let it do.
-CREATE OR REPLACE FUNCTION quark.start_13(cl text, starts quark.new_start_13[], correlation_id text, traceparent text, tracestate text,
+-- Takes the starts that a client of Quark has checked. All may call it, and it lets a role do what the documented functions let it do.
+CREATE OR REPLACE FUNCTION quark.start_prepared(cl text, starts quark.new_start[], correlation_id text, traceparent text, tracestate text,
     max_payload int8, first_place int8) RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
-    RETURN quark.store_starts_13(cl, starts, correlation_id, traceparent, tracestate, max_payload, first_place, 'idempotency_key', NULL,
+    RETURN quark.store_starts(cl, starts, correlation_id, traceparent, tracestate, max_payload, first_place, 'idempotency_key', NULL,
         coalesce(nullif(current_setting('role'), 'none'), session_user));
 END $$;
 
--- Stores one start of a released function, and returns the id of its job. `terms` is from `terms_10`, and `more_terms` are the fields
--- that this does not write. `has_times` says that they have one.
-CREATE OR REPLACE FUNCTION quark.start_one_13(cl text, is_task bool, is_tracked bool, a_type text, a_id text, method text, its_encoding text,
+-- Stores one start of a documented function, and returns the id of its job. `terms` is from `terms_field`, and `more_terms` are the fields
+-- that this does not write. `has_times` says that they have one, such as the expiry that the last two arguments repeat.
+CREATE OR REPLACE FUNCTION quark.start_one(cl text, is_task bool, is_tracked bool, a_type text, a_id text, method text, its_encoding text,
     arguments jsonb, encoded bytea, its_key text, traceparent text, terms bytea DEFAULT NULL, delay interval DEFAULT NULL,
     priority int4 DEFAULT NULL, if_exists text DEFAULT 'queue', queue text DEFAULT NULL, fairness_key text DEFAULT NULL,
-    more_terms bytea DEFAULT '', has_times bool DEFAULT false) RETURNS text LANGUAGE plpgsql AS $$
+    more_terms bytea DEFAULT '', has_times bool DEFAULT false, expires_after int8 DEFAULT NULL, expires_at int8 DEFAULT NULL)
+RETURNS text LANGUAGE plpgsql AS $$
 DECLARE job bytea := uuid_send(gen_random_uuid());
 BEGIN
-    IF quark.is_name_13(a_type) IS NOT TRUE THEN
-        PERFORM quark.check_name_6(CASE WHEN is_task THEN 'name' ELSE 'type' END, a_type);
+    IF quark.is_name(a_type) IS NOT TRUE THEN
+        PERFORM quark.check_name(CASE WHEN is_task THEN 'name' ELSE 'type' END, a_type);
     ELSIF is_task AND a_id IS NULL AND if_exists <> 'queue' THEN
         RAISE invalid_parameter_value USING MESSAGE = format('if_exists=%L: needs an id', if_exists);
     ELSIF encoded IS NULL AND (jsonb_typeof(arguments) IN ('array', 'object')) IS NOT TRUE THEN
@@ -2153,24 +1866,24 @@ BEGIN
     END IF;
     -- The field 20 says that the caller has chosen the id of a task.
     terms := substr(terms, 3) || more_terms || CASE WHEN is_task AND a_id IS NOT NULL THEN '\xa00101'::bytea ELSE '' END;
-    RETURN coalesce(quark.store_starts_13(cl, ARRAY[(job, a_type, a_id, is_task, method, its_encoding, is_tracked, its_key, NULL,
+    RETURN coalesce(quark.store_starts(cl, ARRAY[(job, a_type, a_id, is_task, method, its_encoding, is_tracked, its_key, NULL,
             coalesce(priority, 0), coalesce(ceil(date_part('epoch', delay) * 1000), 0), NULL, has_times OR if_exists <> 'queue',
-            coalesce(queue, ''), coalesce(fairness_key, ''), coalesce(encoded, convert_to(arguments::text, 'UTF8')), terms, NULL, NULL, NULL
-            )::quark.new_start_13], NULL, traceparent, NULL, 4194304, NULL, 'key'),
-        quark.job_id_6(a_type, coalesce(a_id, '~' || left(encode(job, 'hex'), 16)), job));
+            coalesce(queue, ''), coalesce(fairness_key, ''), coalesce(encoded, convert_to(arguments::text, 'UTF8')), terms, NULL,
+            expires_after, expires_at)::quark.new_start], NULL, traceparent, NULL, 4194304, NULL, 'key'),
+        quark.job_id(a_type, coalesce(a_id, '~' || left(encode(job, 'hex'), 16)), job));
 END $$;
 
--- These four are a released interface. They have their owner's rights, so that a role may be granted nothing else.
+-- These four are for applications. They have their owner's rights, so that a role may be granted nothing else.
 CREATE OR REPLACE FUNCTION quark.enqueue(type text, id text, method text, arguments jsonb DEFAULT '[]', key text DEFAULT NULL,
     cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
-    PERFORM quark.start_one_13(cluster, false, false, type, id, method, encoding, arguments, encoded, key, traceparent);
+    PERFORM quark.start_one(cluster, false, false, type, id, method, encoding, arguments, encoded, key, traceparent);
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.start(type text, id text, method text, arguments jsonb DEFAULT '[]', key text DEFAULT NULL,
     cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL)
 RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
-    RETURN quark.start_one_13(cluster, false, true, type, id, method, encoding, arguments, encoded, key, traceparent);
+    RETURN quark.start_one(cluster, false, true, type, id, method, encoding, arguments, encoded, key, traceparent);
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.start_job(type text, id text, method text, arguments jsonb DEFAULT '[]', delay interval DEFAULT NULL,
@@ -2178,35 +1891,35 @@ CREATE OR REPLACE FUNCTION quark.start_job(type text, id text, method text, argu
     encoded bytea DEFAULT NULL, encoding text DEFAULT 'json', traceparent text DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    RETURN quark.start_one_13(cluster, false, true, type, id, method, encoding, arguments, encoded, key, traceparent,
-        quark.terms_10(false, delay, priority, if_exists));
+    RETURN quark.start_one(cluster, false, true, type, id, method, encoding, arguments, encoded, key, traceparent,
+        quark.terms_field(false, delay, priority, if_exists));
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.start_task(name text, arguments jsonb DEFAULT '[]', id text DEFAULT NULL, delay interval DEFAULT NULL,
     priority int4 DEFAULT NULL, if_exists text DEFAULT 'queue', key text DEFAULT NULL, cluster text DEFAULT 'quark',
     encoded bytea DEFAULT NULL, traceparent text DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
-    RETURN quark.start_one_13(cluster, true, true, name, id, NULL, NULL, arguments, encoded, key, traceparent,
-        quark.terms_10(true, delay, priority, if_exists), delay, priority, if_exists);
+    RETURN quark.start_one(cluster, true, true, name, id, NULL, NULL, arguments, encoded, key, traceparent,
+        quark.terms_field(true, delay, priority, if_exists), delay, priority, if_exists);
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.refuse_option_12(name text, value jsonb, problem text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.refuse_option(name text, value jsonb, problem text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
     RAISE invalid_parameter_value USING MESSAGE = format('%s=%s: %s', name, left(value::text, 80), problem);
 END $$;
 
 -- Reads an option that is a number of seconds from the start, or a time. Returns one of them in milliseconds, rounded up.
-CREATE OR REPLACE FUNCTION quark.moment_12(name text, value jsonb, OUT after int8, OUT at int8) LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.read_moment(name text, value jsonb, OUT after int8, OUT at int8) LANGUAGE plpgsql AS $$ BEGIN
     IF jsonb_typeof(value) = 'number' THEN
         after := ceil(1000 * least(greatest(value::numeric, 0), 3153600000));
     ELSIF (value #>> '{}') ~ '^\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d(:?\d\d)?)$' THEN
         at := ceil(1000 * greatest(extract(epoch FROM (value #>> '{}')::timestamptz)::numeric, 0));
     ELSE
-        PERFORM quark.refuse_option_12(name, value, 'must be a number of seconds, or a time with a time zone');
+        PERFORM quark.refuse_option(name, value, 'must be a number of seconds, or a time with a time zone');
     END IF;
 END $$;
 
 -- Returns the fields for the option `context`. Its errors quote no value, which may be personal data.
-CREATE OR REPLACE FUNCTION quark.context_12(context jsonb) RETURNS bytea LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.context_fields(context jsonb) RETURNS bytea LANGUAGE plpgsql AS $$
 DECLARE entry record; name bytea; value bytea; fields bytea := ''; size int8 := 0;
 BEGIN
     IF jsonb_typeof(context) <> 'object' THEN
@@ -2219,7 +1932,7 @@ BEGIN
         END IF;
         name := convert_to(entry.key, 'UTF8'); value := convert_to(entry.value #>> '{}', 'UTF8');
         size := size + octet_length(name) + octet_length(value);
-        IF size <= 4096 THEN fields := fields || quark.field_6(12, quark.field_6(1, name) || quark.field_6(2, value)); END IF;
+        IF size <= 4096 THEN fields := fields || quark.bytes_field(12, quark.bytes_field(1, name) || quark.bytes_field(2, value)); END IF;
     END LOOP;
     IF size > 4096 THEN
         RAISE invalid_parameter_value USING MESSAGE = format('context: has %s bytes, the limit is 4096', size);
@@ -2236,96 +1949,77 @@ DECLARE
     delay_ms int8; delay_until int8; expires_ms int8; expires_at int8;
 BEGIN
     IF jsonb_typeof(options) <> 'object' THEN
-        PERFORM quark.refuse_option_12('options', options, 'must be an object, as in {"queue": "big"}');
+        PERFORM quark.refuse_option('options', options, 'must be an object, as in {"queue": "big"}');
     END IF;
     FOR option, given IN SELECT * FROM jsonb_each(options) LOOP
         IF option NOT IN ('delay', 'priority', 'if_exists', 'queue', 'expires', 'fairness_key', 'context') THEN
-            PERFORM quark.refuse_option_12('option', to_jsonb(option),
+            PERFORM quark.refuse_option('option', to_jsonb(option),
                 'is unknown; the options of a start are delay, priority, if_exists, queue, expires, fairness_key, context');
         END IF;
         CONTINUE WHEN given = 'null';
         IF option = 'delay' THEN
-            SELECT * INTO delay_ms, delay_until FROM quark.moment_12(option, given);
+            SELECT * INTO delay_ms, delay_until FROM quark.read_moment(option, given);
         ELSIF option = 'expires' THEN
-            SELECT * INTO expires_ms, expires_at FROM quark.moment_12(option, given);
+            SELECT * INTO expires_ms, expires_at FROM quark.read_moment(option, given);
         ELSIF option = 'context' THEN
-            terms := terms || quark.context_12(given);
+            terms := terms || quark.context_fields(given);
         ELSIF option = 'priority' THEN
-            IF given::text !~ '^-?\d{1,9}$' THEN PERFORM quark.refuse_option_12(option, given, 'must be a whole number'); END IF;
+            IF given::text !~ '^-?\d{1,9}$' THEN PERFORM quark.refuse_option(option, given, 'must be a whole number'); END IF;
             priority := given::int4;
         ELSIF jsonb_typeof(given) <> 'string' THEN
-            PERFORM quark.refuse_option_12(option, given, 'must be a string');
+            PERFORM quark.refuse_option(option, given, 'must be a string');
         ELSIF option <> 'if_exists' THEN
             IF octet_length(options ->> option) NOT BETWEEN 1 AND 255 OR options ->> option ~ '[\u0001-\u001f\u007f-\u009f]' THEN
-                PERFORM quark.refuse_option_12(option, given, 'must have 1 to 255 bytes, and no control characters');
+                PERFORM quark.refuse_option(option, given, 'must have 1 to 255 bytes, and no control characters');
             ELSIF option = 'queue' AND options ->> option ~ ',|^\s|\s$' THEN
-                PERFORM quark.refuse_option_12(option, given, 'must have no comma, and no space at its ends');
+                PERFORM quark.refuse_option(option, given, 'must have no comma, and no space at its ends');
             END IF;
-            terms := terms || quark.field_6(CASE option WHEN 'queue' THEN 8 ELSE 11 END, convert_to(options ->> option, 'UTF8'));
+            terms := terms || quark.bytes_field(CASE option WHEN 'queue' THEN 8 ELSE 11 END, convert_to(options ->> option, 'UTF8'));
         END IF;
     END LOOP;
     IF expires_ms = 0 THEN
-        PERFORM quark.refuse_option_12('expires', options -> 'expires', 'must be above 0');
+        PERFORM quark.refuse_option('expires', options -> 'expires', 'must be above 0');
     ELSIF expires_ms <= delay_ms OR expires_at <= delay_until THEN
-        PERFORM quark.refuse_option_12('expires', options -> 'expires', 'must be later than the end of the delay, or the job could never run');
-    ELSIF quark.now_1() + expires_ms <= delay_until OR delay_ms > 0 AND expires_at <= quark.now_1() + delay_ms THEN
+        PERFORM quark.refuse_option('expires', options -> 'expires', 'must be later than the end of the delay, or the job could never run');
+    ELSIF quark.now_ms() + expires_ms <= delay_until OR delay_ms > 0 AND expires_at <= quark.now_ms() + delay_ms THEN
         RAISE WARNING USING MESSAGE = format('a job of %s can never run: expires=%s comes before the end of delay=%s', left(name, 80),
             options -> 'expires', options -> 'delay'), HINT = 'A duration counts from the start. Write expires=time + ... instead.';
     END IF;
-    terms := terms || quark.number_field_10(9, expires_ms) || quark.number_field_10(10, expires_at) || quark.number_field_10(13, delay_until);
-    delay_ms := coalesce(delay_ms, greatest(delay_until - quark.now_1(), 0));
+    terms := terms || quark.number_field(9, expires_ms) || quark.number_field(10, expires_at) || quark.number_field(13, delay_until);
+    delay_ms := coalesce(delay_ms, greatest(delay_until - quark.now_ms(), 0));
     delay := make_interval(secs => least(delay_ms, 3110400000000) / 1000.0);
-    RETURN quark.start_one_13(cluster, true, true, name, id, NULL, NULL, arguments, encoded, key, traceparent,
-        quark.terms_10(true, delay, priority, if_exists), delay, priority, if_exists, options ->> 'queue', options ->> 'fairness_key', terms,
-        coalesce(expires_ms, expires_at, delay_until) IS NOT NULL);
+    RETURN quark.start_one(cluster, true, true, name, id, NULL, NULL, arguments, encoded, key, traceparent,
+        quark.terms_field(true, delay, priority, if_exists), delay, priority, if_exists, options ->> 'queue', options ->> 'fairness_key', terms,
+        coalesce(expires_ms, expires_at, delay_until) IS NOT NULL, expires_ms, expires_at);
 END $$;
 
--- Takes many tasks from Quark 0.5.0.
-CREATE OR REPLACE FUNCTION quark.start_tasks_12(cl text, tasks quark.new_task_12[], correlation_id text, traceparent text, tracestate text,
-    direct_at int8 DEFAULT NULL) RETURNS text
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$ BEGIN
-    RETURN quark.store_starts_13(cl, ARRAY(
-        SELECT (t.job, t.name, t.id, true, NULL, NULL, true, t.key, NULL, t.priority, t.delay, t.delay_until, t.id IS NOT NULL, t.queue,
-            t.fairness_key, t.arguments, t.terms, NULL, NULL, NULL)::quark.new_start_13 FROM unnest(tasks) t),
-        correlation_id, traceparent, tracestate, 4194304, (tasks[1]).nth, 'key', direct_at);
-END $$;
-
--- Same as `commit_with_jobs_10` for commits that take the keys of starts, with the three further arguments of `commit_10`. The first `locks`
--- of the `keys` are the rows that `claim_key_13` also adds, in its order. A key that an open transaction has is not free, because the other
--- commits of the batch must not wait for it. There is one more verdict:
---
---   'derived'   Nothing is stored, because the `nth` of the `derived` forms is there.
-CREATE OR REPLACE FUNCTION quark.commit_with_keys_13(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
-    conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
-    queues quark.queue_change_4[], job_conditions quark.job_condition_10[], job_changes quark.job_change_10[],
-    stepping quark.job_hold_10[], steps quark.job_entry_10[], updated quark.job_hold_10[], states quark.job_state_10[],
-    forgotten quark.job_hold_10[], to_look_up int4, new_keys int4, before int8, locks int4, derived quark.derived_form_13[])
+-- Same as `commit_with_jobs` for commits that take the keys of starts, with the three further arguments of `commit_batch`. The first `locks`
+-- of the `keys` are the rows that `claim_key` also adds, in its order. A key that an open transaction has is not free, because the other
+-- commits of the batch must not wait for it.
+CREATE OR REPLACE FUNCTION quark.commit_with_keys(cl text, expires int8, may_be_new bool, actors quark.actor_change[],
+    conditions quark.condition[], keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[],
+    queues quark.queue_change[], job_conditions quark.job_condition[], job_changes quark.job_change[],
+    stepping quark.job_hold[], steps quark.job_entry[], updated quark.job_hold[], states quark.job_state[],
+    forgotten quark.job_hold[], to_look_up int4, new_keys int4, before int8, locks int4)
 RETURNS text[] LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET lock_timeout = '4s' AS $$
 DECLARE c record; verdicts text[]; is_committing bool := false; ignored text;
 BEGIN
-    IF cardinality(derived) > 0 THEN
-        verdicts := ARRAY(SELECT 'derived,' || t.ordinality FROM unnest(derived) WITH ORDINALITY t WHERE coalesce(
-            (SELECT number FROM quark.job WHERE job = t.job AND cluster = cl AND type = t.type AND id = t.id),
-            (SELECT ends FROM quark.answer WHERE cluster = cl AND type = t.type AND id = t.id AND key = quark.key_1(t.name))) IS NOT NULL);
-        IF verdicts <> '{}' THEN RETURN verdicts; END IF;
-    END IF;
-
     -- Nearly always, each new key is free, which adding it shows, and the batch is stored. In any other case, the attempt is rolled back,
     -- and so is its setting. Only statements with a handler may have that, because vacuum locks a table for longer.
     BEGIN
         ignored := set_config('lock_timeout', '5ms', true);
-        INSERT INTO quark.answer SELECT t.ends, cl, t.type, t.id, quark.key_1(t.name), t.name, t.body FROM unnest(keys[:locks]) t;
+        INSERT INTO quark.answer SELECT t.ends, cl, t.type, t.id, quark.index_key(t.name), t.name, t.body FROM unnest(keys[:locks]) t;
         is_committing := true;
-        verdicts := quark.commit_with_jobs_10(cl, expires, may_be_new, actors, conditions[:to_look_up], keys[new_keys + 1:], reminders,
+        verdicts := quark.commit_with_jobs(cl, expires, may_be_new, actors, conditions[:to_look_up], keys[new_keys + 1:], reminders,
             items, queues, job_conditions, job_changes, stepping, steps, updated, states, forgotten);
         is_committing := false;
         IF verdicts[1] = 'stored' THEN
             -- Only now, under the locks of their actors.
             INSERT INTO quark.answer
-            SELECT t.ends, cl, t.type, t.id, quark.key_1(t.name), t.name, t.body FROM unnest(keys[locks + 1:new_keys]) t;
+            SELECT t.ends, cl, t.type, t.id, quark.index_key(t.name), t.name, t.body FROM unnest(keys[locks + 1:new_keys]) t;
             -- After the keys, because the key of an earlier attempt may be swept once that time has passed.
-            IF (quark.now_1() > before) IS NOT TRUE THEN RETURN verdicts; END IF;
+            IF (quark.now_ms() > before) IS NOT TRUE THEN RETURN verdicts; END IF;
         END IF;
         RAISE SQLSTATE 'QK001';
     EXCEPTION
@@ -2335,34 +2029,35 @@ BEGIN
 
     -- A repeated start needs no lock.
     SELECT array_agg('unmet,' || t.ordinality) INTO verdicts FROM unnest(conditions) WITH ORDINALITY t
-    WHERE t.kind = 'key is free' AND substr(t.name, 1, 10) = 'quark.sql '
-        AND (SELECT ends >= t.at FROM quark.answer WHERE cluster = cl AND type = t.type AND id = t.id AND key = quark.key_1(t.name));
+    WHERE t.kind = 'key is free' AND (t.type, t.id, t.name) IN (SELECT type, id, name FROM unnest(keys[:locks]))
+        AND (SELECT ends >= t.at FROM quark.answer WHERE cluster = cl AND type = t.type AND id = t.id AND key = quark.index_key(t.name));
     IF verdicts IS NOT NULL THEN RETURN verdicts; END IF;
 
     -- The locks are now rows that have ended.
     ignored := set_config('lock_timeout', '5ms', true);
-    FOR c IN SELECT * FROM unnest(conditions) WITH ORDINALITY t WHERE t.kind = 'key is free' AND substr(t.name, 1, 10) = 'quark.sql '
+    FOR c IN SELECT * FROM unnest(conditions) WITH ORDINALITY t
+        WHERE t.kind = 'key is free' AND (t.type, t.id, t.name) IN (SELECT type, id, name FROM unnest(keys[:locks]))
         ORDER BY t.type COLLATE "C", t.id COLLATE "C", t.name
     LOOP
         BEGIN
-            DELETE FROM quark.answer WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.key_1(c.name) AND ends + 0 < c.at;
-            INSERT INTO quark.answer VALUES (0, cl, c.type, c.id, quark.key_1(c.name), c.name, '') ON CONFLICT DO NOTHING;
+            DELETE FROM quark.answer WHERE cluster = cl AND type = c.type AND id = c.id AND key = quark.index_key(c.name) AND ends + 0 < c.at;
+            INSERT INTO quark.answer VALUES (0, cl, c.type, c.id, quark.index_key(c.name), c.name, '') ON CONFLICT DO NOTHING;
         EXCEPTION WHEN lock_not_available THEN
             verdicts := verdicts || concat('unmet,', c.ordinality);
         END;
     END LOOP;
-    RETURN coalesce(verdicts, quark.commit_with_jobs_10(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues,
+    RETURN coalesce(verdicts, quark.commit_with_jobs(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues,
         job_conditions, job_changes, stepping, steps, updated, states, forgotten));
 END $$;
 
 -- Hands in a signal for an open job; without `its_id`, for the oldest one of the actor that is not about to end. Returns false if there is
 -- none. It locks nothing. The signals of a cluster have an intake of their own, from which a silo stores each with its job.
-CREATE OR REPLACE FUNCTION quark.signal_11(cl text, a_type text, a_id text, its_id bytea, its_name text, payload bytea, its_key text)
+CREATE OR REPLACE FUNCTION quark.hand_in_signal(cl text, a_type text, a_id text, its_id bytea, its_name text, payload bytea, its_key text)
 RETURNS bool LANGUAGE plpgsql AS $$
 DECLARE target bytea; alias_of text; row_id uuid := gen_random_uuid();
     request text := coalesce('key-' || md5(convert_to(its_key, 'UTF8')), replace(row_id::text, '-', ''));
 BEGIN
-    PERFORM quark.check_numbers_11(), quark.check_name_6('name', its_name), quark.check_name_6('key', coalesce(its_key, '-'));
+    PERFORM quark.check_numbers(), quark.check_name('name', its_name), quark.check_name('key', coalesce(its_key, '-'));
     IF payload IS NULL THEN
         RAISE invalid_parameter_value USING MESSAGE = 'value=NULL: must be JSON, which has a null of its own';
     ELSIF octet_length(payload) > 3145728 THEN
@@ -2377,36 +2072,36 @@ BEGIN
         SELECT replaced_by INTO alias_of FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id;
         IF NOT FOUND AND EXISTS (SELECT FROM quark.message WHERE id = its_id) THEN
             RAISE object_not_in_prerequisite_state USING MESSAGE = format(
-                'the job %s has not reached its actor yet', quark.job_id_6(a_type, a_id, its_id));
+                'the job %s has not reached its actor yet', quark.job_id(a_type, a_id, its_id));
         END IF;
         SELECT job INTO target FROM quark.job
         WHERE job = coalesce(decode(right(alias_of, 32), 'hex'), its_id) AND cluster = cl AND type = a_type AND id = a_id AND stage <> 'ended';
     END IF;
     IF target IS NOT NULL THEN
-        INSERT INTO quark.message VALUES (quark.intake_6(cl || ' signals'), nextval('quark.numbers'), quark.now_1(), 0, 0, uuid_send(row_id),
-            convert_to(a_type, 'UTF8'), convert_to(a_id, 'UTF8'), quark.field_6(1, convert_to(its_name, 'UTF8')) || quark.field_6(2, payload)
-            || quark.field_6(3, convert_to(request, 'UTF8')) || quark.field_6(4, convert_to(encode(target, 'hex'), 'UTF8'))
-            || quark.number_field_10(5, quark.now_1()) || quark.number_field_10(6, (its_id IS NULL)::int4));
+        INSERT INTO quark.message VALUES (quark.intake(cl || ' signals'), nextval('quark.numbers'), quark.now_ms(), 0, 0, uuid_send(row_id),
+            convert_to(a_type, 'UTF8'), convert_to(a_id, 'UTF8'), quark.bytes_field(1, convert_to(its_name, 'UTF8')) || quark.bytes_field(2, payload)
+            || quark.bytes_field(3, convert_to(request, 'UTF8')) || quark.bytes_field(4, convert_to(encode(target, 'hex'), 'UTF8'))
+            || quark.number_field(5, quark.now_ms()) || quark.number_field(6, (its_id IS NULL)::int4));
         RETURN true;
     END IF;
     -- A job that has ended may have got it before.
-    RETURN its_id IS NULL AND EXISTS (SELECT FROM quark.answer WHERE cluster = cl AND type = a_type AND id = a_id AND ends >= quark.now_1()
-        AND key = quark.key_1(convert_to(concat_ws(E'\n', 'quark.signal', its_name, request), 'UTF8')));
+    RETURN its_id IS NULL AND EXISTS (SELECT FROM quark.answer WHERE cluster = cl AND type = a_type AND id = a_id AND ends >= quark.now_ms()
+        AND key = quark.index_key(convert_to(concat_ws(E'\n', 'quark.signal', its_name, request), 'UTF8')));
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.remove_signals_11(cl text, places int8[]) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
-    DELETE FROM quark.message WHERE queue = quark.intake_6(cl || ' signals') AND place = ANY (places);
+CREATE OR REPLACE FUNCTION quark.remove_signals(cl text, places int8[]) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+    DELETE FROM quark.message WHERE queue = quark.intake(cl || ' signals') AND place = ANY (places);
     RETURN FOUND;
 END $$;
 
 -- Returns true if a task has expired, but nobody has ended it yet; without `its_id`, if that holds for all open jobs of its id. A start with
 -- an id that has not been admitted may yet lead to another job.
-CREATE OR REPLACE FUNCTION quark.has_expired_13(cl text, a_type text, a_id text, its_id bytea) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.has_expired(cl text, a_type text, a_id text, its_id bytea) RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
     IF its_id IS NULL THEN
-        RETURN (SELECT bool_and((expires <= quark.now_1() AND began IS NULL AND retries = 0) IS TRUE) FROM quark.job
+        RETURN (SELECT bool_and((expires <= quark.now_ms() AND began IS NULL AND retries = 0) IS TRUE) FROM quark.job
             WHERE cluster = cl AND type = a_type AND id = a_id AND stage IN ('delayed', 'ordered') AND number > 0 AND verdict IS NULL) IS TRUE;
     END IF;
-    RETURN (SELECT expires <= quark.now_1() AND began IS NULL AND retries = 0 AND (stage = 'ordered' OR stage = 'delayed' AND wakes > 0)
+    RETURN (SELECT expires <= quark.now_ms() AND began IS NULL AND retries = 0 AND (stage = 'ordered' OR stage = 'delayed' AND wakes > 0)
         FROM quark.job WHERE job = its_id AND cluster = cl AND type = a_type AND id = a_id) IS TRUE;
 END $$;
 
@@ -2425,64 +2120,33 @@ BEGIN
         WHERE j.job = decode(parts[3], 'hex') AND j.cluster = signal.cluster AND j.type = parts[1] AND j.id = parts[2];
         EXIT WHEN its_job IS NULL;
     END LOOP;
-    RETURN NOT quark.has_expired_13(cluster, parts[1], parts[2], decode(parts[3], 'hex'))
-        AND quark.signal_11(cluster, parts[1], parts[2], decode(parts[3], 'hex'), name, coalesce(encoded, convert_to(value::text, 'UTF8')), key);
+    RETURN NOT quark.has_expired(cluster, parts[1], parts[2], decode(parts[3], 'hex'))
+        AND quark.hand_in_signal(cluster, parts[1], parts[2], decode(parts[3], 'hex'), name, coalesce(encoded, convert_to(value::text, 'UTF8')), key);
 END $$;
 
 CREATE OR REPLACE FUNCTION quark.signal_task(task text, id text, name text, value jsonb DEFAULT 'true', key text DEFAULT NULL,
     cluster text DEFAULT 'quark', encoded bytea DEFAULT NULL) RETURNS bool
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$ BEGIN
-    PERFORM quark.check_name_6('task', task), quark.check_name_6('id', id);
-    RETURN NOT quark.has_expired_13(cluster, task, id, NULL)
-        AND quark.signal_11(cluster, task, id, NULL, name, coalesce(encoded, convert_to(value::text, 'UTF8')), key);
+    PERFORM quark.check_name('task', task), quark.check_name('id', id);
+    RETURN NOT quark.has_expired(cluster, task, id, NULL)
+        AND quark.hand_in_signal(cluster, task, id, NULL, name, coalesce(encoded, convert_to(value::text, 'UTF8')), key);
 END $$;
 
--- Format 10 has the four that start, so an update from it keeps what the administrator has granted. Who may start tasks may signal.
-DECLARE
-    role text;
-BEGIN
-    IF to_regproc('quark.store_format_10') IS NULL THEN
-        REVOKE EXECUTE ON FUNCTION quark.enqueue, quark.start, quark.start_job, quark.start_task FROM PUBLIC;
-        -- A role that may start jobs may also use the later functions for that.
-        FOR role IN SELECT grantee::regrole::text FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.start'::regproc AND grantee <> 0 LOOP
-            EXECUTE format('GRANT EXECUTE ON FUNCTION quark.start_job, quark.start_task TO %s', role);
-        END LOOP;
-    END IF;
-    IF to_regproc('quark.store_format_11') IS NULL THEN
-        REVOKE EXECUTE ON FUNCTION quark.signal, quark.signal_task FROM PUBLIC;
-        FOR role IN SELECT grantee::regrole::text FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.start_task'::regproc AND grantee <> 0 LOOP
-            EXECUTE format('GRANT EXECUTE ON FUNCTION quark.signal, quark.signal_task TO %s', role);
-        END LOOP;
-    END IF;
-    IF to_regproc('quark.store_format_12') IS NULL THEN
-        REVOKE EXECUTE ON FUNCTION quark.start_task_with, quark.start_tasks_12 FROM PUBLIC;
-        FOR role IN SELECT CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
-            FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.start_task'::regproc
-        LOOP
-            EXECUTE format('GRANT EXECUTE ON FUNCTION quark.start_task_with, quark.start_tasks_12 TO %s', role);
-        END LOOP;
-    END IF;
-    -- A database may close new functions to PUBLIC. This one checks its caller itself.
-    IF NOT has_function_privilege('public', 'quark.start_13'::regproc::oid, 'EXECUTE') THEN
-        GRANT EXECUTE ON FUNCTION quark.start_13 TO PUBLIC;
-    END IF;
-END;
-
-CREATE OR REPLACE FUNCTION quark.has_intake_6(cl text) RETURNS bool LANGUAGE plpgsql STABLE
+CREATE OR REPLACE FUNCTION quark.has_intake(cl text) RETURNS bool LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 AS $$ BEGIN
-    RETURN (SELECT place FROM quark.message WHERE queue = quark.intake_6(cl) ORDER BY place LIMIT 1) IS NOT NULL;
+    RETURN (SELECT place FROM quark.message WHERE queue = quark.intake(cl) ORDER BY place LIMIT 1) IS NOT NULL;
 END $$;
 
 -- Moves the oldest rows of the intake for each type, or only those for one actor, to their receivers, and returns these. So a bulk for
 -- one type holds up no other. Rows are deleted, and not passed by a cursor,
 -- so a transaction that commits late is not missed. One silo does it at a time, which keeps the order.
-CREATE OR REPLACE FUNCTION quark.admit_10(cl text, only_type text, only_id text) RETURNS TABLE (a_type text, a_id text) LANGUAGE plpgsql
+CREATE OR REPLACE FUNCTION quark.admit(cl text, only_type text, only_id text) RETURNS TABLE (a_type text, a_id text) LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET lock_timeout = '4s'
 AS $$
-DECLARE intake int8 := quark.intake_6(cl); its_type bytea := ''; taken tid[] := '{}'; room int8; one record; queues quark.queue_change_4[];
+DECLARE intake int8 := quark.intake(cl); its_type bytea := ''; taken tid[] := '{}'; room int8; one record; queues quark.queue_change[];
 BEGIN
-    PERFORM pg_advisory_xact_lock(quark.intake_6(cl));
+    PERFORM pg_advisory_xact_lock(quark.intake(cl));
     LOOP
         SELECT sender INTO its_type FROM quark.message WHERE queue = intake AND queue < 0 AND sender > its_type ORDER BY sender LIMIT 1;
         EXIT WHEN its_type IS NULL;
@@ -2499,22 +2163,22 @@ BEGIN
         DELETE FROM quark.message WHERE ctid = ANY (taken) RETURNING *
     ), receivers AS (
         SELECT convert_from(sender, 'UTF8') AS type, convert_from(note, 'UTF8') AS id, decode(md5(sender || ':'::bytea || note), 'hex') AS hash,
-            array_agg(('append', id, 'transactions', quark.now_1(), 0, 0, '', body)::quark.message_change_4 ORDER BY place) AS changes
+            array_agg(('append', id, 'transactions', quark.now_ms(), 0, 0, '', body)::quark.message_change ORDER BY place) AS changes
         FROM deleted GROUP BY sender, note)
     SELECT ARRAY(
-        SELECT (0, type, id, get_byte(hash, 3) << 2 | (get_byte(hash, 2) >> 6), 'transactions', true, changes)::quark.queue_change_4
+        SELECT (0, type, id, get_byte(hash, 3) << 2 | (get_byte(hash, 2) >> 6), 'transactions', true, changes)::quark.queue_change
         FROM receivers ORDER BY type COLLATE "C", id COLLATE "C")
     INTO queues;
-    PERFORM FROM quark.commit_in_full_10(cl, 9223372036854775807, false, '{}', '{}', '{}', '{}', '{}', queues);
+    PERFORM FROM quark.commit_in_full(cl, 9223372036854775807, false, '{}', '{}', '{}', '{}', '{}', queues);
     RETURN QUERY SELECT q.type, q.id FROM unnest(queues) q;
 END $$;
 
 ---------------------------------------------------------------- Turns whose commit joins an application's transaction
 
--- The host calls `begin_turn_6`, runs the method, calls `end_turn_6` and `join_turn_6`, and commits. Quark's commit runs within that
+-- The host calls `begin_turn`, runs the method, calls `end_turn` and `join_turn`, and commits. Quark's commit runs within that
 -- COMMIT, by a deferred trigger. So a process that hangs holds no lock of Quark's, and a refusal rolls the application's rows back.
 
-CREATE OR REPLACE FUNCTION quark.begin_turn_6() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.begin_turn() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
     IF current_setting('transaction_isolation') <> 'read committed' THEN
         RAISE invalid_transaction_state USING MESSAGE = format(
             'an atomic method needs the isolation level read committed, and its connection has %s', current_setting('transaction_isolation'));
@@ -2524,7 +2188,7 @@ CREATE OR REPLACE FUNCTION quark.begin_turn_6() RETURNS void LANGUAGE plpgsql AS
 END $$;
 
 -- Checks the application's deferred constraints, so that they fail its method, and wait for no lock while Quark's are held.
-CREATE OR REPLACE FUNCTION quark.end_turn_6() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+CREATE OR REPLACE FUNCTION quark.end_turn() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
     IF current_setting('quark.turn', true) IS DISTINCT FROM 'begun' THEN
         RAISE invalid_transaction_termination USING
             MESSAGE = 'an atomic method must not end its transaction, nor have a connection that commits each statement';
@@ -2534,7 +2198,7 @@ CREATE OR REPLACE FUNCTION quark.end_turn_6() RETURNS void LANGUAGE plpgsql AS $
 END $$;
 
 -- Takes a row of `quark.turn` as text, which every driver can send.
-CREATE OR REPLACE FUNCTION quark.join_turn_6(given text) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quark.join_turn(given text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE turn quark.turn := given::quark.turn;
 BEGIN
     IF current_setting('quark.turn', true) IS DISTINCT FROM 'ended' THEN
@@ -2547,7 +2211,7 @@ BEGIN
     INSERT INTO quark.turn SELECT turn.*;
 END $$;
 
-CREATE OR REPLACE FUNCTION quark.commit_turn_10() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
+CREATE OR REPLACE FUNCTION quark.commit_turn() RETURNS trigger LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 DECLARE is_stored bool := true;
 BEGIN
     IF NEW.store IS NULL THEN
@@ -2556,10 +2220,10 @@ BEGIN
                 MESSAGE = 'an atomic method must not commit, or set all constraints to immediate: its turn commits for it';
         END IF;
     ELSIF cardinality(NEW.job_conditions) + cardinality(NEW.job_changes) > 0 THEN
-        is_stored := 'stored' = ANY (quark.commit_with_jobs_10(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
+        is_stored := 'stored' = ANY (quark.commit_with_jobs(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
             NEW.keys, NEW.reminders, NEW.items, NEW.queues, NEW.job_conditions, NEW.job_changes, '{}', '{}', '{}', '{}', '{}'));
     ELSE
-        is_stored := EXISTS (SELECT FROM quark.commit_joined_10(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
+        is_stored := EXISTS (SELECT FROM quark.commit_joined(NEW.cluster, NEW.expires, NEW.may_be_new, NEW.actors, NEW.conditions,
             NEW.keys, NEW.reminders, NEW.items, NEW.queues) WHERE verdict = 'stored');
     END IF;
     IF NOT is_stored THEN
@@ -2569,37 +2233,42 @@ BEGIN
     RETURN NULL;
 END $$;
 
--- The commit of such a turn. It takes and returns the same as `commit_in_full_10`, and first tries `replace_states_5`.
-CREATE OR REPLACE FUNCTION quark.commit_joined_10(cl text, expires int8, may_be_new bool, actors quark.actor_change_4[],
-    conditions quark.condition_4[], keys quark.key_change_4[], reminders quark.reminder_change_4[], items quark.item_change_4[],
-    queues quark.queue_change_4[])
+CREATE CONSTRAINT TRIGGER commit_turn AFTER INSERT ON quark.turn DEFERRABLE INITIALLY DEFERRED
+FOR EACH ROW EXECUTE FUNCTION quark.commit_turn();
+-- Also in a session that has switched triggers off, which would commit the application's rows alone.
+ALTER TABLE quark.turn ENABLE ALWAYS TRIGGER commit_turn;
+
+-- The commit of such a turn. It takes and returns the same as `commit_in_full`, and first tries `replace_states`.
+CREATE OR REPLACE FUNCTION quark.commit_joined(cl text, expires int8, may_be_new bool, actors quark.actor_change[],
+    conditions quark.condition[], keys quark.key_change[], reminders quark.reminder_change[], items quark.item_change[],
+    queues quark.queue_change[])
 RETURNS TABLE (verdict text, nth int4, found_tag int8, found_silo text, has_state bool) LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off
 SET lock_timeout = '4s'
 AS $$
-DECLARE is_usual bool := NOT may_be_new AND quark.now_1() <= expires; q quark.queue_change_4;
+DECLARE is_usual bool := NOT may_be_new AND quark.now_ms() <= expires; q quark.queue_change;
 BEGIN
     IF is_usual THEN
-        PERFORM quark.prepare_transaction_4();
+        PERFORM quark.prepare_transaction();
         BEGIN
-            is_usual := quark.replace_states_5(cl, actors);
-            IF is_usual AND cardinality(conditions) > 0 THEN is_usual := quark.check_conditions_4(cl, conditions) = '{}'; END IF;
+            is_usual := quark.replace_states(cl, actors);
+            IF is_usual AND cardinality(conditions) > 0 THEN is_usual := quark.check_conditions(cl, conditions) = '{}'; END IF;
             IF NOT is_usual THEN RAISE SQLSTATE 'QK001'; END IF;
         EXCEPTION WHEN SQLSTATE 'QK001' THEN
         END;
     END IF;
     IF NOT is_usual THEN
-        RETURN QUERY SELECT * FROM quark.commit_in_full_10(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues);
+        RETURN QUERY SELECT * FROM quark.commit_in_full(cl, expires, may_be_new, actors, conditions, keys, reminders, items, queues);
         RETURN;
     END IF;
 
-    IF cardinality(keys) > 0 THEN PERFORM quark.write_keys_4(cl, keys); END IF;
-    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders_4(cl, reminders); END IF;
-    IF cardinality(items) > 0 THEN PERFORM quark.write_items_4(cl, items); END IF;
-    IF cardinality(queues) > 0 THEN queues := quark.open_queues_4(cl, queues); END IF;
-    IF cardinality(queues) > 0 THEN queues := quark.close_queues_4(cl, queues); END IF;
+    IF cardinality(keys) > 0 THEN PERFORM quark.write_keys(cl, keys); END IF;
+    IF cardinality(reminders) > 0 THEN PERFORM quark.write_reminders(cl, reminders); END IF;
+    IF cardinality(items) > 0 THEN PERFORM quark.write_items(cl, items); END IF;
+    IF cardinality(queues) > 0 THEN queues := quark.open_queues(cl, queues); END IF;
+    IF cardinality(queues) > 0 THEN queues := quark.close_queues(cl, queues); END IF;
     FOREACH q IN ARRAY queues LOOP
-        PERFORM quark.write_queue_4(cl, q);
+        PERFORM quark.write_queue(cl, q);
         verdict := 'behind'; nth := q.nth;
         RETURN NEXT;
     END LOOP;
@@ -2609,188 +2278,63 @@ END $$;
 
 ---------------------------------------------------------------- Queries of applications
 
--- The views and `state_index` are a released interface. A view that exists is left alone: to replace it, an update would have to
--- wait for the transactions that have read it.
+CREATE OR REPLACE VIEW quark.states AS
+SELECT cluster, type, id, CASE WHEN encoding = 'json' THEN quark.as_json(data) END AS state, schema,
+    to_timestamp(written / 1000.0) AS written, silo, encoding, data
+FROM quark.actor WHERE data IS NOT NULL;
 
-IF to_regclass('quark.states') IS NULL THEN
-    CREATE VIEW quark.states AS
-    SELECT cluster, type, id, CASE WHEN encoding = 'json' THEN quark.json_1(data) END AS state, schema,
-        to_timestamp(written / 1000.0) AS written, silo, encoding, data
-    FROM quark.actor WHERE data IS NOT NULL;
-END IF;
+-- In this view and the next, the conditions that always hold let a query use the indexes.
+CREATE OR REPLACE VIEW quark.jobs AS
+SELECT cluster, type, id, quark.job_id(type, id, job) AS job, method COLLATE "C", status COLLATE "default",
+    to_timestamp(ended / 1000.0) AS ended, error,
+    CASE WHEN encoding = 'json' THEN quark.as_json(nullif(arguments, '')) END AS arguments,
+    CASE WHEN encoding = 'json' THEN quark.as_json(nullif(result, '')) END AS result,
+    to_timestamp(sent / 1000.0) AS sent, to_timestamp(began / 1000.0) AS began, attempts, parent, waits_for,
+    CASE WHEN status = 'waiting' THEN to_timestamp(wakes / 1000.0) END AS due, holder AS silo, is_task, priority,
+    CASE WHEN is_delayed AND wakes > 0 THEN to_timestamp(wakes / 1000.0) END AS delayed_until, replaced_by, queue, fairness_key
+FROM quark.job WHERE number > 0 AND status <> '';
 
--- One row for each step and wait. `quark.jobs` is created by `finish_format_12`. The conditions that always hold let a query use the indexes.
+-- One row for each step and wait.
 -- A `note` is protobuf. It begins with \xb801 if it has a count: the kind of a mark, or the place of an outcome's undo.
-IF to_regclass('quark.steps') IS NULL THEN
-    CREATE VIEW quark.steps AS
-    SELECT j.cluster, j.type, j.id, quark.job_id_6(j.type, j.id, j.job) AS job, replace(s.name, E'\n', '/') AS step,
-        CASE WHEN s.has_undo AND j.ended IS NOT NULL AND j.status <> 'done' THEN 'undone'
-            WHEN s.mark = '\xb80102' THEN 'skipped'
-            WHEN s.ended IS NOT NULL THEN CASE WHEN s.error IS NULL THEN 'done' ELSE 'failed' END
-            WHEN s.mark IN ('\xb80101', '\xb80103') THEN 'cancelled'
-            WHEN s.wait_ends <= coalesce(j.ended, (date_part('epoch', now()) * 1000)::int8) THEN 'done'
-            WHEN j.ended IS NOT NULL THEN 'cancelled' ELSE 'waiting' END AS status,
-        CASE WHEN j.encoding = 'json' THEN quark.json_1(nullif(s.result, '')) END AS result,
-        CASE WHEN s.ended IS NULL THEN s.last_error ELSE s.error END AS error, coalesce(s.attempts, 0) AS attempts, s.child,
-        to_timestamp(s.began / 1000.0) AS began, to_timestamp(s.ended / 1000.0) AS ended,
-        CASE WHEN s.ended IS NULL THEN to_timestamp(coalesce(s.wait_ends, s.next_attempt) / 1000.0) END AS due,
-        CASE WHEN s.ended IS NULL AND j.ended IS NULL AND s.asked > coalesce(s.answered, 0) THEN s.limit_id END AS waits_for
-    FROM quark.job j, LATERAL (
-        SELECT name, min(sent) AS began, max(sent) FILTER (WHERE kind = 'outcome') AS ended,
-            (array_agg(value) FILTER (WHERE kind = 'outcome'))[1] AS result, max(error) FILTER (WHERE kind = 'outcome') AS error,
-            max(error) FILTER (WHERE kind = 'attempt') AS last_error, max(number) FILTER (WHERE kind = 'attempt') AS attempts,
-            max(due) FILTER (WHERE kind = 'attempt') AS next_attempt, max(due) FILTER (WHERE kind = 'wait') AS wait_ends,
-            nullif(convert_from((array_agg(value) FILTER (WHERE kind = 'begun'))[1], 'UTF8'), '') AS child,
-            bool_or(kind = 'outcome' AND substr(note, 1, 2) = '\xb801') AS has_undo,
-            (array_agg(substr(note, 1, 3)) FILTER (WHERE kind = 'mark'))[1] AS mark,
-            max(number) FILTER (WHERE kind = 'asked') AS asked, max(number) FILTER (WHERE kind IN ('granted', 'freed')) AS answered,
-            convert_from((array_agg(value) FILTER (WHERE kind = 'asked'))[1], 'UTF8') AS limit_id
-        FROM quark.entry WHERE journal = j.journal AND position > 0 AND name <> '' AND kind <> 'signal' GROUP BY name) s
-    WHERE j.number > 0;
-END IF;
+CREATE OR REPLACE VIEW quark.steps AS
+SELECT j.cluster, j.type, j.id, quark.job_id(j.type, j.id, j.job) AS job, replace(s.name, E'\n', '/') AS step,
+    CASE WHEN s.has_undo AND j.ended IS NOT NULL AND j.status <> 'done' THEN 'undone'
+        WHEN s.mark = '\xb80102' THEN 'skipped'
+        WHEN s.ended IS NOT NULL THEN CASE WHEN s.error IS NULL THEN 'done' ELSE 'failed' END
+        WHEN s.mark IN ('\xb80101', '\xb80103') THEN 'cancelled'
+        WHEN s.wait_ends <= coalesce(j.ended, (date_part('epoch', now()) * 1000)::int8) THEN 'done'
+        WHEN j.ended IS NOT NULL THEN 'cancelled' ELSE 'waiting' END AS status,
+    CASE WHEN j.encoding = 'json' THEN quark.as_json(nullif(s.result, '')) END AS result,
+    CASE WHEN s.ended IS NULL THEN s.last_error ELSE s.error END AS error, coalesce(s.attempts, 0) AS attempts, s.child,
+    to_timestamp(s.began / 1000.0) AS began, to_timestamp(s.ended / 1000.0) AS ended,
+    CASE WHEN s.ended IS NULL THEN to_timestamp(coalesce(s.wait_ends, s.next_attempt) / 1000.0) END AS due,
+    CASE WHEN s.ended IS NULL AND j.ended IS NULL AND s.asked > coalesce(s.answered, 0) THEN s.limit_id END AS waits_for
+FROM quark.job j, LATERAL (
+    SELECT name, min(sent) AS began, max(sent) FILTER (WHERE kind = 'outcome') AS ended,
+        (array_agg(value) FILTER (WHERE kind = 'outcome'))[1] AS result, max(error) FILTER (WHERE kind = 'outcome') AS error,
+        max(error) FILTER (WHERE kind = 'attempt') AS last_error, max(number) FILTER (WHERE kind = 'attempt') AS attempts,
+        max(due) FILTER (WHERE kind = 'attempt') AS next_attempt, max(due) FILTER (WHERE kind = 'wait') AS wait_ends,
+        nullif(convert_from((array_agg(value) FILTER (WHERE kind = 'begun'))[1], 'UTF8'), '') AS child,
+        bool_or(kind = 'outcome' AND substr(note, 1, 2) = '\xb801') AS has_undo,
+        (array_agg(substr(note, 1, 3)) FILTER (WHERE kind = 'mark'))[1] AS mark,
+        max(number) FILTER (WHERE kind = 'asked') AS asked, max(number) FILTER (WHERE kind IN ('granted', 'freed')) AS answered,
+        convert_from((array_agg(value) FILTER (WHERE kind = 'asked'))[1], 'UTF8') AS limit_id
+    FROM quark.entry WHERE journal = j.journal AND position > 0 AND name <> '' AND kind <> 'signal' GROUP BY name) s
+WHERE j.number > 0;
 
 -- Returns the statement that creates an index for `state->>'field'` of `quark.states`, or for `state->'field'`. It is not run here,
 -- because a function cannot create an index without blocking the commits.
 CREATE OR REPLACE FUNCTION quark.state_index(name text, type text, field text, as_json bool DEFAULT false)
 RETURNS text LANGUAGE sql STRICT AS $$
-    SELECT format('CREATE INDEX CONCURRENTLY %I ON quark.actor (cluster, (CASE WHEN encoding = ''json'' THEN quark.json_1(data) END %s %L))'
+    SELECT format('CREATE INDEX CONCURRENTLY %I ON quark.actor (cluster, (CASE WHEN encoding = ''json'' THEN quark.as_json(data) END %s %L))'
         ' WHERE type = %L AND data IS NOT NULL', name, CASE WHEN as_json THEN '->' ELSE '->>' END, field, type)
 $$;
 
----------------------------------------------------------------- Formats
+-- A database may close new functions to PUBLIC. This one checks its caller itself.
+GRANT EXECUTE ON FUNCTION quark.start_prepared TO PUBLIC;
 
--- Does for format 10 what silos of earlier formats could not run beside. They keep jobs in queues.
-CREATE OR REPLACE FUNCTION quark.finish_format_10() RETURNS void LANGUAGE plpgsql AS $$
-DECLARE old regprocedure;
-BEGIN
-    UPDATE quark.format SET format = 10 WHERE part = 'store' AND format < 10;
+---------------------------------------------------------------- Privileges
 
-    IF FOUND THEN
-        ALTER TABLE quark.turn ADD COLUMN job_conditions quark.job_condition_10[], ADD COLUMN job_changes quark.job_change_10[];
-        DROP TRIGGER IF EXISTS commit_turn ON quark.turn;
-    END IF;
-    CREATE CONSTRAINT TRIGGER commit_turn AFTER INSERT ON quark.turn DEFERRABLE INITIALLY DEFERRED
-    FOR EACH ROW EXECUTE FUNCTION quark.commit_turn_10();
-    -- Also in a session that has switched triggers off, which would commit the application's rows alone.
-    ALTER TABLE quark.turn ENABLE ALWAYS TRIGGER commit_turn;
-
-    CREATE OR REPLACE VIEW quark.jobs AS
-    SELECT cluster, type, id, quark.job_id_6(type, id, job) AS job, method COLLATE "C", status COLLATE "default",
-        to_timestamp(ended / 1000.0) AS ended, error,
-        CASE WHEN encoding = 'json' THEN quark.json_1(nullif(arguments, '')) END AS arguments,
-        CASE WHEN encoding = 'json' THEN quark.json_1(nullif(result, '')) END AS result,
-        to_timestamp(sent / 1000.0) AS sent, to_timestamp(began / 1000.0) AS began, attempts, parent, waits_for,
-        CASE WHEN status = 'waiting' THEN to_timestamp(wakes / 1000.0) END AS due, holder AS silo, is_task, priority,
-        CASE WHEN is_delayed AND wakes > 0 THEN to_timestamp(wakes / 1000.0) END AS delayed_until, replaced_by
-    FROM quark.job WHERE number > 0 AND status <> '';
-
-    FOR old IN SELECT oid FROM pg_proc WHERE pronamespace = 'quark'::regnamespace
-        AND proname ~ '^(commit_[1-9]|(commit_turn|admit|hand_in|read_field|text)_6|append_entries_8|sweep_1)$'
-    LOOP
-        EXECUTE format('DROP FUNCTION %s', old);
-    END LOOP;
-    DROP TYPE IF EXISTS quark.entry_8;
-END $$;
-
--- The first silo of format 10 calls this before it converts the jobs. It ends the commits of earlier silos, and waits for those that
--- are under way. It has its owner's rights, because the role of a silo need not be able to change the schema.
-CREATE OR REPLACE FUNCTION quark.fence_10() RETURNS void LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET lock_timeout = '4s'
-AS $$ BEGIN
-    IF NOT has_table_privilege(coalesce(nullif(current_setting('role'), 'none'), session_user), 'quark.actor', 'UPDATE') THEN
-        RAISE insufficient_privilege USING MESSAGE = 'only the role of a silo may convert the schema quark';
-    END IF;
-    PERFORM pg_advisory_xact_lock(1903518066, 0);
-    IF (SELECT format FROM quark.format WHERE part = 'store') < 10 THEN
-        PERFORM quark.finish_format_10();
-    END IF;
-    LOCK TABLE quark.actor, quark.queue IN SHARE MODE;
-END $$;
-
-IF (SELECT format FROM quark.format WHERE part = 'store') >= 10 AND to_regclass('quark.jobs') IS NULL THEN
-    PERFORM quark.finish_format_10();
-END IF;
-
--- Adds the columns of format 12 to the view that `finish_format_10` has created.
-CREATE OR REPLACE FUNCTION quark.finish_format_12() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
-    IF EXISTS (SELECT FROM pg_attribute WHERE attrelid = 'quark.jobs'::regclass AND attname = 'fairness_key') THEN
-        RETURN;
-    END IF;
-    CREATE OR REPLACE VIEW quark.jobs AS
-    SELECT cluster, type, id, quark.job_id_6(type, id, job) AS job, method COLLATE "C", status COLLATE "default",
-        to_timestamp(ended / 1000.0) AS ended, error,
-        CASE WHEN encoding = 'json' THEN quark.json_1(nullif(arguments, '')) END AS arguments,
-        CASE WHEN encoding = 'json' THEN quark.json_1(nullif(result, '')) END AS result,
-        to_timestamp(sent / 1000.0) AS sent, to_timestamp(began / 1000.0) AS began, attempts, parent, waits_for,
-        CASE WHEN status = 'waiting' THEN to_timestamp(wakes / 1000.0) END AS due, holder AS silo, is_task, priority,
-        CASE WHEN is_delayed AND wakes > 0 THEN to_timestamp(wakes / 1000.0) END AS delayed_until, replaced_by, queue, fairness_key
-    FROM quark.job WHERE number > 0 AND status <> '';
-END $$;
-
--- The successor of `fence_10`.
-CREATE OR REPLACE FUNCTION quark.fence_12() RETURNS void LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = pg_catalog, pg_temp SET lock_timeout = '4s'
-AS $$ BEGIN
-    PERFORM quark.fence_10();
-    PERFORM quark.finish_format_12();
-END $$;
-
-IF (SELECT format FROM quark.format WHERE part = 'store') >= 10 THEN
-    PERFORM quark.finish_format_12();
-END IF;
-
--- Nothing calls these two, but a silo of 0.5.0 does not start unless they exist.
-CREATE OR REPLACE FUNCTION quark.hand_in_10(is_tracked bool, cl text, a_type text, a_id text, method text, arguments jsonb, its_key text,
-    encoded bytea, its_encoding text, traceparent text, terms bytea DEFAULT '') RETURNS bytea LANGUAGE plpgsql AS $$
-DECLARE
-    sealed record := quark.seal_10(is_tracked, cl, a_type, a_id, method, arguments, its_key, encoded, its_encoding, traceparent, NULL);
-BEGIN
-    IF sealed.rest IS NOT NULL THEN
-        INSERT INTO quark.message VALUES (quark.intake_6(cl), nextval('quark.numbers'), quark.now_1(), 0, 0, sealed.its_id,
-            convert_to(a_type, 'UTF8'), convert_to(a_id, 'UTF8'), quark.field_6(1, convert_to(method, 'UTF8'))
-            || quark.field_6(2, sealed.payload) || quark.field_6(3, convert_to(its_encoding, 'UTF8')) || sealed.rest || terms);
-    END IF;
-    RETURN sealed.its_id;
-END $$;
-
-CREATE OR REPLACE FUNCTION quark.insert_task_12(cl text, its_name text, its_arguments jsonb, given_id text, delay interval, its_priority int4,
-    if_exists text, its_key text, encoded bytea, traceparent text, its_queue text DEFAULT NULL, its_fairness_key text DEFAULT NULL,
-    more_terms bytea DEFAULT NULL, needs_admission bool DEFAULT false) RETURNS text LANGUAGE plpgsql AS $$
-DECLARE
-    a_id text := coalesce(given_id, '~' || left(md5(coalesce(its_key, gen_random_uuid()::text)), 16));
-    hash bytea := decode(md5(convert_to(its_name || ':' || a_id, 'UTF8')), 'hex');
-    terms bytea := quark.terms_10(true, delay, its_priority, if_exists);
-    is_alone bool := given_id IS NULL AND coalesce(delay, '0') = '0';
-    at int8 := quark.now_1();
-    sealed record;
-BEGIN
-    PERFORM quark.check_name_6('name', its_name);
-    IF given_id IS NULL AND if_exists <> 'queue' THEN
-        RAISE invalid_parameter_value USING MESSAGE = format('if_exists=%L: needs an id', if_exists);
-    END IF;
-    -- A message that is written twice is read as one.
-    IF more_terms <> '' THEN terms := terms || quark.field_6(14, more_terms); END IF;
-    sealed := quark.seal_10(true, cl, its_name, a_id, 'run', its_arguments, its_key, encoded, 'json', traceparent, 221845392000000);
-    IF sealed.rest IS NOT NULL THEN
-        PERFORM quark.check_numbers_11();
-        INSERT INTO quark.job (journal, number, job, cluster, type, id, part, sender, sent, method, encoding, priority, is_task, arguments,
-            body, is_first, is_delayed, stage, wakes, queue, fairness_key)
-        VALUES (nextval('quark.numbers'), nextval('quark.numbers'), sealed.its_id, cl, its_name, a_id,
-            get_byte(hash, 3) << 2 | (get_byte(hash, 2) >> 6), 'transactions', at, 'run', 'json', coalesce(its_priority, 0), true,
-            sealed.payload, sealed.rest || terms, is_alone, NOT is_alone, CASE WHEN is_alone THEN 'ordered' ELSE 'delayed' END,
-            CASE WHEN if_exists = 'queue' AND delay > '0' AND NOT needs_admission THEN at + ceil(date_part('epoch', delay) * 1000)::int8 ELSE 0 END,
-            its_queue, its_fairness_key);
-    END IF;
-    RETURN quark.job_id_6(its_name, a_id, sealed.its_id);
-END $$;
-
--- The signs of the formats, which do nothing. The script of Quark 0.2.0 tries to add each format whose sign is missing.
-DECLARE name text;
-BEGIN
-    FOR number IN 4..13 LOOP
-        name := 'store_format_' || number;
-        IF to_regproc('quark.' || name) IS NULL THEN
-            EXECUTE format('CREATE FUNCTION quark.%I() RETURNS void LANGUAGE sql AS %L', name, '');
-        END IF;
-    END LOOP;
-END;
+-- These have their owner's rights, so a role needs a grant for them.
+REVOKE EXECUTE ON FUNCTION quark.enqueue, quark.start, quark.start_job, quark.start_task, quark.start_task_with FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION quark.signal, quark.signal_task FROM PUBLIC;

@@ -17,16 +17,15 @@ use crate::storage::{ActorKey, to_millis};
 
 /// One statement, because a silo may move the message meanwhile.
 const HANDED_IN: &str = "SELECT place, id, NULL::bytea, sent, version, due, ''::bytea, body FROM quark.message WHERE id = $5 AND (
-    queue + 0 = quark.intake_6($1) AND sender = convert_to($2, 'UTF8') AND note = convert_to($3, 'UTF8')
+    queue + 0 = quark.intake($1) AND sender = convert_to($2, 'UTF8') AND note = convert_to($3, 'UTF8')
     OR queue + 0 = (SELECT number FROM quark.queue WHERE cluster = $1 AND part = $4 AND type = $2 AND id = $3 AND key = 'transactions'))";
-/// This needs no function of format 11, because programs without a silo also work with format 10.
 const SIGNALS: &str =
     "SELECT convert_from(sender, 'UTF8'), convert_from(note, 'UTF8'), place, body FROM quark.message
-    WHERE queue = quark.intake_6($1 || ' signals') AND queue < 0
+    WHERE queue = quark.intake($1 || ' signals') AND queue < 0
         AND ($2::text IS NULL OR sender = convert_to($2, 'UTF8') AND note = convert_to($3, 'UTF8'))
     ORDER BY place LIMIT 32";
-const REMOVE_SIGNALS: &str = "quark.remove_signals_11($1, $2::text::int8[])";
-const START_TASKS: &str = "quark.store_starts_13($1, $2, $3, $4, $5, NULL, NULL, NULL, $6)";
+const REMOVE_SIGNALS: &str = "quark.remove_signals($1, $2::text::int8[])";
+const START_TASKS: &str = "quark.store_starts($1, $2, $3, $4, $5, NULL, NULL, NULL, $6)";
 /// The code with which the store refuses a commit that has joined a transaction.
 const REFUSED: &str = "QK002";
 
@@ -34,7 +33,7 @@ impl TransactionStore for PostgresStore {
     fn has_intake(&self) -> BoxFuture<'static, Result<bool>> {
         self.run(|store| async move {
             let found = store
-                .read("SELECT quark.has_intake_6($1) OR quark.has_intake_6($1 || ' signals')", &[])
+                .read("SELECT quark.has_intake($1) OR quark.has_intake($1 || ' signals')", &[])
                 .await?;
             found.first().map_or(Ok(false), |row| rows::field(row, 0))
         })
@@ -46,7 +45,7 @@ impl TransactionStore for PostgresStore {
 
     fn admit(&self, only: Option<ActorKey>) -> BoxFuture<'static, Result<Vec<ActorKey>>> {
         self.run(|store| async move {
-            let (sql, cluster) = ("SELECT * FROM quark.admit_10($1, $2, $3)", store.cluster.as_str());
+            let (sql, cluster) = ("SELECT * FROM quark.admit($1, $2, $3)", store.cluster.as_str());
             let (of, id) =
                 only.as_ref().map(|actor| (actor.actor_type.as_str(), actor.actor_id.as_str())).unzip();
             store
@@ -90,20 +89,16 @@ impl TransactionStore for PostgresStore {
         })
     }
 
-    fn start_tasks(&self, new: NewStarts, sent: SystemTime) -> BoxFuture<'static, Result<bool>> {
-        let is_possible = self.run(|store| async move { store.links.has_functions_for_starts().await });
+    fn start_tasks(&self, new: NewStarts, sent: SystemTime) -> BoxFuture<'static, Result<()>> {
         let store = self.0.clone();
         Box::pin(async move {
-            if !is_possible.await? {
-                return Ok(false);
-            }
             let (cluster, tasks, sent) =
                 (store.cluster.as_str(), new_starts::records(&new.starts), to_millis(sent));
             let [correlation_id, traceparent, tracestate] = new.trace.each_ref().map(String::as_str);
             let values: [&dyn Parameter; 6] =
                 [&cluster, &tasks, &correlation_id, &traceparent, &tracestate, &sent];
             let written = store.links.write(Access::DurableWrite, START_TASKS, &values).await;
-            written.map(|_| true).map_err(|error| store.links.named(&error.into()))
+            written.map(drop).map_err(|error| store.links.named(&error.into()))
         })
     }
 

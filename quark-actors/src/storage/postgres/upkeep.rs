@@ -146,7 +146,7 @@ impl Upkeep {
 
     /// Returns true if something may be left.
     async fn sweep(&self) -> bool {
-        let swept = self.links.write(Access::Write, "SELECT quark.sweep_4()", &[]).await;
+        let swept = self.links.write(Access::Write, "SELECT quark.sweep()", &[]).await;
         let obstacle = swept.as_ref().err().filter(|error| error.is_forbidden() || error.is_about_data());
         self.findings().obstacle = obstacle.map(PostgresError::to_string);
         swept.is_ok_and(|rows| rows.iter().any(|row| row.try_get(0).is_ok_and(|has_more| has_more)))

@@ -15,7 +15,6 @@ use crate::storage::commit::{
 };
 use crate::storage::items::ItemWrite;
 use crate::storage::queues::{MessageId, Progress, Queue, StoredMessage};
-use crate::storage::start_keys::StartKeyName;
 use crate::storage::{ActorKey, ReminderChange, to_millis};
 
 /// The commit of most turns, which replaces a record and nothing else. Returns 0 if [`in_full`] must decide. It is short, because
@@ -112,21 +111,7 @@ impl Steps<'_> {
             }
             Condition::Before(end) => self.script.step(Part::Before, "is_before", [millis(*end)]),
             Condition::Job(condition) => job_steps::add_condition(&mut self.script, self.actor, condition),
-            Condition::NoDerivedForm(name) => self.no_derived_form(name),
         }
-    }
-
-    fn no_derived_form(&mut self, name: &StartKeyName) {
-        let mut fields = Vec::new();
-        if let Some(id) = name.derived_job() {
-            let jobs = self.script.table(id.actor().partition(), Table::Jobs);
-            fields.extend([jobs, format!("h:{}", job_format::name(id)).into()]);
-        }
-        if let Some(actor) = name.derived_actor() {
-            let answers = self.script.table(actor.partition(), Table::Answers);
-            fields.extend([answers, format::row_entry(actor, name.direct()).into()]);
-        }
-        self.script.step(Part::Absent, "are_absent", fields);
     }
 
     fn record(&mut self, change: &RecordChange) {

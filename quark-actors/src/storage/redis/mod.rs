@@ -53,7 +53,6 @@ use super::jobs::{
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
 };
-use super::start_keys::{StartKeyName, StartKeyRows};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, PARTITIONS, Record, Reminder, ReminderChange, ReminderStore,
     STORAGE, Store, StoreOptions, Tag, forward, from_millis,
@@ -126,15 +125,6 @@ impl RedisStore {
 impl CommitStore for RedisStore {
     fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>> {
         self.run(|store| async move { store.find(&actor).await })
-    }
-
-    fn read_start_key(&self, name: StartKeyName) -> BoxFuture<'static, Result<StartKeyRows>> {
-        self.run(|store| async move { store.queues().start_key(&name).await })
-    }
-
-    /// In a Redis Cluster, a script cannot read the keys of another slot.
-    fn checks_derived_forms(&self) -> bool {
-        self.0.relay.is_none()
     }
 
     fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {

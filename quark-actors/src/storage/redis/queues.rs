@@ -16,7 +16,6 @@ use super::read_cache::ReadCache;
 use super::script::{Part, Script, Table, text};
 use crate::storage::jobs::JobId;
 use crate::storage::queues::{DueMessages, PageSize, Queue, QueueSummary, StoredKey, StoredMessage};
-use crate::storage::start_keys::{StartKeyName, StartKeyRows};
 use crate::storage::{ActorKey, MAX_LIST_BYTES, PARTITIONS, from_millis, to_millis};
 
 /// The maximum number of messages in a page of a queue, because a script stops the server.
@@ -41,27 +40,6 @@ impl<'a> Queues<'a> {
     pub(super) async fn key(&self, actor: &ActorKey, name: Text) -> Result<Option<StoredKey>> {
         let found = self.connection.read(vec![self.key_command(actor, &name)]).await?;
         self.key_in(&found[0], actor, name)
-    }
-
-    /// Reads the rows of a start's key in one pipeline.
-    pub(super) async fn start_key(&self, name: &StartKeyName) -> Result<StartKeyRows> {
-        let mut keys = vec![(name.receiver(), name.direct().clone()), (name.receiver(), name.sql())];
-        keys.extend(name.derived_actor().map(|actor| (actor, name.direct().clone())));
-        let head = |id: &JobId| {
-            let jobs = format::partition_key(self.cluster, id.actor().partition(), JOBS);
-            RedisCommand::new("HGET").arg(jobs).arg(format!("h:{}", job_format::name(id)))
-        };
-        let commands = keys.iter().map(|(actor, name)| self.key_command(actor, name));
-        let found = self.connection.read(commands.chain(name.derived_job().map(head)).collect()).await?;
-        let head = found.get(keys.len()).map(|head| self.connection.answers().string(head));
-        let mut keys = keys.into_iter().zip(&found).map(|((actor, name), key)| self.key_in(key, actor, name));
-        let mut next = || keys.next().unwrap_or(Ok(None));
-        Ok(StartKeyRows {
-            direct: next()?,
-            sql: next()?,
-            derived_key: next()?,
-            has_derived_job: head.transpose()?.flatten().is_some(),
-        })
     }
 
     fn key_command(&self, actor: &ActorKey, name: &str) -> RedisCommand {

@@ -55,7 +55,6 @@ parts! {
     Post: "post";
     Confirm: "confirm";
     Before: "before";
-    Absent: "absent";
     Read: "read";
     // A script ends with one of these.
     Commit: "commit" needs Steps;

@@ -8,7 +8,6 @@ use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 use super::jobs::Jobs;
 use crate::storage::jobs::JobTables as _;
 use crate::storage::queues::StoredKey;
-use crate::storage::start_keys::{StartKeyName, StartKeyRows};
 use crate::storage::{ActorKey, MAX_LIST_BYTES, from_millis, to_millis};
 
 const LOAD: &str =
@@ -33,31 +32,6 @@ pub(super) fn load(
         Ok(StoredKey { name: name.into(), until, body })
     };
     connection.prepare_cached(LOAD)?.query_row(key, read).optional()
-}
-
-/// Reads the rows of a start's key in one snapshot, which takes the file's lock only once.
-pub(super) fn of_start(connection: &Connection, cluster: &str, name: &StartKeyName) -> Result<StartKeyRows> {
-    let _snapshot = connection.unchecked_transaction()?;
-    Ok(StartKeyRows {
-        direct: load(connection, cluster, name.receiver(), name.direct())?,
-        sql: load(connection, cluster, name.receiver(), &name.sql())?,
-        ..derived_forms(connection, cluster, name)?
-    })
-}
-
-/// Reads only the derived job and the derived key.
-pub(super) fn derived_forms(
-    connection: &Connection,
-    cluster: &str,
-    name: &StartKeyName,
-) -> Result<StartKeyRows> {
-    let key = name.derived_actor().map(|actor| load(connection, cluster, actor, name.direct()));
-    let job = name.derived_job().map(|id| Jobs::new(connection, cluster).row(id));
-    Ok(StartKeyRows {
-        derived_key: key.transpose()?.flatten(),
-        has_derived_job: job.transpose()?.flatten().is_some(),
-        ..StartKeyRows::default()
-    })
 }
 
 pub(super) fn names(

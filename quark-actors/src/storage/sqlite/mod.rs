@@ -39,7 +39,6 @@ use super::jobs::{
 use super::queues::{
     DueMessages, MessageId, PageSize, Queue, QueueStore, QueueSummary, StoredKey, StoredMessage,
 };
-use super::start_keys::{StartKeyName, StartKeyRows};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, Record, Reminder, ReminderChange, ReminderStore, Store,
     StoreOptions, Tag, forward,
@@ -92,14 +91,6 @@ impl SqliteStore {
 impl CommitStore for SqliteStore {
     fn read(&self, actor: ActorKey) -> BoxFuture<'static, Result<Found>> {
         self.query(move |connection, cluster| states::find(connection, cluster, &actor))
-    }
-
-    fn read_start_key(&self, name: StartKeyName) -> BoxFuture<'static, Result<StartKeyRows>> {
-        self.query_table("job", move |connection, cluster| keys::of_start(connection, cluster, &name))
-    }
-
-    fn checks_derived_forms(&self) -> bool {
-        true
     }
 
     fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {

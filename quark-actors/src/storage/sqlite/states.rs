@@ -12,7 +12,6 @@ use crate::storage::commit::{
     TOMBSTONE_LIFETIME,
 };
 use crate::storage::jobs::JobTables as _;
-use crate::storage::start_keys::StartKeyRows;
 use crate::storage::{ActorKey, Record, Tag, from_millis, to_millis};
 
 const LOAD: &str = "SELECT type, id, tag, encoding, schema, written_ms, silo, data FROM state
@@ -98,9 +97,6 @@ fn holds(
         Condition::KeyIsFree { name, now } => keys::is_free(connection, cluster, actor, name, *now),
         Condition::Before(end) => Ok(time <= *end),
         Condition::Job(condition) => Jobs::new(connection, cluster).holds(actor, condition),
-        Condition::NoDerivedForm(name) => {
-            Ok(keys::derived_forms(connection, cluster, name)? == StartKeyRows::default())
-        }
     }
 }
 

@@ -85,7 +85,7 @@ pub(crate) struct Terms {
     pub(crate) retry: Option<StoredRetry>,
     #[prost(uint64, optional, tag = "6")]
     timeout_ms: Option<u64>,
-    /// Its id follows from the key of its start, and its row stands for that key. Only releases up to 0.5.0 write it.
+    /// Its id follows from the key of its start, and its row stands for that key. Only migrated jobs have this.
     #[prost(bool, tag = "7")]
     pub(crate) is_own_key: bool,
     /// Overrides the queue of the task.

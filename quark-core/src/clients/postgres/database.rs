@@ -14,7 +14,7 @@ use tokio_postgres::Row;
 use super::connection::{Access, Connection};
 use super::dialer::Dialer;
 use super::error::{Cause, PostgresError};
-use super::installation::Installation;
+use super::installation::{Installation, Installed};
 use super::parameter::Parameter;
 use crate::clients::url::postgres::Server;
 use crate::clients::{PostgresCredentials, PostgresUrl};
@@ -157,6 +157,14 @@ fn joined(mut errors: Vec<(usize, Option<String>, PostgresError)>, servers: &[Se
     PostgresError::new(if is_permanent { Cause::Setup } else { Cause::Outage }, message)
 }
 
+async fn again_if_disconnected<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
+    let read = match attempt().await {
+        Err(error) if error.cause() == Cause::Disconnect => attempt().await,
+        read => read,
+    };
+    read.map_err(|error| error.in_doubt(false))
+}
+
 struct Session {
     connection: Connection,
     /// When its server was started.
@@ -170,18 +178,15 @@ impl Session {
         self.format.load(Ordering::Relaxed)
     }
 
-    async fn find(&self, installation: &Installation) -> Result<()> {
-        let found = installation.find(&self.connection).await;
-        let format = found.as_ref().ok().and_then(Option::as_ref).map_or(0, |found| found.format);
-        self.format.store(format, Ordering::Relaxed);
-        found.map(drop)
+    /// Takes what a look at the part has found, and fails unless this program may use it.
+    fn check(&self, installation: &Installation, found: Result<Option<Installed>>) -> Result<()> {
+        let format = found.and_then(|found| found.map_or(Ok(0), |found| installation.check_format(&found).map(|()| found.format)));
+        self.format.store(*format.as_ref().unwrap_or(&0), Ordering::Relaxed);
+        format.map(drop)
     }
 
-    /// Returns the id of the part.
-    async fn find_or_create(&self, installation: &Installation) -> Result<String> {
-        let found = installation.find_or_create(&self.connection).await;
-        self.format.store(found.as_ref().map_or(0, |found| found.format), Ordering::Relaxed);
-        found.map(|found| found.id)
+    async fn find(&self, installation: &Installation) -> Result<()> {
+        self.check(installation, installation.find(&self.connection).await)
     }
 }
 
@@ -223,17 +228,40 @@ impl PostgresLink {
         self.session().await?.find(&self.database.installation).await
     }
 
-    /// Creates or updates the part if necessary, checks the rights to write it, and returns its id.
+    /// Creates the part if necessary, checks the rights to write it, and returns its id. It may still need an [update](Self::update).
     ///
     /// # Errors
     /// None is in doubt.
     pub async fn prepare(&self) -> Result<String> {
         let prepared = async {
             let (session, installation) = (self.session().await?, &self.database.installation);
-            let id = session.find_or_create(installation).await?;
-            installation.check_rights(&session.connection).await.map(|()| id)
+            let found = installation.find_or_create(&session.connection).await?;
+            let (id, is_current) = (found.id.clone(), found.format == installation.part().format);
+            let _ = session.check(installation, Ok(Some(found)));
+            if is_current {
+                installation.check_rights(&session.connection).await?;
+            }
+            Ok(id)
         };
-        prepared.await.map_err(|error| error.in_doubt(false))
+        prepared.await.map_err(|error: PostgresError| error.in_doubt(false))
+    }
+
+    /// Returns the part as the database has it, in this format or an earlier one.
+    ///
+    /// # Errors
+    /// None is in doubt.
+    pub async fn installed(&self) -> Result<Option<Installed>> {
+        let attempt = || async { self.database.installation.find(&self.session().await?.connection).await };
+        again_if_disconnected(attempt).await
+    }
+
+    /// Brings the layout of the part to this format. The caller has made sure that no silo of its cluster uses an earlier one.
+    ///
+    /// # Errors
+    /// None is in doubt: the update may be repeated.
+    pub async fn update(&self) -> Result<()> {
+        let updated = async { self.database.installation.update(&self.session().await?.connection).await };
+        updated.await.map_err(|error| error.in_doubt(false))
     }
 
     /// Runs a `SELECT` that only reads. It has no rows if the part does not exist.
@@ -290,21 +318,18 @@ impl PostgresLink {
             }
             session.connection.query(Access::Read, sql, values, installation.limit()).await
         };
-        let rows = match attempt().await {
-            Err(error) if error.cause() == Cause::Disconnect => attempt().await,
-            rows => rows,
-        };
-        rows.map_err(|error| error.in_doubt(false))
+        again_if_disconnected(attempt).await
     }
 
-    /// Sends a `SELECT` that writes, once. Creates or updates the part first if necessary.
+    /// Sends a `SELECT` that writes, once. Creates the part first if necessary.
     ///
     /// # Errors
     /// In doubt if the statement may have taken effect.
     pub async fn write(&self, access: Access, sql: &str, values: &[&dyn Parameter]) -> Result<Vec<Row>> {
         let (session, installation) = (self.session().await?, &self.database.installation);
-        if session.format() < installation.writable_format() {
-            Box::pin(session.find_or_create(installation)).await.map_err(|error| error.in_doubt(false))?;
+        if session.format() < installation.part().format {
+            let found = Box::pin(installation.find_or_create(&session.connection)).await;
+            session.check(installation, found.map(Some)).map_err(|error| error.in_doubt(false))?;
         }
         session.connection.query(access, sql, values, installation.limit()).await
     }

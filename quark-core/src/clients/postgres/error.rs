@@ -33,6 +33,8 @@ pub(crate) enum Cause {
     Forbidden,
     /// The password, the certificates or the tables are wrong.
     Setup,
+    /// The schema has another format.
+    Format,
 }
 
 impl PostgresError {
@@ -78,7 +80,7 @@ impl PostgresError {
     /// Returns true if only a person can mend it.
     #[must_use]
     pub fn is_permanent(&self) -> bool {
-        matches!(self.cause, Cause::Setup | Cause::Forbidden)
+        matches!(self.cause, Cause::Setup | Cause::Forbidden | Cause::Format)
     }
 
     /// Returns true if the role lacks a right.
@@ -103,12 +105,13 @@ impl PostgresError {
     }
 }
 
-/// `STORAGE_UNAVAILABLE`.
+/// `STORAGE_UNAVAILABLE`, or `INCOMPATIBLE` for another format.
 impl From<PostgresError> for Error {
     fn from(error: PostgresError) -> Self {
         let delivered = if error.is_in_doubt { Delivered::Unknown } else { Delivered::No };
         let may_pass = !error.is_in_doubt && !error.is_permanent() && !error.is_about_data();
-        Self::new(ErrorKind::StorageUnavailable, error.message)
+        let kind = if error.cause == Cause::Format { ErrorKind::Incompatible } else { ErrorKind::StorageUnavailable };
+        Self::new(kind, error.message)
             .with_delivered(delivered)
             .with_retryable(may_pass)
     }
@@ -147,6 +150,8 @@ impl From<&DbError> for PostgresError {
             (_, "57P01" | "57P02") => {
                 (Cause::Disconnect, "; the server stops or restarts, or has ended this connection")
             }
+            // An update has met workers of the earlier format.
+            (_, "55006") => (Cause::Format, ""),
             (_, "57014") => (Cause::Obstacle, ""),
             (_, "28P01") => (Cause::Setup, "; the user or the password is wrong"),
             (_, "42501") => (

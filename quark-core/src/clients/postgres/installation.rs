@@ -1,5 +1,6 @@
 //! A part as a database has it: finds it, checks its format and its rights, and creates or updates it.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio_postgres::Row;
@@ -15,9 +16,6 @@ type Result<T> = std::result::Result<T, PostgresError>;
 type IdCheck = Box<dyn Fn(Option<&str>) -> std::result::Result<(), String> + Send + Sync>;
 
 const HAS_FORMATS: &str = "SELECT FROM pg_tables WHERE schemaname = 'quark' AND tablename = 'format'";
-const FORMATS: &str = "SELECT id, format,
-    greatest(format, (SELECT max(n) FROM generate_series(1, $3) n WHERE to_regproc('quark.' || $2 || n) IS NOT NULL))
-    FROM quark.format WHERE part = $1";
 const PUBLICATION: &str = "SELECT pubname::text FROM pg_publication WHERE puballtables LIMIT 1";
 const LACKING_RIGHTS: &str =
     "SELECT r, t FROM unnest($1) t, unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) r
@@ -25,11 +23,28 @@ const LACKING_RIGHTS: &str =
     UNION ALL SELECT 'USAGE', s FROM unnest($2) s WHERE NOT has_sequence_privilege(s, 'USAGE')
     UNION ALL SELECT 'EXECUTE', f FROM unnest($3) f WHERE has_function_privilege(to_regproc(f), 'EXECUTE') IS NOT TRUE LIMIT 1";
 
+/// The time limit of an update, which builds indexes.
+const UPDATE_LIMIT: Duration = Duration::from_secs(24 * 3600);
+
 /// A part that a database has.
-pub(super) struct Installed {
+pub struct Installed {
     pub(super) id: String,
-    /// The newest of its formats that this release knows.
-    pub(super) format: i32,
+    /// Its format.
+    pub format: i32,
+    /// An update has changed the layout, and has yet to convert the rows of the cluster.
+    pub has_rows_to_convert: bool,
+}
+
+/// When a program updates a part of an earlier format.
+pub enum Updates {
+    /// Its formats only add, so programs of earlier ones go on.
+    AtFirstWrite,
+    /// When it is [told to](super::PostgresLink::update). Until then, and while the rows of the cluster are yet to be converted,
+    /// its statements fail.
+    OnRequest {
+        /// The name of the program's cluster.
+        cluster: String,
+    },
 }
 
 /// What a program expects of a part, and may do to it.
@@ -38,66 +53,93 @@ pub struct Installation {
     /// The time limit of a statement.
     limit: Duration,
     check_id: IdCheck,
-    may_update: bool,
+    updates: Updates,
+    /// This program has changed the layout, or goes on after one that has.
+    may_convert: AtomicBool,
 }
 
 impl Installation {
-    /// `limit` is the time limit of a statement. Without `may_update`, writes to a format before the part's `oldest_for_commands` fail.
+    /// `limit` is the time limit of a statement.
     #[must_use]
-    pub fn new(part: &'static PostgresPart, limit: Duration, check_id: IdCheck, may_update: bool) -> Self {
-        Self { part, limit, check_id, may_update }
+    pub fn new(part: &'static PostgresPart, limit: Duration, check_id: IdCheck, updates: Updates) -> Self {
+        Self { part, limit, check_id, updates, may_convert: AtomicBool::new(false) }
     }
 
     pub(super) fn part(&self) -> &PostgresPart {
         self.part
     }
 
-    /// Returns the oldest format that this program writes to as it is.
-    pub(super) fn writable_format(&self) -> i32 {
-        if self.may_update { self.part.format() } else { self.part.oldest_for_commands }
-    }
-
     pub(super) fn limit(&self) -> Duration {
         self.limit
     }
 
-    /// Returns the part if it exists, and fails if this program must not use it.
+    /// Returns the part if it exists. Fails if it has a later format, or is another than before.
     pub(super) async fn find(&self, connection: &Connection) -> Result<Option<Installed>> {
+        let PostgresPart { name, format: own, found_format, .. } = self.part;
         let mut rows = self.read(connection, HAS_FORMATS, &[]).await?;
         if !rows.is_empty() {
-            rows = self
-                .read(connection, FORMATS, &[&self.part.name, &&*self.part.sign(), &self.part.format()])
-                .await?;
+            let sql = format!(
+                "SELECT id, {found_format}, EXISTS (SELECT FROM quark.format WHERE part = 'update of ' || $2) FROM quark.format WHERE part = $1"
+            );
+            rows = self.read(connection, &sql, &[name, &self.cluster()]).await?;
         }
         let Some(row) = rows.first() else { return (self.check_id)(None).map(|()| None).map_err(setup) };
-        let (id, oldest, own): (String, i32, _) = (row.try_get(0)?, row.try_get(1)?, self.part.format());
-        if oldest > own {
-            return Err(setup(format!(
-                "has the format {oldest} of a later release of Quark, and this one reads up to {own}; update this program"
-            )));
+        let found = Installed { id: row.try_get(0)?, format: row.try_get(1)?, has_rows_to_convert: row.try_get(2)? };
+        if found.format > *own {
+            let problem = format!("the {name} has format {}, and this release needs format {own}; update this program", found.format);
+            return Err(PostgresError::new(Cause::Format, problem));
         }
-        (self.check_id)(Some(&id)).map_err(setup)?;
-        Ok(Some(Installed { id, format: row.try_get(2)? }))
+        (self.check_id)(Some(&found.id)).map_err(setup)?;
+        Ok(Some(found))
     }
 
-    /// Returns the part, after it has been created or updated if that is necessary.
-    pub(super) async fn find_or_create(&self, connection: &Connection) -> Result<Installed> {
-        let format = match self.find(connection).await? {
-            Some(found) if found.format >= self.writable_format() => return Ok(found),
-            Some(Installed { format, .. }) if !self.may_update => {
-                return Err(setup(format!(
-                    "has the format {format}, and this command writes {}; commands update no schema, so first start a silo of \
-                     this release, or run `quark schema | psql DATABASE`",
-                    self.writable_format()
-                )));
-            }
-            found => found.map_or(0, |found| found.format),
+    /// Fails for a part that must be updated before this program uses it.
+    pub(super) fn check_format(&self, found: &Installed) -> Result<()> {
+        let PostgresPart { name, format: own, .. } = self.part;
+        let problem = if found.format < *own && matches!(self.updates, Updates::OnRequest { .. }) {
+            format!(
+                "the {name} has format {}, and this release needs format {own}; stop all processes that run or start jobs, make a \
+                 backup, and start a worker of this release, which updates the {name}",
+                found.format
+            )
+        } else if found.has_rows_to_convert && !self.may_convert.load(Ordering::Relaxed) {
+            format!("the update of the {name} to format {own} has not ended; a worker of this release completes it")
+        } else {
+            return Ok(());
         };
-        if !self.part.names_of("TABLE", format).is_empty() {
+        Err(PostgresError::new(Cause::Format, problem))
+    }
+
+    /// Returns the part, after it has been created if that is necessary, or updated if that needs no request.
+    pub(super) async fn find_or_create(&self, connection: &Connection) -> Result<Installed> {
+        match self.find(connection).await? {
+            Some(found) if found.format == self.part.format || matches!(self.updates, Updates::OnRequest { .. }) => Ok(found),
+            found => self.install(connection, found, self.limit).await,
+        }
+    }
+
+    /// Changes the layout unless another program has, and lets this one convert the rows.
+    pub(super) async fn update(&self, connection: &Connection) -> Result<()> {
+        let found = self.find(connection).await?;
+        if found.as_ref().is_none_or(|found| found.format < self.part.format) {
+            self.install(connection, found, UPDATE_LIMIT).await?;
+        }
+        self.may_convert.store(true, Ordering::Relaxed);
+        self.check_rights(connection).await
+    }
+
+    async fn install(&self, connection: &Connection, found: Option<Installed>, limit: Duration) -> Result<Installed> {
+        if found.is_none_or(|found| found.format < self.part.newest_table) {
             self.check_publications(connection).await?;
         }
-        connection.run_script(self.part.script(), self.limit).await?;
+        // The name of a cluster has no quotes.
+        let script = self.part.script_after(&format!("SET LOCAL quark.probed = '{}';\n", self.cluster()));
+        connection.run_script(script, limit).await?;
         self.find(connection).await?.ok_or_else(|| PostgresError::unreadable("table quark.format"))
+    }
+
+    fn cluster(&self) -> &str {
+        if let Updates::OnRequest { cluster } = &self.updates { cluster } else { "" }
     }
 
     /// A subscriber stops at the first row of a table that it lacks.
@@ -113,10 +155,7 @@ impl Installation {
 
     /// Names the first right that the role lacks to write the part.
     pub(super) async fn check_rights(&self, connection: &Connection) -> Result<()> {
-        let [tables, sequences, mut functions] =
-            ["TABLE", "SEQUENCE", "FUNCTION"].map(|kind| self.part.names_of(kind, 0));
-        let format_of = |function: &str| function.rsplit('_').next()?.parse::<i32>().ok();
-        functions.retain(|function| format_of(function) <= Some(self.writable_format()));
+        let [tables, sequences, functions] = ["TABLE", "SEQUENCE", "FUNCTION"].map(|kind| self.part.names_of(kind));
         let lacking = self.read(connection, LACKING_RIGHTS, &[&tables, &sequences, &functions]).await?;
         let Some(row) = lacking.first() else { return Ok(()) };
         let (right, object): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);

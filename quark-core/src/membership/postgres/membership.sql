@@ -39,9 +39,7 @@ CREATE UNLOGGED TABLE quark.link (
 ALTER TABLE quark.link ALTER bytes SET STORAGE EXTERNAL;
 CREATE INDEX link_by_receiver ON quark.link (receiver, writer);
 
----------------------------------------------------------------- Functions
-
-CREATE OR REPLACE FUNCTION quark.membership_format_2() RETURNS void LANGUAGE sql AS '';
+---------------------------------------------------------------- Code
 
 CREATE OR REPLACE FUNCTION quark.clock_1() RETURNS int8 LANGUAGE sql AS $$
     SELECT floor(date_part('epoch', clock_timestamp()) * 1000)::int8

@@ -18,7 +18,7 @@ use super::MEMBERSHIP_PART;
 use super::pieces::PostgresPieces;
 use crate::clients::PostgresUrl;
 use crate::clients::postgres::{
-    Access, Cause, FromSql, Installation, Parameter, PostgresDatabase, PostgresError, PostgresHints,
+    Access, Cause, FromSql, Installation, Updates, Parameter, PostgresDatabase, PostgresError, PostgresHints,
     PostgresLink, Row,
 };
 use crate::hints::{Hint, Hints, Listener};
@@ -121,7 +121,7 @@ impl PostgresRows {
         views: ViewPublisher,
     ) -> Result<Self> {
         let (credentials, any_id) = (config.postgres_credentials.clone(), Box::new(|_: Option<&str>| Ok(())));
-        let installation = Installation::new(&MEMBERSHIP_PART, ANSWER_LIMIT, any_id, true);
+        let installation = Installation::new(&MEMBERSHIP_PART, ANSWER_LIMIT, any_id, Updates::AtFirstWrite);
         let database = PostgresDatabase::new("membership", &url, credentials, installation)?;
         let link = Arc::new(PostgresLink::new(database.clone(), false));
         let hints = Hints::new(PostgresHints::new(link.clone(), MEMBERSHIP_PART.name, &config.cluster));

@@ -4,3 +4,5 @@ CREATE UNLOGGED TABLE quark.link (
 );
 ALTER TABLE quark.link ALTER bytes SET STORAGE EXTERNAL;
 CREATE INDEX link_by_receiver ON quark.link (receiver, writer);
+
+-- The section "Code" of the schema.

@@ -14,14 +14,10 @@ from .._workflows.step_levels import running_job, running_task
 from .._runtime import configuration, process
 from .._runtime.errors import InvalidArgumentError, StorageUnavailableError
 from .._runtime.requests import current, note_stored_key, running_cluster
-from . import eager_store, earlier_schema, hints, stand_in, turns
+from . import eager_store, hints, stand_in, turns
 from .statements import Execute, Statement, explain
 
-_START = "SELECT quark.start_13({}, CAST(CAST({} AS text) AS quark.new_start_13[]), {}, {}, {}, {}, {})"
-_HAS_START = Statement("SELECT to_regproc('quark.start_13') IS NOT NULL")
-
-#: Whether the last database that this process has asked has that function. One that lacks it is asked again each time.
-_has_start = False
+_START = "SELECT quark.start_prepared({}, CAST(CAST({} AS text) AS quark.new_start[]), {}, {}, {}, {}, {})"
 
 
 class Message:
@@ -94,9 +90,6 @@ class Message:
     def cluster_name(self, cluster: Optional[str]) -> str:
         """`cluster` counts if neither the reference nor the running code names one."""
         return self._cluster or running_cluster() or cluster or configuration.cluster()
-
-    def for_earlier_schema(self, cluster: str, traceparent: Optional[str]) -> Statement:
-        return earlier_schema.statement(self.letter._replace(traceparent=traceparent), self._key, cluster, has_handle=self._has_handle)
 
     def fields(self, letter: Optional[messages.Letter] = None) -> tuple[messages.Letter, Optional[str], bool]:
         """Returns it as the core takes it. `letter` is its own with a span."""
@@ -192,7 +185,7 @@ class Batch:
                 while isinstance(step := dialog.send(answer), Statement):
                     answer = execute(step)
             except Exception as error:
-                _explain(error)
+                explain(error)
                 raise
         return self.stored_as(step)
 
@@ -205,7 +198,7 @@ class Batch:
                 while isinstance(step := dialog.send(answer), Statement):
                     answer = await execute(step)
             except Exception as error:
-                _explain(error)
+                explain(error)
                 raise
         return self.stored_as(step)
 
@@ -226,12 +219,7 @@ class Batch:
 
     def _dialog(self, native: _quark.Starts, cluster: Optional[str]) -> Generator[Any, Any, None]:
         """Yields each statement and takes its answer. At last it yields the ids of the jobs."""
-        global _has_start
         name, statements, jobs = self.messages[0].cluster_name(cluster), native.statements(), []
-        if not (_has_start := _has_start or bool((yield _HAS_START))):
-            for message in self.messages:
-                jobs.append((yield message.for_earlier_schema(name, statements[0][1][1] or None)) or "")
-            yield jobs
         for starts, trace, position in statements:
             # The answer has a line for each start with a key.
             answer = yield Statement(_START, (name, starts, *trace, self._max_payload(), position))
@@ -251,13 +239,6 @@ def _scope() -> Any:
 def _is_held() -> bool:
     """Returns whether a test cluster or the setting ``eager`` stands in for PostgreSQL."""
     return stand_in.current() is not None or eager_store.current() is not None
-
-
-def _explain(error: Exception) -> None:
-    """After an error, the next start asks again, in case the process has several databases."""
-    global _has_start
-    _has_start = False
-    explain(error)
 
 
 def without_transaction(how: str) -> InvalidArgumentError:

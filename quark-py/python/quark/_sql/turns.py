@@ -35,8 +35,8 @@ from .threads import Threads
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
-_BEGIN, _END = Statement("SELECT quark.begin_turn_6()"), Statement("SELECT quark.end_turn_6()")
-_JOIN = "SELECT quark.join_turn_6({})"
+_BEGIN, _END = Statement("SELECT quark.begin_turn()"), Statement("SELECT quark.end_turn()")
+_JOIN = "SELECT quark.join_turn({})"
 #: In seconds. The silo tells only event loops of a cancellation, so a thread has to ask.
 _CANCELLATION_POLL = 0.25
 

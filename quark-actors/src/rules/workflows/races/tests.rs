@@ -63,7 +63,7 @@ impl Run {
 
     fn send(&mut self, name: &str, time: u64) -> String {
         let signal = Signal::new(name, "1".into(), None).sent_at(at(time));
-        Entry::of_signal(&signal).into_iter().for_each(|entry| self.store(entry));
+        self.store(Entry::of_signal(&signal));
         signal.id()
     }
 

@@ -1,4 +1,4 @@
-//! The jobs of one actor as releases up to 0.2.0 have stored them, and what becomes of them. It is kept for ever.
+//! The jobs of one actor as releases up to 0.2.0 have stored them, and what becomes of them.
 //!
 //! | queue | its rows |
 //! |---|---|
@@ -16,11 +16,11 @@ use bytes::Bytes;
 use prost::Message;
 use quark_core::{Error, ErrorKind, Result};
 
-use super::portable::PortableJob;
-use super::progress::JobProgress;
-use super::record::JobRecord;
-use super::stored::StoredJob;
-use super::verdicts;
+use crate::rules::jobs::portable::PortableJob;
+use crate::rules::jobs::progress::JobProgress;
+use crate::rules::jobs::record::JobRecord;
+use crate::rules::jobs::stored::StoredJob;
+use crate::rules::jobs::verdicts;
 use crate::persist::rows::Rows;
 use crate::rules::runs::history::History;
 use crate::rules::workflows::{Dismissal, Entries, Entry, EntryKind, JournalRows, StepPath};

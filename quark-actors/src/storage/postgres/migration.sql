@@ -1,0 +1,169 @@
+-- Brings the store from any earlier format to format 14, in one transaction. Only this file knows those formats:
+--
+--   1 to 9     up to Quark 0.2.0, which kept jobs in queues
+--   10 to 13   Quark 0.3.0 to 0.6.0
+--
+-- It changes the layout. The first worker of each cluster then converts its rows, and removes the row 'update of CLUSTER' of `quark.format`.
+DECLARE
+    -- Up to format 13, each function had a format in its name.
+    numbered CONSTANT text := '_\d+$';
+    of_membership CONSTANT text := '^(membership_format|clock|begin|raise_counter|publish|poll|\w+_silos?|vote|\w+_pieces)_\d$';
+    new_functions text[] := ARRAY(SELECT name FROM unnest('{start_job,start_task,signal,signal_task,start_task_with}'::text[]) name
+        WHERE to_regproc('quark.' || name) IS NULL);
+    -- The roles that may run Quark's own functions.
+    workers text[] := ARRAY(SELECT CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
+        FROM pg_proc, aclexplode(proacl) WHERE oid = 'quark.key_1'::regproc);
+    kept oid[]; living text; added text; one record;
+BEGIN
+
+IF NOT pg_has_role((SELECT relowner FROM pg_class WHERE oid = 'quark.queue'::regclass), 'USAGE') THEN
+    RAISE insufficient_privilege USING MESSAGE = format('the store has format %s, and only the owner of its tables can update it to '
+        'format 14; as that role, run `quark schema | psql DATABASE`', found_format);
+END IF;
+
+-- A worker has probed the silos of its own cluster, whose rows outlive a kill for a while.
+IF to_regclass('quark.silo') IS NOT NULL THEN
+    SELECT string_agg(cluster || '/' || id, ', ' ORDER BY cluster, id) INTO living FROM quark.silo
+    WHERE expires > date_part('epoch', clock_timestamp()) * 1000 AND cluster IS DISTINCT FROM current_setting('quark.probed', true)
+        AND strpos(info, (SELECT id FROM quark.format WHERE part = 'store')) > 0;
+END IF;
+IF living IS NOT NULL THEN
+    RAISE object_in_use USING MESSAGE = format('the store has format %s, and workers of that format are alive (%s); stop all processes '
+        'that run or start jobs, make a backup, and then update it to format 14', found_format, living);
+END IF;
+
+-- The readers of a view lock it before its tables. Whoever waits for these locks then misses the functions that it needs.
+PERFORM set_config('lock_timeout', '3s', true);
+FOR one IN SELECT oid::regclass AS name FROM pg_class WHERE relnamespace = 'quark'::regnamespace
+    AND relname IN ('states', 'jobs', 'steps', 'format', 'turn', 'actor', 'answer', 'job', 'queue', 'message') ORDER BY relkind DESC, oid
+LOOP
+    EXECUTE format('LOCK TABLE %s IN ACCESS EXCLUSIVE MODE', one.name);
+END LOOP;
+
+---------------------------------------------------------------- Tables
+
+CREATE INDEX IF NOT EXISTS queue_time ON quark.queue (cluster, part, due, type, id, key) WHERE name <> 'aside';
+
+IF found_format < 10 THEN
+    CREATE TABLE quark.job (
+        number int8 NOT NULL, sent int8 NOT NULL, part int4 NOT NULL, priority int4 NOT NULL,
+        is_task bool NOT NULL, is_problem bool NOT NULL DEFAULT false,
+        job bytea NOT NULL, cluster text COLLATE "C" NOT NULL, type text COLLATE "C" NOT NULL, id text COLLATE "C" NOT NULL,
+        stage text COLLATE "C" NOT NULL, status text COLLATE "C" NOT NULL DEFAULT 'queued',
+        due int8 GENERATED ALWAYS AS (CASE
+            WHEN stage = 'ended' THEN wakes
+            WHEN verdict IS NOT NULL AND NOT was_claimed THEN 0
+            WHEN stage = 'delayed' THEN wakes
+            WHEN NOT is_first THEN NULL
+            WHEN verdict > news_read THEN 0
+            WHEN news > news_read THEN coalesce(retry_at, 0)
+            ELSE wakes END) STORED,
+        ended int8, verdict int8, journal int8 NOT NULL, version int8 NOT NULL DEFAULT 0,
+        news int8 NOT NULL DEFAULT 0, news_read int8 NOT NULL DEFAULT 0, wakes int8, retry_at int8, began int8,
+        attempts int8 NOT NULL DEFAULT 0, retries int8 NOT NULL DEFAULT 0,
+        is_first bool NOT NULL, was_followed bool NOT NULL DEFAULT false, is_delayed bool NOT NULL, was_claimed bool NOT NULL DEFAULT false,
+        has_undos bool NOT NULL DEFAULT false,
+        method text NOT NULL, encoding text NOT NULL, sender text NOT NULL, parent text, holder text, waits_for text, replaced_by text,
+        error text, watched bytea, note bytea, body bytea NOT NULL, arguments bytea NOT NULL, result bytea,
+        PRIMARY KEY (job, cluster, type, id) WITH (deduplicate_items = off)
+    ) WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 1000, vacuum_truncate = off, vacuum_index_cleanup = on);
+    CREATE INDEX job_order ON quark.job (cluster, type, id, stage, number) WITH (deduplicate_items = off) WHERE number > 0;
+    CREATE INDEX job_status ON quark.job (status, cluster, type, coalesce(ended, sent), number) WITH (deduplicate_items = off) WHERE status <> '';
+    CREATE INDEX job_problem ON quark.job (cluster, type, coalesce(ended, sent), number) WHERE is_problem;
+    CREATE INDEX job_due ON quark.job (part, cluster, due, number) WITH (deduplicate_items = off)
+        WHERE due IS NOT NULL AND (NOT is_task OR status NOT IN ('queued', 'waiting') OR verdict IS NOT NULL);
+
+    CREATE TABLE quark.entry (
+        journal int8 NOT NULL, position int8 NOT NULL, number int8 NOT NULL, sent int8 NOT NULL, due int8,
+        key bytea NOT NULL, kind text NOT NULL, name text NOT NULL, error text, note bytea, value bytea,
+        PRIMARY KEY (key, journal)
+    );
+    CREATE INDEX entry_order ON quark.entry (journal, position) WHERE position > 0;
+    CREATE INDEX message_intake ON quark.message (queue, sender, place) WHERE queue < 0;
+END IF;
+
+IF found_format < 12 THEN
+    ALTER TABLE quark.job ADD COLUMN queue text COLLATE "C", ADD COLUMN fairness_key text COLLATE "C";
+    DROP INDEX IF EXISTS quark.job_ready;
+    CREATE INDEX job_ready ON quark.job (cluster, type, priority, due, number) WITH (deduplicate_items = off)
+        WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NULL AND fairness_key IS NULL;
+    CREATE INDEX job_routed ON quark.job (cluster, type, coalesce(queue, ''), priority, due, coalesce(fairness_key, ''), number)
+        WITH (deduplicate_items = off)
+        WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
+    -- Programs of Quark 0.5.0 and 0.6.0 have put both before the body: \xba03, two bytes of a length, and the two with a line feed.
+    UPDATE quark.job SET (queue, fairness_key, body) = (
+        SELECT nullif(split_part(route, E'\n', 1), ''), nullif(split_part(route, E'\n', 2), ''), substr(body, 5 + size)
+        FROM (SELECT (get_byte(body, 2) & 127) + (get_byte(body, 3) << 7)) a (size), convert_from(substr(body, 5, size), 'UTF8') route)
+    WHERE substr(body, 1, 2) = '\xba03';
+END IF;
+
+IF found_format < 13 THEN
+    ALTER TABLE quark.job ADD COLUMN expires int8;
+    CREATE INDEX job_expiry ON quark.job (cluster, expires)
+        WHERE expires IS NOT NULL AND began IS NULL AND retries = 0 AND verdict IS NULL AND stage <> 'ended';
+    CREATE INDEX job_queued ON quark.job (cluster, type, priority, due, coalesce(fairness_key, ''), number) WITH (deduplicate_items = off)
+        WHERE due IS NOT NULL AND is_task AND status IN ('queued', 'waiting') AND queue IS NOT NULL;
+    CREATE INDEX job_timed ON quark.job (cluster, type, priority, coalesce(fairness_key, ''), due, number, queue) WITH (deduplicate_items = off)
+        WHERE due > 0 AND is_task AND status IN ('queued', 'waiting') AND (queue IS NOT NULL OR fairness_key IS NOT NULL);
+END IF;
+
+INSERT INTO quark.format SELECT 'update of ' || cluster, found_format, '' FROM (
+    SELECT cluster FROM quark.job UNION SELECT cluster FROM quark.queue UNION SELECT cluster FROM quark.answer) clusters
+ON CONFLICT DO NOTHING;
+
+---------------------------------------------------------------- Code
+
+-- The indexes and views of applications depend on these two.
+IF to_regproc('quark.json_1') IS NOT NULL THEN ALTER FUNCTION quark.json_1 RENAME TO as_json; END IF;
+IF to_regproc('quark.job_id_6') IS NOT NULL THEN ALTER FUNCTION quark.job_id_6 RENAME TO job_id; END IF;
+DROP TABLE IF EXISTS quark.turn;
+DROP TRIGGER IF EXISTS route_job ON quark.job;
+DROP TRIGGER IF EXISTS set_expiry ON quark.job;
+DROP TRIGGER IF EXISTS move_expiry ON quark.job;
+kept := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = 'quark'::regnamespace);
+
+-- The section "Code" of the schema.
+
+FOR one IN SELECT oid::regprocedure AS name FROM pg_proc
+    WHERE pronamespace = 'quark'::regnamespace AND proname ~ numbered AND proname !~ of_membership
+LOOP
+    EXECUTE format('DROP FUNCTION %s', one.name);
+END LOOP;
+EXECUTE coalesce('DROP TYPE ' || (SELECT string_agg(reltype::regtype::text, ', ') FROM pg_class
+    WHERE relnamespace = 'quark'::regnamespace AND relkind = 'c' AND relname ~ numbered), '');
+
+-- Without this function, a transaction of Quark 0.6.0 would take the schema for an earlier one, and go on.
+CREATE DOMAIN quark.new_start_13 AS text;
+CREATE FUNCTION quark.start_13(text, quark.new_start_13[], text, text, text, int8, int8) RETURNS text LANGUAGE plpgsql AS $$ BEGIN
+    RAISE object_not_in_prerequisite_state USING MESSAGE = 'the store has format 14, and this program needs format 13; update Quark';
+END $$;
+GRANT EXECUTE ON FUNCTION quark.start_13 TO PUBLIC;
+
+---------------------------------------------------------------- Privileges
+
+-- No grant has to be repeated. A role may do with new tables what it may do with messages.
+FOR one IN SELECT privilege_type, CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS grantee
+    FROM pg_class, aclexplode(relacl) WHERE oid = 'quark.message'::regclass
+LOOP
+    EXECUTE format('GRANT %s ON quark.turn%s TO %s', one.privilege_type,
+        CASE WHEN found_format < 10 THEN ', quark.job, quark.entry' END, one.grantee);
+END LOOP;
+FOR one IN SELECT oid::regprocedure AS name, worker FROM pg_proc, unnest(workers) worker
+    WHERE pronamespace = 'quark'::regnamespace AND oid <> ALL (kept) AND proname <> ALL (new_functions)
+LOOP
+    EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %s', one.name, one.worker);
+END LOOP;
+-- Who may start jobs may use the later functions for that, and may signal.
+IF found_format < 10 THEN
+    REVOKE EXECUTE ON FUNCTION quark.enqueue, quark.start FROM PUBLIC;
+END IF;
+FOREACH added IN ARRAY new_functions LOOP
+    EXECUTE format('REVOKE EXECUTE ON FUNCTION quark.%s FROM PUBLIC', added);
+    FOR one IN SELECT CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS grantee FROM pg_proc, aclexplode(proacl)
+        WHERE oid = (CASE WHEN found_format < 10 THEN 'quark.start' ELSE 'quark.start_task' END)::regproc
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION quark.%s TO %s', added, one.grantee);
+    END LOOP;
+END LOOP;
+
+END;
