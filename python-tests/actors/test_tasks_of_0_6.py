@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import re
 from collections import Counter
 from datetime import timedelta
 
@@ -35,6 +36,7 @@ from tasks_of_0_6 import (
     unseen_starts,
     ways_to,
 )
+from time_limits import OutOfTime
 
 pytestmark = [pytest.mark.one_python, pytest.mark.slow]
 
@@ -122,7 +124,7 @@ def effects(starts, *states):
 
 async def check_runs(expected):
     """Waits for this work, which must be all that has run since the last check, each piece once. Returns its labels."""
-    with contextlib.suppress(Exception):  # The assertion says what is missing.
+    with contextlib.suppress(OutOfTime):  # The assertion says what is missing.
         await until("the work has run", lambda: set(expected) <= set(runs))
     assert (Counter(expected) - Counter(runs), Counter(runs) - Counter(expected)) == ({}, {})
     order = [label for label, _ in runs]
@@ -298,6 +300,7 @@ async def test_the_index_the_views_and_the_grants_of_a_user_still_work(quark_clu
     await asyncio.to_thread(run_sql, storage, grants)
 
     async with first_worker(quark_cluster, storage) as silo:
+        await silo.job(ids["called by called job waits"]).signal("go")  # The stop would wait for its caller.
         await silo.actor(KeptTill, "new").sell("salt", 1.0)
         async with await psycopg.AsyncConnection.connect(storage, autocommit=True) as connection:
 
@@ -308,7 +311,7 @@ async def test_the_index_the_views_and_the_grants_of_a_user_still_work(quark_clu
             assert sorted(await rows(query)) == [("books",), ("new",)]
             await connection.execute("ANALYZE; SET enable_seqscan = off")
             plan = "\n".join(line for (line,) in await rows(f"EXPLAIN {query}"))
-            assert "by_status" in plan and "Filter" not in plan, plan
+            assert "by_status" in plan and re.search("Index Cond: .*'salt'", plan), plan
 
             await connection.execute("SET ROLE web")
             label, values = "task, sql, failed, with an id", json.dumps(["new", "done", VALUES])
