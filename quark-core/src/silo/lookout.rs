@@ -31,7 +31,7 @@ impl Lookout {
         Self { config, network, own }
     }
 
-    /// Returns the silos with this silo's store that match, and can be reached. One that was killed stays a member for a while.
+    /// Returns the silos with this silo's store that can be reached. One that was killed stays a member for a while.
     ///
     /// # Errors
     /// `MEMBERSHIP_UNAVAILABLE`.

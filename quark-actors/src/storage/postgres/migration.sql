@@ -132,6 +132,23 @@ END LOOP;
 EXECUTE coalesce('DROP TYPE ' || (SELECT string_agg(reltype::regtype::text, ', ') FROM pg_class
     WHERE relnamespace = 'quark'::regnamespace AND relkind = 'c' AND relname ~ numbered), '');
 
+-- These two serve the conversion of the rows. A job has no `names`, and a message that of its queue.
+CREATE FUNCTION quark.replace_bodies(cl text, types text[], ids text[], parts int4[], names bytea[], numbers bytea[], bodies bytea[])
+RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$ BEGIN
+    FOR n IN 1..cardinality(ids) LOOP
+        IF names[n] = '' THEN
+            UPDATE quark.job SET body = bodies[n] WHERE job = numbers[n] AND cluster = cl AND type = types[n] AND id = ids[n];
+        ELSE
+            UPDATE quark.message SET body = bodies[n] WHERE id = numbers[n] AND queue + 0 = (SELECT number FROM quark.queue
+                WHERE cluster = cl AND part = parts[n] AND type = types[n] AND id = ids[n] AND key = quark.index_key(names[n]));
+        END IF;
+    END LOOP;
+END $$;
+CREATE FUNCTION quark.end_update(cl text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+    PERFORM quark.prepare_transaction();
+    DELETE FROM quark.format WHERE part = 'update of ' || cl;
+END $$;
+
 -- Without this function, a transaction of Quark 0.6.0 would take the schema for an earlier one, and go on.
 CREATE DOMAIN quark.new_start_13 AS text;
 CREATE FUNCTION quark.start_13(text, quark.new_start_13[], text, text, text, int8, int8) RETURNS text LANGUAGE plpgsql AS $$ BEGIN
