@@ -1,9 +1,12 @@
-//! Detects a store that was replaced, or that has the format of a later release.
+//! Detects a store that was replaced, or that has another format.
 
+use std::fmt::Display;
 use std::sync::Mutex;
 use std::time::SystemTime;
 
-use super::{from_millis, to_millis};
+use quark_core::{Delivered, Error, ErrorKind};
+
+use super::{from_millis, to_millis, unavailable};
 
 /// Remembers the id of a store, to detect that it was replaced.
 #[derive(Default)]
@@ -40,6 +43,28 @@ pub(super) fn check_format(found: u32, newest: u32) -> Result<(), String> {
     Err(format!(
         "has the format {found} of a later release of Quark, and this one reads up to {newest}; update this program"
     ))
+}
+
+/// The error of an operation on a store that no worker has updated yet.
+pub(super) fn earlier_format(url: &impl Display, found: u32, needed: u32) -> Error {
+    let problem = format!(
+        "the store has format {found}, and this release needs format {needed}; stop all processes that run or start jobs, make a \
+         backup, and start a worker of this release, which updates the store"
+    );
+    incompatible(url, &problem)
+}
+
+/// The error of an operation on a store whose update [has begun](super::jobs::Conversion::Begun).
+pub(super) fn unfinished_update(url: &impl Display, format: u32) -> Error {
+    let problem = format!(
+        "the update of the store to format {format} has not ended; a worker of this release completes it"
+    );
+    incompatible(url, &problem)
+}
+
+/// Same as [`unavailable`] for a problem with the format.
+pub(super) fn incompatible(url: &impl Display, problem: &str) -> Error {
+    Error::new(ErrorKind::Incompatible, unavailable(url, problem).message()).with_delivered(Delivered::No)
 }
 
 /// Creates the id of a new store: 48 bits of the time in milliseconds, and 80 random bits.

@@ -107,9 +107,6 @@ fn start<T: JobTables + ?Sized>(tables: &mut T, id: &JobId, job: &NewJob) -> Res
     let is_first = state.stage() == Stage::Ordered && tables.front(id.actor())?.is_none();
     let start = job.start.clone();
     tables.insert(JobRow { id: id.clone(), start, state, number, is_first, news: 0, verdict: None }, job)?;
-    if let Some(time) = job.expires() {
-        tables.set_expiry(id, Some(time))?;
-    }
     Ok(if is_first { Effect::Nothing } else { Effect::IsBehind })
 }
 

@@ -320,7 +320,7 @@ impl JobTables for Jobs {
     fn insert(&mut self, row: JobRow, job: &NewJob) -> Result<(), Infallible> {
         let (arguments, body) = (job.arguments.clone(), job.body.clone());
         let whole = WholeJob { row, arguments, body, result: Bytes::new() };
-        self.put(Job { whole, entries: BTreeMap::new(), positions: HashMap::new(), expires: None });
+        self.put(Job { whole, entries: BTreeMap::new(), positions: HashMap::new(), expires: job.expires() });
         Ok(())
     }
 

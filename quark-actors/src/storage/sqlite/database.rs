@@ -1,19 +1,25 @@
 //! The SQLite file: opening it, its settings, and its errors.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use quark_core::{Delivered, Error, ErrorKind, Result};
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
+use super::file_system;
+use super::migration::{self, Migrated};
 use super::parts::Parts;
-use super::schema::{ADDITIONS, CREATE_REMINDER, CREATE_STATE, CREATE_STORE, FORMAT};
-use super::{conversion, file_system};
+use crate::storage::identity::{earlier_format, incompatible, unfinished_update};
+use crate::storage::jobs::Conversion;
 use crate::storage::{KnownId, STORAGE, check_format, new_store_id, unavailable};
 
+/// The format of the tables.
+pub(super) const FORMAT: u32 = 3;
+pub(super) const SCHEMA: &str = include_str!("schema.sql");
 /// How long an operation waits while other processes write.
-const LOCK_LIMIT: Duration = Duration::from_secs(5);
+pub(super) const LOCK_LIMIT: Duration = Duration::from_secs(5);
 /// More than the store has.
 const CACHED_STATEMENTS: usize = 128;
 
@@ -22,7 +28,10 @@ pub(super) struct DatabaseFile {
     path: PathBuf,
     /// The URL as the program gave it, for errors.
     url: String,
+    cluster: Arc<str>,
     known_id: KnownId,
+    /// This store converts the cluster's rows, and so may use them before that has ended.
+    is_converter: AtomicBool,
     /// The files of the connections that are open.
     in_use: Mutex<Weak<Parts>>,
 }
@@ -45,12 +54,16 @@ pub(super) struct Database {
 struct OpenFile {
     connection: Connection,
     parts: Arc<Parts>,
+    /// The cluster was found to need no conversion.
+    is_converted: bool,
 }
 
 /// The reason why a file cannot be opened.
 enum OpenError {
     Sqlite(rusqlite::Error),
     Unusable(String),
+    /// No connection to such a file stays open, because that would keep out the migration.
+    EarlierFormat(u32),
 }
 
 impl From<rusqlite::Error> for OpenError {
@@ -75,7 +88,7 @@ impl Database {
     /// # Errors
     /// `STORAGE_UNAVAILABLE`.
     pub(super) fn store_id(&mut self) -> Result<String> {
-        self.connection()?;
+        self.has_earlier_format()?;
         self.file.known_id.get().ok_or_else(|| self.file.gone(&self.file.path))
     }
 
@@ -84,36 +97,53 @@ impl Database {
         self.open.is_some()
     }
 
-    /// Leaves the file to others until the next operation.
-    pub(super) fn close(&mut self) {
-        self.open = None;
+    /// # Errors
+    /// `STORAGE_UNAVAILABLE`.
+    pub(super) fn conversion(&mut self) -> Result<Conversion> {
+        Ok(if self.has_earlier_format()? {
+            Conversion::NotBegun
+        } else if self.awaits_conversion()? {
+            Conversion::Begun
+        } else {
+            Conversion::Done
+        })
     }
 
-    /// Gives the file the newest format.
+    /// Gives the file today's format, and admits this store to rows that are not converted yet.
     ///
     /// # Errors
     /// `INCOMPATIBLE` while another process has it open; `STORAGE_UNAVAILABLE`.
-    pub(super) fn raise_format(&mut self) -> Result<()> {
-        self.close();
-        let (DatabaseFile { path, url, .. }, began) = (&*self.file, Instant::now());
-        loop {
-            match connect(path, false).and_then(conversion::fence) {
-                Ok(()) => return Ok(()),
-                Err(error) if !is_locked(&error) => return Err(unavailable(url, &problem(&error, path))),
-                Err(_) if began.elapsed() < LOCK_LIMIT => pause(),
-                Err(_) => {
-                    let problem = "has the format of an earlier release of Quark, and cannot be converted while another process has it \
-                        open; stop all silos and commands that use it, make a backup, and start this silo again";
-                    return Err(Error::new(ErrorKind::Incompatible, unavailable(url, problem).message()));
-                }
+    pub(super) fn fence(&mut self) -> Result<()> {
+        let file = self.file.clone();
+        if self.has_earlier_format()? {
+            let migrated = migration::run(&file.path).map_err(|error| self.failed(&error, Delivered::No))?;
+            if migrated == Migrated::IsInUse {
+                let problem = format!(
+                    "cannot be updated to format {FORMAT} while other processes have the file open; stop them, make a backup, and \
+                     start this worker again"
+                );
+                return Err(incompatible(&file.url, &problem));
             }
         }
+        file.is_converter.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// # Errors
+    /// Those of [`write`](Self::write).
+    pub(super) fn end_conversion(&mut self) -> Result<()> {
+        let cluster = self.file.cluster.clone();
+        self.write(|transaction| {
+            transaction.execute("DELETE FROM conversion WHERE cluster = ?1", [&*cluster])
+        })?;
+        self.file.is_converter.store(false, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Runs a query. Returns `None` if the store was not created yet.
     ///
     /// # Errors
-    /// `STORAGE_UNAVAILABLE`.
+    /// `INCOMPATIBLE` until the store is updated; `STORAGE_UNAVAILABLE`.
     pub(super) fn read<T>(
         &mut self,
         query: impl FnOnce(&Connection) -> rusqlite::Result<T>,
@@ -125,7 +155,7 @@ impl Database {
     /// Runs statements in one transaction.
     ///
     /// # Errors
-    /// `STORAGE_UNAVAILABLE`. Then nothing was written or, if `delivered` is `unknown`, perhaps everything.
+    /// Those of [`read`](Self::read). Then nothing was written or, if `delivered` is `unknown`, perhaps everything.
     pub(super) fn write<T>(
         &mut self,
         statements: impl FnOnce(&Connection) -> rusqlite::Result<T>,
@@ -143,9 +173,36 @@ impl Database {
         written.map_err(|error| self.failed(&error, delivered))
     }
 
+    /// Returns the connection, if the cluster's rows may be used.
     fn connection(&mut self) -> Result<Option<&mut Connection>> {
+        self.keep_open()?;
+        if !self.file.is_converter.load(Ordering::Relaxed) && self.awaits_conversion()? {
+            return Err(unfinished_update(&self.file.url, FORMAT));
+        }
+        Ok(self.open.as_mut().map(|open| &mut open.connection))
+    }
+
+    /// Opens the file if it has today's format.
+    fn has_earlier_format(&mut self) -> Result<bool> {
+        match self.keep_open() {
+            Err(error) if error.kind() == ErrorKind::Incompatible => Ok(true),
+            opened => opened.map(|()| false),
+        }
+    }
+
+    fn awaits_conversion(&mut self) -> Result<bool> {
+        let Some(open) = self.open.as_mut().filter(|open| !open.is_converted) else { return Ok(false) };
+        let mark = open.connection.prepare_cached("SELECT 1 FROM conversion WHERE cluster = ?1");
+        let is_marked = mark.and_then(|mut mark| mark.exists([&*self.file.cluster]));
+        open.is_converted = is_marked == Ok(false);
+        is_marked.map_err(|error| self.failed(&error, Delivered::No))
+    }
+
+    /// # Errors
+    /// `INCOMPATIBLE` for an earlier format; `STORAGE_UNAVAILABLE`.
+    fn keep_open(&mut self) -> Result<()> {
         // Writes to a file that was moved, deleted or replaced would be lost.
-        if let Some(OpenFile { connection, parts }) = &self.open
+        if let Some(OpenFile { connection, parts, .. }) = &self.open
             && let Some(gone) = parts.gone()
         {
             // Moves the latest changes from the `-wal` into the file, wherever the two are now. If that fails, the next
@@ -162,7 +219,7 @@ impl Database {
         if self.open.is_none() {
             self.open = self.file.open(self.access)?;
         }
-        Ok(self.open.as_mut().map(|open| &mut open.connection))
+        Ok(())
     }
 
     /// Describes an error. Closes the connection, unless the file was only locked.
@@ -177,7 +234,7 @@ impl Database {
 impl DatabaseFile {
     /// # Errors
     /// `INVALID_ARGUMENT` if the path cannot be used.
-    pub(super) fn new(given: &Path) -> Result<Self> {
+    pub(super) fn new(given: &Path, cluster: Arc<str>) -> Result<Self> {
         let url = format!("sqlite:{}", given.display());
         if given.starts_with("~") && !Path::new("~").is_dir() {
             return Err(Error::invalid("storage", &url, "only a shell replaces ~; write the whole path"));
@@ -190,7 +247,8 @@ impl DatabaseFile {
                 "this URL names an absolute path, unlike in SQLAlchemy; write sqlite:/{relative} for it, or sqlite:{relative} \
                  for a file in the working directory");
         }
-        Ok(Self { path, url, known_id: KnownId::default(), in_use: Mutex::default() })
+        let (known_id, is_converter, in_use) = Default::default();
+        Ok(Self { path, url, cluster, known_id, is_converter, in_use })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -223,7 +281,11 @@ impl DatabaseFile {
                 Ok(open) => return Ok(open),
                 // SQLite does not wait for some locks while another connection opens or closes the file.
                 Err(OpenError::Sqlite(error)) if is_locked(&error) && began.elapsed() < LOCK_LIMIT => pause(),
-                Err(OpenError::Sqlite(error)) => return Err(unusable(problem(&error, &self.path))),
+                // A migration has the file alone, so a worker that starts meanwhile tries again.
+                Err(OpenError::Sqlite(error)) => {
+                    return Err(unusable(problem(&error, &self.path)).with_retryable(is_locked(&error)));
+                }
+                Err(OpenError::EarlierFormat(found)) => return Err(earlier_format(&self.url, found, FORMAT)),
                 Err(OpenError::Unusable(problem)) => return Err(unusable(problem)),
             }
         }
@@ -252,21 +314,23 @@ impl DatabaseFile {
             connection.query_row(store, (), |row| Ok((row.get(0)?, row.get(1)?)))?;
         check_format(format, FORMAT)?;
         self.known_id.check(&id)?;
+        if format < FORMAT {
+            return Err(OpenError::EarlierFormat(format));
+        }
         if access == Access::Write {
             use_log(&connection)?;
-            add_tables(&mut connection)?;
         }
         let parts =
             Arc::new(Parts::of(&self.path).ok_or_else(|| "was deleted while it was opened".to_owned())?);
         *self.in_use.lock().expect("no panic while locked") = Arc::downgrade(&parts);
-        Ok(Some(OpenFile { connection, parts }))
+        Ok(Some(OpenFile { connection, parts, is_converted: false }))
     }
 
     fn create_tables(&self, connection: &mut Connection) -> rusqlite::Result<()> {
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         // Another process may have created them meanwhile.
         if count_tables(&transaction)? == (0, 0) {
-            transaction.execute_batch(&format!("{CREATE_STORE}; {CREATE_STATE}; {CREATE_REMINDER}"))?;
+            transaction.execute_batch(SCHEMA)?;
             let store = (FORMAT, new_store_id());
             transaction.execute("INSERT INTO quark_store (format, id) VALUES (?1, ?2)", store)?;
             tracing::info!(target: STORAGE, path = %self.path.display(), "created a store");
@@ -291,29 +355,7 @@ fn use_log(connection: &Connection) -> Result<(), OpenError> {
     Ok(connection.execute_batch("PRAGMA synchronous = FULL")?)
 }
 
-/// Adds the tables that a file of an earlier release lacks.
-fn add_tables(connection: &mut Connection) -> rusqlite::Result<()> {
-    if missing_tables(connection)?.is_empty() {
-        return Ok(());
-    }
-    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    transaction.execute_batch(&missing_tables(&transaction)?.join(";"))?;
-    transaction.commit()
-}
-
-/// Returns the statements that create the missing tables.
-fn missing_tables(connection: &Connection) -> rusqlite::Result<Vec<&'static str>> {
-    let mut find = connection.prepare("SELECT 1 FROM sqlite_schema WHERE name = ?1")?;
-    let mut missing = Vec::new();
-    for (table, create) in ADDITIONS {
-        if !find.exists([table])? {
-            missing.push(create);
-        }
-    }
-    Ok(missing)
-}
-
-fn connect(path: &Path, may_create: bool) -> rusqlite::Result<Connection> {
+pub(super) fn connect(path: &Path, may_create: bool) -> rusqlite::Result<Connection> {
     let mut flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     flags.set(OpenFlags::SQLITE_OPEN_CREATE, may_create);
     let mut connection = Connection::open_with_flags(path, flags)?;
@@ -342,7 +384,7 @@ fn pause() {
     std::thread::sleep(Duration::from_micros(fastrand::u64(300..1_800)));
 }
 
-fn is_locked(error: &rusqlite::Error) -> bool {
+pub(super) fn is_locked(error: &rusqlite::Error) -> bool {
     matches!(error.sqlite_error_code(), Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked))
 }
 

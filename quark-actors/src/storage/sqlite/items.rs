@@ -1,13 +1,14 @@
 //! The SQL statements that read, write and sweep generations and their items.
 
 use bytes::Bytes;
+use rusqlite::types::Null;
 use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 
 use crate::storage::ActorKey;
 use crate::storage::items::{Generation, ItemPage, ItemWrite, Span};
 
 const LOAD_LIFE: &str = "SELECT life, collections FROM life WHERE cluster = ?1 AND type = ?2 AND id = ?3";
-const END_OTHER_LIFE: &str = "DELETE FROM life WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND life <> ?4";
+const END_LIFE: &str = "DELETE FROM life WHERE cluster = ?1 AND type = ?2 AND id = ?3";
 const SET_LIFE: &str = "INSERT INTO life (cluster, type, id, life, collections) VALUES (?1, ?2, ?3, ?4, ?5)
     ON CONFLICT DO UPDATE SET collections = excluded.collections";
 const PUT: &str = "INSERT INTO item (life, key, value) VALUES (?1, ?2, ?3)
@@ -38,6 +39,20 @@ pub(super) fn generation(
     connection.prepare_cached(LOAD_LIFE)?.query_row(key, read).optional()
 }
 
+/// Discards the items of an actor's generation, unless that is `kept`.
+pub(super) fn end_generation(
+    connection: &Connection,
+    cluster: &str,
+    actor: &ActorKey,
+    kept: Option<u64>,
+) -> Result<()> {
+    if let Some(ended) = generation(connection, cluster, actor)?.filter(|stored| Some(stored.id) != kept) {
+        connection.prepare_cached(END_LIFE)?.execute((cluster, &*actor.actor_type, &*actor.actor_id))?;
+        connection.prepare_cached(DISCARD)?.execute((ended.id.cast_signed(), Null, Null))?;
+    }
+    Ok(())
+}
+
 pub(super) fn write(
     connection: &Connection,
     cluster: &str,
@@ -48,7 +63,7 @@ pub(super) fn write(
         |statement, values: &[&dyn rusqlite::ToSql]| connection.prepare_cached(statement)?.execute(values);
     let (of, id, generation) =
         (actor.actor_type.as_str(), actor.actor_id.as_str(), write.generation.id.cast_signed());
-    run(END_OTHER_LIFE, params![cluster, of, id, generation])?;
+    end_generation(connection, cluster, actor, Some(write.generation.id))?;
     run(SET_LIFE, params![cluster, of, id, generation, &write.generation.index[..]])?;
     for (key, value) in &write.items {
         match value {

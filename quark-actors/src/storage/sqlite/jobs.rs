@@ -63,7 +63,6 @@ const HIGHEST: &str = "SELECT max(priority) FROM job INDEXED BY job_ready
     WHERE cluster = ?1 AND type = ?2 AND priority <= ?3 AND ready_ms IS NOT NULL";
 const HAS_ROUTED: &str =
     "SELECT 1 FROM job INDEXED BY job_routed WHERE cluster = ?1 AND routed_ms IS NOT NULL";
-const FURTHER_INDEXES: [&str; 2] = ["job_queued", "job_timed"];
 const WITH_STATUS: &str = select!(
     "INDEXED BY job_status WHERE cluster = ?1 AND type = ?2 AND (since_ms, id, job) < (?3, ?4, ?5) AND status = ?6
     ORDER BY since_ms DESC, id DESC, job DESC"
@@ -100,15 +99,21 @@ const LAST_NUMBER: &str = "SELECT max((
 const PUT: &str = "INSERT INTO job (
         cluster, type, id, job, part, sender, sent_ms, method, encoding, parent, priority, number, is_first, news, verdict, version, status,
         holder, was_claimed, is_delayed, has_undos, is_problem, news_read, wakes_ms, retry_at_ms, watched, began_ms, ended_ms, attempts,
-        retries, waits_for, error, replaced_by, note, stage, due_ms, since_ms, ready_ms, is_task, queue, fairness_key)
+        retries, waits_for, error, replaced_by, note, stage, due_ms, since_ms, ready_ms, routed_ms,
+        is_task, queue, fairness_key, expires_ms)
     VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17, ?18, ?19, ?20, ?21, ?22, ?23, ?24, ?25, ?26, ?27, ?28,
-        ?29, ?30, ?31, ?32, ?33, ?34, ?35, ?36, ?37, ?38, ?39, ?40, ?41)
+        ?29, ?30, ?31, ?32, ?33, ?34, ?35, ?36, ?37, ?38, ?39, ?40, ?41, ?42, ?43)
     ON CONFLICT (cluster, type, id, job) DO UPDATE SET (
         number, is_first, news, verdict, version, status, holder, was_claimed, is_delayed, has_undos, is_problem, news_read, wakes_ms,
-        retry_at_ms, watched, began_ms, ended_ms, attempts, retries, waits_for, error, replaced_by, note, stage, due_ms, since_ms, ready_ms
-    ) = (?12, ?13, ?14, ?15, ?16, ?17, ?18, ?19, ?20, ?21, ?22, ?23, ?24, ?25, ?26, ?27, ?28, ?29, ?30, ?31, ?32, ?33, ?34, ?35, ?36, ?37, ?38)";
-const DELETE: &str =
-    "DELETE FROM job INDEXED BY job_id WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND job = ?4";
+        retry_at_ms, watched, began_ms, ended_ms, attempts, retries, waits_for, error, replaced_by, note, stage, due_ms, since_ms, ready_ms,
+        routed_ms
+    ) = (?12, ?13, ?14, ?15, ?16, ?17, ?18, ?19, ?20, ?21, ?22, ?23, ?24, ?25, ?26, ?27, ?28, ?29, ?30, ?31, ?32, ?33, ?34, ?35, ?36, ?37, ?38,
+        ?39)";
+const DELETE: [&str; 3] = [
+    with_journal!("DELETE FROM entry INDEXED BY entry_order WHERE journal =", ""),
+    with_journal!("DELETE FROM job_value WHERE journal =", ""),
+    with_journal!("DELETE FROM job WHERE journal =", ""),
+];
 const VALUES: &str = with_journal!("SELECT arguments, body, result FROM job_value WHERE journal =", "");
 const ADD_VALUES: &str = with_journal!("INSERT INTO job_value VALUES (", ", ?5, ?6, x'')");
 const SET_ARGUMENTS: &str = with_journal!("UPDATE job_value SET arguments = ?5 WHERE journal =", "");
@@ -261,7 +266,7 @@ impl<'a> Jobs<'a> {
                 since: time(row, 3)?,
             })
         };
-        for statement in [COUNT_READY].into_iter().chain(self.has_routed()?.then_some(COUNT_ROUTED)) {
+        for statement in [COUNT_READY, COUNT_ROUTED] {
             let mut statement = self.connection.prepare_cached(statement)?;
             counts.extend(
                 statement.query_map((self.cluster, to_millis(now)), count)?.collect::<Result<Vec<_>>>()?,
@@ -276,11 +281,7 @@ impl<'a> Jobs<'a> {
         until: SystemTime,
         most: usize,
     ) -> Result<Vec<ExpiringJob>> {
-        let mut statement = match self.connection.prepare_cached(EXPIRING) {
-            // Only earlier releases have written this file.
-            Err(_) if !self.connection.column_exists(None, "job", "expires_ms")? => return Ok(Vec::new()),
-            prepared => prepared?,
-        };
+        let mut statement = self.connection.prepare_cached(EXPIRING)?;
         let (mut rows, mut found) = (statement.query((self.cluster, to_millis(until)))?, Vec::new());
         while found.len() < most
             && let Some(row) = rows.next()?
@@ -295,9 +296,6 @@ impl<'a> Jobs<'a> {
     }
 
     pub(super) fn count_keys(&self, now: SystemTime, most: usize) -> Result<Vec<KeyCount>> {
-        if !self.has_routed()? {
-            return Ok(Vec::new());
-        }
         let count = |row: &Row<'_>| {
             Ok(KeyCount {
                 name: text(row, 0)?,
@@ -310,36 +308,12 @@ impl<'a> Jobs<'a> {
         self.connection.prepare_cached(COUNT_KEYS)?.query_map(values, count)?.collect()
     }
 
-    /// Returns true for a file that only Quark 0.4.0 or an earlier release has written.
-    fn lacks_routes(&self) -> Result<bool> {
-        Ok(!self.connection.column_exists(None, "job", "routed_ms")?)
-    }
-
-    /// Prepares a statement. In a file that [lacks routes](Self::lacks_routes), its rows have empty ones. Until the first
-    /// write of this release adds the further indexes of routed tasks, it uses the first one.
     pub(super) fn prepare(&self, statement: &str) -> Result<CachedStatement<'a>> {
-        match self.connection.prepare_cached(statement) {
-            Err(_) if self.lacks_routes()? => {
-                self.connection.prepare_cached(&statement.replace("queue, fairness_key FROM", "'', '' FROM"))
-            }
-            Err(_) if FURTHER_INDEXES.iter().any(|index| statement.contains(index)) => {
-                let replace = |statement: String, index: &&str| statement.replace(index, "job_routed");
-                self.connection.prepare_cached(&FURTHER_INDEXES.iter().fold(statement.to_owned(), replace))
-            }
-            prepared => prepared,
-        }
-    }
-
-    /// Returns true if a routed task waits for a worker.
-    fn has_routed(&self) -> Result<bool> {
-        match self.connection.prepare_cached(HAS_ROUTED) {
-            Err(_) if self.lacks_routes()? => Ok(false),
-            prepared => prepared?.exists([self.cluster]),
-        }
+        self.connection.prepare_cached(statement)
     }
 
     fn all_ready(&self, query: &ReadyQuery, most: usize) -> Result<Vec<JobRow>> {
-        let (has_routed, mut found) = (self.has_routed()?, Vec::new());
+        let (has_routed, mut found) = (self.prepare(HAS_ROUTED)?.exists([self.cluster])?, Vec::new());
         for demand in &query.demands {
             found.extend(self.ready(demand, query.now, most)?);
             if has_routed {
@@ -440,8 +414,10 @@ impl<'a> Jobs<'a> {
         self.query(statement, id, more, |_| Ok(())).map(drop)
     }
 
-    fn put(&self, row: &JobRow) -> Result<()> {
+    /// Adds or replaces a row. Only a new one takes `expires`.
+    fn put(&self, row: &JobRow, expires: Option<SystemTime>) -> Result<()> {
         let (start, state, millis) = (&row.start, &row.state, |time: Option<SystemTime>| time.map(to_millis));
+        let ready = millis(row.due().filter(|_| row.waits_for_worker()));
         let values = params![
             row.id.actor().partition(),
             start.sender.name(),
@@ -476,10 +452,12 @@ impl<'a> Jobs<'a> {
             state.stage().as_str(),
             millis(row.due_for_scanner()),
             to_millis(row.since()),
-            millis(row.due().filter(|_| row.waits_for_worker())),
+            ready.filter(|_| !start.is_routed()),
+            ready.filter(|_| start.is_routed()),
             start.is_task,
             &*start.queue,
             &*start.fairness_key,
+            millis(expires),
         ];
         self.execute(PUT, &row.id, values)
     }
@@ -517,12 +495,12 @@ impl JobTables for Jobs<'_> {
     }
 
     fn insert(&mut self, row: JobRow, job: &NewJob) -> Result<()> {
-        self.put(&row)?;
+        self.put(&row, job.expires())?;
         self.execute(ADD_VALUES, &row.id, params![&job.arguments[..], &job.body[..]])
     }
 
     fn update(&mut self, row: JobRow, result: Option<&Bytes>) -> Result<()> {
-        self.put(&row)?;
+        self.put(&row, None)?;
         result.map_or(Ok(()), |result| self.execute(SET_RESULT, &row.id, params![&result[..]]))
     }
 
@@ -535,7 +513,7 @@ impl JobTables for Jobs<'_> {
     }
 
     fn delete(&mut self, id: &JobId) -> Result<()> {
-        self.execute(DELETE, id, &[])
+        DELETE.into_iter().try_for_each(|statement| self.execute(statement, id, &[]))
     }
 
     fn entry_number(&self, id: &JobId, key: &EntryKey) -> Result<Option<u32>> {

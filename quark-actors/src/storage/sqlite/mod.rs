@@ -1,17 +1,16 @@
 //! The store in a SQLite file, which several processes on one machine can share.
 
-mod conversion;
 mod database;
 mod file_system;
 mod items;
 mod jobs;
 mod keys;
 mod lock;
+mod migration;
 mod parts;
 mod queues;
 mod reminders;
 mod routed;
-mod schema;
 mod states;
 mod sweep;
 pub(super) mod threads;
@@ -57,7 +56,7 @@ pub(super) struct SqliteStore {
 impl SqliteStore {
     pub(super) fn open(path: &Path, cluster: &str, options: &StoreOptions) -> Result<Self> {
         let cluster: Arc<str> = cluster.into();
-        let file = DatabaseFile::new(path)?;
+        let file = DatabaseFile::new(path, cluster.clone())?;
         let lock = options.is_alone.then(|| Arc::new(ProcessLock::new(file.path(), &cluster)));
         let threads = Threads::start(file, cluster.clone())?;
         Ok(Self { threads, cluster, max_state: options.max_state, lock })
@@ -73,20 +72,6 @@ impl SqliteStore {
             Ok(database.read(|connection| query(connection, &cluster))?.unwrap_or_default())
         }))
     }
-
-    /// Runs a query on a table that a file of an earlier release lacks. Such a file has none of its rows.
-    fn query_table<T: Default + Send + 'static>(
-        &self,
-        table: &'static str,
-        query: impl Fn(&Connection, &str) -> rusqlite::Result<T> + Send + 'static,
-    ) -> BoxFuture<'static, Result<T>> {
-        self.query(move |connection, cluster| match query(connection, cluster) {
-            Err(_) if !connection.table_exists(None, table)? => Ok(T::default()),
-            // Another connection may just have added the table.
-            Err(_) => query(connection, cluster),
-            found => found,
-        })
-    }
 }
 
 impl CommitStore for SqliteStore {
@@ -95,7 +80,7 @@ impl CommitStore for SqliteStore {
     }
 
     fn read_start_key(&self, name: StartKeyName) -> BoxFuture<'static, Result<StartKeyRows>> {
-        self.query_table("job", move |connection, cluster| keys::of_start(connection, cluster, &name))
+        self.query(move |connection, cluster| keys::of_start(connection, cluster, &name))
     }
 
     fn checks_derived_forms(&self) -> bool {
@@ -144,8 +129,7 @@ impl CommitStore for SqliteStore {
             if let Some(lock) = lock.filter(|lock| lock.is_refused()) {
                 lock.take();
             }
-            // A file that only earlier releases have written may lack tables.
-            if sweep::is_due(connection, SystemTime::now()).unwrap_or(false) {
+            if sweep::is_due(connection, SystemTime::now())? {
                 threads.sweep();
             }
             Ok(())
@@ -161,7 +145,7 @@ impl CommitStore for SqliteStore {
 
 impl ItemStore for SqliteStore {
     fn read_items(&self, actor: ActorKey, span: Span) -> BoxFuture<'static, Result<ItemPage>> {
-        self.query_table("life", move |connection, cluster| items::read(connection, cluster, &actor, &span))
+        self.query(move |connection, cluster| items::read(connection, cluster, &actor, &span))
     }
 }
 
@@ -171,7 +155,7 @@ impl JobStore for SqliteStore {
         actor: ActorKey,
         id: Option<MessageId>,
     ) -> BoxFuture<'static, Result<Option<WholeJob>>> {
-        self.query_table("job", move |connection, cluster| Jobs::new(connection, cluster).load(&actor, id))
+        self.query(move |connection, cluster| Jobs::new(connection, cluster).load(&actor, id))
     }
 
     fn find_jobs(
@@ -180,7 +164,7 @@ impl JobStore for SqliteStore {
         after: Option<JobCursor>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<JobRow>>> {
-        self.query_table("job", move |connection, cluster| {
+        self.query(move |connection, cluster| {
             Jobs::new(connection, cluster).find(&query, after.as_ref(), most)
         })
     }
@@ -191,13 +175,11 @@ impl JobStore for SqliteStore {
         after: u64,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<(u64, StoredEntry)>>> {
-        self.query_table("job", move |connection, cluster| {
-            Jobs::new(connection, cluster).entries(&job, after, most)
-        })
+        self.query(move |connection, cluster| Jobs::new(connection, cluster).entries(&job, after, most))
     }
 
     fn count_jobs(&self, with_ended: bool) -> BoxFuture<'static, Result<Vec<JobCount>>> {
-        self.query_table("job", move |connection, cluster| Jobs::new(connection, cluster).count(with_ended))
+        self.query(move |connection, cluster| Jobs::new(connection, cluster).count(with_ended))
     }
 
     fn expiring_jobs(
@@ -206,19 +188,17 @@ impl JobStore for SqliteStore {
         until: SystemTime,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<ExpiringJob>>> {
-        self.query_table("job", move |connection, cluster| {
+        self.query(move |connection, cluster| {
             Jobs::new(connection, cluster).expiring(&partitions, until, most)
         })
     }
 
     fn count_ready(&self, now: SystemTime) -> BoxFuture<'static, Result<Vec<ReadyCount>>> {
-        self.query_table("job", move |connection, cluster| Jobs::new(connection, cluster).count_ready(now))
+        self.query(move |connection, cluster| Jobs::new(connection, cluster).count_ready(now))
     }
 
     fn count_keys(&self, now: SystemTime, most: usize) -> BoxFuture<'static, Result<Vec<KeyCount>>> {
-        self.query_table("job", move |connection, cluster| {
-            Jobs::new(connection, cluster).count_keys(now, most)
-        })
+        self.query(move |connection, cluster| Jobs::new(connection, cluster).count_keys(now, most))
     }
 
     fn count_by_minute(
@@ -226,34 +206,31 @@ impl JobStore for SqliteStore {
         status: JobStatus,
         times: Range<i64>,
     ) -> BoxFuture<'static, Result<Option<MinuteCounts>>> {
-        self.query_table("job", move |connection, cluster| {
+        self.query(move |connection, cluster| {
             Jobs::new(connection, cluster).count_by_minute(status, &times).map(Some)
         })
     }
 
     fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {
-        self.query(conversion::stage)
+        Box::pin(self.threads.clone().read(Database::conversion))
     }
 
     fn fence(&self) -> BoxFuture<'static, Result<()>> {
-        let threads = self.threads.clone();
-        // The connections of this store would count as those of others.
-        Box::pin(async move {
-            threads.close_writer().await?;
-            threads.read(Database::raise_format).await
-        })
+        Box::pin(self.threads.clone().read(Database::fence))
+    }
+
+    fn end_conversion(&self) -> BoxFuture<'static, Result<()>> {
+        Box::pin(self.threads.clone().end_conversion())
     }
 }
 
 impl QueueStore for SqliteStore {
     fn load_key(&self, actor: ActorKey, name: Text) -> BoxFuture<'static, Result<Option<StoredKey>>> {
-        self.query_table("answer", move |connection, cluster| keys::load(connection, cluster, &actor, &name))
+        self.query(move |connection, cluster| keys::load(connection, cluster, &actor, &name))
     }
 
     fn key_names(&self, actor: ActorKey, most: usize) -> BoxFuture<'static, Result<Option<Vec<Text>>>> {
-        self.query_table("answer", move |connection, cluster| {
-            keys::names(connection, cluster, &actor, most).map(Some)
-        })
+        self.query(move |connection, cluster| keys::names(connection, cluster, &actor, most).map(Some))
     }
 
     fn list_keys(
@@ -261,9 +238,7 @@ impl QueueStore for SqliteStore {
         after: Option<(ActorKey, StoredKey)>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<(ActorKey, StoredKey)>>> {
-        self.query_table("answer", move |connection, cluster| {
-            keys::list(connection, cluster, after.as_ref(), most)
-        })
+        self.query(move |connection, cluster| keys::list(connection, cluster, after.as_ref(), most))
     }
 
     fn due_messages(
@@ -272,9 +247,7 @@ impl QueueStore for SqliteStore {
         now: SystemTime,
         size: PageSize,
     ) -> BoxFuture<'static, Result<DueMessages>> {
-        self.query_table("queue", move |connection, cluster| {
-            queues::due(connection, cluster, &actor, now, size)
-        })
+        self.query(move |connection, cluster| queues::due(connection, cluster, &actor, now, size))
     }
 
     fn read_queue(
@@ -284,7 +257,7 @@ impl QueueStore for SqliteStore {
         after: Option<u64>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<(u64, StoredMessage)>>> {
-        self.query_table("queue", move |connection, cluster| {
+        self.query(move |connection, cluster| {
             Messages::new(connection, cluster, &actor, &queue).read(after, most)
         })
     }
@@ -296,7 +269,7 @@ impl QueueStore for SqliteStore {
         after: Option<QueueSummary>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
-        self.query_table("queue", move |connection, cluster| {
+        self.query(move |connection, cluster| {
             queues::list_due(connection, cluster, &partitions, until, after.as_ref(), most)
         })
     }
@@ -307,7 +280,7 @@ impl QueueStore for SqliteStore {
         after: Option<(ActorKey, Queue)>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<QueueSummary>>> {
-        self.query_table("queue", move |connection, cluster| {
+        self.query(move |connection, cluster| {
             queues::list(connection, cluster, &partitions, after.as_ref(), most)
         })
     }

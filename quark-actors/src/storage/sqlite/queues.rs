@@ -271,10 +271,7 @@ pub(super) fn list_due(
     most: usize,
 ) -> Result<Vec<QueueSummary>> {
     let _snapshot = connection.unchecked_transaction()?;
-    // A file lacks the index until this release has written to it.
-    let mut list = connection
-        .prepare_cached(LIST_DUE)
-        .or_else(|_| connection.prepare_cached(&LIST_DUE.replace("queue_time", "queue_name")))?;
+    let mut list = connection.prepare_cached(LIST_DUE)?;
     let (first, mut found) = (after.map_or(0, |after| after.actor.partition()), Vec::new());
     for partition in partitions.iter().filter(|partition| **partition >= first) {
         if found.len() == most {

@@ -134,6 +134,7 @@ fn replace(
         StateChange::Keep => mark(),
         StateChange::Delete => {
             run(DELETE, params![cluster, of, id])?;
+            items::end_generation(connection, cluster, actor, None)?;
             reminders::cancel_all(connection, cluster, actor)?;
             mark()
         }
@@ -163,16 +164,9 @@ fn head(
 pub(super) fn find(connection: &Connection, cluster: &str, actor: &ActorKey) -> rusqlite::Result<Found> {
     let _snapshot = connection.unchecked_transaction()?;
     if let Some(record) = load(connection, cluster, actor)? {
-        let generation = match items::generation(connection, cluster, actor) {
-            Err(_) if !connection.table_exists(None, "life")? => None,
-            generation => generation?,
-        };
-        return Ok(Found::Record(record, generation));
+        return Ok(Found::Record(record, items::generation(connection, cluster, actor)?));
     }
-    let mark = match head(connection, LOAD_MARK, cluster, actor) {
-        Err(_) if !connection.table_exists(None, "mark")? => None,
-        mark => mark?,
-    };
+    let mark = head(connection, LOAD_MARK, cluster, actor)?;
     Ok(mark.map_or(Found::Nothing, |Head { tag, silo, .. }| Found::Tombstone { tag, silo }))
 }
 

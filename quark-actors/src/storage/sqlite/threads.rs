@@ -36,7 +36,7 @@ enum Write {
     Batch(Batch),
     /// There is something to sweep.
     Sweep,
-    Close(oneshot::Sender<()>),
+    EndConversion(oneshot::Sender<Result<()>>),
 }
 
 struct Batch {
@@ -98,12 +98,12 @@ impl Threads {
         answered.await.map_err(|_| ended())?
     }
 
-    /// Has the writing thread close its connection, until the next commit.
-    pub(super) async fn close_writer(&self) -> Result<()> {
+    /// See [`Database::end_conversion`].
+    pub(super) async fn end_conversion(self) -> Result<()> {
         self.check_process()?;
         let (answer, answered) = oneshot::channel();
-        self.writes.send(Write::Close(answer)).await.map_err(|_| ended())?;
-        answered.await.map_err(|_| ended())
+        self.writes.send(Write::EndConversion(answer)).await.map_err(|_| ended())?;
+        answered.await.map_err(|_| ended())?
     }
 
     /// Has the writing thread sweep. If its queue is full, it does so anyway.
@@ -142,11 +142,7 @@ fn run_writes(database: &mut Database, cluster: &str, mut queue: mpsc::Receiver<
             match write {
                 // A process that only reads leaves the file as it is.
                 Write::Sweep => is_sweep_due = database.is_open(),
-                Write::Close(answer) => {
-                    database.close();
-                    is_sweep_due = false;
-                    let _ = answer.send(());
-                }
+                Write::EndConversion(answer) => _ = answer.send(database.end_conversion()),
                 Write::Batch(Batch { commits, answer, .. }) if commits.is_empty() => {
                     let _ = answer.send(database.store_id().map(|_| Vec::new()));
                 }

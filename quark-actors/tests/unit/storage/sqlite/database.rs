@@ -4,7 +4,7 @@ use super::*;
 #[test]
 fn each_commit_reaches_the_disk() {
     let path = std::env::temp_dir().join(format!("quark-test-settings-{}.db", std::process::id()));
-    let open = DatabaseFile::new(&path).unwrap().open(Access::Write).unwrap();
+    let open = DatabaseFile::new(&path, "quark".into()).unwrap().open(Access::Write).unwrap();
     let OpenFile { connection, .. } = open.unwrap();
     let setting = |name| {
         connection.query_row(&format!("PRAGMA {name}"), (), |row| row.get::<_, rusqlite::types::Value>(0))

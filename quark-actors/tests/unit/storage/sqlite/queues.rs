@@ -2,13 +2,12 @@ use rusqlite::StatementStatus;
 
 use super::*;
 use crate::storage::PARTITIONS;
+use crate::storage::sqlite::database::SCHEMA;
 use crate::storage::sqlite::reminders;
-use crate::storage::sqlite::schema::{ADDITIONS, CREATE_REMINDER, CREATE_STATE};
 
 fn empty_store() -> Connection {
     let connection = Connection::open_in_memory().unwrap();
-    let tables = [CREATE_STATE, CREATE_REMINDER].into_iter().chain(ADDITIONS.map(|(_, create)| create));
-    tables.for_each(|create| connection.execute_batch(create).unwrap());
+    connection.execute_batch(SCHEMA).unwrap();
     connection
 }
 

@@ -6,7 +6,7 @@ use rusqlite::{Connection, StatementStatus};
 use super::*;
 use crate::storage::jobs::{JobChange, JobId, JobStart, JobTables as _, NewJob, ReadyQuery};
 use crate::storage::queues::{MessageId, Queue};
-use crate::storage::sqlite::schema::{ADDITIONS, CREATE_REMINDER, CREATE_STATE};
+use crate::storage::sqlite::database::SCHEMA;
 use crate::storage::{ActorKey, from_millis};
 
 fn start(jobs: &mut Jobs<'_>, key: &str, due: i64) {
@@ -31,8 +31,7 @@ fn start(jobs: &mut Jobs<'_>, key: &str, due: i64) {
 fn a_read_of_a_backlog_that_was_due_at_a_time_costs_no_more_if_tenants_have_many_sleeping_tasks() {
     let [few, many] = [1, 100].map(|sleeping| {
         let connection = Connection::open_in_memory().unwrap();
-        let tables = [CREATE_STATE, CREATE_REMINDER].into_iter().chain(ADDITIONS.map(|(_, create)| create));
-        tables.for_each(|create| connection.execute_batch(create).unwrap());
+        connection.execute_batch(SCHEMA).unwrap();
         let mut jobs = Jobs::new(&connection, "quark");
         (0..10 * sleeping).for_each(|nth| start(&mut jobs, &(nth % 10).to_string(), 9_000));
         (0..20).for_each(|_| start(&mut jobs, "3", 1_000));
