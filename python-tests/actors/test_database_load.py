@@ -591,7 +591,7 @@ async def test_an_idle_worker_sends_redis_few_commands_and_finds_a_task_without_
                 with db.monitor() as monitor:
                     while seconds < 12 and commands <= 12 * 50:
                         commands += 1
-                        seconds += ":state:quark.control:silos" in monitor.next_command()["command"]
+                        seconds += ":record:quark.control:silos" in monitor.next_command()["command"]
                 return seconds == 12
 
             end = time.monotonic() + 3 * LIMIT

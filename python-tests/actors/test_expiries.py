@@ -138,7 +138,7 @@ async def test_the_functions_of_sql_start_and_signal_with_expiries(quark_cluster
 
 
 @pytest.mark.parametrize("each_store", ["sqlite", "redis"], indirect=True)
-async def test_an_index_that_an_earlier_release_has_not_kept_ends_no_job_early(
+async def test_an_outdated_index_ends_no_job_early(
     quark_cluster, each_store, sms, checkout
 ):
     async with quark_cluster.silo("a", tasks=[checkout], **each_store):
@@ -149,9 +149,9 @@ async def test_an_index_that_an_earlier_release_has_not_kept_ends_no_job_early(
             await asyncio.to_thread(ends_well, f"{connection}.execute('UPDATE job SET expires_ms = 1')")
         else:
             with redis.Redis.from_url(url, decode_responses=True) as client:
-                for key in client.scan_iter(f"{each_store['cluster']}:*:jobs", count=10_000):
+                for key in client.scan_iter(f"{each_store['cluster']}:*:job-rows", count=10_000):
                     for job in (field[2:] for field in client.hkeys(key) if field.startswith("h:")):
-                        index = key.removesuffix("s") + "-index"
+                        index = key.removesuffix("rows") + "index"
                         client.zremrangebylex(index, "[x:", "(x;")
                         client.hset(key, f"x:{job}", 1)
                         client.zadd(index, {f"x:{1:019}:{job}": 0})

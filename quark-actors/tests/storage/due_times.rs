@@ -1,14 +1,12 @@
-//! The index of queues by due time: what idle reads cost, and what an earlier release leaves in Redis.
+//! The index of queues by due time: what idle reads cost.
 
 use std::time::{Duration, Instant, SystemTime};
 
-use quark_actors::storage::commit::RowChange;
 use quark_actors::storage::jobs::{JobChange, JobQuery, JobStatus, NewJob};
-use quark_actors::storage::queues::{MessageId, Progress, Queue, QueueSummary};
-use quark_actors::storage::{ActorKey, PARTITIONS, Store};
+use quark_actors::storage::queues::{Queue, QueueSummary};
+use quark_actors::storage::{PARTITIONS, Store};
 
 use crate::jobs::{at, changes, ended, job_of, new_job, start, update};
-use crate::messages::{calls, change, remove, send};
 use crate::postgres::LIMIT;
 use crate::postgres_beside_others::{blocks, counting_server};
 use crate::servers::Server;
@@ -21,7 +19,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const FILL_REDIS: &str = "for n = ARGV[1] + 0, ARGV[2] + 0 do
   local key, actor, due, number = ('quark:{%03x}:'):format(n % 1024), 'Cart:' .. n .. ':', ('9%012d'):format(n), ('%016d'):format(n)
   local row = table.concat({number, 1, ('f'):rep(32), 0, due, number}, ' ')
-  redis.call('HSET', key .. 'mail', 'q:' .. actor .. 'outside', row, 'last', number, 'indexed', number)
+  redis.call('HSET', key .. 'mail-rows', 'q:' .. actor .. 'outside', row, 'last', number)
   redis.call('ZADD', key .. 'mail-index', 0, 'q:' .. actor .. 'outside', 0, 't:000000' .. due .. ':' .. actor .. 'outside')
   redis.call('ZADD', key .. 'due', due, actor .. 'r')
 end";
@@ -129,87 +127,6 @@ async fn idle_reads_cost_redis_no_more_with_many_paused_queues_and_future_remind
         }
     }
     assert!((0..4).all(|at| costs[at + 4] < costs[at] * 11 / 10), "{costs:?}");
-    store.commits().unwrap().maintain(all()).await;
-    // Each step of a pass would read the fields of its partition again.
-    assert_eq!(
-        calls(&server, "hmget").await,
-        all().len() as u64,
-        "a partition that is indexed needs no pass"
-    );
-}
-
-fn sender(number: u64) -> ActorKey {
-    ActorKey::new("Shop", number.to_string())
-}
-
-/// Commits rows of Ann as a release does that knows neither the entries `t:` nor the field `indexed`.
-async fn change_as_released(server: &Server, store: &dyn Store, rows: Vec<RowChange>) {
-    let (mut redis, mail, index) = (raw(&server.url()).await, "quark:{27c}:mail", "quark:{27c}:mail-index");
-    let times: Vec<String> = server.ask(&format!("ZRANGEBYLEX {index} (t: (t;")).await;
-    let indexed: Option<String> = server.ask(&format!("HGET {mail} indexed")).await;
-    change(store, &ann(), rows).await.unwrap();
-    server.tell(&format!("ZREMRANGEBYLEX {index} (t: (t;")).await;
-    server
-        .tell(
-            &indexed
-                .map_or(format!("HDEL {mail} indexed"), |indexed| format!("HSET {mail} indexed {indexed}")),
-        )
-        .await;
-    for time in times {
-        redis::cmd("ZADD").arg((index, 0, time)).exec_async(&mut redis).await.unwrap();
-    }
-}
-
-#[tokio::test]
-async fn what_an_earlier_release_writes_to_redis_is_indexed_and_what_it_leaves_is_mended() {
-    let server = Server::start(&[]).await;
-    let (store, now) = (store(&server.url()), SystemTime::now());
-    let maintain = || store.commits().unwrap().maintain(vec![ann().partition()]);
-    let names =
-        async |until| -> Vec<_> { due(&*store, until).await.into_iter().map(|due| due.queue).collect() };
-    let postpone = |number: u64, due| RowChange::Update {
-        queue: Queue::of(&sender(number)),
-        id: MessageId(number.into()),
-        progress: Progress { due, ..Progress::default() },
-    };
-    let sends =
-        |numbers: std::ops::Range<u64>| numbers.map(|number| send(&sender(number), &ann(), number)).collect();
-
-    change_as_released(&server, &*store, sends(0..600)).await;
-    change(&*store, &ann(), sends(600..601)).await.unwrap();
-    assert_eq!(names(now).await.len(), 1);
-    maintain().await;
-    assert_eq!(names(now).await.len(), 601, "a later write does not hide the earlier release");
-
-    let mut rows: Vec<_> = (2..601).map(|number| remove(&sender(number), number)).collect();
-    rows.push(postpone(0, now + HOUR));
-    change_as_released(&server, &*store, rows).await;
-    let [late, early] = [0, 1].map(|number| Queue::of(&sender(number)));
-    assert_eq!(names(now + HOUR).await, [early.clone(), late.clone()]);
-    assert_eq!(server.ask::<u64>("ZLEXCOUNT quark:{27c}:mail-index (t: (t;").await, 2);
-
-    change_as_released(&server, &*store, vec![postpone(0, SystemTime::UNIX_EPOCH)]).await;
-    maintain().await;
-    for until in [now, now + HOUR] {
-        assert_eq!(names(until).await, [late.clone(), early.clone()]);
-    }
-    server.tell("CONFIG RESETSTAT").await;
-    maintain().await;
-    assert_eq!(calls(&server, "eval").await, 0, "one pass is enough");
-}
-
-#[tokio::test]
-async fn a_pass_through_redis_that_was_cut_off_goes_on() {
-    let server = Server::start(&[]).await;
-    let store = store(&server.url());
-    change(&*store, &ann(), (0..3).map(|number| send(&sender(number), &ann(), number)).collect())
-        .await
-        .unwrap();
-    server.tell("ZREMRANGEBYLEX quark:{27c}:mail-index (t:0000000000000000000:Cart:ann:Shop/0 (t;").await;
-    server.tell("HSET quark:{27c}:mail indexing q:Cart:ann:Shop/0").await;
-    store.commits().unwrap().maintain(vec![ann().partition()]).await;
-    assert_eq!(due(&*store, SystemTime::now()).await.len(), 3);
-    assert!(!server.ask::<bool>("HEXISTS quark:{27c}:mail indexing").await);
 }
 
 #[tokio::test]

@@ -1,20 +1,17 @@
-//! The formats of stored data. Every release must read the files in `testdata`, and its own writes must match the files
-//! of the newest format exactly. These files never change; a new format adds others. The files `format-1-marks`,
-//! `format-1-messages` and `format-1-times` have what releases after 0.1.0 add to format 1.
+//! The stored forms of records, reminders and tombstones. The files `format-1` in `testdata` have what Quark 0.1.0 wrote, and
+//! `format-1-marks` what later releases added. They never change, and an update must make of them what is written today.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use quark_actors::storage::commit::{Found, Outcome};
-use quark_actors::storage::queues::{DueMessages, PageSize, Queue};
 use quark_actors::storage::{ActorKey, Record, Reminder, ReminderChange, Store, Tag, open};
-use redis::Value;
-use redis::aio::MultiplexedConnection;
 use rusqlite::Connection;
 
-use crate::servers::Folder;
-use crate::support::{eventually, raw, redis_url, unique};
-use crate::{ann, commit, fence, record, sqlite_url, store};
+use crate::servers::{Folder, Server};
+use crate::support::{raw, redis_url, unique};
+use crate::updates::fenced;
+use crate::{ann, commit, fence, kept_messages, record, sqlite_url, store};
 
 const STORE_ID: &str = "0123456789abcdef0123456789abcdef";
 
@@ -115,19 +112,8 @@ pub(crate) async fn has_records(store: &dyn Store) {
 async fn sqlite_files_of_format_1_are_read() {
     let folder = Folder::new();
     std::fs::copy(testdata("format-1.db"), folder.path().join("states.db")).unwrap();
-    let store = store(&sqlite_url(&folder));
+    let store = fenced(store(&sqlite_url(&folder))).await;
     assert_eq!(read(&*store, bob()).await, Found::Nothing);
-    assert_eq!(store.list(None, None, 100).await.unwrap().len(), records().len());
-    let commits = store.commits().unwrap();
-    let (queues, size) = (commits.queues().unwrap(), PageSize { queues: 1, each: 1, bytes: 1 });
-    assert_eq!(queues.load_key(ann(), "pay".into()).await.unwrap(), None);
-    assert_eq!(queues.due_messages(ann(), SystemTime::now(), size).await.unwrap(), DueMessages::default());
-    assert_eq!(queues.read_queue(ann(), Queue::JOBS, None, 1).await.unwrap(), []);
-    assert_eq!(queues.list_queues(vec![ann().partition()], None, 1).await.unwrap(), []);
-    assert_eq!(queues.due_queues(vec![ann().partition()], SystemTime::now(), None, 1).await.unwrap(), []);
-    commits.maintain(vec![ann().partition()]).await;
-    let log = std::fs::metadata(folder.path().join("states.db-wal")).unwrap();
-    assert_eq!(log.len(), 0, "reads change nothing");
     assert_eq!(store.id().await.unwrap(), STORE_ID);
     has_records(&*store).await;
 }
@@ -147,6 +133,7 @@ async fn marks_are_read_unless_there_is_a_record() {
     let key = format!("{cluster}:{{27c}}:mark:Cart:ann");
     redis::cmd("SET").arg(key).arg(format!("{} a", MARK.0)).exec_async(&mut redis).await.unwrap();
     for store in [store(&sqlite_url(&folder)), open(&redis_url().parse().unwrap(), &cluster).unwrap()] {
+        let store = fenced(store).await;
         assert_eq!(read(&*store, bob()).await, Found::Tombstone { tag: MARK, silo: "web 1".into() });
         let head = read(&*store, ann()).await.head().filter(|head| head.has_state).unwrap();
         let outcome = commit(&*store, vec![fence(ann(), MARK)]).await.remove(0);
@@ -156,47 +143,21 @@ async fn marks_are_read_unless_there_is_a_record() {
 }
 
 #[tokio::test]
-async fn sqlite_files_are_written_as_in_format_1_and_such_a_file_gets_the_tables_of_jobs() {
-    let folder = Folder::new();
-    let path = folder.path().join("states.db");
-    let store = store(&sqlite_url(&folder));
-    write_records(&*store).await;
-    write_mark(&*store).await;
-    drop(store);
-    eventually("the file is closed", || async { (!path.with_extension("db-wal").exists()).then_some(()) })
-        .await;
-    let written = Connection::open(&path).unwrap();
-    written.execute("UPDATE quark_store SET id = ?1", [STORE_ID]).unwrap();
-    written.execute_batch("UPDATE mark SET ends_ms = 4102444800000").unwrap();
-    // Opens a copy, because SQLite would create its WAL files in `testdata`.
-    let copy = folder.path().join("expected.db");
-    std::fs::copy(testdata("format-1.db"), &copy).unwrap();
-    let expected = Connection::open(&copy).unwrap();
-    add_marks(&expected);
-    expected.execute_batch(&std::fs::read_to_string(testdata("format-1-messages.sql")).unwrap()).unwrap();
-    let collections = std::fs::read_to_string(testdata(crate::kept_collections::SQL)).unwrap();
-    expected.execute_batch(collections.split_once("\nINSERT INTO state").unwrap().0).unwrap();
-    expected.execute_batch(&std::fs::read_to_string(testdata("format-1-times.sql")).unwrap()).unwrap();
-    let (before, written) = (tables(&expected), tables(&written));
-    drop(expected);
-    let updated = crate::store(&format!("sqlite:{}", copy.display()));
-    updated.commits().unwrap().jobs().unwrap().fence().await.unwrap();
-    updated.id().await.unwrap();
-    assert_eq!(written, tables(&Connection::open(copy).unwrap()));
-    let changed: Vec<_> = before.iter().filter(|line| !written.contains(line)).collect();
-    assert!(matches!(changed[..], [format] if format.starts_with("Integer(1) ")), "{changed:?}");
+async fn sqlite_rows_are_written_as_an_update_leaves_them() {
+    let (new, kept) = (Folder::new(), Folder::new());
+    let file = |folder: &Folder| Connection::open(folder.path().join("states.db")).unwrap();
+    write_records(&*store(&sqlite_url(&new))).await;
+    write_mark(&*store(&sqlite_url(&new))).await;
+    file(&new).execute_batch("UPDATE mark SET ends_ms = 4102444800000").unwrap();
+    std::fs::copy(testdata("format-1.db"), kept.path().join("states.db")).unwrap();
+    add_marks(&file(&kept));
+    fenced(store(&sqlite_url(&kept))).await;
+    assert_eq!(rows(&file(&new)), rows(&file(&kept)));
 }
 
-/// Returns the definitions and rows of all tables.
-fn tables(file: &Connection) -> Vec<String> {
+fn rows(file: &Connection) -> Vec<String> {
     let mut lines = Vec::new();
-    for query in [
-        "SELECT type, name, sql FROM sqlite_schema",
-        "SELECT * FROM quark_store",
-        "SELECT * FROM state",
-        "SELECT * FROM reminder",
-        "SELECT * FROM mark",
-    ] {
+    for query in ["SELECT * FROM state", "SELECT * FROM reminder", "SELECT * FROM mark"] {
         let mut statement = file.prepare(query).unwrap();
         let columns = statement.column_count();
         let mut rows = statement.query(()).unwrap();
@@ -232,78 +193,27 @@ async fn redis_keys_of_format_1_are_read() {
     for words in commands(&cluster, &["format-1.redis"]) {
         redis::cmd(&words[0]).arg(&words[1..]).exec_async(&mut redis).await.unwrap();
     }
-    let store = open(&redis_url().parse().unwrap(), &cluster).unwrap();
+    let store = fenced(open(&redis_url().parse().unwrap(), &cluster).unwrap()).await;
     assert_eq!(store.id().await.unwrap(), STORE_ID);
     has_records(&*store).await;
 }
 
 #[tokio::test]
-async fn redis_keys_are_written_in_format_1() {
-    let (cluster, mut redis) = (unique("format"), raw(&redis_url()).await);
-    let id = format!("1 {STORE_ID}");
-    redis::cmd("SET").arg(format!("{cluster}:store")).arg(id).exec_async(&mut redis).await.unwrap();
-    let store = open(&redis_url().parse().unwrap(), &cluster).unwrap();
-    write_records(&*store).await;
-    write_mark(&*store).await;
-    assert_eq!(keys(&mut redis, &cluster).await, commands(&cluster, &WITH_MARKS));
-    let mark = format!("{cluster}:{{2ff}}:mark:Cart:bob");
-    let seconds: u64 = redis::cmd("TTL").arg(mark).query_async(&mut redis).await.unwrap();
+async fn redis_keys_are_written_as_an_update_leaves_them() {
+    let (new, kept) = (Server::start(&[]).await, Server::start(&[]).await);
+    write_records(&*store(&new.url())).await;
+    write_mark(&*store(&new.url())).await;
+    let mut redis = raw(&kept.url()).await;
+    for words in commands("quark", &WITH_MARKS) {
+        redis::cmd(&words[0]).arg(&words[1..]).exec_async(&mut redis).await.unwrap();
+    }
+    fenced(store(&kept.url())).await;
+    assert_eq!(kept_messages::commands(&new).await, kept_messages::commands(&kept).await);
+    let mark = "quark:{2ff}:mark:Cart:bob";
+    assert_eq!(
+        new.ask::<String>(&format!("GET {mark}")).await,
+        kept.ask::<String>(&format!("GET {mark}")).await
+    );
+    let seconds: u64 = new.ask(&format!("TTL {mark}")).await;
     assert!((3_000..=3_600).contains(&seconds), "a mark expires after an hour, not {seconds} s");
-}
-
-/// Returns the commands that create all keys of a cluster, in the order of the keys.
-async fn keys(redis: &mut MultiplexedConnection, cluster: &str) -> Vec<Vec<String>> {
-    let mut keys: Vec<String> =
-        redis::cmd("KEYS").arg(format!("{cluster}:*")).query_async(redis).await.unwrap();
-    keys.sort();
-    let mut commands = Vec::new();
-    for key in keys {
-        let kind: String = redis::cmd("TYPE").arg(&key).query_async(redis).await.unwrap();
-        let (create, read, range) = match kind.as_str() {
-            "string" => ("SET", "GET", &[][..]),
-            "hash" => ("HSET", "HGETALL", &[][..]),
-            "zset" => ("ZADD", "ZRANGE", &["0", "-1", "WITHSCORES"][..]),
-            other => panic!("{key} is a {other}"),
-        };
-        let found: Value = redis::cmd(read).arg(&key).arg(range).query_async(redis).await.unwrap();
-        let mut values: Vec<String> = match found {
-            Value::Array(_) => redis::from_redis_value(found).unwrap(),
-            text => vec![redis::from_redis_value(text).unwrap()],
-        };
-        if create == "ZADD" {
-            values.reverse();
-        }
-        commands.push([vec![create.to_owned(), key], values].concat());
-    }
-    commands
-}
-
-/// Writes the files of a new format, once, if `QUARK_TEST_WRITE_FORMAT` is set. Does nothing in a regular test run.
-#[tokio::test]
-async fn write_files() {
-    if std::env::var_os("QUARK_TEST_WRITE_FORMAT").is_none() {
-        return quark_testbed::skip("write_files: only with QUARK_TEST_WRITE_FORMAT");
-    }
-    let folder = Folder::new();
-    let (path, url) = (folder.path().join("states.db"), sqlite_url(&folder));
-    let sqlite = store(&url);
-    write_records(&*sqlite).await;
-    drop(sqlite);
-    eventually("the file is closed", || async { (!path.with_extension("db-wal").exists()).then_some(()) })
-        .await;
-    Connection::open(&path).unwrap().execute("UPDATE quark_store SET id = ?1", [STORE_ID]).unwrap();
-    std::fs::copy(&path, testdata("format-1.db")).unwrap();
-
-    let (cluster, mut redis) = (unique("format"), raw(&redis_url()).await);
-    let id = format!("1 {STORE_ID}");
-    redis::cmd("SET").arg(format!("{cluster}:store")).arg(id).exec_async(&mut redis).await.unwrap();
-    write_records(&*open(&redis_url().parse().unwrap(), &cluster).unwrap()).await;
-    let mut text = String::new();
-    for words in keys(&mut redis, &cluster).await {
-        let arguments = words[1..]
-            .iter()
-            .map(|word| serde_json::to_string(&word.replacen(&cluster, "quark", 1)).unwrap());
-        text += &format!("{} {}\n", words[0], arguments.collect::<Vec<_>>().join(" "));
-    }
-    std::fs::write(testdata("format-1.redis"), text).unwrap();
 }

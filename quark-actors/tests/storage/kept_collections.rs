@@ -7,13 +7,13 @@ use quark_actors::{LoopbackNetwork, Result, Silo, Turn, WithActors as _, actor};
 use rusqlite::Connection;
 
 use crate::formats::testdata;
-use crate::kept_messages::{commands, load_commands, statements};
+use crate::kept_messages::load_commands;
 use crate::messages::poll;
 use crate::servers::{Folder, Server};
 use crate::support::{eventually, unique};
 use crate::{sqlite_url, store};
 
-pub(crate) const SQL: &str = "format-1-collections.sql";
+const SQL: &str = "format-1-collections.sql";
 const REDIS: &str = "format-1-collections.redis";
 
 const LINES: Log<String> = Log::new("lines");
@@ -120,6 +120,7 @@ async fn kept_collections_are_read_and_go_on() {
     std::fs::copy(testdata("format-1.db"), stores.0.path().join("states.db")).unwrap();
     stores.file().execute_batch(&std::fs::read_to_string(testdata(SQL)).unwrap()).unwrap();
     load_commands(&stores.1, &std::fs::read_to_string(testdata(REDIS)).unwrap()).await;
+    load_commands(&stores.1, r#"SET "quark:store" "1 id""#).await;
     for url in stores.urls() {
         go_on(&url).await;
     }
@@ -127,17 +128,14 @@ async fn kept_collections_are_read_and_go_on() {
 }
 
 #[tokio::test]
-async fn a_deletion_retires_all_items_also_one_by_a_silo_that_knows_none() {
+async fn a_deletion_retires_all_items() {
     let stores = Stores::new().await;
     let [first, second] = stores.urls();
-    for url in [&first, &second] {
-        let silo = start(url).await;
-        Room::at(&silo, "7:a").fill(600).await.unwrap();
-    }
-    stores.file().execute_batch("DELETE FROM state").unwrap();
-    let record: Vec<String> = stores.1.ask("KEYS quark:*:state:*").await;
-    stores.1.tell(&format!("DEL {}", record[0])).await;
     let silos = [start(&first).await, start(&second).await];
+    for room in silos.iter().map(|silo| Room::at(silo, "7:a")) {
+        room.fill(600).await.unwrap();
+        room.close().await.unwrap();
+    }
     for room in silos.iter().map(|silo| Room::at(silo, "7:a")) {
         assert_eq!(room.contents().await.unwrap(), Contents::default());
         room.fill(300).await.unwrap();
@@ -147,24 +145,4 @@ async fn a_deletion_retires_all_items_also_one_by_a_silo_that_knows_none() {
         Room::at(silo, "7:a").close().await.unwrap();
     }
     stores.are_swept_to(0).await;
-}
-
-/// Writes the files, once, if `QUARK_TEST_WRITE_FORMAT` is `collections`. Does nothing in a regular test run.
-#[tokio::test]
-async fn write_files() {
-    if std::env::var_os("QUARK_TEST_WRITE_FORMAT").is_none_or(|which| which != "collections") {
-        return quark_testbed::skip("write_files: only with QUARK_TEST_WRITE_FORMAT");
-    }
-    let stores = Stores::new().await;
-    let mut silos = Vec::new();
-    for url in stores.urls() {
-        silos.push(write(&url).await);
-    }
-    let tables = statements(
-        &stores.file(),
-        "'life', 'item', 'discard', 'state_deleted'",
-        &["state", "life", "item", "discard"],
-    );
-    std::fs::write(testdata(SQL), tables).unwrap();
-    std::fs::write(testdata(REDIS), commands(&stores.1).await).unwrap();
 }

@@ -1,16 +1,16 @@
 //! The stored forms of messages and keys. The files `format-1-messages` in `testdata` have what a silo left: messages that wait,
-//! have failed or were set aside, a job that had begun, a reply and a refusal. The files
-//! `format-1-times` have what later releases add to them. They never change.
+//! have failed or were set aside, a job that had begun, a reply and a refusal. The files `format-1-times` have what later releases
+//! added to them. They never change.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quark_actors::host::Options;
-use quark_actors::messages::{Addressee as _, Enqueue as _, enqueue};
+use quark_actors::messages::{Addressee as _, Enqueue as _};
 use quark_actors::storage::commit::RowChange;
-use quark_actors::storage::queues::{Queue, StoredKey};
-use quark_actors::storage::{ActorKey, MemoryStore, PARTITIONS, Store};
+use quark_actors::storage::queues::Queue;
+use quark_actors::storage::{ActorKey, PARTITIONS, Store};
 use quark_actors::{Beside, LoopbackNetwork, Refusal, Result, Silo, Turn, WithActors as _, actor};
 use rusqlite::Connection;
 
@@ -19,6 +19,7 @@ use crate::formats::testdata;
 use crate::messages::{change, poll};
 use crate::servers::{Folder, Server};
 use crate::support::{eventually, raw, unique};
+use crate::updates::fenced;
 use crate::{sqlite_url, store};
 
 const TIMES: [&str; 2] = ["format-1-times.sql", "format-1-times.redis"];
@@ -112,63 +113,64 @@ async fn rows(store: &dyn Store) -> Vec<RowChange> {
     rows
 }
 
-/// Writes rows to new stores, and returns the two files for these.
-async fn files(rows: &[RowChange]) -> [String; 2] {
+/// Returns an SQLite file and a Redis with what these pairs of files have.
+async fn kept(files: &[[&str; 2]]) -> (Folder, Server) {
     let (folder, server) = (Folder::new(), Server::start(&[]).await);
-    for url in [sqlite_url(&folder), server.url()] {
-        change(&*store(&url), &ann(), rows.to_vec()).await.unwrap();
+    std::fs::copy(testdata("format-1.db"), folder.path().join("states.db")).unwrap();
+    load_commands(&server, r#"SET "quark:store" "1 id""#).await;
+    for pair in files {
+        let [sql, redis] = pair.map(|name| std::fs::read_to_string(testdata(name)).unwrap());
+        Connection::open(folder.path().join("states.db")).unwrap().execute_batch(&sql).unwrap();
+        load_commands(&server, &redis).await;
     }
-    let file = Connection::open(folder.path().join("states.db")).unwrap();
-    [
-        statements(&file, "'queue', 'message', 'answer'", &["queue", "message", "answer"]),
-        commands(&server).await,
-    ]
+    (folder, server)
 }
 
-/// Returns the definitions of the tables and triggers in the list `defined`, and the rows of `tables`.
-pub(crate) fn statements(file: &Connection, defined: &str, tables: &[&str]) -> String {
+/// Returns the rows of the tables for messages and keys.
+fn table_rows(folder: &Folder) -> Vec<String> {
+    let file = Connection::open(folder.path().join("states.db")).unwrap();
     let texts = |query: &str| -> Vec<String> {
         file.prepare(query).unwrap().query_map((), |row| row.get(0)).unwrap().map(Result::unwrap).collect()
     };
-    let mut all = texts(&format!(
-        "SELECT sql FROM sqlite_schema WHERE (tbl_name IN ({defined}) OR name IN ({defined})) AND sql NOT NULL"
-    ));
-    for table in tables {
-        let values =
-            texts(&format!("SELECT 'quote(' || name || ')' FROM pragma_table_info('{table}')")).join(", ");
-        all.extend(texts(&format!(
-            "SELECT 'INSERT INTO {table} VALUES (' || concat_ws(', ', {values}) || ')' FROM {table}"
-        )));
-    }
-    all.join(";\n") + ";\n"
+    let of_table = |table| {
+        let values = texts(&format!("SELECT 'quote(' || name || ')' FROM pragma_table_info('{table}')"));
+        texts(&format!("SELECT concat_ws(', ', {}) FROM {table}", values.join(", ")))
+    };
+    ["queue", "message", "answer"].map(of_table).concat()
 }
 
-/// Returns a command for each field and entry, in the syntax of `redis-cli`.
+/// Returns a command for each field of a hash and each entry of a sorted set, in the syntax of `redis-cli`.
 pub(crate) async fn commands(server: &Server) -> String {
-    let (mut keys, mut text) = (server.ask::<Vec<String>>("KEYS quark:{*").await, String::new());
-    keys.sort();
-    for key in keys {
-        let is_hash = server.ask::<String>(&format!("TYPE {key}")).await == "hash";
-        let read = if is_hash { format!("HGETALL {key}") } else { format!("ZRANGE {key} 0 -1 WITHSCORES") };
-        let mut pairs: Vec<(Vec<u8>, Vec<u8>)> = server.ask(&read).await;
-        pairs.sort();
-        for (name, value) in pairs {
-            let (command, first, second) =
-                if is_hash { ("HSET", name, value) } else { ("ZADD", value, name) };
-            let [key, first, second] = [key.as_bytes(), &first, &second].map(quoted);
-            writeln!(text, "{command} {key} {first} {second}").unwrap();
+    let (mut redis, mut text) = (raw(&server.url()).await, String::new());
+    for (kind, command) in [("hash", "HSET"), ("zset", "ZADD")] {
+        let (_, mut keys): (u64, Vec<String>) =
+            server.ask(&format!("SCAN 0 COUNT 1000000 TYPE {kind}")).await;
+        keys.sort();
+        for key in keys {
+            let read = match kind {
+                "hash" => redis::cmd("HGETALL").arg(&key).clone(),
+                _ => redis::cmd("ZRANGE").arg((&key, 0, -1, "WITHSCORES")).clone(),
+            };
+            let mut pairs: Vec<(Vec<u8>, Vec<u8>)> = read.query_async(&mut redis).await.unwrap();
+            pairs.sort();
+            for (name, value) in pairs {
+                let (first, second) = if kind == "hash" { (name, value) } else { (value, name) };
+                let [key, first, second] = [key.as_bytes(), &first, &second].map(quoted);
+                writeln!(text, "{command} {key} {first} {second}").unwrap();
+            }
         }
     }
     text
 }
 
-/// Runs the result of [`commands`].
+/// Runs lines like those of [`commands`].
 pub(crate) async fn load_commands(server: &Server, commands: &str) {
-    let mut redis = raw(&server.url()).await;
+    let mut all = redis::pipe();
     for line in commands.lines() {
         let arguments: Vec<_> = line.split('"').skip(1).step_by(2).map(unquoted).collect();
-        redis::cmd(&line[..4]).arg(arguments).exec_async(&mut redis).await.unwrap();
+        all.cmd(line.split(' ').next().unwrap()).arg(arguments);
     }
+    all.exec_async(&mut raw(&server.url()).await).await.unwrap();
 }
 
 fn quoted(word: &[u8]) -> String {
@@ -205,80 +207,43 @@ pub(crate) async fn copy_to(other: &dyn Store) {
     let (folder, kept) = (Folder::new(), std::fs::read_to_string(testdata(SQL)).unwrap());
     std::fs::copy(testdata("format-1.db"), folder.path().join("states.db")).unwrap();
     Connection::open(folder.path().join("states.db")).unwrap().execute_batch(&kept).unwrap();
-    change(other, &ann(), rows(&*store(&sqlite_url(&folder))).await).await.unwrap();
+    change(other, &ann(), rows(&*fenced(store(&sqlite_url(&folder))).await).await).await.unwrap();
 }
 
 #[tokio::test]
 async fn kept_messages_and_keys_are_read_written_alike_and_take_effect() {
-    let kept = [SQL, REDIS].map(|name| std::fs::read_to_string(testdata(name)).unwrap());
-    let (folder, server) = (Folder::new(), Server::start(&[]).await);
-    std::fs::copy(testdata("format-1.db"), folder.path().join("states.db")).unwrap();
-    Connection::open(folder.path().join("states.db")).unwrap().execute_batch(&kept[0]).unwrap();
-    load_commands(&server, &kept[1]).await;
-    let checks = [sqlite_url(&folder), server.url()].map(async |url| {
-        let store = store(&url);
-        for ((written, kept), times) in files(&rows(&*store).await).await.iter().zip(&kept).zip(TIMES) {
-            let times = std::fs::read_to_string(testdata(times)).unwrap();
-            let (added, others): (Vec<_>, Vec<_>) =
-                written.lines().partition(|line| times.lines().any(|time| time == *line));
-            assert_eq!((added, others), (times.lines().collect(), kept.lines().collect()), "{url}");
-        }
-        take_effect(&store).await;
-    });
-    futures_util::future::join_all(checks).await;
+    let (folder, server) = kept(&[[SQL, REDIS]]).await;
+    let (new_folder, new_server) = (Folder::new(), Server::start(&[]).await);
+    let mut stores = Vec::new();
+    for (url, new) in [(sqlite_url(&folder), sqlite_url(&new_folder)), (server.url(), new_server.url())] {
+        let updated = fenced(store(&url)).await;
+        change(&*store(&new), &ann(), rows(&*updated).await).await.unwrap();
+        stores.push(updated);
+    }
+    assert_eq!(table_rows(&new_folder), table_rows(&folder));
+    assert_eq!(commands(&new_server).await, commands(&server).await);
+    futures_util::future::join_all(stores.iter().map(take_effect)).await;
 }
 
 #[tokio::test]
-async fn kept_queues_are_found_by_their_due_times() {
-    let (folder, server) = (Folder::new(), Server::start(&[]).await);
-    let [sql, redis] = [SQL, REDIS].map(|name| std::fs::read_to_string(testdata(name)).unwrap());
-    std::fs::copy(testdata("format-1.db"), folder.path().join("states.db")).unwrap();
-    Connection::open(folder.path().join("states.db")).unwrap().execute_batch(&sql).unwrap();
-    load_commands(&server, &redis).await;
-    for url in [sqlite_url(&folder), server.url()] {
-        let store = store(&url);
-        let mut expected = poll(&*store, (0..PARTITIONS).collect()).await.unwrap();
-        expected.retain(|queue| queue.queue != Queue::ASIDE);
-        assert_eq!(expected.len(), 3);
-        if store.system() == "sqlite" {
-            assert_eq!(due(&*store, SystemTime::now()).await, expected, "without the index");
-        } else {
-            assert_eq!(commands(&server).await, redis, "a process that only reads changes nothing");
+async fn kept_queues_are_found_by_their_due_times_however_they_were_indexed() {
+    let stale = r#"ZADD "quark:{0c5}:mail-index" "0" "t:0000000000000000007:Account:eve e:Account/ann:1"
+ZADD "quark:{0c5}:mail-index" "0" "t:0000000000000000007:Account:gone:outside"
+HSET "quark:{0c5}:mail" "indexing" "q:""#;
+    let mut keys = Vec::new();
+    for files in [&[[SQL, REDIS]][..], &[[SQL, REDIS], TIMES]] {
+        let (folder, server) = kept(files).await;
+        if files.len() > 1 {
+            load_commands(&server, stale).await;
         }
-        store.id().await.unwrap();
-        store.commits().unwrap().maintain((0..PARTITIONS).collect()).await;
-        assert_eq!(due(&*store, SystemTime::now()).await, expected, "{url}");
-    }
-}
-
-/// Writes the files, once, if `QUARK_TEST_WRITE_FORMAT` is `messages`. Does nothing in a regular test run.
-#[tokio::test]
-async fn write_files() {
-    if std::env::var_os("QUARK_TEST_WRITE_FORMAT").is_none_or(|which| which != "messages") {
-        return quark_testbed::skip("write_files: only with QUARK_TEST_WRITE_FORMAT");
-    }
-    let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
-    let silo = start(&store, true).await;
-    call_with_keys(&silo).await;
-    enqueue(&silo, Account::to("bob").withdraw(9)).await.unwrap();
-    let has_note = |row: &&RowChange| matches!(row, RowChange::Append { message, .. } if !message.progress.note.is_empty());
-    let mut rows = eventually("all but one message have had an attempt", || async {
-        Some(rows(&*store).await).filter(|rows| rows.iter().filter(has_note).count() == 4)
-    })
-    .await;
-    // Times that are right on any day.
-    let past = SystemTime::UNIX_EPOCH + Duration::from_millis(1_700_000_000_123);
-    for row in &mut rows {
-        match row {
-            RowChange::Append { message, .. } => {
-                (message.sent, message.progress.due) =
-                    (past, message.progress.due.min(past + Duration::from_secs(1)));
-            }
-            RowChange::Key(StoredKey { until, .. }) => *until = past + CENTURY,
-            _ => {}
+        for url in [sqlite_url(&folder), server.url()] {
+            let store = fenced(store(&url)).await;
+            let mut expected = poll(&*store, (0..PARTITIONS).collect()).await.unwrap();
+            expected.retain(|queue| queue.queue != Queue::ASIDE);
+            assert_eq!(expected.len(), 3);
+            assert_eq!(due(&*store, SystemTime::now()).await, expected, "{url}");
         }
+        keys.push(commands(&server).await);
     }
-    for (name, text) in [SQL, REDIS].into_iter().zip(files(&rows).await) {
-        std::fs::write(testdata(name), text).unwrap();
-    }
+    assert_eq!(keys[0], keys[1]);
 }

@@ -33,6 +33,7 @@ mod sqlite;
 #[path = "../../../quark-core/tests/support/mod.rs"]
 #[allow(dead_code, reason = "other suites use the rest")]
 mod support;
+mod updates;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

@@ -84,7 +84,7 @@ async fn keys_that_have_ended_are_swept_by_commits_and_also_without_any() {
         assert!(has_key(&*store, "new").await && has_key(&*store, "0").await, "{url}");
     });
     join_all(sweeps).await;
-    for command in ["HLEN quark:{27c}:answers", "ZCARD quark:{27c}:answer-ends"] {
+    for command in ["HLEN quark:{27c}:answer-rows", "ZCARD quark:{27c}:answer-ends"] {
         assert_eq!(server.ask::<u64>(command).await, 2);
     }
 }
@@ -103,13 +103,13 @@ async fn a_long_queue_that_was_cleared_is_swept_without_its_successor() {
         let count = "SELECT (SELECT count(*) FROM queue), (SELECT count(*) FROM message)";
         let rows: (u32, u32) = file.query_row(count, (), |row| row.try_into()).unwrap();
         let entries: u32 = server.ask("ZCARD quark:{27c}:mail-index").await;
-        (rows, entries, server.ask::<u32>("HLEN quark:{27c}:mail").await)
+        (rows, entries, server.ask::<u32>("HLEN quark:{27c}:mail-rows").await)
     };
-    assert_eq!(sizes().await, ((2, 1_501), 1_505, 3_005));
+    assert_eq!(sizes().await, ((2, 1_501), 1_505, 3_004));
     for store in &stores {
         poll(&**store, vec![ann().partition()]).await.unwrap();
     }
-    eventually("one message is left", || async { (sizes().await == ((1, 1), 4, 5)).then_some(()) }).await;
+    eventually("one message is left", || async { (sizes().await == ((1, 1), 4, 4)).then_some(()) }).await;
     for store in &stores {
         assert_eq!(received(&**store, &ann(), &ann()).await.unwrap(), [7]);
     }
@@ -133,8 +133,8 @@ async fn messages_that_are_gone_leave_nothing_but_counters_in_redis() {
     let job = RowChange::Remove { queue: Queue::JOBS, id: MessageId(4) };
     let rows = vec![remove(&bob, 1), clear(Queue::of(&bob), None), job, clear(Queue::JOBS, None)];
     change(&*store, &ann(), rows).await.unwrap();
-    let fields: BTreeSet<String> = server.ask("HKEYS quark:{27c}:mail").await;
-    assert_eq!(Vec::from_iter(fields), ["indexed", "last"]);
+    let fields: BTreeSet<String> = server.ask("HKEYS quark:{27c}:mail-rows").await;
+    assert_eq!(Vec::from_iter(fields), ["last"]);
     assert_eq!(server.ask::<u64>("DBSIZE").await, 2);
 }
 

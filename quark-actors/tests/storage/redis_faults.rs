@@ -24,17 +24,17 @@ async fn a_redis_that_deletes_states_is_refused() {
 async fn a_later_format_is_refused() {
     let server = Server::start(&[]).await;
     for (text, said) in [
-        ("3", "has the format 3 of a later release of Quark"),
+        ("4", "has the format 4 of a later release of Quark"),
         ("x", "unreadable text in the key quark:store"),
     ] {
         server.tell(&format!("SET quark:store {text}")).await;
         assert!(refusal(&*store(&server.url())).await.contains(said));
     }
     server.tell("DEL quark:store").await;
-    server.tell("HSET quark:{27c}:state:Cart:ann meta x data y").await;
+    server.tell("HSET quark:{27c}:record:Cart:ann meta x data y").await;
     let error = store(&server.url()).load(ann()).await.unwrap_err();
     assert!(
-        unavailable(&error).ends_with("has an unreadable record in the key quark:{27c}:state:Cart:ann"),
+        unavailable(&error).ends_with("has an unreadable record in the key quark:{27c}:record:Cart:ann"),
         "{error}"
     );
 }

@@ -12,7 +12,7 @@ use crate::support::eventually;
 use crate::{ann, commit, fence, left_out, record, refusal, store, unavailable};
 
 /// The ACL line in the docs of Quark 0.1.0. Users have copied it.
-const RELEASED_RIGHTS: &str = "ACL SETUSER quark-states on >PASSWORD ~quark:* resetchannels -@all +ping +info +get +set +eval \
+pub(crate) const RELEASED_RIGHTS: &str = "ACL SETUSER quark-states on >PASSWORD ~quark:* resetchannels -@all +ping +info +get +set +eval \
     +hget +hset +hmget +hdel +del +zadd +zrem +zrange +zrangebylex +time +wait +select +role +cluster|slots +asking";
 
 #[tokio::test]
@@ -46,7 +46,7 @@ async fn a_write_waits_while_its_slot_is_moved() {
         node.tell(&format!("CLUSTER SETSLOT {slot} NODE {target}")).await;
     }
     assert!(write.await.unwrap().unwrap());
-    assert!(to.has_key("quark:{27c}:state:Cart:ann").await);
+    assert!(to.has_key("quark:{27c}:record:Cart:ann").await);
 }
 
 /// As in a planned failover, the former primary keeps its connections and accepts writes.
@@ -60,7 +60,7 @@ async fn writes_follow_the_sentinels_without_a_broken_connection() {
     sentinel.tell(&format!("SENTINEL MONITOR service 127.0.0.1 {} 1", new.port)).await;
     eventually("a write reaches the new primary", || async {
         store.save(ann(), None, record("")).await.ok()?;
-        new.has_key("quark:{27c}:state:Cart:ann").await.then_some(())
+        new.has_key("quark:{27c}:record:Cart:ann").await.then_some(())
     })
     .await;
 }
@@ -98,7 +98,7 @@ async fn sentinels_lead_to_the_next_primary() {
     let (id, first, second) = (store.id().await.unwrap(), record("first"), record("second"));
     assert!(store.save(ann(), None, first.clone()).await.unwrap());
     eventually("the replica has the record", || async {
-        redis.replica.has_key("quark:{27c}:state:Cart:ann").await.then_some(())
+        redis.replica.has_key("quark:{27c}:record:Cart:ann").await.then_some(())
     })
     .await;
     redis.primary.kill();
@@ -153,7 +153,7 @@ async fn a_write_waits_for_the_replicas_that_the_url_demands() {
     let at = |replicas| store(&format!("{}?replicas={replicas}", redis.primary.url()));
     let first = record("first");
     assert!(at(1).save(ann(), None, first.clone()).await.unwrap());
-    assert!(redis.replica.has_key("quark:{27c}:state:Cart:ann").await);
+    assert!(redis.replica.has_key("quark:{27c}:record:Cart:ann").await);
     let error = at(2).save(ann(), Some(first.tag), record("second")).await.unwrap_err();
     assert!(unavailable(&error).contains("1 of the 2 required replicas"), "{error}");
     assert_eq!(error.delivered(), Delivered::Unknown);

@@ -16,7 +16,7 @@ use crate::{commit, fence, store};
 /// An actor whose partition is on a certain node.
 struct Placed {
     actor: ActorKey,
-    /// The hash of its partition.
+    /// What the keys of its partition's messages begin with.
     mail: String,
 }
 
@@ -43,7 +43,7 @@ impl Placed {
 
     /// Returns the number of messages in its partition's outboxes.
     async fn unsent(&self, node: &Server) -> usize {
-        let fields: Vec<String> = node.ask(&format!("HKEYS {}", self.mail)).await;
+        let fields: Vec<String> = node.ask(&format!("HKEYS {}-rows", self.mail)).await;
         let count = fields.iter().filter(|field| field.starts_with("o:")).count();
         count.max(node.ask(&format!("ZLEXCOUNT {}-index (o: (o;", self.mail)).await)
     }
@@ -145,7 +145,7 @@ async fn an_outbox_that_comes_back_doubles_nothing_and_its_numbers_never_go_back
     target.tell("CONFIG SET maxmemory 1").await;
     ann.sends(&*sender, &bob, 0..2).await.unwrap();
     has_problem(&*sender, "raise maxmemory").await;
-    let keys = [ann.mail.clone(), format!("{}-index", ann.mail)];
+    let keys = [format!("{}-rows", ann.mail), format!("{}-index", ann.mail)];
     for key in &keys {
         source.tell(&format!("COPY {key} {key}-copy")).await;
     }
@@ -165,11 +165,11 @@ async fn an_outbox_that_comes_back_doubles_nothing_and_its_numbers_never_go_back
     assert!(calls(target, "hset").await > 0, "WAIT needs a write, also for duplicates");
 
     // The source forgets its last number, and then its clock is far behind.
-    source.tell(&format!("DEL {}", ann.mail)).await;
+    source.tell(&format!("DEL {}-rows", ann.mail)).await;
     ann.sends(&*sender, &bob, 2..3).await.unwrap();
     ann.recovers(&*sender, source).await;
-    source.tell(&format!("HSET {} posted 9000000000000000", ann.mail)).await;
-    target.tell(&format!("HSET {} h:{:03x} 9000000000000000", bob.mail, ann.actor.partition())).await;
+    source.tell(&format!("HSET {}-rows posted 9000000000000000", ann.mail)).await;
+    target.tell(&format!("HSET {}-rows h:{:03x} 9000000000000000", bob.mail, ann.actor.partition())).await;
     ann.sends(&*sender, &bob, 3..5).await.unwrap();
     ann.recovers(&*sender, source).await;
     assert_eq!(bob.has(&*sender, &ann).await, [1, 2, 3, 4]);

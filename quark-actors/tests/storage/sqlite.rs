@@ -22,12 +22,12 @@ async fn files_that_cannot_be_used_are_refused_with_the_way_out() {
     let file = |name: &str| folder.path().join(name);
     Connection::open(file("other")).unwrap().execute_batch("CREATE TABLE state (x)").unwrap();
     drop(store(&format!("sqlite:{}", file("newer").display())).id().await.unwrap());
-    Connection::open(file("newer")).unwrap().execute_batch("UPDATE quark_store SET format = 3").unwrap();
+    Connection::open(file("newer")).unwrap().execute_batch("UPDATE quark_store SET format = 4").unwrap();
     folder.file("text", &"no database".repeat(100));
     std::fs::create_dir(file("folder")).unwrap();
     for (name, said) in [
         ("other", "is the database of another program; name a file of its own"),
-        ("newer", "has the format 3 of a later release of Quark, and this one reads up to 2; update"),
+        ("newer", "has the format 4 of a later release of Quark, and this one reads up to 3; update"),
         ("text", "is no SQLite file; name another one"),
         ("folder", "cannot be opened; the folder"),
         ("missing/states.db", "must exist"),

@@ -1,4 +1,4 @@
-//! Checks that a Redis is fit to keep states, and that it still has the same store.
+//! Checks that a Redis is fit to keep states, and that it still has the same store, in today's format.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
@@ -7,9 +7,10 @@ use std::time::{Duration, Instant, SystemTime};
 use quark_core::{Delivered, Error, RedisCommand, RedisConnection, RedisValue, Result};
 
 use super::answers::Answers;
-use super::format::{FORMAT, store_key};
+use super::format::{FORMAT, conversion_key, store_key};
 use crate::storage::health::REPORTED_FOR;
-use crate::storage::identity::created;
+use crate::storage::identity::{created, earlier_format, unfinished_update};
+use crate::storage::jobs::Conversion;
 use crate::storage::{KnownId, STORAGE, check_format, new_store_id, unavailable};
 
 /// How far the clock of another machine may be ahead.
@@ -21,6 +22,7 @@ pub(super) struct Checks {
     /// The URL without passwords, for errors.
     url: String,
     key: String,
+    conversion_key: String,
     known_id: KnownId,
     /// The time since which the id is known.
     known_since: OnceLock<SystemTime>,
@@ -28,12 +30,34 @@ pub(super) struct Checks {
     is_prepared: AtomicBool,
     /// The last time at which the store was found empty.
     emptied: Mutex<Option<Instant>>,
+    /// The last reading of the [`Header`] has allowed the use of the store.
+    is_admitted: AtomicBool,
+    /// This store converts the rows, and so may use them before that has ended.
+    is_converter: AtomicBool,
+}
+
+/// What a store says about itself.
+pub(super) struct Header {
+    format: u32,
+    id: String,
+    pub(super) conversion: Conversion,
 }
 
 impl Checks {
     pub(super) fn new(url: String, cluster: &str) -> Self {
-        let (known_id, known_since, is_prepared, emptied) = Default::default();
-        Self { url, key: store_key(cluster), known_id, known_since, is_prepared, emptied }
+        let (known_id, known_since, is_prepared, emptied, is_admitted, is_converter) = Default::default();
+        let (key, conversion_key) = (store_key(cluster), conversion_key(cluster));
+        Self {
+            url,
+            key,
+            conversion_key,
+            known_id,
+            known_since,
+            is_prepared,
+            emptied,
+            is_admitted,
+            is_converter,
+        }
     }
 
     /// Checks the settings of the servers, and the format and id of the store.
@@ -50,6 +74,31 @@ impl Checks {
 
     pub(super) fn is_prepared(&self) -> bool {
         self.is_prepared.load(Ordering::Relaxed)
+    }
+
+    /// Returns false if [`admit`](Self::admit) must decide.
+    pub(super) fn is_admitted(&self) -> bool {
+        self.is_admitted.load(Ordering::Relaxed)
+    }
+
+    /// Decides whether the rows may be used. It is decided again while there is no store, because any release may create one.
+    ///
+    /// # Errors
+    /// `INCOMPATIBLE` until the store is updated.
+    pub(super) fn admit(&self, header: Option<&Header>) -> Result<()> {
+        let admitted = match header.map(|header| (header.conversion, header.format)) {
+            Some((Conversion::NotBegun, found)) => Err(earlier_format(&self.url, found, FORMAT)),
+            Some((Conversion::Begun, _)) if !self.is_converter.load(Ordering::Relaxed) => {
+                Err(unfinished_update(&self.url, FORMAT))
+            }
+            _ => Ok(()),
+        };
+        self.is_admitted.store(header.is_some() && admitted.is_ok(), Ordering::Relaxed);
+        admitted
+    }
+
+    pub(super) fn set_converter(&self, is_converter: bool) {
+        self.is_converter.store(is_converter, Ordering::Relaxed);
     }
 
     /// Makes sure that writes will work, and creates the store if there is none. Returns its id.
@@ -130,24 +179,29 @@ impl Checks {
     /// Reads the format and the id of the store. With `may_write`, gives a store without an id one: a new one, or the one that
     /// it had before it was emptied.
     async fn check_id(&self, connection: &RedisConnection, may_write: bool) -> Result<Option<String>> {
-        let (known, mut found) = (self.known_id.get(), self.read_id(connection).await?);
-        let is_emptied =
-            known.is_some() && known != found && found.as_deref().is_none_or(|id| self.is_successor(id));
+        let was_admitted = self.is_admitted();
+        let (known, mut found) = (self.known_id.get(), self.read_header(connection).await?);
+        let id = found.as_ref().map(|header| &header.id);
+        let is_emptied = known.is_some() && known.as_ref() != id && id.is_none_or(|id| self.is_successor(id));
         if may_write && (found.is_none() || is_emptied) {
             let id = known.unwrap_or_else(new_store_id);
             let set = RedisCommand::new("SET").arg(&self.key).arg(format!("{FORMAT} {id}"));
             self.run(connection, if found.is_none() { set.arg("NX") } else { set }).await?;
-            found = self.read_id(connection).await?;
+            found = self.read_header(connection).await?;
             if is_emptied {
                 tracing::error!(target: STORAGE, url = self.url, "redis {EMPTIED}");
                 *self.emptied.lock().expect("no panic while locked") = Some(Instant::now());
             }
         }
-        if let Some(id) = &found {
+        if let Some(Header { id, .. }) = &found {
             self.known_id.check(id).map_err(|problem| self.problem(&problem))?;
             self.known_since.get_or_init(SystemTime::now);
         }
-        Ok(found)
+        match self.admit(found.as_ref()) {
+            // A backup was restored, and the operation that waits for this check is past its own.
+            Err(error) if was_admitted => Err(error),
+            _ => Ok(found.map(|header| header.id)),
+        }
     }
 
     /// Returns true for an id that was created while this process knew another: Redis was emptied, and a process that started
@@ -157,16 +211,33 @@ impl Checks {
         times.is_some_and(|(since, created)| (*since..SystemTime::now() + CLOCK_SKEW).contains(&created))
     }
 
-    async fn read_id(&self, connection: &RedisConnection) -> Result<Option<String>> {
-        let found = self.run(connection, RedisCommand::new("GET").arg(&self.key)).await?;
-        let Some(found) = self.answers().string(&found)? else { return Ok(None) };
+    async fn read_header(&self, connection: &RedisConnection) -> Result<Option<Header>> {
+        let values: Result<Vec<_>> =
+            connection.run_each(self.header_commands(), 0).await.into_iter().collect();
+        self.header(&values.map_err(|error| self.named(&error))?)
+    }
+
+    /// In this order, because an update raises the format together with the mark.
+    pub(super) fn header_commands(&self) -> Vec<RedisCommand> {
+        [&self.key, &self.conversion_key].map(|key| RedisCommand::new("GET").arg(key)).into()
+    }
+
+    /// Reads the results of [`header_commands`](Self::header_commands).
+    pub(super) fn header(&self, values: &[RedisValue]) -> Result<Option<Header>> {
+        let [found, mark] = values else { return Err(self.answers().unexpected()) };
+        let Some(found) = self.answers().string(found)? else { return Ok(None) };
         let found = String::from_utf8_lossy(found);
         let (format, id) = found.split_once(' ').unwrap_or((&found, ""));
         let Ok(format) = format.parse() else {
             return Err(self.problem(&format!("has an unreadable text in the key {}: {found:?}", self.key)));
         };
         check_format(format, FORMAT).map_err(|problem| self.problem(&problem))?;
-        Ok(Some(id.to_owned()))
+        let conversion = match self.answers().string(mark)? {
+            _ if format < FORMAT => Conversion::NotBegun,
+            Some(_) => Conversion::Begun,
+            None => Conversion::Done,
+        };
+        Ok(Some(Header { format, id: id.to_owned(), conversion }))
     }
 
     async fn run(&self, connection: &RedisConnection, command: RedisCommand) -> Result<RedisValue> {

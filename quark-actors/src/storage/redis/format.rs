@@ -1,15 +1,15 @@
-//! The keys in Redis and the record format. Frozen: records of every release stay readable.
+//! The keys in Redis and the record format.
 //!
 //! ```text
-//! <cluster>:store                  "<format> <id of the store>"
-//! <cluster>:conversion:{…}         while the jobs of format 1 are converted: the time in ms at which that has begun
-//! <cluster>:{1a3}:state:Cart:ann   hash: meta "<tag> <encoding> <schema> <written ms> <silo>", data
-//! <cluster>:{1a3}:mark:Cart:bob    "<tag> <silo>" of an actor without a state; expires. A record takes precedence
-//! <cluster>:{1a3}:actors           sorted set: "Cart:ann" with the score 0, for lists
-//! <cluster>:{1a3}:due              sorted set: "Cart:ann:close" with the time in ms of that reminder, unless it was set aside
-//! <cluster>:{1a3}:rem              hash: "Cart:ann:close" to "<time ms> <interval ms> <crashes> <encoding> <method> <problem>",
-//!                                  a line feed and the arguments
-//! <cluster>:{1a3}:reminders        sorted set: "Cart:ann:close" with the score 0, for lists and deletions
+//! <cluster>:store                   "<format> <id of the store>"
+//! <cluster>:conversion:{…}          empty; there until an update of the format has ended
+//! <cluster>:{1a3}:record:Cart:ann   hash: meta "<tag> <encoding> <schema> <written ms> <silo>", data
+//! <cluster>:{1a3}:mark:Cart:bob     "<tag> <silo>" of an actor without a state; expires. A record takes precedence
+//! <cluster>:{1a3}:record-index      sorted set: "Cart:ann" with the score 0, for lists
+//! <cluster>:{1a3}:due               sorted set: "Cart:ann:close" with the time in ms of that reminder, unless it was set aside
+//! <cluster>:{1a3}:reminder-rows     hash: "Cart:ann:close" to "<time ms> <interval ms> <crashes> <encoding> <method> <problem>",
+//!                                   a line feed and the arguments
+//! <cluster>:{1a3}:reminders         sorted set: "Cart:ann:close" with the score 0, for lists and deletions
 //! ```
 //!
 //! `1a3` is the partition of the actor. The braces make it the hash tag in a Redis Cluster. [`mail_format`](super::mail_format)
@@ -23,8 +23,12 @@ use quark_core::Text;
 use crate::storage::names::{escape, unescape};
 use crate::storage::{ActorKey, Record, Reminder, Tag, from_millis, to_millis};
 
-/// The format of the keys and records. A newer format is refused. Format 1 has jobs in queues.
-pub(super) const FORMAT: u32 = 2;
+/// The format of the keys and records.
+pub(super) const FORMAT: u32 = 3;
+
+pub(super) const RECORD: &str = "record";
+pub(super) const RECORD_INDEX: &str = "record-index";
+pub(super) const REMINDERS: &str = "reminder-rows";
 
 pub(super) fn store_key(cluster: &str) -> String {
     format!("{cluster}:store")
@@ -36,14 +40,14 @@ pub(super) fn conversion_key(cluster: &str) -> String {
 }
 
 pub(super) fn record_key(cluster: &str, actor: &ActorKey) -> String {
-    format!("{cluster}:{{{:03x}}}:state:{}", actor.partition(), index_entry(actor))
+    format!("{cluster}:{{{:03x}}}:{RECORD}:{}", actor.partition(), index_entry(actor))
 }
 
 pub(super) fn mark_key(cluster: &str, actor: &ActorKey) -> String {
     format!("{cluster}:{{{:03x}}}:mark:{}", actor.partition(), index_entry(actor))
 }
 
-/// Returns a key of a partition, such as `actors`.
+/// Returns a key of a partition, such as `due`.
 pub(super) fn partition_key(cluster: &str, partition: u16, name: &str) -> String {
     format!("{cluster}:{{{partition:03x}}}:{name}")
 }

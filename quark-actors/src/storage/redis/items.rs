@@ -1,11 +1,11 @@
-//! The forms of generations and items in Redis, and the reads of them. The forms are frozen, and the scripts in `lua` know them too.
+//! The forms of generations and items in Redis, and the reads of them. The scripts in `lua` know the forms too.
 //!
 //! ```text
-//! <cluster>:{1a3}:state:Room:7, the record
+//! <cluster>:{1a3}:record:Room:7, the record
 //!   life                             "<life><index>"
-//! <cluster>:{1a3}:items, a hash
+//! <cluster>:{1a3}:item-rows, a hash
 //!   i:<life><key>                    the value
-//!   l:Room:7                         the actor's last generation. A deletion by Quark 0.1.0 leaves it, and the next generation discards it
+//!   l:Room:7                         the actor's generation, whose items its deletion or the next generation discards
 //! <cluster>:{1a3}:item-index, a sorted set with the score 0
 //!   i:<life><key>                    the order of the items
 //!   g:<life>                         a generation whose items are yet to be swept
@@ -26,7 +26,7 @@ use super::script::{Part, Script, Table, flag, text};
 use crate::storage::ActorKey;
 use crate::storage::items::{Generation, ItemPage, PAGE_BYTES, Span};
 
-pub(super) const ITEMS: &str = "items";
+pub(super) const ITEMS: &str = "item-rows";
 pub(super) const ITEM_INDEX: &str = "item-index";
 
 /// The maximum number of items in a page, because a script stops the server.

@@ -1,20 +1,20 @@
-//! The forms of jobs and their entries in Redis. Frozen: those of every release stay readable. The scripts in `lua` know them too.
+//! The forms of jobs and their entries in Redis. The scripts in `lua` know them too.
 //!
 //! `<job>` stands for `Cart:ann:` and the id, which has 32 hexadecimal digits. `<class>` is a status, or `problem`.
 //!
 //! ```text
-//! <cluster>:{1a3}:jobs, a hash
+//! <cluster>:{1a3}:job-rows, a hash
 //!   last                  the last number given to a job
 //!   h:<job>               the head, which has what scripts read: "<number> <is first> <news> <verdict> <sent ms> <version> <status>
 //!                         <is delayed> <was claimed> <has undos> <is problem> <news read> <wakes ms> <retry at ms> <ended ms> <retries>".
-//!                         A flag is 0 or 1, and what is missing is "-". That of a task ends with " <rank>"
+//!                         A flag is 0 or 1, and what is missing is "-". That of a task ends with " <lane>"
 //!   b:<job>, s:<job>      the rest of its start and of its state, in Protocol Buffers
 //!   c:<class>:Cart        the number of such jobs
 //!   x:<job>               when a task expires, in ms
 //! <cluster>:{1a3}:job-index, a sorted set with the score 0
 //!   a:Cart:ann:<stage>:<number>:<job>    the jobs of an actor
 //!   t:<due ms>:<job>                     by due time
-//!   r:Cart:<rank>:<due ms>:<sent ms>:<job>   the tasks that wait for a worker
+//!   r:Cart:<lane>:<due ms>:<sent ms>:<job>   the tasks that wait for a worker
 //!   n:<class>:Cart:<since ms>:<job>      for lists
 //!   u:<job>                              the jobs that have undos, and have not ended
 //!   x:<expires ms>:<job>                 one for each field `x:`. Both stay until that time, or until the job is forgotten
@@ -29,9 +29,8 @@
 //!
 //! In sorted sets, numbers, times and positions have 19 digits.
 //!
-//! `<rank>` is 50000 less the priority. That of a routed task goes on with three digits for each byte of its queue, of a line feed, and of
-//! its fairness key. The scripts of 0.4.0 take only digits there, and no further field. So they keep the index right for such a task, and
-//! their workers leave it alone.
+//! `<lane>` is `<rank>:<queue>:<fairness key>`. The rank is 50000 less the priority. The other two may be empty, and have `:`, `%` and
+//! spaces percent-encoded.
 
 use std::time::SystemTime;
 
@@ -48,7 +47,7 @@ use crate::storage::names::{escape, unescape};
 use crate::storage::queues::Queue;
 use crate::storage::{ActorKey, from_millis, to_millis};
 
-pub(super) const JOBS: &str = "jobs";
+pub(super) const JOBS: &str = "job-rows";
 pub(super) const JOB_INDEX: &str = "job-index";
 /// That of the priority 0. Each priority has five digits.
 const MIDDLE_RANK: i64 = 50_000;
@@ -90,41 +89,41 @@ pub(super) fn parse_expiry_entry(entry: &str) -> Option<ExpiringJob> {
     Some(ExpiringJob { time: from_millis(time.parse().ok()?), id: parse_name(job)? })
 }
 
-/// What the beginning of an entry `r:` says, up to the rank.
-pub(super) struct Rank {
+/// What the beginning of an entry `r:` says: the task's name, and `<lane>`.
+pub(super) struct Lane {
     pub(super) name: String,
     pub(super) priority: i16,
     pub(super) queue: Text,
     pub(super) fairness_key: Text,
 }
 
-impl Rank {
-    /// Returns `<rank>`.
-    fn digits(start: &JobStart) -> String {
-        let route = if start.is_routed() {
-            format!("{}\n{}", start.queue, start.fairness_key)
-        } else {
-            String::new()
-        };
-        let rank = (MIDDLE_RANK - i64::from(start.priority)).to_string();
-        std::iter::once(rank).chain(route.bytes().map(|byte| format!("{byte:03}"))).collect()
+impl Lane {
+    /// Returns `<lane>`.
+    fn text(start: &JobStart) -> String {
+        let [queue, key] =
+            [&start.queue, &start.fairness_key].map(|name| escape(name, ':').replace(' ', "%20"));
+        format!("{}:{queue}:{key}", MIDDLE_RANK - i64::from(start.priority))
     }
 
     pub(super) fn parse(entry: &str) -> Option<Self> {
         let mut fields = entry.strip_prefix("r:")?.split(':');
-        let (name, (rank, route)) = (unescape(fields.next()?, ':'), fields.next()?.split_at_checked(5)?);
-        let route = String::from_utf8(route.as_bytes().chunks(3).map(parse).collect::<Option<_>>()?).ok()?;
-        let (queue, fairness_key) = route.split_once('\n').unwrap_or_default();
-        let priority = (MIDDLE_RANK - rank.parse::<i64>().ok()?).try_into().ok()?;
-        Some(Self { name, priority, queue: queue.into(), fairness_key: fairness_key.into() })
+        let (name, rank) = (unescape(fields.next()?, ':'), fields.next()?.parse::<i64>().ok()?);
+        let [queue, key] =
+            [(); 2].map(|()| fields.next().map(|name| unescape(&name.replace("%20", " "), ':').into()));
+        Some(Self {
+            name,
+            priority: (MIDDLE_RANK - rank).try_into().ok()?,
+            queue: queue?,
+            fairness_key: key?,
+        })
     }
 }
 
-/// Returns the rank, the due time and the time of the start in an entry `r:`.
-pub(super) fn parse_ready_entry(entry: &str) -> Option<(Rank, SystemTime, SystemTime)> {
-    let mut times = entry.split(':').skip(3);
+/// Returns the lane, the due time and the time of the start in an entry `r:`.
+pub(super) fn parse_ready_entry(entry: &str) -> Option<(Lane, SystemTime, SystemTime)> {
+    let mut times = entry.split(':').skip(5);
     let [due, sent] = [(); 2].map(|()| times.next()?.parse().ok().map(from_millis));
-    Some((Rank::parse(entry)?, due?, sent?))
+    Some((Lane::parse(entry)?, due?, sent?))
 }
 
 /// Returns the end of its entries `n:`, by which jobs of all types are sorted.
@@ -245,11 +244,11 @@ pub(super) fn state(state: &JobState) -> [Bytes; 2] {
     [head.into(), body.encode_to_vec().into()]
 }
 
-/// The same for a job that is started. Only then does the head of a task get its rank.
+/// The same for a job that is started. Only then does the head of a task get its lane.
 pub(super) fn first_state(job: &NewJob) -> [Bytes; 2] {
     let [head, body] = state(&job.state());
-    let rank = job.start.is_task.then(|| format!(" {}", Rank::digits(&job.start)));
-    [[&head[..], rank.unwrap_or_default().as_bytes()].concat().into(), body]
+    let lane = job.start.is_task.then(|| format!(" {}", Lane::text(&job.start)));
+    [[&head[..], lane.unwrap_or_default().as_bytes()].concat().into(), body]
 }
 
 /// Reads the fields `h:`, `b:` and `s:`.

@@ -26,7 +26,7 @@ const STEPS: [(&str, Part); 11] = [
     ("remove_entry", Part::JobEntry),
 ];
 
-/// A change of a job as a step. It may wait in an outbox, so its form, its names and their arguments are frozen.
+/// A change of a job as a step. It may wait in an outbox, so its form, its names and their arguments are part of the format.
 #[derive(Message)]
 pub(super) struct JobStep {
     #[prost(string, tag = "1")]
@@ -48,7 +48,6 @@ impl JobStep {
                 let start = [text(to_millis(job.start.sent)), job_format::start(&job.start)];
                 let values = [job.arguments.clone(), job.body.clone()];
                 let mut arguments = [start, job_format::first_state(job), values].concat();
-                // The scripts of 0.5.0 ignore a further argument.
                 arguments.extend(job.expires().map(|time| text(to_millis(time))));
                 ("start_job", arguments)
             }
@@ -82,7 +81,7 @@ impl JobStep {
         Self::decode(parcel.slice_ref(parcel.strip_prefix(IN_OUTBOX)?)).ok()
     }
 
-    /// Returns `None` for a step from an outbox that this release does not know.
+    /// Returns `None` for a step from an outbox that is unknown.
     pub(super) fn add_to(self, script: &mut Script<'_>) -> Option<()> {
         let (name, part) = STEPS.into_iter().find(|(name, _)| *name == self.name)?;
         on_job(script, part, name, &job_format::parse_name(&self.job)?, &self.arguments);

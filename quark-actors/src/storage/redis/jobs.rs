@@ -8,7 +8,7 @@ use quark_core::{Error, RedisCommand, RedisValue, Result};
 use tokio::sync::Mutex;
 
 use super::connection::LazyConnection;
-use super::job_format::{self, JOB_INDEX, JOBS, Rank};
+use super::job_format::{self, JOB_INDEX, JOBS, Lane};
 use super::listing::{self, items};
 use super::read_cache::ReadCache;
 use super::ready_tasks::ReadyTasks;
@@ -24,10 +24,10 @@ use crate::storage::{ActorKey, MAX_LIST_BYTES, PARTITIONS, from_millis, to_milli
 
 /// The most entries, or jobs of one type, that a script reads, because it stops the server.
 const MAX_PAGE: usize = 1_000;
-/// So many tasks of each name and rank are read from a partition. Few partitions have more of those that are next.
+/// So many tasks of each name and lane are read from a partition. Few partitions have more of those that are next.
 const TASKS_OF_PARTITION: usize = 4;
-/// The counts of a partition's ready tasks stay in memory if they have at most so many ranks.
-const MAX_KEPT_RANKS: usize = 64;
+/// The counts of a partition's ready tasks stay in memory if they have at most so many lanes.
+const MAX_KEPT_LANES: usize = 64;
 /// In ASCII, the colon follows the digits.
 const AFTER_ALL_AGES: &str = ":";
 
@@ -141,26 +141,26 @@ impl<'a> Jobs<'a> {
 
     pub(super) async fn count_ready(&self, now: SystemTime) -> Result<Vec<ReadyCount>> {
         let count =
-            |(Rank { name, queue, .. }, count, since)| ReadyCount { name: name.into(), queue, count, since };
-        Ok(self.count_ranks(now).await?.into_iter().map(count).collect())
+            |(Lane { name, queue, .. }, count, since)| ReadyCount { name: name.into(), queue, count, since };
+        Ok(self.count_lanes(now).await?.into_iter().map(count).collect())
     }
 
     pub(super) async fn count_keys(&self, now: SystemTime, most: usize) -> Result<Vec<KeyCount>> {
-        let count = |(Rank { name, fairness_key, .. }, count, since)| KeyCount {
+        let count = |(Lane { name, fairness_key, .. }, count, since)| KeyCount {
             name: name.into(),
             fairness_key,
             count,
             since,
         };
-        Ok(KeyCount::highest(self.count_ranks(now).await?.into_iter().map(count), most))
+        Ok(KeyCount::highest(self.count_lanes(now).await?.into_iter().map(count), most))
     }
 
-    /// Returns the number of the due tasks of each partition and rank, and since when the oldest is ready.
-    async fn count_ranks(&self, now: SystemTime) -> Result<Vec<(Rank, u64, Option<SystemTime>)>> {
+    /// Returns the number of the due tasks of each partition and lane, and since when the oldest is ready.
+    async fn count_lanes(&self, now: SystemTime) -> Result<Vec<(Lane, u64, Option<SystemTime>)>> {
         let parse = |values: &[&Bytes]| {
-            let [rank, count, since] = values else { return None };
-            let rank = Rank::parse(std::str::from_utf8(rank).ok()?)?;
-            Some((rank, mail_format::parse(count)?, mail_format::parse(since).map(from_millis)))
+            let [lane, count, since] = values else { return None };
+            let lane = Lane::parse(std::str::from_utf8(lane).ok()?)?;
+            Some((lane, mail_format::parse(count)?, mail_format::parse(since).map(from_millis)))
         };
         let earliest = |partition| self.script(Part::FirstReady, partition, &[]);
         let is_due = |list: &RedisValue| {
@@ -173,7 +173,7 @@ impl<'a> Jobs<'a> {
         let count = |partition| self.script(Part::CountReady, partition, &[text(now)]);
         let holds = |list: &RedisValue| match self.connection.answers().strings(list).as_deref() {
             Ok([counts @ .., asked, next_due]) => {
-                counts.len() <= 3 * MAX_KEPT_RANKS
+                counts.len() <= 3 * MAX_KEPT_LANES
                     && mail_format::parse(asked).is_some_and(|asked: i64| asked <= now)
                     && mail_format::parse(next_due).is_none_or(|due: i64| now < due)
             }

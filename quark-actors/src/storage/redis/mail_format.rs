@@ -1,10 +1,8 @@
-//! The forms of messages and keys in Redis. Frozen: those of every release stay readable. The scripts in `lua` know them too.
+//! The forms of messages and keys in Redis. The scripts in `lua` know them too.
 //!
 //! ```text
-//! <cluster>:{1a3}:mail, a hash
+//! <cluster>:{1a3}:mail-rows, a hash
 //!   last                      the last number given to a message or a rank
-//!   indexed                   equal to `last` unless a release that knows no entries `t:` has written
-//!   indexing                  the entry `q:` after which the pass that adds such entries goes on
 //!   q:Cart:ann:<name>         "<queue> <length> <id> <sent ms> <due ms> <rank>": a queue and its first message. <queue> is the
 //!                             position of the message with which it began; the rank is "-" unless the messages are turns
 //!   m:<queue><id>             "<position> <sent ms> <sender> <version> <due ms> <note>"; no sender if that is the queue's name
@@ -18,12 +16,12 @@
 //! <cluster>:{1a3}:mail-index, a sorted set with the score 0
 //!   q:Cart:ann:<name>                     for lists
 //!   d:Cart:ann:<due ms>:<rank><name>      the queues for turns; the time has 19 digits
-//!   t:<due ms>:Cart:ann:<name>            the queues but `aside`, by due time. Earlier releases leave stale ones
+//!   t:<due ms>:Cart:ann:<name>            the queues but `aside`, by due time
 //!   m:<queue><position><id>               the order of a queue
 //!   s:<queue><sender> <id>                the messages that have a sender
 //!   g:<queue>                             a queue that was cleared, and whose messages are yet to be swept
 //!   o:<partition><number>                 the order of an outbox
-//! <cluster>:{1a3}:answers       hash: "Cart:ann:<name of the key>" to "<until ms> <body>"
+//! <cluster>:{1a3}:answer-rows   hash: "Cart:ann:<name of the key>" to "<until ms> <body>"
 //! <cluster>:{1a3}:answer-ends   sorted set: "Cart:ann:<name of the key>" with that time
 //! ```
 //!
@@ -41,9 +39,9 @@ use crate::storage::names::{escape, unescape};
 use crate::storage::queues::{MessageId, Progress, Queue, QueueSummary, StoredKey, StoredMessage};
 use crate::storage::{ActorKey, from_millis, to_millis};
 
-pub(super) const MAIL: &str = "mail";
+pub(super) const MAIL: &str = "mail-rows";
 pub(super) const MAIL_INDEX: &str = "mail-index";
-pub(super) const ANSWERS: &str = "answers";
+pub(super) const ANSWERS: &str = "answer-rows";
 pub(super) const ANSWER_ENDS: &str = "answer-ends";
 
 /// What the entries of queues have before their first colon.

@@ -5,7 +5,6 @@ mod checks;
 mod claims;
 mod commits;
 mod connection;
-mod conversion;
 mod format;
 mod hints;
 mod items;
@@ -14,10 +13,10 @@ mod job_steps;
 mod jobs;
 mod listing;
 mod mail_format;
+mod migration;
 mod queues;
 mod read_cache;
 mod ready_tasks;
-mod reindex;
 mod relay;
 mod script;
 mod sweeper;
@@ -33,7 +32,7 @@ use quark_core::{
 };
 use tokio::sync::Mutex;
 
-use self::checks::Checks;
+use self::checks::{Checks, Header};
 use self::commits::{Setup, Unknown};
 use self::connection::LazyConnection;
 use self::hints::RedisHints;
@@ -56,7 +55,7 @@ use super::queues::{
 use super::start_keys::{StartKeyName, StartKeyRows};
 use super::{
     ActorKey, DueReminder, MAX_LIST_BYTES, PARTITIONS, Record, Reminder, ReminderChange, ReminderStore,
-    STORAGE, Store, StoreOptions, Tag, forward, from_millis,
+    Store, StoreOptions, Tag, forward, from_millis,
 };
 
 /// The maximum number of records, reminders or partitions that one pipeline reads.
@@ -114,8 +113,19 @@ impl RedisStore {
         })))
     }
 
+    /// Same as [`in_any_format`](Self::in_any_format) for an operation that uses rows.
+    fn run<T, F: Future<Output = Result<T>> + Send + 'static>(
+        &self,
+        operation: impl FnOnce(Arc<Inner>) -> F + Send + 'static,
+    ) -> BoxFuture<'static, Result<T>> {
+        self.in_any_format(|store| async move {
+            store.admit().await?;
+            operation(store).await
+        })
+    }
+
     /// Runs an operation that holds the store, so that its future can outlive the handle.
-    fn run<F: Future + Send + 'static>(
+    fn in_any_format<F: Future + Send + 'static>(
         &self,
         operation: impl FnOnce(Arc<Inner>) -> F,
     ) -> BoxFuture<'static, F::Output> {
@@ -138,7 +148,7 @@ impl CommitStore for RedisStore {
     }
 
     fn commit(&self, batch: Vec<Commit>, expires: SystemTime) -> BoxFuture<'static, Vec<Result<Outcome>>> {
-        self.run(|store| {
+        self.in_any_format(|store| {
             within_limit(
                 batch,
                 store.max_state,
@@ -188,15 +198,12 @@ impl CommitStore for RedisStore {
     }
 
     fn maintain(&self, partitions: Vec<u16>) -> BoxFuture<'static, ()> {
-        self.run(|store| async move {
-            if !store.checks.is_prepared() {
+        self.in_any_format(|store| async move {
+            if !store.checks.is_prepared() || !store.checks.is_admitted() {
                 return;
             }
             if let Some(relay) = &store.relay {
                 relay.recover(&partitions).await;
-            }
-            if let Err(error) = reindex::run(&store.cluster, &store.reads, &store.cache, &partitions).await {
-                tracing::debug!(target: STORAGE, %error, "the indexing of queues is put off");
             }
             store.sweeper.begin(&partitions);
         })
@@ -258,24 +265,23 @@ impl JobStore for RedisStore {
     }
 
     fn conversion(&self) -> BoxFuture<'static, Result<Conversion>> {
-        self.run(|store| async move { conversion::stage(&store.cluster, &store.reads).await })
+        self.in_any_format(|store| async move { store.conversion().await })
     }
 
     fn fence(&self) -> BoxFuture<'static, Result<()>> {
-        self.run(|store| async move {
-            let wait =
-                conversion::fence(&store.cluster, &store.writes, store.replicas, store.now().await?).await?;
-            if !wait.is_zero() {
-                tracing::warn!(target: quark_core::HANDLER, ?wait, "the jobs of an earlier release are converted once none of its silos can write any more");
-            }
-            tokio::time::sleep(wait).await;
-            let Some(relay) = &store.relay else { return Ok(()) };
-            relay.empty_all().await.map_err(|problem| store.checks.problem(&problem))
+        self.in_any_format(|store| async move {
+            migration::run(&store).await?;
+            store.checks.set_converter(true);
+            Ok(())
         })
     }
 
     fn end_conversion(&self) -> BoxFuture<'static, Result<()>> {
-        self.run(|store| async move { conversion::end(&store.cluster, &store.writes, store.replicas).await })
+        self.run(|store| async move {
+            store.write(vec![RedisCommand::new("DEL").arg(format::conversion_key(&store.cluster))]).await?;
+            store.checks.set_converter(false);
+            Ok(())
+        })
     }
 }
 
@@ -298,7 +304,7 @@ impl QueueStore for RedisStore {
         now: SystemTime,
         size: PageSize,
     ) -> BoxFuture<'static, Result<DueMessages>> {
-        self.run(|store| async move { store.queues().due(&actor, now, size).await })
+        self.run(move |store| async move { store.queues().due(&actor, now, size).await })
     }
 
     fn read_queue(
@@ -308,7 +314,7 @@ impl QueueStore for RedisStore {
         after: Option<u64>,
         most: usize,
     ) -> BoxFuture<'static, Result<Vec<(u64, StoredMessage)>>> {
-        self.run(|store| async move { store.queues().read(&actor, &queue, after, most).await })
+        self.run(move |store| async move { store.queues().read(&actor, &queue, after, most).await })
     }
 
     fn due_queues(
@@ -335,7 +341,7 @@ impl Store for RedisStore {
     forward!(|this| ByCommits::of(this) => load, save, delete);
 
     fn id(&self) -> BoxFuture<'static, Result<String>> {
-        self.run(|store| async move { store.reads.prepare(store.replicas).await })
+        self.in_any_format(|store| async move { store.reads.prepare(store.replicas).await })
     }
 
     fn list(
@@ -395,6 +401,28 @@ impl ReminderStore for RedisStore {
 }
 
 impl Inner {
+    async fn header(&self) -> Result<Option<Header>> {
+        self.checks.header(&self.reads.read(self.checks.header_commands()).await?)
+    }
+
+    async fn conversion(&self) -> Result<Conversion> {
+        Ok(self.header().await?.map(|header| header.conversion).unwrap_or_default())
+    }
+
+    /// See [`Checks::admit`].
+    async fn admit(&self) -> Result<()> {
+        if self.checks.is_admitted() {
+            return Ok(());
+        }
+        let header = Box::pin(self.header()).await.map_err(|error| error.with_delivered(Delivered::No))?;
+        self.checks.admit(header.as_ref())
+    }
+
+    /// Sends commands whose answers say nothing, and waits for the replicas.
+    async fn write(&self, commands: Vec<RedisCommand>) -> Result<()> {
+        self.writes.send(commands, self.replicas).await.into_iter().try_for_each(|result| result.map(drop))
+    }
+
     fn queues(&self) -> Queues<'_> {
         Queues::new(&self.cluster, &self.reads, &self.cache)
     }
@@ -422,6 +450,9 @@ impl Inner {
         if !self.checks.is_prepared()
             && let Err(error) = self.reads.prepare(self.replicas).await
         {
+            return vec![Err(error); batch.len()];
+        }
+        if let Err(error) = self.admit().await {
             return vec![Err(error); batch.len()];
         }
         let (has_outboxes, has_replicas) = (self.relay.is_some(), self.replicas > 0);
@@ -506,7 +537,7 @@ impl Inner {
     ) -> Result<Vec<(ActorKey, Record)>> {
         let mut after = after.map(|actor| (actor.partition(), format::index_entry(actor)));
         loop {
-            let names = self.search("actors", actor_type, after, most).await?;
+            let names = self.search(format::RECORD_INDEX, actor_type, after, most).await?;
             let Some(last) = names.last().cloned() else { return Ok(Vec::new()) };
             let actors = names.iter().filter_map(|(partition, name)| {
                 // An entry in the wrong partition would restart the listing.
@@ -559,7 +590,9 @@ impl Inner {
     }
 
     fn reminder_command(&self, partition: u16, entry: &str) -> RedisCommand {
-        RedisCommand::new("HGET").arg(format::partition_key(&self.cluster, partition, "rem")).arg(entry)
+        RedisCommand::new("HGET")
+            .arg(format::partition_key(&self.cluster, partition, format::REMINDERS))
+            .arg(entry)
     }
 
     /// Reads the result of [`reminder_command`](Self::reminder_command).

@@ -226,49 +226,23 @@ impl<'a> Queues<'a> {
                 None => self.cache.with_entries(MAIL_INDEX, partitions, &bounds).await?,
                 Some(_) => partitions.to_vec(),
             };
-            let mut times = listing::find(
-                self.connection,
-                self.cluster,
-                MAIL_INDEX,
-                partitions,
-                bounds,
-                after.clone(),
-                wanted,
-            )
-            .await?;
+            let mut times =
+                listing::find(self.connection, self.cluster, MAIL_INDEX, partitions, bounds, after, wanted)
+                    .await?;
             let names: Vec<_> = times
                 .iter()
                 .map(|(partition, time)| (*partition, mail_format::queue_entry_of(time)))
                 .collect();
-            let (mut page, mut stale) = (Vec::new(), Vec::new());
-            for (time, queue) in times.iter().zip(self.summaries(&names).await?) {
-                match queue.filter(|queue| mail_format::time_entry(queue) == time.1) {
-                    Some(queue) => page.push(queue),
-                    None => stale.push(time),
-                }
+            // Queues change between the two reads.
+            for ((_, time), queue) in times.iter().zip(self.summaries(&names).await?) {
+                found.extend(queue.filter(|queue| mail_format::time_entry(queue) == *time));
             }
-            // An entry that was mended may belong elsewhere in this page.
-            if self.mend(&stale).await? {
-                continue;
-            }
-            found.extend(page);
             if times.len() < wanted {
                 break;
             }
             after = times.pop();
         }
         Ok(found)
-    }
-
-    /// Replaces entries `t:` that an earlier release has left. Returns false if all had only changed between two reads.
-    async fn mend(&self, stale: &[&(u16, String)]) -> Result<bool> {
-        let script = |entries: &[&(u16, String)]| {
-            let mut script = Script::on(self.cluster, Part::Mend, entries[0].0, Table::Mail);
-            script.arguments(entries.iter().map(|(_, entry)| text(entry))).command()
-        };
-        let counts =
-            self.connection.read(stale.chunk_by(|one, other| one.0 == other.0).map(script).collect()).await?;
-        Ok(counts.iter().any(|count| matches!(count, RedisValue::Integer(1..))))
     }
 
     /// Reads the queues that have these entries `q:`, if they still exist.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use foldhash::HashMap;
 
-use super::job_format::{self, Rank};
+use super::job_format::{self, Lane};
 use super::versions::Version;
 use crate::storage::jobs::{ReadyQuery, Turn, order_of_tasks};
 use crate::storage::{PARTITIONS, to_millis};
@@ -34,7 +34,7 @@ struct Partition {
 }
 
 struct Listed {
-    rank: Rank,
+    lane: Lane,
     due: SystemTime,
     sent: SystemTime,
     entry: String,
@@ -43,7 +43,7 @@ struct Listed {
 impl Listed {
     fn turn(&self) -> Turn {
         let since = to_millis(self.due.max(self.sent));
-        Turn { priority: self.rank.priority, key: self.rank.fairness_key.clone(), since }
+        Turn { priority: self.lane.priority, key: self.lane.fairness_key.clone(), since }
     }
 }
 
@@ -81,8 +81,8 @@ impl ReadyTasks {
     /// Takes the first entries `r:` of a partition.
     pub(super) fn set(&mut self, partition: u16, entries: Vec<String>, digest: String) {
         let listed = |entry: String| {
-            let (rank, due, sent) = job_format::parse_ready_entry(&entry)?;
-            Some(Listed { rank, due, sent, entry })
+            let (lane, due, sent) = job_format::parse_ready_entry(&entry)?;
+            Some(Listed { lane, due, sent, entry })
         };
         if entries.is_empty() {
             self.by_partition.remove(&partition);
@@ -102,9 +102,9 @@ impl ReadyTasks {
             for task in &known.tasks {
                 let is_wanted = task.due <= now || next.is_none_or(|(_, next)| task.due < next.due);
                 if is_wanted
-                    && let Some(&at) = by_name.get(task.rank.name.as_str())
-                    && task.rank.priority >= demands[at].lowest
-                    && query.takes(&demands[at], &task.rank.queue)
+                    && let Some(&at) = by_name.get(task.lane.name.as_str())
+                    && task.lane.priority >= demands[at].lowest
+                    && query.takes(&demands[at], &task.lane.queue)
                 {
                     if task.due <= now {
                         due[at].push((*partition, task));
@@ -115,8 +115,8 @@ impl ReadyTasks {
             }
         }
         for (tasks, demand) in due.iter_mut().zip(demands) {
-            tasks.sort_by_key(|(_, task)| (order_of_tasks(task.rank.priority, task.due), task.sent));
-            if tasks.iter().any(|(_, task)| !task.rank.fairness_key.is_empty()) {
+            tasks.sort_by_key(|(_, task)| (order_of_tasks(task.lane.priority, task.due), task.sent));
+            if tasks.iter().any(|(_, task)| !task.lane.fairness_key.is_empty()) {
                 demand.cursor.arrange(tasks, |(_, task)| task.turn());
             }
             tasks.truncate(demand.room(most));

@@ -62,8 +62,6 @@ parts! {
     Push: "push" needs Steps;
     Sweep: "sweep" needs Steps, Keys;
     Purge: "purge" needs Steps, Front;
-    Mend: "mend" needs Steps, Queue;
-    Reindex: "reindex" needs Steps, Queue;
     Due: "due" needs Read;
     Page: "page" needs Read;
     Span: "span";
@@ -109,8 +107,8 @@ pub(super) enum Table {
 impl Table {
     fn names(self) -> &'static [&'static str] {
         match self {
-            Self::Actors => &["actors"],
-            Self::Reminders => &["rem", "reminders", "due"],
+            Self::Actors => &[format::RECORD_INDEX],
+            Self::Reminders => &[format::REMINDERS, "reminders", "due"],
             Self::Mail => &[MAIL, MAIL_INDEX],
             Self::Answers => &[ANSWERS, ANSWER_ENDS],
             Self::Items => &[ITEMS, ITEM_INDEX],

@@ -1,7 +1,7 @@
 //! Tells whether a partition may have changed, with two commands for each server instead of one for each partition.
 //!
 //! 1. **The server's own statistics decide.** No script changes an index without `HSET`, `HDEL` or `ZREM`, and the membership uses none of
-//!    them while its silos stay. So this needs no hint and no help from the writers, which may be of any release.
+//!    them while its silos stay. So this needs no hint and no help from the writers.
 //! 2. **In doubt, all has changed.** That holds after any such command of another program, after a restart or a reset of the statistics,
 //!    and always on a server that keeps none.
 //! 3. **A version ends after [`LIFETIME`]**, so that even a change by other commands is found.

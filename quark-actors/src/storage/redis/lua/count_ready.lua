@@ -1,14 +1,14 @@
--- Returns three values for each name and rank with tasks that are due by ARGV[1]: the beginning of their entries, their number, and the
+-- Returns three values for each name and lane with tasks that are due by ARGV[1]: the beginning of their entries, their number, and the
 -- `since` of `ReadyCount`. Two more values follow: ARGV[1], and the time at which the next task is due, or '-'.
 local found, from, now, next_due = {}, 'r:', padded(ARGV[1]), '-'
 repeat
   local page = redis.call('ZRANGEBYLEX', KEYS[2], '(' .. from, '(r;', 'LIMIT', 0, 32)
   for _, entry in ipairs(page) do
-    local rank, time, sent, job = entry:match('^(r:[^:]*:%d*:)(%d+):(%d+):(.*)$')
-    from = time > now and rank .. ';' or entry
+    local lane, time, sent, job = entry:match('^(r:[^:]*:%d+:[^:]*:[^:]*:)(%d+):(%d+):(.*)$')
+    from = time > now and lane .. ';' or entry
     if time <= now then
-      if found[#found - 2] ~= rank then
-        for _, value in ipairs({rank, '0', '-'}) do found[#found + 1] = value end
+      if found[#found - 2] ~= lane then
+        for _, value in ipairs({lane, '0', '-'}) do found[#found + 1] = value end
       end
       found[#found - 1] = tostring(found[#found - 1] + 1)
       local since, oldest = time > sent and time or sent, found[#found]

@@ -3,8 +3,8 @@ local from, earliest = 'r:'
 repeat
   local page = redis.call('ZRANGEBYLEX', KEYS[2], '(' .. from, '(r;', 'LIMIT', 0, 32)
   for _, entry in ipairs(page) do
-    local rank, time = entry:match('^(r:[^:]*:%d*:)(%d+):')
-    from = rank .. ';'
+    local lane, time = entry:match('^(r:[^:]*:%d+:[^:]*:[^:]*:)(%d+):')
+    from = lane .. ';'
     if not earliest or time < earliest then earliest = time end
   end
 until #page < 32 or earliest + 0 == 0

@@ -1,7 +1,7 @@
--- What the steps for jobs share. KEYS[key] is the hash `jobs` of a partition, and the next key its index. KEYS[own] is the hash of the
+-- What the steps for jobs share. KEYS[key] is the hash `job-rows` of a partition, and the next key its index. KEYS[own] is the hash of the
 -- job, and the next key has the positions of its entries.
 local FIELDS = {'number', 'is_first', 'news', 'verdict', 'sent', 'version', 'status', 'is_delayed', 'was_claimed', 'has_undos',
-  'is_problem', 'news_read', 'wakes', 'retry_at', 'ended', 'retries', 'rank'}
+  'is_problem', 'news_read', 'wakes', 'retry_at', 'ended', 'retries', 'lane'}
 -- Sets the fields of a job from this one on.
 local function fill(j, at, fields)
   for value in fields:gmatch('%S+') do j[FIELDS[at]], at = value, at + 1 end

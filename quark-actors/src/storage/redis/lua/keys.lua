@@ -1,4 +1,4 @@
--- KEYS[key] is the hash `answers` of a partition, and the next key has their ends.
+-- KEYS[key] is the hash `answer-rows` of a partition, and the next key has their ends.
 function step.is_free(key, entry, time)
   local ends = (call('HGET', KEYS[key + 0], entry) or ''):match('^%d+')
   return not ends or ends + 0 < time + 0

@@ -1,4 +1,4 @@
--- KEYS[key] is the hash `items` of a partition, and the next key has their order.
+-- KEYS[key] is the hash `item-rows` of a partition, and the next key has their order.
 -- Discards the items of the actor's last life, unless that is `life`. Without `life`, the actor is deleted.
 function step.begin_life(key, actor, life)
   local last = call('HGET', KEYS[key + 0], 'l:' .. actor)

@@ -1,4 +1,4 @@
--- Takes messages and changes of jobs from the outbox of the partition ARGV[1]: each has its number, and then its step. KEYS[1] is `mail`.
+-- Takes messages and changes of jobs from the outbox of the partition ARGV[1]: each has its number, and then its step. KEYS[1] is `mail-rows`.
 local field, at = 'h:' .. ARGV[1], 2
 local highest = call('HGET', KEYS[1], field) or '0'
 -- Gives WAIT a write also if all are duplicates. A full Redis refuses it, and the messages stay where they are.

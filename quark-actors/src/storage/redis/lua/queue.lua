@@ -1,4 +1,4 @@
--- What the steps for messages share. KEYS[key] is the hash `mail` of a partition, and the next key its index.
+-- What the steps for messages share. KEYS[key] is the hash `mail-rows` of a partition, and the next key its index.
 local function open(key, actor, name)
   local q = {hash = KEYS[key + 0], index = KEYS[key + 1], actor = actor, name = name, entry = 'q:' .. actor .. name}
   q.number, q.length, q.first, q.sent, q.due, q.rank =
@@ -9,11 +9,9 @@ end
 local function find(q, id)
   return (q.number and call('HGET', q.hash, 'm:' .. q.number .. id) or ''):match('^(%d+) (%d+) ([^ ]*) (%d+) (%d+) ')
 end
--- Earlier releases count without `indexed`, which then stays behind until their queues are indexed.
 local function count(q)
-  local last, indexed = unpack(call('HMGET', q.hash, 'last', 'indexed'))
-  local number = ('%016d'):format((last or 0) + 1)
-  if last == indexed then call('HSET', q.hash, 'last', number, 'indexed', number) else call('HSET', q.hash, 'last', number) end
+  local number = ('%016d'):format((call('HGET', q.hash, 'last') or 0) + 1)
+  call('HSET', q.hash, 'last', number)
   return number
 end
 local function save(q)

@@ -1,4 +1,4 @@
--- KEYS[key] is `rem` of a partition, and the next keys are `reminders` and `due`.
+-- KEYS[key] is `reminder-rows` of a partition, and the next keys are `reminders` and `due`.
 function step.is_due(key, entry, due)
   return (call('HGET', KEYS[key + 0], entry) or ''):match('^%d+') == due
 end

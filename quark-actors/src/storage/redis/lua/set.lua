@@ -1,4 +1,4 @@
--- KEYS[key] is `actors` of the partition.
+-- KEYS[key] is `record-index` of the partition.
 function step.set(key, name, meta, data)
   call('HSET', KEYS[1], 'meta', meta, 'data', data)
   call('ZADD', KEYS[key + 0], '0', name)

@@ -1,4 +1,4 @@
--- Reads items. KEYS are the record, `items` and `item-index`. Returns the life or '', 1 if a limit was reached, and keys and values.
+-- Reads items. KEYS are the record, `item-rows` and `item-index`. Returns the life or '', 1 if a limit was reached, and keys and values.
 local start, stop, most, bytes, is_reversed = unpack(ARGV)
 local life = redis.call('HGET', KEYS[1], 'life')
 if not life then return {'', 0} end

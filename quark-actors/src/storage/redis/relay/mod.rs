@@ -116,7 +116,7 @@ impl Relay {
             let (all, outboxes) = (claim.partitions(), listing::bounds(Some("o")));
             let with_messages = this.cache.with_entries(MAIL_INDEX, all, &outboxes).await;
             // A partition that cannot be read must not hold up the others.
-            let routes = this.survey(with_messages.as_deref().unwrap_or(all)).await;
+            let (routes, _) = this.survey(with_messages.as_deref().unwrap_or(all)).await;
             join_all(routes.by_shard().map(|(_, outboxes)| this.recover_shard(outboxes))).await;
         });
         let _ = timeout(PATIENCE, recovery).await;
@@ -127,8 +127,11 @@ impl Relay {
     /// # Errors
     /// The [problem](Self::problem), if some messages may have stayed.
     pub(super) async fn empty_all(&self) -> std::result::Result<(), String> {
-        let routes = self.survey(&Vec::from_iter(0..crate::storage::PARTITIONS)).await;
+        let (routes, unread) = self.survey(&Vec::from_iter(0..crate::storage::PARTITIONS)).await;
         join_all(routes.by_shard().map(|(_, outboxes)| self.recover_shard(outboxes))).await;
+        if let Some(error) = unread {
+            self.report(error);
+        }
         self.problem().map_or(Ok(()), Err)
     }
 
@@ -139,18 +142,20 @@ impl Relay {
         Some(format!("messages wait on their way between the shards of Redis: {}", error.message()))
     }
 
-    /// Finds the outboxes that have messages. Leaves out partitions that cannot be read; their scan fails too.
-    async fn survey(&self, partitions: &[u16]) -> Routes {
+    /// Finds the outboxes that have messages. Leaves out partitions that cannot be read, and returns the error of one.
+    async fn survey(&self, partitions: &[u16]) -> (Routes, Option<Error>) {
         let any =
             |partition: &u16| first_of(&format::partition_key(&self.cluster, *partition, MAIL_INDEX), 'o');
-        let found = partitions.iter().zip(self.reads.send(partitions.iter().map(any).collect(), 0).await);
-        let sources = found.filter(|(_, any)| any.as_ref().is_ok_and(|any| !self.strings(any).is_empty()));
+        let firsts = self.reads.send(partitions.iter().map(any).collect(), 0).await;
+        let sources = partitions
+            .iter()
+            .zip(&firsts)
+            .filter(|(_, any)| any.as_ref().is_ok_and(|any| !self.strings(any).is_empty()));
         let sources: Vec<u16> = sources.map(|(source, _)| *source).collect();
         let targets = |source: &u16| Script::on(&self.cluster, Part::Targets, *source, Table::Mail).command();
-        let mut routes = Routes::default();
-        for (source, targets) in
-            sources.iter().zip(self.reads.send(sources.iter().map(targets).collect(), 0).await)
-        {
+        let (lists, mut routes) =
+            (self.reads.send(sources.iter().map(targets).collect(), 0).await, Routes::default());
+        for (source, targets) in sources.iter().zip(&lists) {
             for target in targets
                 .iter()
                 .flat_map(|targets| self.strings(targets))
@@ -159,7 +164,7 @@ impl Relay {
                 routes.add(self, *source, target);
             }
         }
-        routes
+        (routes, firsts.into_iter().chain(lists).find_map(Result::err))
     }
 
     /// Reads a list, and reports any other answer.

@@ -3,9 +3,9 @@ use super::*;
 #[test]
 fn keys_and_records_never_change() {
     let actor = ActorKey::new("A:b", "c:{d} e");
-    assert_eq!(record_key("quark", &ActorKey::new("Cart", "ann")), "quark:{27c}:state:Cart:ann");
-    assert!(record_key("quark", &actor).ends_with("}:state:A%3Ab:c:{d} e"));
-    assert_eq!(partition_key("quark", 7, "actors"), "quark:{007}:actors");
+    assert_eq!(record_key("quark", &ActorKey::new("Cart", "ann")), "quark:{27c}:record:Cart:ann");
+    assert!(record_key("quark", &actor).ends_with("}:record:A%3Ab:c:{d} e"));
+    assert_eq!(partition_key("quark", 7, RECORD_INDEX), "quark:{007}:record-index");
     assert_eq!(index_entry(&actor), "A%3Ab:c:{d} e");
     assert_eq!(parse_index_entry(b"A%3Ab:c:{d} e"), Some(actor));
     let record = Record {
