@@ -253,7 +253,7 @@ impl StoreLink {
     }
 
     pub(crate) async fn list_keys(&self, after: Option<(ActorKey, StoredKey)>, most: usize) -> Result<Vec<(ActorKey, StoredKey)>> {
-        self.store.queues().expect("a store with jobs has keys").list_keys(after, most).await
+        self.committer.read_rows("load_key", |store| store.list_keys(after, most)).await
     }
 
     pub(crate) async fn load_key(&self, actor: ActorKey, name: Text) -> Result<Option<StoredKey>> {

@@ -22,7 +22,7 @@ use super::items::{Generation, ItemStore, ItemWrite};
 use super::jobs::{Effect, JobChange, JobCondition, JobId, JobStore};
 use super::new_starts::NewStarts;
 use super::options::check_length;
-use super::queues::{MessageId, Progress, Queue, QueueStore, StoredKey, StoredMessage, no_queues};
+use super::queues::{MessageId, Progress, Queue, QueueStore, StoredKey, StoredMessage};
 use super::transactions::{HandedSignal, Transaction};
 use super::{ActorKey, Record, ReminderChange, Tag};
 

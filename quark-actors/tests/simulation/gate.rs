@@ -48,7 +48,6 @@ pub(crate) struct Gate {
     trouble: Arc<Mutex<Option<(Fault, Instant)>>>,
     edges: Arc<Edges>,
     hints: Option<Hints>,
-    checks_derived_forms: bool,
 }
 
 impl Gate {
@@ -61,7 +60,6 @@ impl Gate {
             silo,
             hints,
             trouble: Arc::default(),
-            checks_derived_forms: one_in(2),
         }
     }
 
@@ -272,10 +270,6 @@ impl CommitStore for Gate {
             batch.into_iter().map(|commit| database.commit(commit, expires, origin)).collect()
         });
         Box::pin(async move { results.await.unwrap_or_else(|error| vec![Err(error); size]) })
-    }
-
-    fn checks_derived_forms(&self) -> bool {
-        self.checks_derived_forms
     }
 
     fn batches_at_once(&self) -> Option<usize> {

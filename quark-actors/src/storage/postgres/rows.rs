@@ -5,12 +5,12 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use prost::Message;
 use quark_core::postgres::{FromSql, PostgresError, Row};
-use quark_core::{Error, Result, Text};
+use quark_core::{Result, Text};
 
 use crate::storage::commit::{Found, FoundWithKeys};
 use crate::storage::items::{Generation, ItemPage};
 use crate::storage::queues::{
-    DueMessages, MessageId, Progress, Queue, QueueSummary, StoredKey, StoredMessage,
+    DueMessages, MessageId, Progress, Queue, QueueSummary, StoredMessage,
 };
 use crate::storage::{ActorKey, Record, Reminder, Tag, from_millis, to_millis};
 

@@ -9,7 +9,7 @@ use quark_core::{RedisCommand, RedisValue, Result};
 
 use super::job_steps::{self, JobStep};
 use super::script::{Part, Script, Table, flag, text};
-use super::{format, items, job_format, mail_format};
+use super::{format, items, mail_format};
 use crate::storage::commit::{
     Commit, Condition, Head, Outcome, RecordChange, RowChange, StateChange, TOMBSTONE_LIFETIME, expired,
 };

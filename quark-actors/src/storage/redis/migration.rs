@@ -10,12 +10,12 @@ use quark_core::{RedisCommand, Result};
 use super::checks::is_outage;
 use super::format::{self, FORMAT, RECORD_INDEX, REMINDERS, conversion_key, partition_key, store_key};
 use super::items::ITEMS;
-use super::job_format::{JOB_INDEX, JOBS};
-use super::mail_format::{ANSWERS, MAIL, MAIL_INDEX};
+use super::job_format::{JOB_INDEX, JOBS, own_keys};
+use super::mail_format::{ANSWERS, MAIL, MAIL_INDEX, queue_entry};
 use super::{Inner, listing};
 use crate::storage::PARTITIONS;
 use crate::storage::commit::TOMBSTONE_LIFETIME;
-use crate::storage::jobs::Conversion;
+use crate::storage::jobs::{Conversion, JobId, NewBody};
 
 /// The number of entries in one script, during which Redis serves nobody else.
 const PAGE: usize = 1_000;
@@ -87,6 +87,22 @@ for _, entry in ipairs(ARGV) do
     if rank and redis.call('ZREM', KEYS[2], entry) == 1 then redis.call('ZADD', KEYS[2], '0', unpacked) end
   end
 end";
+
+/// ARGV are the entry of a queue in the hash, the id of a message, and its body.
+const REPLACE_MESSAGE: &str = "
+local field = 'b:' .. ((redis.call('HGET', KEYS[1], ARGV[1]) or ''):match('^%d+') or '') .. ARGV[2]
+if redis.call('HEXISTS', KEYS[1], field) == 1 then redis.call('HSET', KEYS[1], field, ARGV[3]) end";
+
+pub(super) async fn replace_bodies(store: &Inner, bodies: Vec<NewBody>) -> Result<()> {
+    let command = |NewBody { actor, queue, id, body }| match queue {
+        Some(queue) => {
+            let mail = partition_key(&store.cluster, actor.partition(), MAIL);
+            script(REPLACE_MESSAGE, &[mail], [queue_entry(&actor, &queue), id.to_string()]).arg(body)
+        }
+        None => RedisCommand::new("HSET").arg(&own_keys(&store.cluster, &JobId::new(actor, id))[0]).arg("body").arg(body),
+    };
+    if bodies.is_empty() { Ok(()) } else { store.write(bodies.into_iter().map(command).collect()).await }
+}
 
 /// Leaves a store alone whose update has ended.
 pub(super) async fn run(store: &Inner) -> Result<()> {

@@ -46,7 +46,7 @@ use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    Conversion, ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, KeyCount, ReadyCount,
+    Conversion, NewBody, ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStore, KeyCount, ReadyCount,
     StoredEntry, WholeJob,
 };
 use super::queues::{
@@ -264,6 +264,10 @@ impl JobStore for RedisStore {
             store.checks.set_converter(true);
             Ok(())
         })
+    }
+
+    fn replace_bodies(&self, bodies: Vec<NewBody>) -> BoxFuture<'static, Result<()>> {
+        self.run(|store| async move { migration::replace_bodies(&store, bodies).await })
     }
 
     fn end_conversion(&self) -> BoxFuture<'static, Result<()>> {

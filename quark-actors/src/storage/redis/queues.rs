@@ -9,12 +9,10 @@ use quark_core::{Error, RedisCommand, RedisValue, Result, Text};
 
 use super::connection::LazyConnection;
 use super::format;
-use super::job_format::{self, JOBS};
 use super::listing::{self, items, limit};
 use super::mail_format::{self, ANSWER_ENDS, ANSWERS, MAIL, MAIL_INDEX, QUEUES};
 use super::read_cache::ReadCache;
 use super::script::{Part, Script, Table, text};
-use crate::storage::jobs::JobId;
 use crate::storage::queues::{DueMessages, PageSize, Queue, QueueSummary, StoredKey, StoredMessage};
 use crate::storage::{ActorKey, MAX_LIST_BYTES, PARTITIONS, from_millis, to_millis};
 

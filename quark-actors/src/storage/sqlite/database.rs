@@ -12,7 +12,7 @@ use super::file_system;
 use super::migration::{self, Migrated};
 use super::parts::Parts;
 use crate::storage::identity::{earlier_format, incompatible, unfinished_update};
-use crate::storage::jobs::Conversion;
+use crate::storage::jobs::{Conversion, NewBody};
 use crate::storage::{KnownId, STORAGE, check_format, new_store_id, unavailable};
 
 /// The format of the tables.
@@ -127,6 +127,13 @@ impl Database {
         }
         file.is_converter.store(true, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// # Errors
+    /// Those of [`write`](Self::write).
+    pub(super) fn replace_bodies(&mut self, bodies: &[NewBody]) -> Result<()> {
+        let cluster = self.file.cluster.clone();
+        self.write(|transaction| bodies.iter().try_for_each(|new| migration::replace_body(transaction, &cluster, new)))
     }
 
     /// # Errors

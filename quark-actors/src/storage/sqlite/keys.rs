@@ -5,8 +5,6 @@ use std::time::SystemTime;
 use quark_core::Text;
 use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 
-use super::jobs::Jobs;
-use crate::storage::jobs::JobTables as _;
 use crate::storage::queues::StoredKey;
 use crate::storage::{ActorKey, MAX_LIST_BYTES, from_millis, to_millis};
 

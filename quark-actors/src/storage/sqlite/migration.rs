@@ -7,9 +7,10 @@ use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use rusqlite::{Connection, Result, TransactionBehavior};
+use rusqlite::{Connection, Result, TransactionBehavior, params};
 
 use super::database::{FORMAT, LOCK_LIMIT, SCHEMA, connect, is_locked};
+use crate::storage::jobs::NewBody;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -28,6 +29,11 @@ const TRIGGERS: [&str; 5] =
 const MARK_CLUSTERS: &str = "INSERT OR IGNORE INTO conversion
     SELECT DISTINCT cluster FROM state UNION SELECT DISTINCT cluster FROM reminder UNION SELECT DISTINCT cluster FROM answer
     UNION SELECT DISTINCT cluster FROM job UNION SELECT DISTINCT cluster FROM queue WHERE cluster <> ''";
+
+const REPLACE_JOB: &str =
+    "UPDATE job_value SET body = ?5 WHERE journal = (SELECT journal FROM job WHERE cluster = ?1 AND type = ?2 AND id = ?3 AND job = ?4)";
+const REPLACE_MESSAGE: &str = "UPDATE message SET body = ?5
+    WHERE id = ?4 AND queue = (SELECT number FROM queue WHERE cluster = ?1 AND part = ?6 AND type = ?2 AND id = ?3 AND name = ?7)";
 
 /// What has come of a migration.
 #[derive(PartialEq, Eq)]
@@ -96,4 +102,15 @@ fn change_layout(connection: &Connection) -> Result<()> {
     connection.execute_batch(SCHEMA)?;
     connection.execute_batch(MARK_CLUSTERS)?;
     connection.execute("UPDATE quark_store SET format = ?1", [FORMAT]).map(drop)
+}
+
+pub(super) fn replace_body(connection: &Connection, cluster: &str, new: &NewBody) -> Result<()> {
+    let (of, id, number, body) = (&*new.actor.actor_type, &*new.actor.actor_id, new.id.to_string(), &new.body[..]);
+    match &new.queue {
+        None => connection.prepare_cached(REPLACE_JOB)?.execute(params![cluster, of, id, number, body]),
+        Some(queue) => {
+            connection.prepare_cached(REPLACE_MESSAGE)?.execute(params![cluster, of, id, number, body, new.actor.partition(), queue.name()])
+        }
+    }
+    .map(drop)
 }

@@ -32,7 +32,7 @@ use super::by_commits::ByCommits;
 use super::commit::{Commit, CommitStore, Found, Outcome, within_limit};
 use super::items::{ItemPage, ItemStore, Span};
 use super::jobs::{
-    Conversion, ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, KeyCount,
+    Conversion, NewBody, ExpiringJob, JobCount, JobCursor, JobId, JobQuery, JobRow, JobStatus, JobStore, KeyCount,
     MinuteCounts, ReadyCount, StoredEntry, WholeJob,
 };
 use super::queues::{
@@ -211,7 +211,11 @@ impl JobStore for SqliteStore {
     }
 
     fn end_conversion(&self) -> BoxFuture<'static, Result<()>> {
-        Box::pin(self.threads.clone().end_conversion())
+        Box::pin(self.threads.clone().convert(Database::end_conversion))
+    }
+
+    fn replace_bodies(&self, bodies: Vec<NewBody>) -> BoxFuture<'static, Result<()>> {
+        Box::pin(self.threads.clone().convert(move |database| database.replace_bodies(&bodies)))
     }
 }
 

@@ -36,7 +36,7 @@ enum Write {
     Batch(Batch),
     /// There is something to sweep.
     Sweep,
-    EndConversion(oneshot::Sender<Result<()>>),
+    Conversion(Box<dyn FnOnce(&mut Database) + Send>),
 }
 
 struct Batch {
@@ -98,11 +98,12 @@ impl Threads {
         answered.await.map_err(|_| ended())?
     }
 
-    /// See [`Database::end_conversion`].
-    pub(super) async fn end_conversion(self) -> Result<()> {
+    /// Runs an operation of an update on the writing thread, in a transaction of its own.
+    pub(super) async fn convert(self, operation: impl FnOnce(&mut Database) -> Result<()> + Send + 'static) -> Result<()> {
         self.check_process()?;
         let (answer, answered) = oneshot::channel();
-        self.writes.send(Write::EndConversion(answer)).await.map_err(|_| ended())?;
+        let run = Box::new(move |database: &mut Database| drop(answer.send(operation(database))));
+        self.writes.send(Write::Conversion(run)).await.map_err(|_| ended())?;
         answered.await.map_err(|_| ended())?
     }
 
@@ -142,7 +143,7 @@ fn run_writes(database: &mut Database, cluster: &str, mut queue: mpsc::Receiver<
             match write {
                 // A process that only reads leaves the file as it is.
                 Write::Sweep => is_sweep_due = database.is_open(),
-                Write::EndConversion(answer) => _ = answer.send(database.end_conversion()),
+                Write::Conversion(run) => run(database),
                 Write::Batch(Batch { commits, answer, .. }) if commits.is_empty() => {
                     let _ = answer.send(database.store_id().map(|_| Vec::new()));
                 }

@@ -19,4 +19,4 @@ class QuarkConfig(AppConfig):
         _settings.install()
         stores.framework = Django()
         _eager.install()
-        pre_migrate.connect(_schema.before_data_migrations)
+        pre_migrate.connect(_schema.before_migrations)
