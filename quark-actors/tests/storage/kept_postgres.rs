@@ -1,28 +1,23 @@
 //! The formats in PostgreSQL. For each released one, `testdata` has a dump with the contents of the other stores' files, and with the
 //! rows of a silo that has left. It never changes. Databases of the other formats are made from those.
 
-use std::collections::BTreeSet;
-use std::io::Write as _;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use quark_actors::Silo;
+use quark_actors::{ErrorKind, Silo};
 use quark_actors::storage::commit::Found;
-use quark_actors::storage::jobs::{JobChange, JobStart, NewJob};
+use quark_actors::storage::jobs::Conversion;
 use quark_actors::storage::queues::Queue;
-use quark_actors::storage::{ActorKey, Store, StoreOptions, open, open_with, postgres_schema};
+use quark_actors::storage::{ActorKey, Store, open, postgres_schema};
 use quark_testbed::Postgres;
 
 use crate::formats::{self, testdata};
-use crate::jobs::{changes, job_of, new_job};
 use crate::messages::poll;
 use crate::postgres::open_transaction;
 use crate::support::eventually;
-use crate::{kept_collections, kept_messages, refusal, store};
+use crate::updates::{conversion, fenced};
+use crate::{kept_collections, kept_messages, store};
 
-const NEWEST: u8 = 13;
-/// The oldest format whose silos can use the newest.
-const OLDEST: u8 = 10;
-/// The format of the last release.
+/// The format of 0.2.0. Later ones have the dumps of their releases' tasks.
 const RELEASED: u8 = 9;
 /// What the formats after 3 have added without a number in its name.
 const UNNUMBERED: [(u8, &str); 4] = [
@@ -88,23 +83,26 @@ fn definitions(server: &Postgres) -> Vec<String> {
     server.dump().unwrap().lines().filter(|line| !is_data(line)).map(str::to_owned).collect()
 }
 
-/// Does what the first silo does before it converts the jobs.
+/// The same after an update, without what only an updated database has.
+fn updated_definitions(server: &Postgres) -> Vec<String> {
+    let extras = "DROP FUNCTION quark.replace_bodies, quark.end_update, quark.start_13; DROP DOMAIN quark.new_start_13;
+        DROP FUNCTION IF EXISTS quark.membership_format_2";
+    server.sql(extras).unwrap();
+    definitions(server)
+}
+
+fn load(server: &Postgres, release: &str) {
+    server.sql("DROP SCHEMA IF EXISTS quark CASCADE").unwrap();
+    server.sql(&std::fs::read_to_string(testdata(&format!("{release}/tasks.postgres.sql"))).unwrap()).unwrap();
+}
+
 async fn fence(store: &dyn Store) -> quark_actors::Result<()> {
-    store.id().await?;
     store.commits().unwrap().jobs().unwrap().fence().await
 }
 
-fn oldest_format(server: &Postgres) -> String {
-    server.sql("SELECT format FROM quark.format WHERE part = 'store'").unwrap()
-}
-
 #[tokio::test]
-async fn a_database_of_format_3_is_read_as_it_is_and_its_first_writer_gives_it_the_schema_of_a_new_one() {
+async fn databases_of_0_1_1_and_0_2_0_go_on_and_get_the_schema_of_a_new_one() {
     goes_on(3).await;
-}
-
-#[tokio::test]
-async fn a_database_of_the_last_release_goes_on_and_gets_the_schema_of_a_new_one() {
     goes_on(RELEASED).await;
 }
 
@@ -123,33 +121,6 @@ async fn databases_of_the_formats_between_the_releases_go_on() {
 }
 
 #[tokio::test]
-async fn an_update_leaves_earlier_silos_their_number_and_their_functions_until_the_fence() {
-    let server = Postgres::start("").unwrap();
-    restore(&server, RELEASED);
-    let commits = || {
-        let all = "SELECT oid::regproc, proacl, md5(pg_get_functiondef(oid)) FROM pg_proc
-            WHERE pronamespace = 'quark'::regnamespace AND proname ~ '^commit_\\d$'";
-        server.sql(all).unwrap().lines().map(str::to_owned).collect::<BTreeSet<_>>()
-    };
-    let before = commits();
-    // An application that has read the view does not hold the update up.
-    let mut reader = open_transaction(&server, "SELECT count(*) FROM quark.states");
-    store_of_records(&server).id().await.unwrap();
-    reader.wait().unwrap();
-    assert!(!before.is_empty() && commits() == before);
-    assert_eq!(oldest_format(&server), "3");
-    fence(&*store_of_records(&server)).await.unwrap();
-    assert_eq!((commits().len(), oldest_format(&server)), (0, OLDEST.to_string()));
-}
-
-#[tokio::test]
-async fn a_new_database_has_a_number_that_earlier_silos_refuse() {
-    let server = Postgres::start("").unwrap();
-    store_of_records(&server).id().await.unwrap();
-    assert_eq!(oldest_format(&server), OLDEST.to_string());
-}
-
-#[tokio::test]
 async fn a_silo_needs_no_privilege_on_the_functions_of_applications() {
     let server = Postgres::start("").unwrap();
     server.sql(&postgres_schema()).unwrap();
@@ -162,173 +133,112 @@ async fn a_silo_needs_no_privilege_on_the_functions_of_applications() {
 }
 
 #[tokio::test]
-async fn a_later_format_is_used_unless_it_needs_a_later_release() {
+async fn the_script_refuses_a_later_format() {
     let server = Postgres::start("").unwrap();
     server.sql(&postgres_schema()).unwrap();
-    let set = |part, format| {
-        server.sql(&format!("UPDATE quark.format SET format = {format} WHERE part = '{part}'"))
+    server.sql("UPDATE quark.format SET format = 15 WHERE part = 'store'").unwrap();
+    let error = server.sql(&postgres_schema()).unwrap_err().to_string();
+    assert!(error.contains("has format 15, and this release needs format 14; update this program"), "{error}");
+}
+
+#[tokio::test]
+async fn an_update_needs_the_owner_and_keeps_the_privileges_of_a_worker() {
+    for format in [3, RELEASED] {
+        let server = Postgres::start("").unwrap();
+        restore(&server, format);
+        server.sql(GUEST).unwrap();
+        // A database may close all functions to PUBLIC.
+        let closed = "REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA quark FROM PUBLIC; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quark TO shop;
+            ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC";
+        server.sql(closed).unwrap();
+        let (guest, before) = (store(&server.url().replace("postgres@", "shop:word@")), server.dump().unwrap());
+        let error = fence(&*guest).await.unwrap_err();
+        assert!(error.message().contains("only the owner of its tables can update it to format 14; as that role, run"), "{error}");
+        assert_eq!(server.dump().unwrap(), before);
+        server.sql(&postgres_schema()).unwrap();
+        fence(&*guest).await.unwrap();
+        assert!(crate::commit(&*guest, vec![crate::postgres::someone()]).await[0].is_ok());
+    }
+}
+
+#[tokio::test]
+async fn nobody_but_the_updating_handle_uses_a_store_until_its_rows_are_converted() {
+    let server = Postgres::start("").unwrap();
+    load(&server, "0.5.0");
+    let cluster = server.sql("SELECT min(cluster) FROM quark.job").unwrap();
+    let open = || open(&server.url().parse().unwrap(), &cluster).unwrap();
+    let (client, before) = (open(), server.dump().unwrap());
+    let is_refused = async |said: &str| {
+        let written = crate::commit(&*client, vec![crate::postgres::someone()]).await.remove(0);
+        for error in [client.list(None, None, 1).await.unwrap_err(), written.unwrap_err()] {
+            assert!(error.kind() == ErrorKind::Incompatible && error.message().contains(said), "{error}");
+        }
     };
-    server.sql("CREATE FUNCTION quark.store_format_14() RETURNS void LANGUAGE sql AS ''").unwrap();
-    set("store", 10).unwrap();
-    let before = server.dump().unwrap();
-    server.sql(&postgres_schema()).unwrap();
-    assert_eq!(server.dump().unwrap(), before);
-    formats::write_records(&*store_of_records(&server)).await;
-    set("store", 14).unwrap();
-    assert!(refusal(&*store_of_records(&server)).await.contains("the format 14 of a later release"));
+    client.id().await.unwrap();
+    is_refused("the store has format 12, and this release needs format 14; stop all").await;
+    assert_eq!((conversion(&client).await, server.dump().unwrap()), (Conversion::NotBegun, before));
+
+    let updating = fenced(open()).await;
+    is_refused("the update of the store to format 14 has not ended").await;
+    let start = format!("SELECT quark.start_task('mail', key => 'k', cluster => '{cluster}')");
+    assert!(server.sql(&start).unwrap_err().to_string().contains("has not ended"));
+    assert_eq!(conversion(&client).await, Conversion::Begun);
+
+    updating.commits().unwrap().jobs().unwrap().end_conversion().await.unwrap();
+    client.list(None, None, 1).await.unwrap();
+    server.sql(&start).unwrap();
 }
 
 #[tokio::test]
-async fn an_update_needs_the_owner_and_changes_no_row_that_replication_would_copy() {
-    for format in 3..=RELEASED {
-        is_updated_by_its_owner(format).await;
-    }
-}
-
-async fn is_updated_by_its_owner(format: u8) {
+async fn an_update_changes_nothing_beside_a_worker_of_another_cluster_or_an_open_transaction() {
     let server = Postgres::start("").unwrap();
-    restore(&server, format);
-    server.sql(GUEST).unwrap();
-    let (guest, rows) =
-        (store(&server.url().replace("postgres@", "shop:word@")), || server.sql("TABLE quark.format"));
-    let error = refusal(&*guest).await;
-    assert!(error.contains("only the owner of its tables"), "format {format}: {error}");
-    let before = rows().unwrap();
-    server.sql(&postgres_schema()).unwrap();
-    assert_eq!(rows().unwrap(), before);
-    fence(&*guest).await.unwrap();
-    assert!(crate::commit(&*guest, vec![crate::postgres::someone()]).await[0].is_ok());
-}
-
-#[tokio::test]
-async fn a_command_creates_a_store_but_updates_none() {
-    let server = Postgres::start("").unwrap();
-    let mut options = StoreOptions::default();
-    options.may_update = false;
-    let command = || open_with(&server.url().parse().unwrap(), "records", options.clone()).unwrap();
-    formats::write_records(&*command()).await;
-
-    restore(&server, 3);
+    load(&server, "0.5.0");
+    visit(&server).await;
+    let worker = r#"INSERT INTO quark.silo SELECT 'shop', 'web 2', '{"storage":"' || id || '"}', 1, '', 9e15, 0 FROM quark.format WHERE part = 'store'"#;
+    server.sql(worker).unwrap();
     let before = server.dump().unwrap();
-    assert!(!command().list(None, None, 10).await.unwrap().is_empty());
-    assert!(refusal(&*command()).await.contains("has the format 3, and this command writes 10"));
-    let error = crate::commit(&*command(), vec![crate::postgres::someone()]).await.remove(0).unwrap_err();
-    assert!(error.message().contains("commands update no schema"), "{error}");
+    let error = fence(&*store_of_records(&server)).await.unwrap_err();
+    assert!(error.kind() == ErrorKind::Incompatible && error.message().contains("are alive (shop/web 2); stop all"), "{error}");
+    assert!(server.sql(&postgres_schema()).unwrap_err().to_string().contains("are alive (shop/web 2)"));
     assert_eq!(server.dump().unwrap(), before);
-}
 
-/// A silo checks its right to each function of its own release when it starts.
-#[test]
-fn the_schema_keeps_each_function_of_the_last_release() {
-    let dump = std::fs::read_to_string(testdata("0.5.0/tasks.postgres.sql")).unwrap();
-    let names = dump.lines().filter_map(|line| line.split_once("FUNCTION quark.")?.1.split_once('('));
-    let released: Vec<&str> = names.map(|(name, _)| name).filter(|name| !name.contains("_format_")).collect();
-    assert!(released.contains(&"hand_in_10"), "{released:?}");
-    let schema = postgres_schema();
-    for name in released {
-        assert!(schema.contains(&format!("FUNCTION quark.{name}(")), "{name}");
-    }
-    assert!(!include_str!("../../src/storage/postgres/migrations/12_to_13.sql").contains("DROP FUNCTION"));
+    server.sql("DELETE FROM quark.silo").unwrap();
+    let mut application = open_transaction(&server, "SELECT quark.start_task('mail')");
+    let error = fence(&*store_of_records(&server)).await.unwrap_err();
+    assert!(error.message().contains("another transaction holds"), "{error}");
+    assert_eq!(conversion(&store_of_records(&server)).await, Conversion::NotBegun);
+    application.wait().unwrap();
+    fence(&*store_of_records(&server)).await.unwrap();
 }
 
 #[tokio::test]
-async fn commands_write_to_format_10_and_its_update_keeps_its_silos_and_its_grants() {
+async fn databases_with_tasks_get_the_schema_of_a_new_one_and_keep_their_grants() {
     let server = Postgres::start("").unwrap();
     let run = |statements: &str| server.sql(statements).unwrap();
     run(&postgres_schema());
     let new = definitions(&server);
-    run("DROP SCHEMA quark CASCADE");
-    run(&std::fs::read_to_string(testdata("0.3.0/tasks.postgres.sql")).unwrap());
-    // A dump has no empty lines.
-    let numbered = r"SELECT oid::regproc, md5(regexp_replace(pg_get_functiondef(oid), '\n+', ' ', 'g')) FROM pg_proc
-        WHERE pronamespace = 'quark'::regnamespace AND proname ~ '_(\d|10)$' ORDER BY proname";
-    let (released, before) = (definitions(&server), run(numbered));
-
-    let mut options = StoreOptions::default();
-    options.may_update = false;
-    let command = open_with(&server.url().parse().unwrap(), "records", options).unwrap();
-    command.id().await.unwrap();
-    formats::write_records(&*command).await;
-    assert_eq!(definitions(&server), released);
-
-    run("GRANT EXECUTE ON FUNCTION quark.start_task TO PUBLIC");
-    store_of_records(&server).id().await.unwrap();
-    assert_eq!(run("SELECT has_function_privilege('public', 'quark.start_task'::regproc, 'EXECUTE')"), "t");
-    run(
-        "REVOKE EXECUTE ON FUNCTION quark.start_task, quark.start_task_with, quark.start_tasks_12 FROM PUBLIC",
-    );
-    assert_eq!((run(numbered), oldest_format(&server)), (before, OLDEST.to_string()));
-    // The dump has no membership.
-    visit(&server).await;
-    assert_eq!(definitions(&server), new);
-}
-
-#[tokio::test]
-async fn a_routed_task_that_a_command_has_stored_in_format_11_gets_its_columns_with_the_update() {
-    let server = Postgres::start("").unwrap();
-    let run = |statements: &str| server.sql(statements).unwrap();
-    run(&postgres_schema());
-    let new = definitions(&server);
-    run("DROP SCHEMA quark CASCADE");
-    run(&std::fs::read_to_string(testdata("0.4.0/tasks.postgres.sql")).unwrap());
-    // Their names have line feeds, so they would count as definitions.
-    run("DELETE FROM quark.entry");
-    let mut options = StoreOptions::default();
-    options.may_update = false;
-    let command = open_with(&server.url().parse().unwrap(), "routes", options).unwrap();
-    let (job, plain) = (job_of(&ActorKey::new("export", "7")), new_job(1));
-    let start =
-        JobStart { is_task: true, queue: "big".into(), fairness_key: "ann".into(), ..plain.start.clone() };
-    let routed = NewJob { start, ..plain };
-    assert!(
-        crate::commit(&*command, vec![changes(&job, [JobChange::Start(routed.clone())])]).await[0].is_ok()
-    );
-    let commits = command.commits().unwrap();
-    let jobs = commits.jobs().unwrap();
-    let read = async || {
-        let stored = jobs.load_job(job.actor().clone(), None).await.unwrap().unwrap();
-        (stored, jobs.count_ready(SystemTime::now()).await.unwrap().remove(0).queue)
-    };
-    assert_eq!(read().await.1, "");
-
-    run("GRANT EXECUTE ON FUNCTION quark.signal TO PUBLIC");
-    store_of_records(&server).id().await.unwrap();
-    assert_eq!(run("SELECT has_function_privilege('public', 'quark.signal'::regproc, 'EXECUTE')"), "t");
-    run("REVOKE EXECUTE ON FUNCTION quark.signal FROM PUBLIC");
-    let (stored, queue) = read().await;
-    assert_eq!((stored.row.start, stored.body, queue.as_str()), (routed.start, routed.body, "big"));
-    assert_eq!(run("SELECT queue, fairness_key FROM quark.jobs WHERE cluster = 'routes'"), "big|ann");
-    let of_0_4 =
-        "SELECT count(*) FROM quark.ready_tasks_11('routes', '{export}', '{9}', '{0}', quark.now_1(), '{}')";
-    assert_eq!((run(of_0_4).as_str(), oldest_format(&server)), ("0", OLDEST.to_string()));
-    visit(&server).await;
-    assert_eq!(definitions(&server), new);
-}
-
-#[tokio::test]
-async fn reads_of_jobs_that_wait_for_the_update_from_format_11_succeed() {
-    let server = Postgres::start("").unwrap();
-    server.sql(&std::fs::read_to_string(testdata("0.4.0/tasks.postgres.sql")).unwrap()).unwrap();
-    let mut options = StoreOptions::default();
-    options.may_update = false;
-    let earlier = open_with(&server.url().parse().unwrap(), "records", options).unwrap().commits().unwrap();
-    let read = || earlier.jobs().unwrap().load_job(ActorKey::new("export", "none"), None);
-    read().await.unwrap();
-
-    // The update waits for this transaction, which ends as soon as a read waits behind the update.
-    let mut application = open_transaction(&server, "SELECT count(*) FROM quark.job");
-    let until_a_read_waits = "DO $$ BEGIN
-        WHILE NOT EXISTS (SELECT FROM pg_locks WHERE mode = 'AccessShareLock' AND NOT granted) LOOP
-            PERFORM pg_sleep(0.01);
-        END LOOP;
-    END $$;\n";
-    application.stdin.take().unwrap().write_all(until_a_read_waits.as_bytes()).unwrap();
-    let update = tokio::spawn(store_of_records(&server).id());
-    while !update.is_finished() {
-        assert!(read().await.unwrap().is_none());
+    for release in ["0.3.0", "0.4.0", "0.5.0"] {
+        load(&server, release);
+        // Their names have line feeds, so they would count as definitions.
+        run("DELETE FROM quark.entry; GRANT EXECUTE ON FUNCTION quark.start_task TO PUBLIC");
+        run(&postgres_schema());
+        assert_eq!(run("SELECT has_function_privilege('public', 'quark.start_task'::regproc, 'EXECUTE')"), "t");
+        run("REVOKE EXECUTE ON FUNCTION quark.start_task, quark.start_task_with, quark.start_job, quark.signal, quark.signal_task FROM PUBLIC");
+        assert_eq!(updated_definitions(&server), new, "{release}");
     }
-    update.await.unwrap().unwrap();
-    assert!(application.wait().unwrap().success());
+}
+
+#[tokio::test]
+async fn a_routed_task_that_a_program_has_stored_in_format_11_gets_its_columns() {
+    let server = Postgres::start("").unwrap();
+    load(&server, "0.4.0");
+    server.sql(r"SELECT quark.start_task('export', cluster => 'routes')").unwrap();
+    let body = || server.sql("SELECT body FROM quark.job WHERE cluster = 'routes'").unwrap();
+    let plain = body();
+    server.sql(r"UPDATE quark.job SET body = '\xba038700'::bytea || E'big\nann'::bytea || body WHERE cluster = 'routes'").unwrap();
+    fence(&*store_of_records(&server)).await.unwrap();
+    assert_eq!(server.sql("SELECT queue, fairness_key FROM quark.jobs WHERE cluster = 'routes'").unwrap(), "big|ann");
+    assert_eq!(body(), plain);
 }
 
 #[tokio::test]
@@ -336,15 +246,16 @@ async fn a_kept_message_of_a_transaction_is_admitted_and_has_its_key() {
     let server = Postgres::start("").unwrap();
     restore(&server, RELEASED);
     server.sql("UPDATE quark.answer SET ends = quark.now_1() + 3600000 WHERE cluster = 'intake'").unwrap();
-    server.sql(HAND_IN).unwrap();
+    let first = server.sql(HAND_IN).unwrap();
+    server.sql(&postgres_schema()).unwrap();
     let store = open(&server.url().parse().unwrap(), "intake").unwrap();
-    fence(&*store).await.unwrap();
-    let store = store.commits().unwrap();
-    let ann = ActorKey::new("Cart", "ann");
-    assert_eq!(store.transactions().unwrap().admit(None).await.unwrap(), std::slice::from_ref(&ann));
-    let messages = store.queues().unwrap().read_queue(ann, Queue::TRANSACTIONS, None, 9).await.unwrap();
+    quark_actors::jobs::StoredJobs::of(&store).complete_update().await.unwrap();
+    assert_eq!(server.sql(HAND_IN).unwrap(), first);
+    let queues = store.commits().unwrap();
+    let messages = queues.queues().unwrap().read_queue(ActorKey::new("Cart", "ann"), Queue::TRANSACTIONS, None, 9).await.unwrap();
     let bodies: Vec<_> = messages.iter().map(|(_, message)| &message.body[..]).collect();
     assert_eq!(bodies, [b"\x0a\x03add\x12\x03[7]\x1a\x04json\x50\x01"]);
+    assert_eq!(server.sql("SELECT quark.has_intake('intake')").unwrap(), "f");
 }
 
 async fn goes_on(format: u8) {
@@ -360,19 +271,15 @@ async fn goes_on(format: u8) {
     };
     let kept_ids = ids();
 
-    let records = store_of_records(&server);
+    let records = fenced(store_of_records(&server)).await;
     assert_eq!(
         formats::read(&*records, formats::bob()).await,
         Found::Tombstone { tag: formats::MARK, silo: "web 1".into() }
     );
-    assert_ne!(definitions(&server), new, "format {format}");
-    fence(&*records).await.unwrap();
     // A silo updates the membership. The kept counter only shows in its incarnation if it is ahead of the clock.
     let ahead = 1 << 50;
     server.sql(&format!("UPDATE quark.incarnation SET counter = counter + {ahead}")).unwrap();
     assert_eq!(visit(&server).await, ahead + 3);
-    assert_eq!((definitions(&server), ids()), (new, kept_ids), "format {format}");
-    assert_eq!(oldest_format(&server), OLDEST.to_string());
     formats::has_records(&*records).await;
     kept_messages::take_effect(&store(&server.url())).await;
     kept_collections::go_on(&server.url()).await;
@@ -383,20 +290,6 @@ async fn goes_on(format: u8) {
             .then_some(())
     })
     .await;
-}
-
-/// Writes the dump, once, if `QUARK_TEST_WRITE_FORMAT` is `postgres`. Does nothing in a regular test run.
-#[tokio::test]
-async fn write_file() {
-    if std::env::var_os("QUARK_TEST_WRITE_FORMAT").is_none_or(|which| which != "postgres") {
-        return quark_testbed::skip("write_files: only with QUARK_TEST_WRITE_FORMAT");
-    }
-    let server = Postgres::start("").unwrap();
-    formats::write_records(&*store_of_records(&server)).await;
-    formats::write_mark(&*store_of_records(&server)).await;
-    kept_messages::copy_to(&*store(&server.url())).await;
-    visit(&server).await;
-    let _silo = kept_collections::write(&server.url()).await;
-    server.sql(HAND_IN).unwrap();
-    std::fs::write(dump_of(NEWEST), server.dump().unwrap()).unwrap();
+    server.sql("TRUNCATE quark.entry, quark.answer, quark.job").unwrap();
+    assert_eq!((updated_definitions(&server), ids()), (new, kept_ids), "format {format}");
 }

@@ -131,9 +131,9 @@ async fn a_server_in_trouble_is_named_and_loses_nothing() {
             "ALTER ROLE ann VALID UNTIL 'infinity'",
         ),
         (
+            "UPDATE quark.format SET format = 15 WHERE part = 'store'",
+            "has format 15, and this release needs format 14",
             "UPDATE quark.format SET format = 14 WHERE part = 'store'",
-            "the format 14 of a later release",
-            "UPDATE quark.format SET format = 3 WHERE part = 'store'",
         ),
         (
             "UPDATE quark.format SET id = reverse(id)",

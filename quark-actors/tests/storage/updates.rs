@@ -29,7 +29,7 @@ pub(crate) async fn fenced(store: Arc<dyn Store>) -> Arc<dyn Store> {
     store
 }
 
-async fn conversion(store: &Arc<dyn Store>) -> Conversion {
+pub(crate) async fn conversion(store: &Arc<dyn Store>) -> Conversion {
     store.commits().unwrap().jobs().unwrap().conversion().await.unwrap()
 }
 

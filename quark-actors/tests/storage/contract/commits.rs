@@ -38,7 +38,6 @@ impl Check<'_> {
         }
         if let Some(jobs) = store.jobs() {
             check.jobs(jobs).await?;
-            check.each_row_of_the_key_of_a_start_is_read_and_a_derived_one_refuses_a_commit().await?;
         }
         Ok(())
     }

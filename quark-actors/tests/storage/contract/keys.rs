@@ -6,11 +6,9 @@ use bytes::Bytes;
 use quark_actors::storage::ActorKey;
 use quark_actors::storage::commit::{Commit, Condition, Found, Outcome, RowChange, StateChange};
 use quark_actors::storage::queues::{QueueStore, StoredKey};
-use quark_actors::storage::start_keys::{StartKeyName, StartKeyRows};
 
 use super::commits::{CheckCommits, MINUTES, commit, rows, set};
 use super::{Checked, done};
-use crate::jobs::{changes, job_of, start};
 
 fn key(name: &str, until: SystemTime, body: impl Into<Bytes>) -> StoredKey {
     StoredKey { name: name.into(), until, body: body.into() }
@@ -34,57 +32,6 @@ impl CheckCommits<'_> {
         self.the_first_unmet_condition_is_named().await?;
         self.keys_outlive_a_deletion(store).await?;
         self.the_names_of_keys_are_kept_apart(store).await
-    }
-
-    pub(super) async fn each_row_of_the_key_of_a_start_is_read_and_a_derived_one_refuses_a_commit(
-        &self,
-    ) -> Checked {
-        let (store, now) = (self.store, self.now);
-        let key = |name: &str, body: &'static str| key(name, now + MINUTES, body);
-        let takes = |actor, key: &StoredKey| claim(actor, key, now);
-        let actor = |id: &str| self.check.key("-start-key", id);
-        let receiver = &actor("receiver");
-        let [free, with_job, with_key] =
-            ["free", "job", "key"].map(|id| job_of(&actor(&format!("derived {id}"))));
-        let own = job_of(receiver);
-        let (direct, sql, derived) =
-            (key("run\nü", "direct"), key("quark.sql run\nü", "sql"), key("run\nü", "derived"));
-        for job in [&own, &with_job] {
-            self.decides(&[(&changes(job, [start()]), Outcome::StoredAtFront)], "a start").await?;
-        }
-        self.stores(&takes(with_key.actor(), &derived)).await?;
-        self.stores(&takes(receiver, &direct)).await?;
-        self.stores(&takes(receiver, &sql)).await?;
-        let cases = [
-            (None, None, false),
-            (Some(free), None, false),
-            (Some(job_of(receiver)), None, false),
-            (Some(own), None, true),
-            (Some(with_job), None, true),
-            (Some(with_key.clone()), Some(derived.clone()), false),
-        ];
-        let mut batch = Vec::new();
-        for (number, (job, derived_key, has_derived_job)) in cases.into_iter().enumerate() {
-            let name = StartKeyName::new(receiver.clone(), direct.name.clone(), job);
-            let outcome =
-                if has_derived_job || derived_key.is_some() { Outcome::Unmet(1) } else { Outcome::Stored };
-            let expected = StartKeyRows {
-                direct: Some(direct.clone()),
-                sql: Some(sql.clone()),
-                derived_key,
-                has_derived_job,
-            };
-            let found = done("read_start_key", store.read_start_key(name.clone()).await)?;
-            ensure!(found == expected, "read_start_key returned {found:?} instead of {expected:?}");
-            let mut commit = takes(receiver, &key(&format!("quark.sql run\n{number}"), ""));
-            commit.conditions.push(Condition::NoDerivedForm(name.into()));
-            batch.push((commit, outcome));
-        }
-        if store.checks_derived_forms() {
-            let batch = Vec::from_iter(batch.iter().map(|(commit, outcome)| (commit, outcome.clone())));
-            self.decides(&batch, "commits that require no derived form").await?;
-        }
-        Ok(())
     }
 
     async fn a_key_is_taken_until_its_end(&self, store: &dyn QueueStore) -> Checked {
